@@ -126,8 +126,8 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	copy := store.NewMemory(nil)
 	copyAll(t, st, copy)
 	other.kill()
-	// Make the copy of the archive outdated. With the follower down, the primary saves new commits in the
-	// original archive only.
+	// Make the copied archive outdated: w.primary waits for new commits, and with the follower down, the
+	// primary saves them in the original archive only.
 	w.checkAcked(w.primary())
 	p.kill()
 	other.moveTo(copy, "second")
@@ -235,8 +235,9 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	w.awaitArchiveVoter(st, "")
 }
 
-// TestArchiveVoteAndWitness checks that the third vote goes to either a witness or the archive, never both. The
-// errors must explain how to switch from one to the other.
+// A two-host cluster can use either a witness node or its archive as a tie-breaking voter.
+// TestArchiveVoteAndWitness checks that it cannot use both. The errors must explain how to switch from one to
+// the other.
 func TestArchiveVoteAndWitness(t *testing.T) {
 	t.Parallel()
 	refused := func(what string, err error, says string) {
@@ -273,8 +274,8 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 		}
 	}
 	w.eventually("three hosts vote, and no archive", voters(3))
-	// Once the third host is removed, the other two start using the archive as a tiebreaker. Slow down the
-	// archive, so that the test has time to make a host lag first.
+	// Once the third host is removed, the other two add the archive as a tiebreaker. The test needs a host to
+	// lag before that happens, so slow down the archive.
 	st.Inject(store.Fault{Delay: 300 * time.Millisecond})
 	third.kill()
 	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })

@@ -31,8 +31,9 @@ type candidate struct {
 	previous state.Primary // the previous primary
 
 	record state.Failover // the entry for the failover history; filled in step by step
-	// selfFenced is closed once this node's databases are read-only and their positions are known. Asking the
-	// archive for its vote must wait until then, because the request can cancel this node's old lease.
+	// selfFenced is closed once this node's databases are read-only and their positions are known. The
+	// candidate waits for that before it queries the archive voter, because the query can erase this node's old
+	// lease from the archive.
 	selfFenced chan struct{}
 	chosen     bool      // the previous primary chose this node in a switchover
 	stopped    time.Time // when writes stopped on the previous primary; zero if unknown
@@ -48,9 +49,9 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
 		return nil, fmt.Errorf("campaign for primary: %w", err)
 	}
-	// Remember the Raft term, because the new primary's lease must end when another leader is elected. Reading
-	// it after the commit below could wrongly pick up that leader's term. Reading it too early only invalidates
-	// the lease.
+	// Remember the Raft term, because the new primary's lease must end when the term changes. Read the term
+	// before calling Apply: afterwards, another leader may already have started a new term. Reading an outdated
+	// term is safe, because it only invalidates the lease.
 	term := c.Raft.Status().Term
 	elected, was := time.Now(), c.State().Primary
 	epoch, err := c.Apply(ctx, state.Command{Candidacy: &state.Candidacy{Node: c.Self(), Floor: c.floor()}})
@@ -111,8 +112,8 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 // become primary, handOverBackoff is how long the former leader avoids choosing it again.
 const handOverBackoff = time.Minute
 
-// handOver records when, and in which epoch, this node tried to transfer Raft leadership to another node so
-// that the other node would become primary.
+// handOver records an attempt by this node to make another node primary by transferring Raft leadership. It
+// holds the time and epoch of the attempt.
 type handOver struct {
 	at    time.Time
 	epoch uint64
@@ -132,12 +133,12 @@ func (c *Cluster) failedHandOvers() (nodes []string) {
 	return nodes
 }
 
-// collectPositions asks the voters for their database positions. It waits for a quorum that includes this node,
-// and then briefly for the other hosts, which may have newer commits.
+// collectPositions asks the voters for their database positions. It waits for a quorum that includes this node.
+// The remaining hosts may have newer commits, so they then get a short grace period.
 //
-// Often only the previous primary has not responded. Its brief wait then counts from the first request, because
-// it had time to respond while the other voters waited for its lease to expire. awaitLastPrimary decides
-// whether to wait longer for it.
+// Often only the previous primary is missing. That node could have responded while the other voters waited for
+// its lease to expire, so the grace period then counts from the first request. awaitLastPrimary decides whether
+// to wait longer.
 func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -230,9 +231,8 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
 		if err == nil {
-			// Asking the archive for its vote can cancel this node's old lease. That is safe now that local
-			// writes have stopped. The channel is closed only once, because the caller stops retrying after a
-			// success.
+			// Local writes have stopped, so unblock the query to the archive voter, which can erase this node's
+			// old lease. The channel is closed only once, because the caller stops retrying after a success.
 			close(d.selfFenced)
 		}
 		return answer, err

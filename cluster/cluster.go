@@ -53,8 +53,8 @@ type Cluster struct {
 	role    Role     // guarded by mu
 	data    Data     // the argument of Run, nil when Run is not active; guarded by mu
 	current *primary // set while Data.RunPrimary runs; guarded by mu
-	// awaited is non-nil while this node postpones becoming primary to hear from the previous primary, which
-	// may have newer commits. Guarded by mu.
+	// The awaited field is non-nil while this node's election is waiting for a response from the previous
+	// primary, which may have newer commits. Guarded by mu.
 	awaited *lastPrimaryWait
 	// epochFloor is the epoch that this node's next attempt to become primary must exceed. It rises when a
 	// voter rejects an attempt because the voter has already seen a higher epoch. Guarded by mu.
@@ -148,8 +148,8 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 	c.registerHandlers()
 	c.Serve()
 	if c.Fresh() {
-		// This node does not belong to a cluster yet. It may vote immediately, without checking whether another
-		// process uses its ID.
+		// This node does not belong to a cluster yet. Enable voting immediately, and skip the check below for
+		// another member that uses this node's ID.
 		c.joining.TakePart()
 		return nil
 	}
@@ -236,9 +236,9 @@ func (c *Cluster) currentTerm() (*primary, error) {
 	return c.current, nil
 }
 
-// setRole sets this node's role and announces it by gossip. It also logs the role and calls Config.Observe,
-// unless the role is unchanged. The follower role is logged and reported every time, because the primary may be
-// a different node.
+// setRole sets this node's role and announces it by gossip. If the role has changed or is RoleFollower, setRole
+// also logs it and calls Config.Observe. A follower is reported every time because it may now follow a
+// different primary.
 func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 	c.mu.Lock()
 	old := c.role

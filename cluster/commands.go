@@ -9,12 +9,13 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// AddDatabase registers a database for replication, and returns once Raft has committed the change. To do only
-// that, pass epoch zero.
+// AddDatabase registers a database for replication, and returns once Raft has committed the change. Pass epoch
+// zero for a plain registration.
 //
-// A primary can pass its own epoch to declare that the database starts out empty. The cluster then disregards
-// any older commits that other nodes still have. A starting position that is already recorded for the epoch
-// stays unchanged. If another primary has taken over, the error wraps ErrStaleEpoch.
+// A primary can instead pass its own epoch to declare that the database starts out empty. The cluster then
+// disregards any older commits that other nodes still have. The declaration is ignored if the cluster has
+// already recorded the database's position at the start of that epoch. If another primary has taken over, the
+// error wraps ErrStaleEpoch.
 func (c *Cluster) AddDatabase(ctx context.Context, name string, epoch uint64) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
 }
@@ -25,11 +26,11 @@ func (c *Cluster) BeginDatabase(ctx context.Context, name, file string, epoch ui
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch, File: file}})
 }
 
-// NameFile records the name of a database's file, which is the same on every node. It returns once Raft has
-// committed the change.
+// NameFile records the file name that all nodes use for a database. It returns once Raft has committed the
+// change.
 //
-// A Raft leader that runs an older lsnode mistakes this request for [Cluster.AddDatabase], and registers the
-// database instead.
+// If the Raft leader runs an older version of lsnode, the call acts like [Cluster.AddDatabase]: the database is
+// registered, and the file name is not recorded.
 func (c *Cluster) NameFile(ctx context.Context, name, file string) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, File: file}})
 }

@@ -59,8 +59,9 @@ type Config struct {
 	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins.
 	// Regardless of priority, a node with free disk space is preferred to one with a full disk. Default 0.
 	Priority int
-	// NoPromote tells the other nodes that this node declines to be primary. It does not enforce that: the
-	// caller must also make its implementation of [Data.NoPromote] return true. Default false.
+	// NoPromote advertises to the other nodes that this node declines to be primary. Elections consult
+	// [Data.NoPromote] rather than this field, so the caller must also make that method return true. Default
+	// false.
 	NoPromote bool
 	// Witness makes a new node join as a witness, which votes but stores no databases. The [Data] passed to Run
 	// must then have no databases. Default false.
@@ -68,12 +69,12 @@ type Config struct {
 	// The choice is permanent. Clearing the field does not convert a witness, and [Open] fails if it is set for
 	// an ordinary member.
 	Witness bool
-	// Lease, if set, receives each new deadline for this node's writes as primary, as a CLOCK_BOOTTIME reading.
-	// Calls arrive in order. The function must not block, because it runs with locks held, and changes to the
-	// set of voters wait for it.
+	// Lease, if set, is called with each new deadline until which this primary may write, as a CLOCK_BOOTTIME
+	// reading. Calls arrive in order. The function runs with locks held and delays any change of voters, so it
+	// must not block.
 	//
-	// If this node is the only voter, no other node can take over, so the deadline is the largest Duration.
-	// This holds even after the node steps down.
+	// If this node is the only voter, the deadline is the largest Duration, even after the node steps down.
+	// That is safe because no other node can take over.
 	Lease func(epoch uint64, deadline time.Duration)
 	// LeaseTiming is like Lease, but also receives the lease duration and margin from which the deadline was
 	// computed. Optional.

@@ -14,11 +14,12 @@ import (
 // time.
 type Data interface {
 	// Positions returns each database's last durable position, for the election of the given epoch's primary.
-	// It counts only commits that belong to the given history of primaries, and omits databases that have none.
-	// It need not delete the other commits; see [state.Line.Cut].
+	// The line argument is the cluster's timeline: the sequence of primaries and where each took over.
+	// Positions counts only commits on that timeline, and omits databases that have none. It need not delete
+	// the other commits; see [state.Line.Cut].
 	//
 	// From the start of the call, this node must not log, apply or acknowledge commits from earlier epochs.
-	// [Cluster.Promised] preserves that limit across restarts.
+	// After a restart, [Cluster.Promised] returns the lowest epoch that is still allowed.
 	//
 	// The call is repeated if its response is lost.
 	Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error)
@@ -58,8 +59,8 @@ type Data interface {
 	CaughtUp(node string) bool
 
 	// Expect makes the primary wait for the given nodes, in addition to a quorum, before it acknowledges a
-	// commit. Otherwise, under steady writes, a slightly slower node would never count as caught up. Nodes that
-	// are far behind are not waited for.
+	// commit. A change of voters needs nodes that have every acknowledged commit. Without Expect, a slightly
+	// slower node would never qualify under steady writes. Nodes that are far behind are not waited for.
 	//
 	// The returned function cancels the effect, and may be called more than once.
 	Expect(nodes []string) (release func())
@@ -97,8 +98,8 @@ type PrimaryTerm struct {
 	// disk fails or hangs. It returns false and does nothing if no other voter can take over. Abandon may be
 	// nil.
 	//
-	// If [Data.RunPrimary] then cannot make the databases read-only, the guard process has to stop the writes,
-	// and the other nodes wait for the lease to expire.
+	// [Data.RunPrimary] may then fail to make the databases read-only. In that case the guard process has to
+	// stop the writes, and the other nodes take over only after the lease's original deadline.
 	Abandon func(context.Context) bool
 	// Silent reports whether a node has been unresponsive for so long that callers should not wait for it.
 	Silent func(node string) bool
@@ -110,9 +111,9 @@ type Reign = PrimaryTerm
 // FollowerTerm describes a follower's time under one primary.
 type FollowerTerm struct {
 	Epoch uint64 // the primary's epoch; zero if there has been no primary or it is not known yet
-	// Primary is the ID of the node to replicate from. It is empty if there is no primary or it is not known
-	// yet. It is also empty if the cluster state still names this node as primary, since a node cannot follow
-	// itself. While it is empty, the databases stay read-only.
+	// Primary is the ID of the node to replicate from. It is empty if no primary is known, or if the cluster
+	// state still names this node itself as primary. The databases stay read-only even when there is no node to
+	// follow.
 	Primary string
 	// Line is the cluster's timeline: the sequence of primaries, with the database positions at which each took
 	// over. Local commits outside this timeline have diverged.
@@ -128,11 +129,11 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is the error from [Data.Advance] when another node refuses to send commits that this node lacks.
+// SourceError is the error from [Data.Advance] when a candidate for primary cannot get missing commits from the
+// node that has them, the source.
 //
-// A node with no primary to follow may not have opened its databases, so it may be unable to send commits
-// during an election. The cluster therefore responds to this error by trying to make the node with the commits
-// primary.
+// During an election, the source may not have opened its databases yet, and then it cannot send commits. The
+// cluster therefore tries to make the source primary instead.
 type SourceError struct {
 	Node string // ID of the node that has the commits that this node lacks
 	Err  error  // why the source node did not serve the commits

@@ -141,8 +141,8 @@ type memData struct {
 	full      bool            // a disk is full; guarded by mu
 	advanced  int             // number of Advance calls; guarded by mu
 	onAdvance func()          // called by Advance if set; guarded by mu
-	// zombie simulates a crash of the lsnode process, which leaves the databases writable for applications.
-	// Guarded by mu.
+	// If zombie is true, the databases can stay writable after this node's term as primary ends, as after a
+	// crash of lsnode. Guarded by mu.
 	zombie     bool
 	advanceErr error          // returned by Advance; guarded by mu
 	onCaughtUp func(string)   // called before CaughtUp returns true; guarded by mu
@@ -458,8 +458,8 @@ func (m *memData) push(ctx context.Context, target string) error {
 	return nil
 }
 
-// Follow replicates nothing, because the fake primary pushes its commits by RPC. It checks that the history of
-// primaries that it receives never goes backward, even across restarts.
+// Follow replicates nothing, because the fake primary pushes its commits by RPC. It checks that the newest
+// epoch in term.Line never decreases from call to call, even across restarts.
 func (m *memData) Follow(ctx context.Context, term cluster.FollowerTerm) error {
 	m.disk.mu.Lock()
 	newest := term.Line.Newest()
@@ -486,8 +486,8 @@ func (m *memData) CaughtUp(node string) bool {
 	return ok
 }
 
-// Expect does nothing. This fake sends each commit to all nodes before acknowledging it, so slow nodes need no
-// help to catch up.
+// Expect does nothing. A real primary would delay acknowledgments until the given nodes have each commit, but
+// this fake already sends each commit to all nodes before acknowledging it.
 func (m *memData) Expect([]string) (release func()) { return func() {} }
 
 func (m *memData) NoPromote() bool {

@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/joining"
 )
 
-// TestElectionDelayIsBounded checks that a node cannot postpone elections for longer than joining.NoticeTime in
-// a row. After a long break, the time limit starts over.
+// Elections are postponed while a removed node waits to be told of its removal. TestElectionDelayIsBounded
+// checks that this lasts at most joining.NoticeTime. If the node tries again much later, the time limit starts
+// over.
 func TestElectionDelayIsBounded(t *testing.T) {
 	var d delays
 	start := time.Now()

@@ -44,10 +44,11 @@ func (c *Cluster) CheckRecovery(ctx context.Context) {
 func (c *Cluster) MissedRecovery() bool { return c.joining.Missed() }
 
 // rejectDropped keeps this voter from helping to elect a node that "lsnode recover" has removed from the
-// cluster. It returns nil, nil for any other candidate.
+// cluster.
 //
-// Normally it returns a rejection, which can abort the candidate's election. If a candidate of an older version
-// keeps trying for too long, it returns an error, which only withholds this vote.
+// For such a candidate, it returns a response that can abort the election. Older versions of lsnode can only be
+// stalled, so once such a version has retried for too long, rejectDropped returns an error, which only
+// withholds this vote. For all other candidates, it returns nil, nil.
 func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionResponse, error) {
 	last := c.State().LastRecovery()
 	switch {
@@ -56,22 +57,23 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionRespon
 	case r.Recovered != nil || !c.Dropped(from) || c.IsVoter(from):
 		return nil, nil
 	case c.delayed.within(from, time.Now()):
-		// The candidate is no longer a member, but its version is too old to understand that answer. Stall its
-		// election by claiming to have seen a slightly higher epoch, until the primary tells it to rejoin.
+		// The candidate was removed, but its version cannot understand a response that says so. Claim to have
+		// seen the next epoch, so that each of its attempts fails until the primary tells it to rejoin.
 		//
 		// Do not reveal the real epoch: the candidate would retry with a higher one and outrank the real
 		// primary.
 		return &positionResponse{Promised: r.Epoch + 1}, nil
 	}
 	// This candidate was removed by "lsnode recover", but it keeps trying, so its old cluster is probably still
-	// alive and needs a primary. Stop blocking its election. An error only withholds this node's vote.
+	// alive and needs a primary. The responses above would abort its election. Return an error instead, which
+	// only withholds this node's vote.
 	return nil, fmt.Errorf("report positions in epoch %d: %w", r.Epoch, member.ErrDropped)
 }
 
 // checkRecovered returns an error if a voter's response suggests that "lsnode recover" has rebuilt the cluster
-// without this node. Such a response must not count.
+// without this node. The response then does not count toward this node's election quorum.
 //
-// If this node must also abort its election, the error wraps [promise.ErrPromised].
+// An error that wraps [promise.ErrPromised] tells the caller to abort the whole election.
 func (d *candidate) checkRecovered(ctx context.Context, node string, answer positionResponse) error {
 	c := d.c
 	var end bool
@@ -79,11 +81,11 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	case answer.Recovery != nil:
 		end = c.joining.Rejoin(context.WithoutCancel(ctx), *answer.Recovery, c.HostPort(node))
 	case state.FromRecovery(answer.Promised, d.epoch):
-		// A huge jump in the voter's epoch suggests that "lsnode recover" has rebuilt the cluster without this
-		// node. A voter of an older version gives no other sign of that.
+		// "lsnode recover" rebuilds a cluster with much higher epochs, so this voter's epoch suggests a rebuild
+		// without this node. A voter of an older version gives no other sign.
 		//
-		// A recovery is plausible only if this node has seen an outage. In that case, hold off elections for a
-		// while, so that the new cluster's primary can tell this node how to rejoin.
+		// The command is meant for a cluster that is down, so believe the sign only if this node has seen an
+		// outage. Then abort elections for a while, so that the new primary can tell this node how to rejoin.
 		end = c.joining.Interrupted() && c.delayed.within(node, time.Now())
 	default:
 		return nil
@@ -97,8 +99,9 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 // delays tracks, per node, how long elections have been postponed, so that they are not postponed forever. The
 // zero value is ready to use, and it is safe for concurrent use.
 //
-// A node that "lsnode recover" has removed may try to become primary. If old versions of lsnode are involved,
-// its election is postponed to leave time for telling it of the removal.
+// A node that "lsnode recover" has removed may try to become primary. If that node or a voter runs an older
+// lsnode, the voter's response cannot explain the removal. The election is then postponed, to give the new
+// primary time to notify the removed node.
 type delays struct {
 	mu     sync.Mutex
 	byNode map[string]delay // guarded by mu
@@ -107,9 +110,9 @@ type delays struct {
 // delay holds the times of the first and the latest attempt in a series of election attempts.
 type delay struct{ first, last time.Time }
 
-// within reports whether less than [joining.NoticeTime] has passed since the first call for the given node.
-// Callers postpone an election only during that period. A gap of more than NoticeTime between calls starts a
-// new period.
+// within reports whether an election may still be postponed because of the given node. Postponing is allowed
+// for [joining.NoticeTime], counted from the first call for that node. The count restarts after a gap of more
+// than NoticeTime between calls.
 func (d *delays) within(node string, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

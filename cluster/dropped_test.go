@@ -84,11 +84,11 @@ func startTogether(old []*node) (terms []int) {
 }
 
 // Nodes that "lsnode recover" has removed must not elect their own primary, even if they are a quorum of the
-// old cluster. The test recovers one of three nodes and then starts the other two together. Both must join the
-// recovered node.
+// old cluster. The test runs that recovery on one of three nodes, and then starts the other two together. Both
+// must join the recovered node.
 //
-// Finally, the test forces a failover and restarts the recovered node. It must follow the new primary, although
-// its outdated Raft snapshot lists that node as removed.
+// Finally, the test forces a failover and restarts the recovered node. Its own Raft snapshot is outdated and
+// lists the new primary as removed. The recovered node must follow the new primary anyway.
 func TestDroppedNodesReturnTogether(t *testing.T) {
 	t.Parallel()
 	w, recovered, old := splitByRecovery(t, nil)

@@ -12,6 +12,5 @@ func (c *Cluster) ForgetInRaft(ctx context.Context, id string) error {
 	return c.Raft.Remove(ctx, id, since)
 }
 
-// Followed reports whether this process has seen the current primary at work. A lease renewal after the
-// primary's promotion counts as proof.
+// Followed reports whether this process has renewed the current primary's lease since that node became primary.
 func (c *Cluster) Followed() bool { return c.contacts.Followed(c.State().Primary) }

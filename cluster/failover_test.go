@@ -102,8 +102,8 @@ func TestLeaseLost(t *testing.T) {
 		})
 	}
 	w.eventually(old.name+" is not primary any more", func() bool { return old.c.Role() != cluster.RolePrimary })
-	// The old primary cannot get a lease, because both followers ignore incoming lease requests. Either
-	// follower can get one, by counting its own vote and the old primary's.
+	// The old primary cannot get a lease, because both followers ignore incoming lease requests. The old
+	// primary still grants such requests, so either follower can reach a quorum and take over.
 	next := w.primary()
 	if next == old {
 		t.Errorf("%s holds a lease without any promise but its own", old.name)
@@ -176,14 +176,14 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestSourceLeads checks that a node that cannot fetch missing commits passes Raft leadership to the node that
-// has them. The test makes two of three nodes fail in this way. They must usually hand over to the third node
-// rather than to each other.
+// A new Raft leader must fetch any commits that it lacks before it becomes primary. TestSourceLeads checks that
+// if the fetch fails, the leader passes leadership to the node that has the commits. The test makes two of
+// three nodes fail in this way. They must choose the third node more often than each other.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
-	// Use the last node as the source of the missing commits. A leadership transfer without a target prefers
-	// the first nodes, which could make the test pass by accident.
+	// Pick the node that the others must hand leadership to. Use the last one: a transfer without a target
+	// prefers the first nodes, so it could reach one of those by accident.
 	source := w.nodes[len(w.nodes)-1]
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {

@@ -10,9 +10,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// Found elects the founder of a new cluster among several identically configured nodes. It returns true if this
-// node should call [Cluster.Bootstrap], and false if it should call [Cluster.Join]. It retries until the
-// decision is made or ctx is done.
+// The Found method decides which of several identically configured nodes bootstraps a new cluster. It returns
+// true if this node should call [Cluster.Bootstrap], and false if it should call [Cluster.Join]. It retries
+// until the decision is made or ctx is done.
 //
 // The nodes discover each other through the peer addresses. They must all have the same token and expect the
 // same number of nodes.

@@ -33,8 +33,8 @@ func (c *Cluster) Awaits() string {
 	return c.awaited.node
 }
 
-// stopAwaiting lets this node's election proceed if it is waiting for the given node, the previous primary,
-// to report its positions. It is called when an operator removes that node.
+// An election may wait for the previous primary to report its database positions. stopAwaiting ends that wait
+// if the given node is the previous primary. It is called when an operator removes the node.
 func (c *Cluster) stopAwaiting(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -53,12 +53,12 @@ func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 
 // awaitLastPrimary gives the previous primary more time to report its database positions, and returns the
 // responses with any new ones added. After a power failure, for example, that node may have the newest commits
-// but boot more slowly. There is no wait if this process saw that node act as primary, or if that node is no
-// longer a voter.
+// but boot more slowly. There is no wait in an ordinary failover, where this process has itself renewed that
+// primary's lease. Nor is there a wait if that node is no longer a voter.
 //
-// The previous primary needed a quorum to write, and any two quorums overlap. So if a quorum of nodes with
-// databases has responded, one of them was in contact with that primary when its writes stopped. The wait then
-// ends at most [member.StartTogether] after Open.
+// The previous primary needed a quorum to write, and any two quorums overlap. So if the responding nodes with
+// databases form a quorum, one of them was in contact with that primary when its writes stopped. Waiting is
+// then optional, and ends at most [member.StartTogether] after Open.
 //
 // If the quorum needs a witness, which stores no databases, any number of commits could be missing. The wait
 // then has no timeout.

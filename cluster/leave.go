@@ -101,9 +101,9 @@ func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.
 	}
 	term, err := c.currentTerm()
 	if err != nil {
-		// This node is not primary yet, so it cannot remove a member. Its election may be stuck waiting to hear
-		// from that very member, which might have newer commits. End any such wait, so that a retry can
-		// succeed.
+		// Only a primary can remove a member, and this node is not primary yet. Its election may be waiting for
+		// that very member to report newer commits. End any such wait, so that the election can finish and the
+		// caller can retry the removal.
 		c.stopAwaiting(r.ID)
 		return member.Empty{}, err
 	}

@@ -74,8 +74,9 @@ func TestBootstrapGoesOn(t *testing.T) {
 	}
 }
 
-// TestSecondVoterComesWithThird checks that a cluster has one voter until a third member that may vote joins,
-// and then has three. Removing one of the three leaves one voter.
+// A cluster avoids having two voters, because the failure of either would stop it.
+// TestSecondVoterComesWithThird checks that the number of voters goes from one to three when a third eligible
+// member joins, and back to one when that member is removed.
 func TestSecondVoterComesWithThird(t *testing.T) {
 	t.Parallel()
 	w, n1 := startOne(t)
@@ -392,8 +393,8 @@ func TestJoinAfterAWrongToken(t *testing.T) {
 	}
 }
 
-// TestUnfinishedBootstrap checks that a node that crashed before storing its cluster ID completes the same
-// bootstrap, and cannot join another cluster.
+// TestUnfinishedBootstrap simulates a crash during bootstrap, before the node has stored its cluster ID. After
+// a restart, the node must refuse to join another cluster, and must finish the bootstrap with the original ID.
 func TestUnfinishedBootstrap(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

@@ -16,8 +16,8 @@ const (
 	methodRemove     = "cluster.remove"     // removes a member; other nodes forward it to the leader
 	methodSwitchover = "cluster.switchover" // requests a switchover; other nodes forward it to the leader
 	methodTasks      = "cluster.tasks"      // succeeds if the node's version supports tasks (commands that run once per cluster)
-	// methodSent is the RPC that tests whether a node is new enough to store the progress of change data
-	// capture.
+	// methodSent is an RPC that probes a node's lsnode version. It succeeds if that version can store how far
+	// change data capture has sent its changes.
 	methodSent    = "cluster.sent"
 	methodRemoved = "cluster.removed" // sent by the leader to notify a node that it was removed
 )
@@ -52,8 +52,9 @@ func (c *Cluster) registerVoterHandlers() {
 				return renewResponse{}, err
 			}
 			c.contacts.Hear(from, time.Now())
-			// If this lease request comes from the current primary, remember having seen that primary at work.
-			// The request could also come from a node that is not promoted yet.
+			// Record that this process has renewed the current primary's lease. After a failover, it then need
+			// not wait for that primary to return; see awaitLastPrimary. Candidates also request leases, and
+			// those requests do not count.
 			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch {
 				c.contacts.Follow(was)
 			}

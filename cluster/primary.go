@@ -40,8 +40,9 @@ type primary struct {
 	raftTerm uint64
 	keeper   *promise.Keeper
 	timing   *adaptive.Term
-	stopped  time.Time // when writes stopped on the previous primary; zero if unknown
-	chosen   bool      // the previous primary chose this node in a switchover
+	// The stopped field estimates when writes stopped on the previous primary. It is zero if unknown.
+	stopped  time.Time
+	chosen   bool // the previous primary chose this node in a switchover
 	switches chan *switchRequest
 
 	voters       *reconfig.Voters
@@ -71,8 +72,9 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	ctx, finish := context.WithCancelCause(ctx)
 	t.voters.Within(ctx)
 	t.finish = finish
-	// Give RunPrimary its own context, so that its cancellation can be delayed while a voter is being added. On
-	// cancellation, RunPrimary checks whether this node is the only voter, and the answer must be final.
+	// When canceled, RunPrimary leaves the databases writable if this node is the only voter. No voter may be
+	// added after that decision. Give RunPrimary its own context, so that its cancellation can wait for any
+	// such addition to finish.
 	dataCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup
@@ -82,9 +84,9 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 			t.c.adaptive.Deposed(delay)
 		}
 		if t.c.SoleVoter() {
-			// A sole voter leaves its databases writable when it steps down. If another voter is just being
-			// added, that could result in two writers. Settle blocks until any such change is complete, and no
-			// new change can start now that ctx is done.
+			// A sole voter leaves its databases writable when it steps down, so a voter that is added
+			// afterwards could become a second writer. Wait for any addition in progress, so that RunPrimary
+			// sees the new voter. No further addition can start, because ctx is done.
 			defer t.voters.Settle()()
 		}
 		end(context.Cause(ctx))
@@ -163,8 +165,9 @@ func (t *primary) handover(ctx context.Context, s *switchRequest) error {
 	return nil
 }
 
-// GoBeyond implements [joining.Primary]. It makes this primary step down, and ensures that the next primary's
-// epoch exceeds the given one. On success it returns ErrNoPrimary, since the cluster now has no primary.
+// GoBeyond implements [joining.Primary]. It is needed when a joining node or the archive has seen a higher
+// epoch than this primary's. It makes this primary step down, and ensures that the next primary's epoch exceeds
+// the given one. It never returns nil: success is reported as ErrNoPrimary.
 func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	if _, err := t.c.Apply(ctx, state.Command{RaiseEpoch: &state.RaiseEpoch{Floor: epoch}}); err != nil {
 		return err
@@ -178,8 +181,8 @@ func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 // GoBeyond makes this primary step down, and ensures that the next primary's epoch exceeds the given one. On
 // other nodes it has no effect. It never returns nil: on success it returns ErrNoPrimary.
 //
-// The archiver calls it on finding that the archive has seen a higher epoch. That can happen if "lsnode
-// recover" briefly turned a node into a separate cluster.
+// The archiver calls it if the archive records a higher epoch than this primary's. For example, a node may have
+// written that epoch while "lsnode recover" had briefly made it a separate cluster.
 func (c *Cluster) GoBeyond(ctx context.Context, epoch uint64) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -194,8 +197,8 @@ func (t *primary) Epoch() uint64 { return t.epoch }
 // Voters implements [joining.Primary].
 func (t *primary) Voters() *reconfig.Voters { return t.voters }
 
-// primaries implements [joining.Primaries]. It tells the membership code whether this node is primary, and when
-// this node last heard from a primary.
+// The primaries type implements [joining.Primaries]. It tells the membership code whether this node is primary,
+// and when this node last heard from a primary.
 type primaries struct{ c *Cluster }
 
 // Current returns this node's term as primary, or ErrNoPrimary. It implements [joining.Primaries].

@@ -24,8 +24,8 @@ func TestRecoveredBesideAMajority(t *testing.T) {
 	if err := errors.Join(r.GoOnAlone(0), r.Close()); err != nil {
 		t.Fatal(err)
 	}
-	// The test fails if two nodes write at once, but the recovered node will briefly be primary of a separate
-	// cluster. Give it its own checker for that rule.
+	// The shared referee fails the test if two nodes write at once. The recovered node will briefly be primary
+	// of a separate cluster, so give that node its own referee.
 	alone.referee = newReferee(t)
 	alone.start()
 	w.eventually("it hears of the others", func() bool {

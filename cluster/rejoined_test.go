@@ -2,9 +2,9 @@ package cluster_test
 
 import "testing"
 
-// A new node must follow a leader that was once excluded from the cluster. In this test, "lsnode recover"
-// excludes two nodes, they rejoin, and one of them becomes leader. A new node then starts from an old Raft
-// snapshot, which still lists that leader as excluded.
+// Nodes normally refuse Raft connections from members that "lsnode recover" has excluded. In this test, two
+// excluded nodes rejoin, and one becomes leader. A new node then starts from an old Raft snapshot that still
+// lists this leader as excluded. The new node must follow the leader anyway.
 func TestNewNodeFollowsRejoinedLeader(t *testing.T) {
 	t.Parallel()
 	w, recovered, old := splitByRecovery(t, nil)

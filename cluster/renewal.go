@@ -37,8 +37,8 @@ func (c *Cluster) openVoter() (err error) {
 	if c.voter, err = promise.OpenVoter(c.config.DataDir, c.config.Timing.Timing); err != nil {
 		return err
 	}
-	// The lease duration adapts to network delays, and this node does not know the cluster's current setting
-	// yet. Start with the duration saved on disk.
+	// The cluster adapts its lease duration to network delays, and this node does not know the current value
+	// yet. Until it does, base its timeouts on the maximum lease duration that it has saved on disk.
 	c.AdoptLease(c.voter.Record())
 	c.adaptive = adaptive.New(c.Member, adaptive.Config{Timing: c.config.Timing, Quiet: c.config.TimingQuiet,
 		Voter: c.voter, Logger: c.logger})
@@ -54,13 +54,14 @@ func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 	return k
 }
 
-// renew returns a function that asks a given node to renew this primary's lease. For a node that is configured
-// not to vote, and is not a voter now, the function fails without sending a request. There may be many such
-// nodes.
+// renew returns a function that asks a given node to renew this primary's lease. Non-voting read replicas can
+// be numerous, so the function fails for them without sending a request. A node that is configured as such a
+// replica is still asked as long as Raft lists it as a voter.
 func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
-		// Do not request a longer lease than this node would wait out after a restart. Otherwise it could help
-		// elect a new primary while its own old lease is still valid.
+		// After a restart, this node waits a saved maximum duration for old leases to expire. Do not request a
+		// longer lease. Otherwise this node could restart and help elect a new primary while its own old lease
+		// is still valid.
 		length = c.voter.Limit(length)
 		switch {
 		case node == c.Self():
@@ -78,8 +79,8 @@ func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 }
 
 // grant handles a primary's request to renew its lease, and returns the duration granted. If the request
-// exceeds this voter's limits, grant shortens the lease. An older primary would not notice the shortening, so
-// it gets an error instead.
+// exceeds this voter's limits, grant shortens the lease. Older versions of lsnode would not notice the
+// shortening, so they get an error instead.
 func (c *Cluster) grant(r renewRequest) (time.Duration, error) {
 	longest := c.config.Timing.At(lease.LevelWAN).Lease
 	if r.Lease > longest && !r.Shorter {

@@ -7,14 +7,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// TestGrant checks that a voter shortens a requested lease that exceeds the voter's limits. An older primary
-// would not notice the shortening, so it must get an error instead.
+// TestGrant checks how a voter handles a request for a longer lease than it allows. It must grant a shorter
+// lease. If the request comes from an older version of lsnode, which would not notice the shortening, it must
+// return an error.
 func TestGrant(t *testing.T) {
 	short, long := lease.LevelLAN.Timing().Lease, lease.LevelWAN.Timing().Lease
 	for _, test := range []struct {
 		timing Timing
-		// recorded is the lease that the voter must grant after it has had a chance to save a longer maximum
-		// lease to disk.
+		// The recorded field is the expected lease duration in the second round, after StoreRecord has had a
+		// chance to raise the voter's limit.
 		recorded time.Duration
 	}{{TimingAuto(), long}, {TimingLAN(), short}} {
 		c, err := Open(t.Context(), Config{DataDir: t.TempDir(), Name: "n1", Timing: test.timing})

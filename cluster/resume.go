@@ -11,13 +11,14 @@ import (
 // [state.ResumeDatabase] command.
 const methodResume = "cluster.resume"
 
-// ResumeDatabase records in Raft the position at which this primary took over a database that its election did
-// not cover. Call it before first writing to the database's transaction log. It does nothing unless
+// An election normally records in Raft the position at which the new primary takes over each database.
+// ResumeDatabase adds that position for a database that was left out, for example because it was unregistered
+// then. Call it before first writing to the database's transaction log. It does nothing unless
 // [state.Line.Resumable] accepts the position.
 //
 // Older versions exit on reading this Raft entry, so it is skipped unless every member supports it. Without the
-// entry, the database's earlier commits later look as if a failover had discarded them. At worst, a replica
-// that misses this primary's whole term quarantines them needlessly.
+// entry, the database's earlier commits look as if a failover had discarded them. At worst, a replica that is
+// offline for this primary's whole term then moves those commits to quarantine needlessly.
 func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64, from state.Position) error {
 	if !c.State().Line().Resumable(name, epoch, from) {
 		return nil

@@ -292,7 +292,8 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 // afterTerm helps another node take over once this node has stopped being primary. Normally it tells the voters
 // that writes have stopped, so that they need not wait out the lease, and passes on Raft leadership.
 //
-// A non-nil err means that the databases may still be writable, so the voters are not told.
+// The caller passes a non-nil err argument if the databases may still be writable. The voters are then not
+// told.
 func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchRequest, err error) error {
 	target := ""
 	if switched != nil {
@@ -300,7 +301,7 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 	}
 	if err != nil {
 		// The databases may still be writable, so no new primary may start until the lease expires. Make this
-		// node's voter wait that long. The other voters do so by default.
+		// node withhold its support from candidates until then. The other voters do so by default.
 		c.voter.Deposed()
 	} else {
 		last := succession.TermEnd{Reason: state.CauseFenced}
@@ -317,11 +318,13 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 		}
 		return errors.Join(err, transferErr)
 	}
-	// If this node lost Raft leadership but has already won it back, keep it. Passing leadership on could pick
-	// a node that is far behind.
+	// A former primary normally transfers Raft leadership below, so that another node takes over. Skip that if
+	// this node lost leadership but has already won it back, because the transfer could pick a node that is far
+	// behind.
 	reelected := errors.Is(context.Cause(ctx), errLeadershipLost)
-	// Pass on Raft leadership, but not if an operator has abandoned this cluster by running "lsnode recover"
-	// elsewhere. The next leader might not know that, and would become a second primary.
+	// Transfer Raft leadership, so that another node becomes primary. Skip that if an operator has replaced
+	// this cluster by running "lsnode recover" elsewhere. The next leader might be unaware of the replacement,
+	// and would become a second primary.
 	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 && !c.joining.Replaced() {
 		if transferErr := c.transfer(context.WithoutCancel(ctx), ""); transferErr != nil {
 			c.logger.Info("keep leading", "reason", transferErr)

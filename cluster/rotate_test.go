@@ -330,9 +330,9 @@ func TestLeftBehind(t *testing.T) {
 	w.eventually("it follows", func() bool { return away.c.Role() == cluster.RoleFollower && !away.c.Refused() })
 }
 
-// confirmArchive stands in for the archiver until ctx is done. A token rotation waits for the archive to be
-// updated for the new token, and confirmArchive reports that work as done. In the given phase, it first waits
-// for the channel to be closed.
+// confirmArchive stands in for the archiver until ctx is done. Some phases of a token rotation wait for the
+// archive to be updated, and confirmArchive reports each update as done. It stalls the phase given by held
+// until the release channel is closed.
 func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.RotationPhase, release <-chan struct{}) {
 	for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 		r := c.State().Rotation()
@@ -364,8 +364,8 @@ func TestRotationSurvivesKills(t *testing.T) {
 			victim = third
 		}
 		// Stall the token rotation in the phase under test, so that a node can be killed during that phase.
-		// Stopping a node stalls the first phase. For the later phases, the test delays a confirmation that
-		// they wait for.
+		// Stopping a node stalls the first phase. The later phases wait for an archive update, so
+		// confirmArchive stalls them.
 		if phase == state.RotationAccept {
 			third.kill()
 		}

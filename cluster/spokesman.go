@@ -8,8 +8,8 @@ import (
 // Peer is a node's ID and address, for use by another process on a member's host.
 type Peer = succession.Peer
 
-// Peers returns the other voting hosts whose addresses are known. If this node dies or hangs, its guard process
-// tells those hosts that writes have stopped.
+// Peers returns the other voting hosts whose addresses are known. The list is for the guard, a helper process
+// that stops writes if this node dies or hangs. The guard then notifies these hosts.
 func (c *Cluster) Peers() []Peer {
 	var peers []Peer
 	for _, id := range c.VotingHosts() {
@@ -20,12 +20,14 @@ func (c *Cluster) Peers() []Peer {
 	return peers
 }
 
-// Spokesman is the RPC client with which a node's guard process tells the voters that the dead or hung node has
-// stopped writing. It does not listen on a port.
+// Spokesman is the RPC client of the guard, a helper process that stops a node's writes if lsnode dies or
+// hangs. The guard uses the client to tell the voters that writes have stopped. A Spokesman does not listen on
+// a port.
 type Spokesman = succession.Spokesman
 
-// NewSpokesman returns the RPC client with which the guard process reports that the given node has stopped
-// writing. Pass the cluster token from that node's data directory.
+// NewSpokesman returns an RPC client for telling the voters that the given node has stopped writing. The node's
+// guard process uses the client if lsnode dies or hangs. Pass the cluster token from that node's data
+// directory.
 func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
 	return succession.NewSpokesman(token, node)
 }

@@ -20,8 +20,8 @@ func TestSuccession(t *testing.T) {
 	began := time.Now()
 	next := w.primary()
 	t.Logf("%s is primary after %v", next.name, time.Since(began))
-	// Check the log instead of the elapsed time: on a busy machine the election can fail and be repeated by
-	// Raft.
+	// Check the nodes' log output for proof that the primary's silence triggered an election. The elapsed time
+	// is unreliable: on a busy machine, that election can fail and be repeated by Raft.
 	if !slices.ContainsFunc(w.others(nil), func(n *node) bool { return n.log.Contains("no majority is in contact with the primary") }) {
 		t.Error("nobody has stood for election because of the silence")
 	}

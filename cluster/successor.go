@@ -43,10 +43,10 @@ func (s *successorSearch) merit(node string) promote.Merit {
 }
 
 // choose returns the target of a switchover. If the caller names a target, choose only validates it. Otherwise
-// it picks the best node that can take over.
+// it picks the highest-ranked node that can take over. Nodes rank by free disk space, then by priority.
 //
-// Right after an election, the best node may seem to lag only because it has not reported yet. With waitForBest
-// set, choose fails rather than pass over a better node that lags, so that the caller can retry.
+// Right after an election, a node may seem to lag only because it has not reported yet. If waitForBest is set
+// and a higher-ranked node lags, choose fails, so that the caller can retry.
 func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error) {
 	c := s.term.c
 	voters := c.VotingHosts()

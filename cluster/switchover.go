@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// preferredWait is how long, in addition to one lease duration, a switchover without a target waits for the
-// best-ranked voter to catch up. Writes continue meanwhile.
+// If a switchover names no target, it prefers a voter with free disk space and a high priority. It waits up to
+// one lease duration plus preferredWait for that voter to catch up. Writes continue meanwhile.
 const preferredWait = 2 * time.Second
 
 // Switchover makes another voter primary without losing a commit. The to argument is the target's name or ID.
@@ -26,9 +26,9 @@ func (c *Cluster) Switchover(ctx context.Context, to string) error {
 	return c.requestSwitchover(ctx, to, c.switchover)
 }
 
-// StepDown is [Cluster.Switchover] to the best voter, for a primary that is about to stop or leave the cluster.
-// Unlike Switchover, it accepts a voter whose disk is full even if this primary has free space. It still
-// prefers an eligible voter with free space.
+// StepDown hands the primary role to the best voter, because this primary is about to stop or leave the
+// cluster. It prefers a voter with free disk space. Unlike [Cluster.Switchover], it falls back on a voter with
+// a full disk even if this primary has free space.
 func (c *Cluster) StepDown(ctx context.Context) error {
 	return c.requestSwitchover(ctx, "", func(ctx context.Context, _ member.IDRequest) (member.Empty, error) {
 		return c.switchTo(ctx, "", true)

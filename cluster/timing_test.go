@@ -26,8 +26,8 @@ func newStallable(t *testing.T, quiet time.Duration) *stallable {
 	configure := func(c *cluster.Config) {
 		c.TimingQuiet = quiet
 		c.LeaseTiming = func(epoch uint64, deadline time.Duration, timing lease.Timing) {
-			// In production, the guard process stops a stalled primary's writes at the lease deadline. Make the
-			// test likewise treat those writes as stopped at the deadline.
+			// In production, a separate guard process stops a stalled primary's writes at the lease deadline.
+			// Pass the deadline to the referee, so that its check for concurrent writers assumes the same.
 			w.referee.guard(epoch, deadline)
 			w.margin.Store(max(w.margin.Load(), int64(timing.Margin)))
 			// Sleeping here delays lease renewals, because this callback runs with the promise.Keeper locked.
@@ -51,9 +51,9 @@ func (w *stallable) changed(cause state.TimingCause) bool {
 	})
 }
 
-// stallUntil delays the primary's lease renewals by the given length, once per interval, to provoke a longer
-// lease. It starts no further delay once the lease has grown. It returns when every node has recorded a timing
-// change with the given cause.
+// Adaptive timing lengthens the lease when renewals are late. stallUntil provokes that: once per interval, it
+// delays a renewal by the given length, until the lease has grown. It returns when every node has recorded a
+// timing change with the given cause.
 func (w *stallable) stallUntil(cause state.TimingCause, length, interval time.Duration) {
 	var last time.Time
 	w.eventually("a change of level because of "+string(cause), func() bool {

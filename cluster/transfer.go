@@ -8,8 +8,8 @@ import (
 // TransferPrimary is like [Cluster.Switchover] to the node with the given ID, but also works if this primary is
 // the only voter, as is common with two hosts. In that case it first makes the target a voter.
 //
-// A cluster with two voters stops if either one fails. Unless a third voter is available, the new primary
-// therefore later becomes the only voter.
+// That leaves two voters, and the failure of either would stop the cluster. Unless a third voter is available,
+// the new primary therefore later makes the old primary a non-voter.
 func (c *Cluster) TransferPrimary(ctx context.Context, id string) error {
 	if !c.SoleVoter() {
 		return c.Switchover(ctx, id)

@@ -86,8 +86,8 @@ func TestCommandOfLaterVersion(t *testing.T) {
 	}
 }
 
-// TestEmptyCommandIsSkipped checks that an empty command is skipped. An old leader writes one when it is
-// asked to propose a command of an unknown kind.
+// TestEmptyCommandIsSkipped checks that an empty command in the Raft log is skipped. An older version of lsnode
+// writes one when it is asked to propose a command that it does not know.
 func TestEmptyCommandIsSkipped(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

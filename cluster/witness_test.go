@@ -103,8 +103,8 @@ func TestWitnessIsRefused(t *testing.T) {
 	w.awaitVoters(3)
 }
 
-// TestWitnessStandsBy checks that a witness, which stores no databases, votes when the cluster has two hosts
-// with databases. It must not vote when the cluster has one or three such hosts.
+// A witness stores no databases and exists to break ties. TestWitnessStandsBy checks that it votes when two
+// hosts have databases, but not when one or three do.
 func TestWitnessStandsBy(t *testing.T) {
 	t.Parallel()
 	w, first, _, witness := startTwoWithWitness(t, stableTiming)

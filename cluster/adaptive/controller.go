@@ -29,8 +29,8 @@ type Controller struct {
 	member  *member.Member
 	config  Config
 	started time.Duration
-	// The stalls channel holds at most one pending report to the Raft leader that a late lease renewal cost
-	// this node the primary role.
+	// The stalls channel queues at most one report for the Raft leader. A report says that this node lost the
+	// primary role because a lease renewal was late.
 	stalls chan stall
 
 	mu          sync.Mutex         // held while the leader decides whether to change the cluster's lease timing
@@ -54,8 +54,9 @@ func (c *Controller) RegisterHandlers() {
 }
 
 // Run applies the cluster's timing level, a preset of lease and Raft timeouts, to this node until ctx is done.
-// It also sends the reports that [Controller.Deposed] queues. They tell the Raft leader that this node lost the
-// primary role while lease renewals were late, so that the leader can lengthen the lease.
+//
+// If this node loses the primary role during a late lease renewal, [Controller.Deposed] queues a report. Run
+// sends the report to the Raft leader, which may then lengthen the lease.
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -67,8 +68,9 @@ func (c *Controller) Run(ctx context.Context) {
 		changed := c.member.Changed()
 		if timing := c.member.Timing(); timing != applied {
 			applied = timing
-			// Call Limit only for its side effect: it starts saving the new lease duration to disk. This node
-			// cannot grant a longer lease until that is done, so start before the primary asks for one.
+			// A voter saves its maximum lease duration to disk, so that after a restart it can wait out the
+			// leases it granted. Calling Limit starts saving the new duration now, before the primary requests
+			// a longer lease.
 			c.config.Voter.Limit(timing.Lease)
 			if err := c.member.RetimeRaft(); err != nil {
 				c.config.Logger.Error("apply timing level", "timing", timing.Level(), "error", err)

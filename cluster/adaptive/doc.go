@@ -6,10 +6,10 @@
 // The primary, which is also the Raft leader, measures its lease renewals and changes the level. A late renewal
 // can cost the primary its role. The former primary then reports the delay to the new Raft leader.
 //
-// Before a change, the leader asks all members for their timing settings. If a member runs an older version,
-// the level stays as it is, because that member would exit on reading the change. If a voter was started with a
-// fixed --timing value, that value decides the level.
+// Before a change, the leader asks all members for their timing settings. Older versions of lsnode exit on
+// reading a change of level, so the level stays the same while any member runs one. If a voter was started with
+// a fixed --timing value, that value decides the level.
 //
-// Package lease holds the rules for choosing a level. Safety does not depend on this package: a node that
-// learns of a change late, or never, only grants or requests a lease of another length.
+// Package lease holds the rules for choosing a level. Safety does not depend on this package. A node that
+// misses a change merely keeps using the old lease duration.
 package adaptive

@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// setting is a member's configured timing. The leader requests it by RPC. It is not stored with the member's
-// entry in the Raft state, because a leader of an older version would drop it from that entry.
+// A setting describes a member's --timing flag, which controls the lease duration. The leader requests it by
+// RPC. It is not stored in the member's entry in the Raft state, because a leader running an older version
+// would drop it.
 type setting struct {
 	Auto   bool          `json:"auto"`
 	Lease  time.Duration `json:"lease"`
@@ -58,11 +59,12 @@ func (c *Controller) pollLocked(ctx context.Context) {
 	}
 }
 
-// decide returns how the cluster's lease duration should change, or nil if it should not. The caller may
-// propose a change. An error explains why no change is possible now.
+// decide returns how the cluster's lease duration should change, or nil if it should not. The wanted argument
+// is the caller's proposal, and may be nil. An error explains why no change is possible now.
 //
-// A member's fixed --timing value overrides the proposal, unless that member is configured not to vote. Among
-// several fixed values the shortest wins, because no voter grants a longer lease than its own setting.
+// A member's fixed --timing value overrides the proposal. Among several fixed values the shortest wins, because
+// no voter grants a longer lease than its own setting. The fixed values of members configured not to vote are
+// ignored.
 func decide(s *state.State, settings map[string]setting, wanted *state.TimingChange) (*state.TimingChange, error) {
 	var (
 		newest, recorded = s.Timing()
@@ -88,8 +90,9 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	}
 	level := lease.LevelOf(settings[explicit.ID].Lease)
 	switch {
-	// Old versions exit on reading a Raft entry that changes the lease duration. Before the first such entry,
-	// every member must therefore have responded. After it, old versions can no longer join.
+	// Old versions of lsnode exit on reading a Raft entry that changes the lease duration. A member that has
+	// not reported its settings could be running one, so the first such entry must wait. After that entry, old
+	// versions can no longer join.
 	case unknown != nil && !recorded:
 		return nil, unknown
 	case explicit.ID != "" && (!recorded && !anyAuto || newest.Fixed && newest.Level == level):
@@ -97,8 +100,8 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	case explicit.ID != "":
 		return &state.TimingChange{Level: level, Fixed: true, Cause: state.TimingSetting,
 			Reason: fmt.Sprintf("%s runs with --timing %s", explicit.Name, level)}, nil
-	// A member's fixed --timing value has locked the lease duration. Do not unlock it while some member has not
-	// responded, because that member may still use the flag.
+	// The lease duration is locked because a member ran with a fixed --timing value. Keep it locked until every
+	// member has reported its settings, because a silent member may still use that value.
 	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:
@@ -108,9 +111,9 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	return wanted, nil
 }
 
-// changeLocked commits a new lease duration for the cluster if [decide] calls for one. The caller may propose a
-// change, together with the level that it believes is current. If that level is outdated, the proposal is
-// ignored.
+// changeLocked commits a new timing level, a preset of lease and Raft timeouts, if [decide] calls for one. The
+// wanted argument is an optional proposal. It is ignored unless the cluster is still at the level given by the
+// from argument.
 func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted *state.TimingChange) error {
 	s := c.member.State()
 	was := c.level()
@@ -135,8 +138,8 @@ func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted 
 	return nil
 }
 
-// level returns the cluster's timing level, which is its current lease duration preset. This node's own level
-// can differ if it runs with an explicit --timing setting.
+// level returns the timing preset that the cluster currently uses: lan, medium or wan. This node's own preset
+// can differ if it runs with a fixed --timing value.
 func (c *Controller) level() lease.Level {
 	if newest, ok := c.member.State().Timing(); ok {
 		return newest.Level

@@ -17,7 +17,8 @@ import (
 // A stall is a former primary's report that it lost its role while waiting for a late lease renewal. The Raft
 // leader may respond by lengthening the lease.
 //
-// Reports are not saved to disk, because a longer lease does not help against crashes.
+// Reports are kept only in memory, so a crash discards them. That is intended: a longer lease would not have
+// helped a primary that crashed.
 type stall struct {
 	Name string `json:"name"` // the node's name
 	// Level is the timing level, a lease duration preset, that was in force when the primary lost its role.
@@ -28,9 +29,9 @@ type stall struct {
 	began time.Duration
 }
 
-// Deposed is called when this node has lost the primary role while waiting for a late lease renewal. If the
-// lease can still grow, it queues a report of the delay for the Raft leader. At most one report is queued at a
-// time.
+// Deposed is called when this node has lost the primary role while waiting for a late lease renewal. It queues
+// a report that asks the Raft leader to consider a longer lease duration. It does nothing if the duration is
+// fixed or at its maximum, or if a report is already queued.
 func (c *Controller) Deposed(delay time.Duration) {
 	level := c.member.Timing().Level()
 	if !c.config.Timing.Auto || level == lease.LevelWAN {
@@ -73,10 +74,11 @@ func (c *Controller) report(ctx context.Context, s stall) {
 	}
 }
 
-// raiseAfter runs on the Raft leader when a former primary reports that a late lease renewal cost it its role.
-// It proposes a higher timing level, and thus a longer lease, unless the level is already high enough. It
-// ignores the report unless a quorum of voters has been running since the delay began. A repeated report is
-// harmless.
+// raiseAfter runs on the Raft leader when a former primary reports losing its role to a late lease renewal. It
+// proposes a longer lease, unless the lease is already long enough. A repeated report is harmless.
+//
+// A quorum of voters must have been running since the delay began. Otherwise an outage explains the delay, and
+// the report is ignored.
 func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, error) {
 	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Empty{}, err
@@ -95,10 +97,11 @@ func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, err
 			s.Delay.Round(10*time.Millisecond))})
 }
 
-// quorumSurvived reports whether a quorum of the voters has been running for longer than the given duration. If
-// not, an outage explains a late lease renewal better than a slow network does.
+// quorumSurvived reports whether a quorum of the voters has an uptime greater than age. If not, an outage
+// explains a late lease renewal better than a slow network does.
 //
-// The archive and nodes of older versions report no uptime, and count as running.
+// Two kinds of voter report no uptime and count as running: nodes of older versions, and the tiebreaker that is
+// emulated in the archive.
 func quorumSurvived(voters []string, settings map[string]setting, age time.Duration) bool {
 	running := 0
 	for _, id := range voters {

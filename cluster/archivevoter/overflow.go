@@ -11,16 +11,16 @@ import (
 	"sync"
 )
 
-// overflow describes how an oversized [Record] is split across several objects in the archive, which happens
-// with thousands of databases. The Record's usual object then holds little more than the lease and a list of
-// the pieces.
+// The emulated voter's state, a [Record], includes recent commits and can outgrow one object when there are
+// thousands of databases. An overflow describes the pieces into which the Record is then split. The main object
+// holds little more than the primary's lease and a list of the pieces.
 //
 // The pieces are written first, so a change takes effect atomically when the list is written.
 type overflow struct {
 	objects []string // keys of the objects that hold the pieces of the encoded state, in order
 	textSum sum      // SHA-256 of the whole encoded state, before it is split into pieces
-	// contentSum is a SHA-256 of the stored data without the lease. If it is unchanged, as after a mere lease
-	// renewal, the data need not be uploaded again.
+	// contentSum is a SHA-256 of the Raft state and the commits in the pieces. A write that only renews the
+	// primary's lease leaves the sum unchanged, so the pieces need not be uploaded again.
 	contentSum sum
 }
 
@@ -45,9 +45,9 @@ func (r *Record) encodeOverflow(id string, key []byte) (text []byte, err error) 
 	return json.Marshal(f)
 }
 
-// putOverflow uploads a [Record] that is too large for one object in several pieces. It returns a small encoded
-// record that lists the pieces, for the caller to store. To keep lease renewals cheap, it reuses the existing
-// pieces if the Raft state and the commits are unchanged.
+// putOverflow splits an oversized [Record] into pieces and uploads them. It returns a small encoded record that
+// lists the pieces, for the caller to store. If the Raft state and the commits are unchanged, as after a mere
+// lease renewal, it reuses the existing pieces.
 func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) ([]byte, error) {
 	contentSum, err := next.contentSum()
 	if err != nil {
@@ -79,12 +79,13 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 	return next.encodeOverflow(r.id, r.key)
 }
 
-// contentPrefix starts the names of the objects into which an oversized [Record] is split. They are stored
-// under [Folder].
+// If the emulated voter's state is too large for one object, it is split into pieces under [Folder].
+// contentPrefix starts the name of each piece.
 const contentPrefix = "content-"
 
-// IsContent reports whether key names one of the objects into which this package splits the given voter's
-// oversized state. Cleanup code must leave such objects alone, because this package deletes them itself.
+// A voter's state is split into pieces if it is too large for one object. IsContent reports whether key names
+// such a piece for the voter with the given ID. Cleanup code must leave the pieces alone, because this package
+// deletes them itself.
 func IsContent(id, key string) bool {
 	name, ok := strings.CutPrefix(key, Folder(id)+contentPrefix)
 	return ok && !strings.Contains(name, "/")
@@ -126,8 +127,8 @@ func (r *register) loadOverflow(ctx context.Context, record *Record) error {
 func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte, err error) {
 	for _, key := range keys {
 		piece, _, err := st.Read(ctx, key)
-		// Do not wrap ErrAbsent. Only one of several objects is missing, but the caller would conclude that
-		// everything was deleted.
+		// Do not wrap ErrAbsent. Only one piece of the voter's state is missing, but the caller would conclude
+		// that the whole state was deleted.
 		if errors.Is(err, ErrAbsent) {
 			return nil, fmt.Errorf("overflow object %s is missing because the record was updated concurrently", key)
 		}
@@ -139,10 +140,11 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 	return text, nil
 }
 
-// Tails reads the archive voter's [Record] from the named object, and returns each database's commits that were
-// not archived yet. A restore uses them to recover the newest commits. Tails works without the encryption key
-// that only cluster members have. Each value is a [Tail.Open], which package voterlog decrypts with a separate
-// key.
+// Tails lets a restore recover the newest commits, which a primary saved in the voter's [Record] but had not
+// archived yet. It reads the Record from the named object, and returns those commits by database.
+//
+// Tails does not need the Record's encryption key, which only cluster members have. The returned values
+// ([Tail.Open]) are encrypted separately, and package voterlog decrypts them.
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file

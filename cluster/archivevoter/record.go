@@ -21,8 +21,7 @@ func NewID() string { return Prefix + identity.NewID() }
 // Is reports whether id belongs to an archive voter.
 func Is(id string) bool { return strings.HasPrefix(id, Prefix) }
 
-// Key returns the name of the object in which the archive, acting as a Raft voter with the given ID, stores its
-// state.
+// Key returns the name of the archive object that holds the state of the emulated Raft voter with the given ID.
 func Key(id string) string { return id + ".json" }
 
 // Folder returns the key prefix for data that does not fit in a voter's main state object, such as large
@@ -38,13 +37,13 @@ type Record struct {
 	Raft   Raft
 	Held   Held
 
-	// overflow locates the separate objects that store the record's content if it is too large for one object.
-	// Otherwise it is nil.
+	// The overflow field is nil unless this Record is too large for one object. It then lists the objects that
+	// hold the pieces.
 	overflow *overflow
 }
 
-// Claim is a primary's lease as recorded in the archive. The lease may have expired. Claim is comparable, and
-// the zero value means no lease.
+// While its follower is unavailable, a primary renews its lease by writing a Claim to the archive. The lease in
+// a Claim may have expired. Claim is comparable, and the zero value means no lease.
 type Claim struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"`
@@ -94,14 +93,15 @@ func (r Raft) Last() (index, term uint64) {
 // two-host cluster stores them with the archive voter when its follower is unavailable.
 type Held map[string]Tail
 
-// Tail holds the transactions of one database that are not archived yet. The Archived field is the last
-// archived position, and the Parts field lists the transactions after it, in order.
+// A Tail describes the end of one database's transaction log that is not archived yet. The Archived field is
+// the last archived position. The Parts field lists the later transactions in order, either inline or by
+// reference.
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
-	// The Open field is a copy of this database's commits that are not archived yet, for a restore after all
-	// hosts are lost. The other fields are then unreadable, because only the hosts have their encryption key.
-	// Package voterlog defines the format.
+	// The Open field is a second copy of this Tail's commits, encrypted with a different key. Only the hosts
+	// can decrypt the other fields, so a restore uses this copy if all hosts are lost. Package voterlog defines
+	// the format.
 	Open []byte `json:"-"`
 }
 
@@ -113,13 +113,13 @@ type Part struct {
 	// Size is the length in bytes of the archive object that holds the transactions. It is 0 if they are stored
 	// inline.
 	Size int64 `json:"size,omitempty"`
-	// Copy names a duplicate of the object, encrypted with a different key. It allows a restore after all hosts
-	// are lost, since only they have the original's key.
+	// The Copy field names a second archive object with the same transactions, encrypted with a different key.
+	// Only the hosts can decrypt the first object, so a restore uses the second if all hosts are lost.
 	Copy string `json:"copy,omitempty"`
 }
 
-// End returns the position after the last transaction in t. If t holds no transactions, End returns the last
-// archived position.
+// End returns the database's position after the last transaction in t.Parts. If there are no parts, it returns
+// t.Archived, the position at which they would start.
 func (t Tail) End() state.Position {
 	if n := len(t.Parts); n > 0 {
 		return t.Parts[n-1].To
@@ -138,26 +138,27 @@ func (h Held) Positions() map[string]state.Position {
 
 // Format versions of a stored [Record]. Version 1 is a single object. Version 2 spans several objects.
 //
-// Older binaries cannot read version 2, so it is used only for data above maxRecord bytes, which they never
-// supported.
+// Older binaries cannot read version 2. It is therefore used only for records above maxRecord bytes, a size
+// that those binaries never supported.
 const (
 	recordVersion   = 1
 	overflowVersion = 2
 )
 
-// file is the JSON format in which the archive voter's [Record] is stored. The Lease field is not encrypted, so
-// that operators can read it.
+// A file is the JSON form of a [Record], as stored in the archive. The Lease field is not encrypted, so that
+// operators can read it.
 type file struct {
 	Version int    `json:"version"`
 	Number  uint64 `json:"number"`
 	Write   string `json:"write"`
 	Lease   *Claim `json:"lease,omitempty"`
-	// Tails holds a second copy of each database's commits that are not archived yet ([Tail.Open]). It allows a
-	// restore after all hosts are lost, because only the hosts can decrypt the Sealed field.
+	// Tails holds a second copy of each database's commits that are not archived yet ([Tail.Open]). The first
+	// copy is in the Sealed field, which only the hosts can decrypt. A restore uses the second copy if all
+	// hosts are lost.
 	Tails  map[string][]byte `json:"tails,omitempty"`
 	Sealed []byte            `json:"sealed"`
-	// If the data is too large for one object, it is split, and the Beside field lists the objects that hold
-	// the pieces, in order.
+	// A [Record] that is too large for one object is split into pieces. The Beside field lists the objects that
+	// hold the pieces, in order.
 	Beside []string `json:"beside,omitempty"`
 }
 

@@ -31,7 +31,7 @@ var (
 	ErrChanged = errors.New("object was modified concurrently")
 )
 
-// ErrLost means that the archive voter's stored state, its [Record], was deleted or rolled back. The voter
+// ErrLost means that the object holding the emulated Raft voter's state was deleted or rolled back. The voter
 // could now vote twice in one term, so it must be replaced by a voter with a new ID.
 var ErrLost = errors.New("the archive voter record was deleted or replaced with an older version")
 
@@ -40,8 +40,8 @@ var ErrLost = errors.New("the archive voter record was deleted or replaced with 
 var ErrCopy = errors.New("the other host sees a different archive voter record, so it uses a different store, " +
 	"possibly a copy of this one")
 
-// register reads, caches and updates the archive voter's state (a [Record]), which is one object in the
-// archive. Updates use compare-and-swap. Only one goroutine may use a register at a time.
+// A register provides cached access to a [Record], the object in the archive that holds the emulated Raft
+// voter's state. Updates use compare-and-swap. Only one goroutine may use a register at a time.
 type register struct {
 	store  Store
 	id     string
@@ -53,13 +53,14 @@ type register struct {
 	version     string
 	cacheValid  bool          // false if the voter's state must be read from the store again
 	confirmedAt time.Duration // when a read or write last showed that the cached state is current
-	// seen identifies the newest version of the voter's [Record] that this host has seen, so that a rollback
-	// can be detected. Only its Number and Write fields are set.
+	// The seen field holds the sequence number and write ID of the newest [Record] that this host has seen.
+	// They let the host detect that the stored object was replaced with an older version.
 	seen Record
 	// claimSeenAt is when this host first saw the primary's latest lease renewal. This host counts the lease
 	// duration from that time.
 	claimSeenAt time.Duration
-	// The rival field tracks whether the other host has just won an election and needs time to become primary.
+	// The rival field tracks whether the cluster's other host was just elected Raft leader. If so, this host
+	// backs off from elections, so that the winner can become primary.
 	rival       Rival
 	lastWriteID string // random ID of this host's last attempt to write the voter's state
 	lost        error
@@ -72,16 +73,17 @@ const (
 	// retryDelay is the wait before a failed store request is retried. It does not apply to a write that fails
 	// because of a version conflict or a rate limit.
 	retryDelay = 50 * time.Millisecond
-	// maxRereads is how many times a read is retried if the voter's [Record] is missing or has gone back to an
-	// older version. After that, the Record counts as lost.
+	// maxRereads is how many times a read is retried if the store returns no [Record], or an older one than
+	// this host has already seen. After that, the Record counts as lost.
 	maxRereads = 3
 )
 
-// update runs a read-modify-write cycle on the archive voter's [Record]. It reads the record from the store
-// unless the cache is valid, and passes the record to the decide callback. If the callback's verdict is Write,
-// update stores the callback's result by compare-and-swap. It makes up to maxAttempts attempts.
+// update runs a read-modify-write cycle on the stored [Record]. It reads the record unless the cache is valid,
+// and passes the record to the decide callback. If the callback's verdict is Write, update stores the
+// callback's result by compare-and-swap. It makes up to maxAttempts attempts.
 //
-// It returns the record on which the decision was based and, if it wrote, the time at which the write was sent.
+// It returns the record on which the decision was based. If it wrote, it also returns the write's send time,
+// from which a lease renewal counts.
 func (r *register) update(ctx context.Context,
 	decide func(*Record) (*Record, Verdict)) (old *Record, sent time.Duration, _ Verdict, err error) {
 	var writeID string // ID of the last failed write, which may have taken effect anyway
@@ -101,8 +103,8 @@ func (r *register) update(ctx context.Context,
 			}
 		}
 		next, verdict := decide(r.record)
-		// The store's rate limit may force this write to wait. If it did wait, compute the new state again, so
-		// that the write includes any log entries and commits that arrived meanwhile.
+		// Wait if the store's rate limit requires it. After a wait, call decide again, so that the record to be
+		// written includes any changes that arrived meanwhile.
 		if verdict == Write && r.throttle.Await(ctx, r.now) {
 			next, verdict = decide(r.record)
 		}
@@ -140,8 +142,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// write replaces the voter's stored [Record] by compare-and-swap. It fails if the Record has changed since this
-// host last read or wrote it.
+// write replaces the [Record] in the object store by compare-and-swap. It fails if the object has changed since
+// this register last read or wrote it.
 //
 // A failed write may still have taken effect. To find out, reread the Record and compare its Write field with
 // the returned ID.
@@ -201,11 +203,11 @@ func (r *register) read(ctx context.Context) error {
 	}
 }
 
-// follows reports whether a freshly read [Record] is at least as new as every version that this host has seen.
-// If not, the store was rolled back.
+// The follows method reports whether a freshly read [Record] is at least as new as every version that this host
+// has seen. If not, the store was rolled back.
 //
-// Versions with the same sequence number must also have the same random write ID. After a restart, this host
-// remembers only the number.
+// If the sequence numbers are equal, the random write IDs must match too. That check is skipped right after a
+// restart, when this host remembers only the number.
 func (r *register) follows(record *Record) bool {
 	return record.Number > r.seen.Number || record.Number == r.seen.Number &&
 		(r.seen.Write == "" || record.Write == r.seen.Write)
@@ -225,8 +227,9 @@ func (r *register) get(ctx context.Context) (_ *Record, version string, err erro
 	return record, version, err
 }
 
-// observe caches a [Record] that this host has just read or written. If the Record shows a lease renewal, the
-// countdown to the lease's expiry restarts. The boolean argument is true if this host wrote the Record.
+// observe caches a [Record] that this host has just read or written. If the primary's lease in the Record has
+// changed, the countdown to its expiry restarts. The own argument is true if this host wrote the Record, and
+// keeps the host from backing off after its own election.
 func (r *register) observe(record *Record, version string, own bool) {
 	now := r.now()
 	r.rival.See(record, own, now, r.timing)

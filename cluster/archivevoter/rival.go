@@ -11,23 +11,23 @@ type Rival struct {
 	observedAt time.Duration // when this host last read or wrote the archive voter's state
 	voteTerm   uint64        // Raft term in which the archive last voted, as far as this host knows
 	epoch      uint64        // highest epoch in which a primary was seen to hold the lease
-	// rounds counts the elections that the other host has won without becoming primary yet, up to maxRounds.
-	// With each one, this host backs off for longer.
+	// The rounds field counts the other host's Raft election wins since a new primary last acquired the lease,
+	// up to maxRounds. Each win lengthens the time for which this host stays out of elections.
 	rounds    int
 	electedAt time.Duration // when this host last noticed that the other host had won an election
 	pending   bool
 }
 
-// maxRounds caps the back-off that keeps two hosts from endlessly interrupting each other's elections. The
-// back-off grows by one step per election, up to this many steps.
+// When one host wins a Raft election, the other stays out of elections for a while. That pause grows by
+// Timing.Renewal with each win that produces no primary, up to maxRounds * Timing.Renewal.
 const maxRounds = 10
 
-// See detects that the other host has just won an election, so that this host backs off and lets it become
-// primary. Call See after each read or write of the archive voter's [Record]. The boolean argument is true if
-// this host wrote that Record.
+// The See method detects that the other host has just won a Raft election, so that this host backs off and lets
+// the winner become primary. Call it after each read or write of the stored [Record]. The own argument is true
+// if this host wrote the Record.
 //
-// A new vote counts only if the previous call was less than t.Lease ago. Otherwise the election could be long
-// past.
+// A new vote in the Record starts a back-off only if the previous call was less than t.Lease ago. Otherwise the
+// election could be long past.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
 	// A new primary holds the lease, so the election is over. Reset the back-off.
@@ -41,14 +41,15 @@ func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	o.seen, o.observedAt, o.voteTerm, o.epoch = true, now, r.Raft.VoteTerm, max(o.epoch, r.Lease.Epoch)
 }
 
-// AtWork reports whether the other host has recently won an election and should be given time to become
-// primary. That time grows with each election that produces no primary, up to a limit.
+// AtWork reports whether this host should stay out of elections because its peer was just elected Raft leader
+// and still needs time to become primary. The pause grows with each election that produces no primary, up to a
+// limit.
 func (o *Rival) AtWork(now time.Duration, t Timing) bool {
 	return o.pending && now-o.electedAt < time.Duration(o.rounds)*t.Renewal
 }
 
-// Vote is like [Record.Vote], but gives a host that has just won an election time to become primary. During
-// that time, it answers [Electing] instead of granting a new vote or pre-vote.
+// Vote is like [Record.Vote], but does not disrupt a newly elected Raft leader that is still becoming primary.
+// While [Rival.AtWork] is true, it answers [Electing] instead of granting a new vote or pre-vote.
 func (o *Rival) Vote(r *Record, c Candidate, claimActive bool, now time.Duration, t Timing) (*Record, Verdict) {
 	next, verdict := r.Vote(c, claimActive)
 	if o.AtWork(now, t) && (verdict == Write || c.Pre && verdict != Claimed) {

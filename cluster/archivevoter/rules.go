@@ -5,7 +5,7 @@ import "time"
 // Verdict is the voter's decision on a request.
 type Verdict int
 
-// The decisions that the archive, acting as a Raft voter, can make on a request from a host.
+// The possible outcomes when a host applies the emulated Raft voter's rules to a request.
 const (
 	// Write means yes, provided that the caller first stores the updated state in the archive.
 	Write    Verdict = iota
@@ -36,11 +36,11 @@ type Candidate struct {
 	Pre       bool // pre-vote: only asks whether the vote would be granted
 }
 
-// Stands reports whether the lease belongs to another host and must still be honored. The duration argument is
-// the time since its last observed renewal.
+// The Stands method reports whether the lease belongs to another host and must still be honored. The seen
+// argument is the time since the last observed renewal. The fenced argument is the highest epoch whose writes
+// are known to have stopped.
 //
-// A lease ends after t.Lease without a renewal. It also ends if its epoch is at most the fenced argument, the
-// highest epoch whose writes are known to have stopped.
+// A lease ends once seen >= t.Lease or c.Epoch <= fenced.
 func (c Claim) Stands(self string, fenced uint64, seen time.Duration, t Timing) bool {
 	return c.Node != "" && c.Node != self && c.Epoch > fenced && seen < t.Lease
 }
@@ -75,11 +75,11 @@ func (r *Record) Vote(c Candidate, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lead applies a Raft leader's write to a voter's state, and returns the new state without modifying r. It
+// Lead applies a Raft leader's write to the voter state r, and returns the new state without modifying r. It
 // rejects a leader whose term is outdated.
 //
-// The write replaces the voter's Raft log. It can also renew the primary's lease and replace the saved commits.
-// Pass zero values to leave those unchanged.
+// The write replaces the voter's Raft log. A nonzero claim argument also renews the primary's lease. A non-nil
+// held argument replaces r.Held, the commits that are not archived yet.
 func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	if r.Raft.Term > log.Term {
 		return nil, Higher
@@ -97,11 +97,11 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Ask decides whether a voter in state r supports a Raft leader's attempt to become primary. The voter refuses
-// if the leader's term is outdated, or if another host may still hold the lease.
+// Ask decides whether the emulated voter, whose state is r, supports a Raft leader's attempt to become primary.
+// The voter refuses if the leader's term is outdated, or if another host's lease may still be running.
 //
-// Agreeing shuts out earlier primaries: the voter adopts the leader's term and drops any lease from an earlier
-// epoch.
+// Otherwise the voter shuts out earlier primaries. It adopts the leader's term, and erases any leftover lease
+// from an earlier epoch.
 func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case r.Raft.Term > term:
@@ -120,7 +120,7 @@ func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 }
 
 // Release returns a copy of r without the given node's lease, if that lease is from the given epoch or earlier.
-// Otherwise nothing changes. Any commits that the node saved are kept for the next primary.
+// Otherwise nothing changes. The commits in r.Held are kept for the next primary.
 func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	if r.Lease.Node != node || r.Lease.Epoch > epoch {
 		return nil, Agreed
@@ -130,8 +130,9 @@ func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lift lets the voter that the hosts emulate pose as a Raft leader, so that a lagging host accepts its newer
-// log. It returns the voter's state after starting a new term and voting for itself.
+// A host's Raft log can lag behind the emulated voter's log in r, but the host accepts entries only from a
+// leader. Lift therefore makes the voter a leader. It returns the voter's state after starting a new term and
+// voting for itself.
 //
 // The term, lastIndex and lastTerm arguments describe the lagging host. Nothing changes if that host is up to
 // date, or if another host may still hold the lease.

@@ -7,10 +7,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// savedFile is the file in the data directory that stores the ID, key and location of the archive voter (an
-// object store that casts the third vote). A restarted host cannot rely on Raft's replicated state for these
-// values. That state is confirmed only once there is a leader, and electing a leader may need the archive's
-// vote.
+// savedFile is the file in the data directory that stores the ID, encryption key and location of the emulated
+// third Raft voter. A restarted host cannot rely on Raft's replicated state for these values. That state is
+// confirmed only once there is a leader, and electing a leader may need this voter.
 const (
 	savedFile    = "voter.json"
 	savedVersion = 1
@@ -23,8 +22,9 @@ type Saved struct {
 	ID      string `json:"id"`
 	Key     []byte `json:"key"`
 	Place   string `json:"place"` // identifies the object store that holds the voter's state
-	// Number is the highest sequence number that this host has seen in the archive voter's [Record]. Reading a
-	// lower one later reveals a rollback. The value is saved only occasionally, so it may lag.
+	// Each write of the emulated voter's [Record] increments a sequence number. Number is the highest one that
+	// this host has seen. A lower one in the store means that the Record was rolled back. Number is saved only
+	// occasionally, so it may lag.
 	Number uint64 `json:"number"`
 	Lost   bool   `json:"lost,omitempty"` // the voter's state was deleted or rolled back; never use this voter again
 }

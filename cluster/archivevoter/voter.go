@@ -17,8 +17,8 @@ type Config struct {
 	ID    string // ID of the voter
 	Key   []byte // encrypts the voter's state in the store
 	Self  string // ID of this host
-	// Number is the highest sequence number that this host saw in the voter's [Record] before it restarted.
-	// Reading a lower one reveals a rollback.
+	// Number is the highest [Record.Number] that this host saw before it restarted. A lower number in the store
+	// means that the stored Record was replaced with an older version.
 	Number uint64
 	Now    func() time.Duration // returns the time on the clock that lease deadlines use
 	Timing Timing               // zero fields get their defaults
@@ -35,8 +35,8 @@ type Voter struct {
 	sem chan struct{} // semaphore that guards reg
 	reg register      // guarded by sem
 
-	// primary is non-nil while this host renews its lease through the archive, because it cannot rely on the
-	// other host. See [Voter.Claim].
+	// The primary field is non-nil while this host renews its lease by writing to the archive, because it
+	// cannot rely on the other host to grant renewals. See [Voter.Claim].
 	primary atomic.Pointer[Claimant]
 
 	mu          sync.Mutex
@@ -44,8 +44,8 @@ type Voter struct {
 	record      *Record       // the voter's state as last read or written, or nil; guarded by mu
 	writtenTerm uint64        // Raft term of the last successful write by [Voter.Write]; guarded by mu
 	writtenAt   time.Duration // when this host, as Raft leader, sent its last successful write to the store; guarded by mu
-	// agreedAt is when this host last confirmed that the newest write of the voter's [Record] was its own. See
-	// [Voter.Agreed]. Guarded by mu.
+	// agreedAt is when this host last confirmed that the stored [Record] had not been overwritten by the other
+	// host. [Voter.Agreed] reports it. Guarded by mu.
 	agreedAt time.Duration
 	// pendingSince is the time since which operations on the store have been pending or failing. A successful
 	// operation resets it to 0. Guarded by mu.
@@ -53,13 +53,14 @@ type Voter struct {
 	lastErr      error // error of the last operation on the store, or nil; guarded by mu
 }
 
-// Claimant describes a primary that uses the archive in place of its unavailable follower. [Voter.Write] calls
-// it to get the commits to save, and to report lease renewals.
+// While its follower is unavailable, a primary saves its lease and new commits in the archive. A Claimant holds
+// that primary's epoch and callbacks. [Voter.Write] uses the callbacks to get the commits and to report lease
+// renewals.
 type Claimant struct {
 	Epoch uint64
-	// The Held callback returns the recent commits to save in the archive, replacing those passed to it. A nil
-	// result leaves the saved commits unchanged, and is required until this host has been promoted to primary.
-	// The callback must not block.
+	// The Held callback receives the commits that are currently saved in the archive, and returns their
+	// replacement. Returning nil leaves them unchanged. The callback must return nil until this host has been
+	// promoted to primary. It must not block.
 	Held func(old Held) Held
 	// Renewed is called after each lease renewal, with the time until which the primary may rely on the lease.
 	// That time already allows for a safety margin.
@@ -115,12 +116,12 @@ func (v *Voter) recordResult(err error) {
 	}
 }
 
-// update decides on a request, such as a vote, with one read-modify-write of the voter's [Record]. It skips the
-// read if its cached copy is younger than maxAge.
+// update decides on a request, such as a vote, with one read-modify-write of the stored [Record]. It skips the
+// read if the cached Record is younger than maxAge.
 //
-// A maxAge of 0 normally accepts any cached copy. That is safe: a write based on a stale copy fails, and an
-// outdated term or log stays outdated. Another host's lease or election does end, however, so a copy that shows
-// one expires after recheckInterval.
+// If maxAge is 0, the cache normally does not expire. That is safe: a write based on a stale Record fails, and
+// a denial for an outdated term or log remains correct. A denial because of another host's lease or election is
+// only temporary, so in that case the cache expires after recheckInterval.
 func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	decide func(r *Record, claimActive bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
 	release, err := v.acquire(ctx)
@@ -129,8 +130,8 @@ func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	}
 	defer release()
 	if v.reg.record != nil && (v.claimActive(v.reg.record) || v.rivalElecting()) && maxAge == 0 {
-		// The cache says that another host holds the lease or has just won an election. That will not stay
-		// true, so let the cache expire.
+		// With maxAge 0, the cached record would never expire. But it shows another host's lease or recent
+		// election win, and those end, so reread the record periodically.
 		maxAge = recheckInterval
 	}
 	if maxAge != 0 && v.cfg.Now()-v.reg.confirmedAt >= maxAge {
@@ -147,20 +148,20 @@ func (v *Voter) claimActive(r *Record) bool {
 	return r.Lease.Stands(v.cfg.Self, v.cfg.Fenced(), v.cfg.Now()-v.reg.claimSeenAt, v.cfg.Timing)
 }
 
-// rivalElecting reports whether the other host has just won an election and should be given time to become
+// rivalElecting reports whether the other host was just elected Raft leader and still needs time to become
 // primary. The caller must hold v.sem.
 func (v *Voter) rivalElecting() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
 
 // recheckInterval is how often a host polls the archive while it waits for the other host's lease or election
-// to end. A longer interval slows failover, because the wait for a lease starts only when the host sees its
-// last renewal.
+// to end. The polling host counts a lease from the moment it sees the latest renewal, so a longer interval
+// slows failover.
 const recheckInterval = time.Second
 
 // alwaysReread is the maxAge value that makes [Voter.update] read from the store instead of its cache.
 const alwaysReread = -1
 
-// Look checks the archive for signs that the other host is active. It returns true if that host may still hold
-// the lease or has just won an election. The answer may be up to a second old.
+// Both hosts record their leases and election wins in the archive. Look reads that record, and returns true if
+// the other host may still hold the lease or has just won an election. The answer may be up to a second old.
 func (v *Voter) Look(ctx context.Context) (claimActive bool, err error) {
 	_, _, verdict, err := v.update(ctx, recheckInterval, func(_ *Record, claimActive bool) (*Record, Verdict) {
 		switch {
@@ -190,12 +191,14 @@ func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, 
 	return verdict, old.Raft.Term, nil
 }
 
-// voteRetryInterval is how often AwaitVote repeats a denied request. It can be short because most retries are
-// answered from a local cache.
+// voteRetryInterval is how often AwaitVote repeats a vote request while it waits for the other host's lease or
+// election to end. It can be short because most retries use the cached [Record] and do not contact the object
+// store.
 const voteRetryInterval = 50 * time.Millisecond
 
-// AwaitVote is like [Voter.Vote], but keeps retrying while the other host holds the lease or has just won an
-// election. It gives up when keepWaiting returns false or ctx is done.
+// AwaitVote is like [Voter.Vote], but repeats the vote request after a temporary denial. A denial is temporary
+// if the cluster's other host holds the lease or has just won an election. AwaitVote gives up when keepWaiting
+// returns false or ctx is done.
 func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
 	keepWaiting func() bool) (verdict Verdict, term uint64, err error) {
 	for {
@@ -247,8 +250,9 @@ func (v *Voter) Sign(ctx context.Context) (writeID string, err error) {
 	return v.reg.record.Write, nil
 }
 
-// Signed verifies that both hosts use the same archive. It looks for the random ID that the other host wrote
-// with [Voter.Sign], and returns [ErrCopy] if it finds a different one.
+// The Signed method verifies that both hosts use the same archive. The caller passes the random ID that the
+// other host got from [Voter.Sign]. If the [Record] in this host's archive has a different write ID, the method
+// returns [ErrCopy].
 func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -263,20 +267,21 @@ func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	return err
 }
 
-// Claim makes each later [Voter.Write] also acquire or renew this host's lease as primary. Passing nil stops
-// the renewals, but does not release the lease.
+// The Claim method makes this host acquire or renew its lease as primary whenever [Voter.Write] writes to the
+// archive. Claim(nil) stops the renewals, but does not release the lease.
 func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 
 // Log is a function that returns the Raft leader's current log and snapshot, so that they can be copied to the
-// archive. It receives the copy that is about to be replaced.
+// archive. Its argument is the Raft state that the archive currently holds.
 type Log func(old Raft) (Raft, error)
 
 // Write replicates this host's Raft log to the archive, as if to a follower, and returns the stored state. This
 // host must be the leader of the given term. A higher term in the result means that the write was rejected.
 //
-// If [Voter.Claim] is in effect, the write also renews the primary's lease and saves its recent commits.
+// If a [Claimant] is set, the write also renews the primary's lease and saves its recent commits.
 //
-// The upToDate callback can return true to skip a write that an earlier one in this term has made unnecessary.
+// If this host has already written in this term, upToDate may be called with the cached state. A true result
+// skips the write.
 func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*Record) bool) (*Record, error) {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -290,8 +295,8 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	primary := v.primary.Load()
 	var logErr error
 	_, sent, verdict, err := v.reg.update(ctx, func(r *Record) (*Record, Verdict) {
-		// Check for a newer term first. A deposed leader cannot read its log below, and that error would hide
-		// the newer term from the caller.
+		// Check for a newer term before calling the log callback. That callback fails on a deposed leader, and
+		// its error would hide the newer term from the caller.
 		if r.Raft.Term > term {
 			return nil, Higher
 		}
@@ -320,8 +325,8 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	return v.reg.record, nil
 }
 
-// claimAndTails returns the lease to record for this primary, and the recent commits to save with it. It
-// returns zero values if r is nil.
+// claimAndTails returns the lease and the recent commits that this primary's next write stores in the archive.
+// A nil Claimant returns zero values.
 func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	if r == nil {
 		return Claim{}, nil
@@ -329,11 +334,11 @@ func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	return Claim{Epoch: r.Epoch, Node: self}, r.Held(old)
 }
 
-// Held returns this host's cached list of the recent commits that a primary has saved in the archive. This host
-// must be the Raft leader of the given term.
+// The Held method returns the recent commits that a primary has saved in the archive, from this host's cache.
+// This host must be the Raft leader of the given term.
 //
-// The boolean result is false if the cache is from another term, because another leader may have deleted those
-// commits since.
+// A cache from another term may list commits that another leader has since deleted. In that case the method
+// returns nil, false.
 func (v *Voter) Held(term uint64) (Held, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -343,9 +348,9 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 	return v.record.Held, true
 }
 
-// Agreed returns how long ago this host last confirmed that it was the latest writer of the voter's [Record].
-// Any write counts, including a vote. The ok result is false if this host has never confirmed that, or if the
-// Record was last seen in a different Raft term.
+// The Agreed method returns how long ago this host last confirmed that it was the latest writer of the stored
+// [Record]. Any write counts, including a vote. The ok result is false if this host has never confirmed that,
+// or if the Record was last seen in a different Raft term.
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -356,8 +361,8 @@ func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 // all pending changes into that write.
 func (v *Voter) AwaitPace(ctx context.Context) { v.reg.throttle.Await(ctx, v.cfg.Now) }
 
-// Written returns how long ago this host, as Raft leader, sent its last successful write to the archive voter.
-// The ok result is false unless that write was in the given term.
+// The Written method returns how long ago this host sent its last successful [Voter.Write] to the archive. The
+// ok result is false unless that write was in the given Raft term.
 func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -367,9 +372,8 @@ func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 // Claims reports whether [Voter.Claim] is in effect, so that [Voter.Write] also renews this host's lease.
 func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 
-// Promise makes the archive voter reject the leaders of earlier Raft terms, so that an earlier primary can
-// store no more commits with it. It returns the commits that the voter holds, and a verdict that says whether
-// the voter agreed.
+// Promise records the given Raft term in the archive, so that the primaries of earlier terms can save no more
+// commits there. It returns the commits saved so far. The Verdict says whether the request was granted.
 //
 // This host must be the Raft leader of the given term, and its databases must already reject writes.
 func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict, error) {
@@ -394,9 +398,9 @@ func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 	return nil
 }
 
-// Lift fetches the copy of the Raft log in the archive, for a host whose own log is older. Raft accepts entries
-// only from a leader, so Lift also reserves a new term in which the caller can pose as one. It returns the log
-// and that term.
+// Lift fetches the copy of the Raft log in the archive, for a host whose own log is older. The host's Raft
+// instance accepts entries only from a leader, so the caller must pose as one when it delivers them. Lift
+// reserves a new term for that purpose, and returns the log and the term.
 //
 // The arguments are this host's term and last log entry. Lift fails if this host is up to date, or if the other
 // host holds the lease or has just won an election.
@@ -416,8 +420,8 @@ func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raf
 	return old.Raft, max(term, old.Raft.Term) + 1, nil
 }
 
-// Read returns each database's last position in the archive voter's [Record]. It bypasses the cache, so success
-// also proves that this host can find and decrypt the Record.
+// Read returns each database's last position according to the emulated voter's state in the archive. It
+// bypasses the cache, so success also proves that this host can find and decrypt that state.
 func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, err error) {
 	old, _, _, err := v.update(ctx, alwaysReread, func(*Record, bool) (*Record, Verdict) { return nil, Agreed })
 	if err != nil {
@@ -426,11 +430,10 @@ func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, 
 	return old.Held.Positions(), nil
 }
 
-// Status describes how well the archive is working as a Raft voter, judging by this host's recent requests to
-// it.
+// Status summarizes this host's recent requests to the object store that holds the emulated Raft voter's state.
 type Status struct {
-	// Number is the highest sequence number that this host has seen in the voter's [Record]. Each write
-	// increments it.
+	// Number is the highest [Record.Number] that this host has seen. That counter increases with each write to
+	// the stored Record.
 	Number uint64
 	Waits  time.Duration // how long requests have been pending or failing, or 0
 	Err    error         // error of the last operation on the store, or nil if it succeeded
