@@ -16,8 +16,8 @@ type levelPrimary struct {
 	open     bool
 }
 
-// levelArchive models the archive object with which two hosts simulate a third voter. It stores the primary's
-// lease, and the lowest epoch from which renewals are still accepted.
+// levelArchive models the tie-breaking voter of a two-host cluster, whose state is stored in the archive. That
+// state is the primary's lease and a minimum epoch. Lease renewals from lower epochs are rejected.
 type levelArchive struct {
 	claim    archivevoter.Claim
 	version  int // incremented each time the archive accepts a lease renewal
@@ -116,10 +116,11 @@ func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked le
 	n.publish()
 }
 
-// publish makes the databases writable once this node holds the lease, and records when writes will stop.
+// The publish method makes the databases writable once this node holds the lease, and records when writes will
+// stop.
 //
-// That time is slightly after the lease deadline. The difference models the grace period for which the real
-// guard process may wait before it fences the databases.
+// In production, a separate guard process stops writes after the lease deadline, and may wait a quarter of the
+// safety margin. The recorded time includes that wait.
 func (n *levelNode) publish() {
 	if !n.holder.Valid(n.clock()) || !n.open && n.voter.Promised() > n.epoch {
 		return
@@ -160,8 +161,9 @@ func (n *levelNode) endTerm() {
 	n.voter.Deposed(now)
 }
 
-// archiveTiming returns the duration and safety margin that this host assumes for a lease granted by the
-// archive, the third voter of a two-host cluster.
+// In a two-host cluster, the primary can renew its lease by writing to the archive. archiveTiming returns the
+// duration and safety margin of such a lease. They are fixed, so that both hosts agree, unless a test injects a
+// bug.
 func (n *levelNode) archiveTiming() archivevoter.Timing {
 	if t := n.level.Timing(); n.w.without.archiveFollows {
 		return archivevoter.Timing{Lease: t.Lease, Margin: t.Margin}
@@ -188,11 +190,12 @@ func (n *levelNode) renewArchive(epoch uint64) {
 	})
 }
 
-// askArchive obtains the archive's vote for this candidate in a two-host cluster. The vote is available once
-// the other host's lease has expired. That host renews its lease by rewriting an object in the archive, so
-// askArchive polls until the object has not changed for a full lease duration.
+// askArchive obtains the tie-breaking vote of a two-host cluster for this candidate. It first waits for the old
+// primary's lease, which is stored in the archive, to expire. The lease expires after a full lease duration
+// without a renewal.
 //
-// The last two arguments carry state between polls: the object's version, and when that version was first seen.
+// Two parameters carry state between polls: "version" identifies the last renewal seen, and "since" is when it
+// was first seen.
 func (n *levelNode) askArchive(epoch uint64, version int, since time.Duration) {
 	a := n.w.archive
 	if n.w.epoch != epoch {

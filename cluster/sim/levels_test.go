@@ -31,16 +31,17 @@ type levelRules struct {
 	// grantUnstored injects a bug: a voter raises its limit on lease durations although saving the new limit
 	// failed. After a crash, it may then underestimate how long its earlier leases last.
 	grantUnstored bool
-	// grantLowering injects a bug: a voter keeps granting long leases while it lowers the maximum lease
-	// duration stored on its disk.
+	// grantLowering injects a bug: a voter keeps granting long leases while it saves a lower maximum lease
+	// duration. After a crash, it waits only for that lower maximum, and may vote before the long leases
+	// expire.
 	grantLowering bool
 	// settingUnsaved injects a bug: a lease duration set with --timing is not stored on disk.
 	settingUnsaved bool
 	// shortStartWait injects a bug: a restarted voter helps elect a new primary while a lease that it granted
 	// before the restart may still be valid. It wrongly assumes that no lease exceeds its configured duration.
 	shortStartWait bool
-	// shortDeposed injects a bug: a deposed primary helps elect a successor while its own lease may still be
-	// valid. It wrongly assumes that the lease did not exceed its configured duration.
+	// shortDeposed injects a bug: a deposed primary waits only for its configured lease duration before it
+	// votes for a successor. Adaptive timing may have given it a longer lease, which is then still valid.
 	shortDeposed bool
 	// askUnrecorded injects a bug: a primary asks the voters for a longer lease without first saving that
 	// duration to its own disk. After a restart, it then does not know how long its old lease may last.
@@ -48,19 +49,21 @@ type levelRules struct {
 	// lowerPromised injects a bug: a voter lowers the maximum lease duration stored on its disk while longer
 	// leases that it granted are still valid.
 	lowerPromised bool
-	// lowerStarting injects a bug: just after a restart, a voter erases its note on disk that it has granted
-	// long leases. If it restarts again, it does not wait long enough for those leases to expire.
+	// lowerStarting injects a bug: just after a restart, a voter lowers the maximum lease duration stored on
+	// its disk. After a second restart, it may vote for a new primary before the long leases that it granted
+	// have expired.
 	lowerStarting bool
-	// guardMargin injects a bug: the guard process, which stops writers after a lease expires, can act too
-	// late. Its grace period scales with the node's current timing level, although the expiring lease may have
-	// been shorter.
+	// guardMargin injects a bug into the guard, the process that stops writers shortly after a lease expires.
+	// The guard's delay should depend on the expiring lease. With the bug, it depends on the node's current
+	// lease setting, and can be too long.
 	guardMargin bool
-	// archiveFollows injects a bug into two-host clusters, where the primary renews its lease by writing to the
-	// archive. Both hosts must assume the same fixed duration for that lease. With the bug, each uses its own
-	// current setting.
+	// archiveFollows injects a bug into two-host clusters, where the primary can store its lease in the
+	// archive. That lease should have a fixed duration. With the bug, each host uses its own adaptive duration,
+	// so the follower may take over too early.
 	archiveFollows bool
-	// oldStarts injects a bug: an older lsnode binary is allowed to start on a voter that has granted unusually
-	// long leases. The binary does not know about them, and helps elect a new primary before they expire.
+	// oldStarts injects a bug: a voter that has granted unusually long leases may restart with an older lsnode
+	// binary. That binary ignores the lease duration saved on disk, and helps elect a new primary before those
+	// leases expire.
 	oldStarts bool
 }
 

@@ -37,8 +37,8 @@ type levelNode struct {
 	writing *levelRecord
 	// waitEnd is the time, on the node's clock, by which all leases from before its last restart have expired.
 	waitEnd time.Duration
-	// heldLong is when the last long lease that this voter granted expires, on the node's clock. A lease is
-	// long if the granted duration exceeds this node's configured duration.
+	// heldLong is the latest expiry time, on this node's clock, of the long leases that this node has granted
+	// since starting. A lease is long if it exceeds this node's configured lease duration.
 	heldLong time.Duration
 	levelPrimary
 
@@ -51,8 +51,9 @@ type levelNode struct {
 // granted.
 type levelRecord struct {
 	lease time.Duration
-	// The raised flag is set if the saved lease duration exceeds the configured one. An older binary would
-	// ignore the longer duration, so it must refuse to start.
+	// This field is true if the lease duration in this record exceeds the node's configured one. It models a
+	// newer file format, which older binaries refuse to load. They would otherwise vote before the longer
+	// leases expire.
 	raised bool
 }
 
@@ -82,8 +83,8 @@ func (n *levelNode) whileAlive(do func()) func() {
 	}
 }
 
-// call sends a request to another host. The request is dropped if that host is down when it arrives, but
-// survives a restart that completes in the meantime.
+// call sends a request to another host. The request is handled if that host is up on arrival, even if the host
+// restarted while the request was in transit. Otherwise it is dropped.
 func (n *levelNode) call(to *levelNode, handle func()) {
 	n.w.transmit(n.i, to.i, func() {
 		if to.up {
@@ -99,8 +100,9 @@ func (n *levelNode) chooseSetting() levelSetting {
 	case 0:
 		return levelSetting{fixed: true}
 	case 1:
-		// Simulate a downgrade to an older binary, unless this node may have granted long leases under --timing
-		// wan. The older binary would not wait for those to expire, and this model does not cover that risk.
+		// Simulate a downgrade to an older binary. Skip it if the disk still holds a lease duration from
+		// --timing wan. The older binary would vote before such long leases expire, a risk that this model
+		// leaves out.
 		if n.record.raised || n.record.lease <= timing.Lease {
 			return levelSetting{fixed: true, old: true}
 		}
@@ -192,8 +194,9 @@ func (n *levelNode) maintainRecord() {
 	})
 }
 
-// finishWrite runs when a voter has finished trying to save a new limit on lease durations. A higher limit
-// normally takes effect only if the write succeeded, because the voter must still know it after a crash.
+// finishWrite runs after a voter's attempt to save a new maximum lease duration. A restarted voter relies on
+// the saved value to wait out old leases. An increase therefore takes effect only if the write succeeded,
+// unless a test injects a bug.
 func (n *levelNode) finishWrite(before, next time.Duration) {
 	switch {
 	case n.diskFails:
@@ -213,8 +216,8 @@ func (n *levelNode) finishWrite(before, next time.Duration) {
 	n.voter.Recorded(next)
 }
 
-// nextRecord returns the lease duration to save to disk, which tells a restarted voter how long its earlier
-// leases may last. Some injected bugs make the result too short.
+// nextRecord returns the maximum lease duration that this voter should save to disk. After a restart, the voter
+// waits that long for the leases that it granted to expire. Some injected bugs make the result too short.
 func (n *levelNode) nextRecord() time.Duration {
 	now, floor := n.clock(), n.level.Timing().Lease
 	next := n.voter.NextRecord(now, floor)

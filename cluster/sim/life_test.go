@@ -24,8 +24,8 @@ type life struct {
 	// the cluster is gone, and restore a second one from the archive.
 	hidden bool
 
-	// ownershipTTL counts down the ownership checks until this cluster next reads the archive. Until then, the
-	// cluster assumes that it still owns the archive.
+	// ownershipTTL models a cache of the fact that this cluster owns the archive. Each call to checkOwnership
+	// decrements it. At zero the cache expires, and checkOwnership reads the archive again.
 	ownershipTTL    int
 	recordedMembers []owner.Member // members last recorded in the archive
 	recordedEpoch   uint64         // epoch last recorded in the archive
@@ -34,8 +34,8 @@ type life struct {
 
 const clusterID = "c"
 
-// startLife starts a simulated cluster with a single node, which holds the given commits. The cluster uses only
-// epochs above the given number.
+// startLife initializes l, a simulated cluster, with a single node that holds the commits in log. All of l's
+// epochs are greater than floor, so that a restored cluster can avoid the epochs of its predecessors.
 func (a *archiveWorld) startLife(l *life, node string, floor uint64, log []state.Position) {
 	l.number, l.state, l.logs, l.hidden = len(a.lives), state.New(), map[string][]state.Position{}, a.rand.IntN(2) == 0
 	if l.key == nil {
@@ -62,8 +62,9 @@ func (l *life) apply(c state.Command) {
 
 func (l *life) members() []string { return slices.Sorted(maps.Keys(l.logs)) }
 
-// newNodeID returns a random node ID whose hash differs from those of all earlier IDs. A restored cluster
-// derives its first epoch from that hash, so a rare collision could give two clusters the same epochs.
+// newNodeID returns a random node ID, avoiding hash collisions with earlier IDs. To get unique epochs, a
+// restored cluster offsets its first epoch by a hash of its first node's ID. A collision could give two
+// clusters the same epochs.
 func (a *archiveWorld) newNodeID() string {
 	for {
 		id := fmt.Sprintf("n%08x", a.rand.Uint32())
@@ -187,9 +188,9 @@ func (a *archiveWorld) join(l *life) {
 	l.add(a.newNodeID(), log)
 }
 
-// rotate simulates replacing a cluster's token, which also changes the key that proves ownership of the
-// archive. The cluster keeps its old key if the change fails, for example because another cluster now owns the
-// archive.
+// rotate simulates a token rotation in cluster l. A cluster proves that it owns the archive with a key derived
+// from its token, so rotate replaces that key. If the archive rejects the new key, for example because another
+// cluster is now the owner, l keeps the old key.
 func (a *archiveWorld) rotate(l *life) {
 	next := fmt.Appendf(nil, "key %d", a.rand.Uint32())
 	began := l.state.Began()

@@ -10,16 +10,18 @@ import (
 // field injects one bug.
 type lifeRules struct {
 	// noFloor injects a bug: an old cluster can keep writing to the archive after a new cluster was
-	// bootstrapped from it. The archive's minimum epoch, which should lock the old cluster out, is ignored.
+	// bootstrapped from it. Normally the new cluster stores a minimum epoch in the archive, which excludes the
+	// old cluster's lower epochs.
 	noFloor bool
 	// The newest flag injects a bug: the archive goes to whichever cluster has the higher current epoch. It
 	// should go to the cluster that was created later, so that a replaced cluster cannot take it back.
 	newest bool
-	// sameEpochs injects a bug: the first epoch after a recovery or restore does not depend on the node's ID.
-	// Two clusters can then use the same epochs.
+	// A recovered or restored cluster offsets its first epoch by a hash of a node ID, to make its epochs
+	// unique. sameEpochs injects a bug by omitting the ID. Independent recoveries or restores can then use the
+	// same epochs.
 	sameEpochs bool
-	// anyProof injects a bug: a cluster that no longer owns the archive can still change the archive's
-	// ownership key.
+	// A cluster proves that it owns the archive with a secret key. anyProof injects a bug: a former owner can
+	// still replace that key.
 	anyProof bool
 }
 

@@ -19,8 +19,8 @@ const db = "app"
 type node struct {
 	w *world
 	i int
-	// netIndex is the node's index in the table of broken network links, world.cut. It equals the node index i,
-	// except for a node started from a cloned disk.
+	// netIndex is the node's index in world.cut, the table of broken network links. It normally equals i. A
+	// clone of a node shares the original's i, but gets its own netIndex so that its links can fail separately.
 	netIndex int
 	raft     raft
 
@@ -43,23 +43,25 @@ type node struct {
 	// floor is the highest epoch reported by a voter that rejected this node's candidacy. The next candidacy
 	// must exceed it.
 	floor uint64
-	// The confirmed flag is set once this node has learned the cluster's latest epoch since starting. Before
-	// that, its copy of the cluster state may be stale, so it must not discard any commits.
+	// This field is true once the node has learned the cluster's latest epoch since starting. A follower
+	// truncates its log to match the cluster state. It waits for this flag first, because a stale state could
+	// make it discard valid commits.
 	confirmed bool
-	// minState holds two lower bounds for an up-to-date copy of the cluster state: one for State.Epoch, and one
-	// for State.Primary.Epoch. This node treats its copy as stale while either value is lower.
+	// This node treats its copy of the cluster state as stale until both of these hold:
+	//   - State.Epoch, the newest candidate's epoch, is at least minState[0].
+	//   - State.Primary.Epoch, the newest primary's epoch, is at least minState[1].
 	minState [2]uint64
 	settling uint64 // epoch of the newest primary that this node has started to follow
-	// The settled field is the epoch of the primary that this node follows. It is updated when the node
-	// discards any commits that conflict with that primary's history.
+	// This field is the epoch of the primary that the node follows. It is set when the node has checked its log
+	// against that primary's history and dropped conflicting commits, if any.
 	settled uint64
 
 	primary
-	// writableUntil is the time, on the node's clock, until which the database stays writable after this node
+	// writableUntil is the time, on the node's clock, until which applications can still write after this node
 	// stops acting as primary.
 	//
-	// When a primary crashes, it is set to the lease's expiry time. When a sole voter steps down, it is
-	// infinite, because no other node can take over.
+	// After a crash, applications keep running, so the value is the lease's expiry time. After a sole voter
+	// steps down, the value is infinite, because no other node can take over.
 	writableUntil time.Duration
 }
 
@@ -124,8 +126,8 @@ func (n *node) start() {
 
 // crash stops the node and discards its unsynced data.
 //
-// A crashed primary's application can keep writing until the lease expires. In some crashes, chosen at random,
-// the simulated guard process stops the application sooner and tells the voters that writes have ended.
+// Applications are separate processes, so on a crashed primary they can write until the lease expires. In
+// production, a guard process can stop them sooner and notify the voters. crash simulates that at random.
 func (n *node) crash() {
 	n.up = false
 	n.log = n.log[:n.durable]
@@ -273,7 +275,7 @@ func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
 	}
 	if to == n && n.soleVoter() {
 		// If this node is the only voter, no other node can be writing. Mark all earlier leases as ended, so
-		// that Ask does not wait for them.
+		// that n.voter.Ask below grants the vote without waiting for them to expire.
 		n.voter.Fenced(line.Newest())
 	}
 	d := n.voter.Ask(n.clock(), epoch, line.Newest())

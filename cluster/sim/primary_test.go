@@ -265,9 +265,9 @@ func (n *node) renew(epoch uint64) {
 	n.after(timing.Renewal, func() { n.renew(epoch) })
 }
 
-// fenceAndStepDown makes a primary step down after it has lost its lease. It may wait first, to model the time
-// needed to close the database to writers. No writes happen during the wait, but earlier commits can still be
-// acknowledged.
+// fenceAndStepDown makes a primary step down after it has lost its lease. It may wait first, because a real
+// primary needs time to fence its database (make it read-only). The simulated primary creates no commits during
+// the wait, but can still acknowledge earlier ones.
 func (n *node) fenceAndStepDown() {
 	d, term := n.w.fenceDelay(), n.leading
 	if d == 0 {
@@ -290,8 +290,9 @@ func (n *node) promises(epoch uint64) bool {
 
 // serve makes the database writable once this new primary holds the lease.
 //
-// A commit survives later failovers only if the cluster state records where its epoch started. If that record
-// is missing because no voter had any data, serve first records an empty database.
+// The cluster state must first have the database's start position for this epoch, or a later failover would
+// discard the epoch's commits. If no voter had any data, that position is missing. serve then records that the
+// database starts empty.
 func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return

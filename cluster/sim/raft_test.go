@@ -71,8 +71,8 @@ type raft struct {
 type change struct {
 	toggle int
 	term   int // Raft term of the requesting primary
-	// The based field identifies the set of voters that the primary saw when it made this request. It is the
-	// Raft log index of that configuration.
+	// This field is the Raft log index of the voter configuration that the primary saw when it requested this
+	// change.
 	based int
 	done  func()
 }

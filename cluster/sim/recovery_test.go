@@ -7,9 +7,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// recoveryRules lists the safety rules that apply after "lsnode recover" has made one host the only member.
-// They keep the removed hosts from replacing the recovered cluster when they return. Each true field
-// disables one rule.
+// recoveryRules selects bugs to inject into the simulation of "lsnode recover", which makes one host the only
+// member. Each true field disables one safety rule. The rules keep the removed hosts from returning as a rival
+// cluster, with its own primary.
 type recoveryRules struct {
 	// noPeerCheck injects a bug: hosts that come back from an outage do not ask their peers whether "lsnode
 	// recover" has removed them. They may then elect a second primary.
@@ -20,14 +20,15 @@ type recoveryRules struct {
 	// epochDecides injects a bug: hosts that "lsnode recover" removed from the cluster can take over its
 	// archive just by reaching a higher epoch.
 	epochDecides bool
-	// refusalStays injects a bug: a host stays locked out of the archive forever after "lsnode recover" was run
-	// on it by mistake. The lockout should end once all the other hosts have rejoined its cluster.
+	// If "lsnode recover" is run on a host by mistake, the archive rejects that host's writes until all other
+	// hosts have joined its cluster. refusalStays injects a bug: the rejection never ends.
 	refusalStays bool
 	// ignoreLived injects a bug: hosts accept their removal by "lsnode recover" even if their cluster never
 	// stopped working. They should treat the command as a mistake.
 	ignoreLived bool
-	// forgetMissed injects a bug: "lsnode recover" ignores an earlier run of the command on another host. The
-	// two runs can then produce clusters with the same epochs.
+	// "lsnode recover" must choose an epoch above that of any known earlier recovery on another host.
+	// forgetMissed injects a bug by ignoring the earlier recovery. The two recovered clusters can then use the
+	// same epochs.
 	forgetMissed bool
 }
 
@@ -35,11 +36,11 @@ type recoveryRules struct {
 // really occur.
 type recoveryCounts struct{ dropped, waited, unaware, yielded, refused, again int }
 
-// TestDroppedHostsReturn checks that a cluster that was split by "lsnode recover" ends up as one cluster again,
-// and owns the archive.
+// TestDroppedHostsReturn runs "lsnode recover" on one host, which removes the other hosts from its cluster. The
+// others are either down or still working. They later return together, while the recovered host and the archive
+// fail at random.
 //
-// The test runs the command on one host, either during an outage of the others or by mistake. The others then
-// return together, while that host and the archive fail at random.
+// In the end, a single cluster must remain, and it must own the archive.
 func TestDroppedHostsReturn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -25,9 +25,9 @@ type split struct {
 	store  *store.Memory
 	counts *recoveryCounts
 
-	// The old field is the cluster of hosts that "lsnode recover" removed. The recovered field is the cluster
-	// that the latest run of the command created. Each becomes nil when it joins the other. A second recovery
-	// also sets old to nil.
+	// These fields are the two clusters: "old" has the hosts that "lsnode recover" removed, and "recovered" has
+	// the host that last ran the command. A field becomes nil when its cluster merges into the other. A second
+	// recovery also sets "old" to nil.
 	old, recovered *side
 	// mistake is true if this simulation runs "lsnode recover" unnecessarily, while the original cluster still
 	// has a working primary.
@@ -54,14 +54,15 @@ type side struct {
 	up      bool
 	primary bool
 	heard   time.Time // time of the last contact with this cluster's primary; zero after a restart
-	// The missed field describes a run of "lsnode recover" on another host, which these hosts have read about
-	// in the archive. It is zero if they know of none.
+	// This field describes a run of "lsnode recover" on a host outside this cluster, as last read from the
+	// archive. It is zero if this cluster knows of no such run.
 	missed state.Recovery
-	// The released flag simulates hosts with an older lsnode version. They may elect a primary without checking
-	// whether "lsnode recover" has removed them from the cluster.
+	// If this field is true, the hosts run an older release of lsnode. They may elect a primary without
+	// checking whether "lsnode recover" has removed them from the cluster.
 	released bool
-	// epochOnly simulates hosts with an older lsnode version, in which the higher epoch always wins the
-	// archive. Such hosts can take the archive over even after "lsnode recover" has removed them.
+	// epochOnly simulates an older lsnode version, in which the cluster with the higher epoch always gets the
+	// right to write to the archive. Such hosts can gain that right even after "lsnode recover" has removed
+	// them.
 	epochOnly bool
 }
 
@@ -83,9 +84,9 @@ func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recover
 		s.advanceTime()
 	}
 	s.recovered = s.recover("recovered", s.old, hosts[0], 0)
-	// Sometimes simulate an older lsnode version, which ignores "lsnode recover" in both elections and archive
-	// writes. In half of those runs, archive writes use the new rules anyway, as if the hosts were upgraded
-	// after the election.
+	// Sometimes simulate hosts with an older lsnode version. They do not check whether "lsnode recover" has
+	// removed them, either before an election or before writing to the archive. In half of those runs, enable
+	// the archive check anyway, as if they were upgraded after the election.
 	s.old.released = s.rand.IntN(3) == 0
 	s.old.epochOnly = s.old.released && s.rand.IntN(2) == 0
 	s.recovered.released = s.old.released && s.rand.IntN(2) == 0
@@ -156,8 +157,8 @@ func (s *split) elect(x *side) {
 			if reachable {
 				floor = r.state.Epoch
 			}
-		// The hosts that "lsnode recover" removed run an older version here, which does not detect the removal
-		// by itself. Their election makes no progress while the recovered host is reachable.
+		// The removed hosts run an older version, which cannot detect a removal by "lsnode recover". The model
+		// assumes that they fail to elect a primary while they can reach the recovered host.
 		case x.released && reachable && !s.mistake:
 			return
 		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):
@@ -179,10 +180,10 @@ func (s *split) elect(x *side) {
 	s.promote(x, floor)
 }
 
-// waitsForArchived reports whether the archive shows that "lsnode recover" has removed the hosts of cluster x.
-// They must then wait to rejoin the new cluster, instead of electing a primary.
+// waitsForArchived reports whether cluster x must wait instead of electing a primary, because "lsnode recover"
+// has removed its hosts. The hosts learn of a recovery from the archive's ownership record.
 //
-// If the archive is down, the result comes from their last successful read.
+// If the archive is down, the function uses the result of x's last successful read.
 func (s *split) waitsForArchived(x *side) bool {
 	if s.rules.noArchiveCheck {
 		return false
@@ -207,9 +208,11 @@ func (s *split) droppedBy(x *side, r state.Recovery) bool {
 	return x.state.DroppedBy(r, x.heard, s.now)
 }
 
-// tellDropped simulates the new cluster inviting back the hosts that "lsnode recover" removed.
+// "lsnode recover" creates a new cluster without the other hosts. tellDropped simulates that cluster contacting
+// the removed hosts, which normally join it.
 //
-// If those hosts never stopped working, the command was a mistake. The new cluster then joins theirs instead.
+// If the old cluster never stopped working, the recovery was a mistake. The recovered host then rejoins the old
+// cluster.
 func (s *split) tellDropped() {
 	switch old, r := s.old, s.recovered; {
 	case !s.linked || !r.primary:
@@ -221,8 +224,8 @@ func (s *split) tellDropped() {
 	}
 }
 
-// merge moves the hosts of the first cluster into the second. Epochs must never go backward for those hosts, so
-// the second cluster starts a higher epoch first if necessary.
+// merge reunites the two clusters that "lsnode recover" left behind: the hosts of cluster "from" join cluster
+// "to". A host's epoch must never decrease, so "to" first starts a higher epoch if necessary.
 func (s *split) merge(from, to *side) {
 	s.tracef("the %s side joins the %s side", from.name, to.name)
 	if from == s.old && s.mistake {
@@ -247,9 +250,10 @@ func (s *split) merge(from, to *side) {
 }
 
 // recoverAgain simulates the permanent loss of the host that ran "lsnode recover". The operator then runs the
-// command on one of the other hosts.
+// command on a host of the old cluster.
 //
-// It does nothing until those hosts have read about the first recovery in the archive.
+// This models only a second recovery that knows of the first. It does nothing until the old cluster has read
+// about the first recovery in the archive.
 func (s *split) recoverAgain() {
 	if s.old.missed.Epoch == 0 {
 		return
@@ -298,15 +302,15 @@ func (s *split) archive(x *side) {
 	}
 }
 
-// recoveryOf describes cluster x to the production code that decides which cluster may write to the archive
-// after "lsnode recover".
+// After "lsnode recover", the old and the recovered cluster compete for the archive. recoveryOf returns cluster
+// x's input to package owner, which decides which of them may write there.
 func (s *split) recoveryOf(x *side) owner.Recovery {
 	return owner.Recovery{
 		Epoch: x.state.Recovered, At: x.state.RecoveredAt,
 		Lived: func(at time.Time) bool { return x.state.LivedThrough(at, x.heard) },
 		Joined: func(names []string, since time.Time) bool {
-			// A zero time is passed when this cluster is locked out of the archive because the named hosts were
-			// still using it. The lockout ends once they are all members of this cluster.
+			// Package owner passes a zero time if the archive has rejected this cluster in favor of the hosts
+			// in the names slice. The rejection ends once all those hosts are members of this cluster.
 			if since.IsZero() {
 				return !s.rules.refusalStays && x.state.HasJoined(names, since)
 			}
@@ -331,8 +335,8 @@ func (s *split) promote(x *side, floor uint64) {
 	s.tracef("the %s side has a primary in epoch %d", x.name, x.state.Epoch)
 }
 
-// crash stops all hosts of cluster x. Once the original cluster has crashed, the test no longer expects it to
-// prevail over the cluster that "lsnode recover" created.
+// crash stops all hosts of cluster x. If x is the original cluster, crash also clears s.mistake. A run of
+// "lsnode recover" counts as a mistake only while the original cluster keeps working.
 func (s *split) crash(x *side) {
 	s.tracef("the %s side stops", x.name)
 	x.up, x.primary, x.heard = false, false, time.Time{}

@@ -16,13 +16,14 @@ type twins struct {
 	// home is the process whose address the cluster has on record for the duplicated node ID. It can be the
 	// original or the copy.
 	home *node
-	// generation identifies the run of the original node during which its disk was copied. The test expects the
-	// cluster to detect the duplicate only until that run ends. Zero means that detection is not expected.
+	// generation is the original node's start count at the time its disk was cloned. The test expects the
+	// cluster to detect the clone only until the original restarts. Zero means that detection is not expected.
 	generation int
 }
 
-// clone copies node i's disk and starts the copy at a separate network address. Pass true if some node can
-// always reach both processes; the test then expects the duplicate to be detected.
+// clone copies node i's disk and starts a second node from the copy, at a separate network address. Set
+// "watched" if some other node can always reach both the original and the clone. The test then expects the
+// clone to be detected.
 func (w *world) clone(i int, watched bool) {
 	o := w.nodes[i]
 	c := newNode(w, i, o.raft.entries)
@@ -43,9 +44,9 @@ func (n *node) reaches(m *node) bool {
 	return m.up && !n.w.cut[n.netIndex][m.netIndex] && !n.w.cut[m.netIndex][n.netIndex]
 }
 
-// instance returns the process that answers when n contacts node i. If a duplicate of node i is running,
-// instance prefers a process that n can reach. If both are reachable, it picks the one whose address the
-// cluster has on record.
+// instance returns the process that answers when n contacts node i. There can be two, because some tests start
+// a clone of a node with the same ID. instance prefers a reachable process, and then the one at the address
+// that the cluster has on record.
 func (n *node) instance(i int) *node {
 	t := n.w.twins
 	if t == nil || t.copy.i != i {
@@ -110,8 +111,9 @@ func (n *node) checkDuplicates() {
 	}
 }
 
-// watchLeader makes this node introduce itself to the Raft leader again after a long silence. The leader may
-// have been talking to a duplicate with the same node ID, and can then detect the conflict.
+// watchLeader makes this node announce itself again if it has not heard from the Raft leader for a long time.
+// The leader may be talking to a clone with the same node ID instead. The announcement lets the leader detect
+// that conflict.
 func (n *node) watchLeader() {
 	n.after(300*ms, func() {
 		if n.confirmed && !n.raft.leader && n.w.now-n.raft.heard > 5*raftTimeout {
@@ -122,10 +124,12 @@ func (n *node) watchLeader() {
 	})
 }
 
-// checkCloneVote reports a violation if n is a duplicate node that should have been stopped before it could
-// vote or grant a lease.
+// checkCloneVote is called when n votes or grants a lease. It reports a violation if n is a clone of another
+// node and should have been detected and stopped.
 //
-// Detection is expected only while the original has not restarted and some third node can reach both.
+// Detection is expected if both of these hold:
+//   - The original has not restarted since it was cloned.
+//   - A third node can reach the original and the clone.
 func (n *node) checkCloneVote(what string) {
 	t := n.w.twins
 	if t == nil || n != t.copy || n.w.nodes[n.i].generation != t.generation {
@@ -197,8 +201,8 @@ func (w *world) split() {
 }
 
 // TestSecondBodyIsRefused checks that a clone of a running node neither votes nor grants leases. A third node
-// can always reach both the original and the clone, so the duplicate is detectable. The check ends when the
-// original restarts.
+// can always reach both the original and the clone, so the clone is detectable. The guarantee applies only
+// until the original restarts.
 func TestSecondBodyIsRefused(t *testing.T) {
 	t.Parallel()
 	try := func(r rules, n int) (violation string, total counts) {
@@ -250,8 +254,9 @@ func TestTwoBodiesAcrossAPartition(t *testing.T) {
 	t.Errorf("it does not happen any more that %q: docs/guarantees.md says it may", missing)
 }
 
-// TestTwoBodiesOneEpoch shows that, if a partition separates a node from its clone, both sides can promote
-// a primary in the same epoch.
+// TestTwoBodiesOneEpoch demonstrates a known limitation. If a node's disk is copied and started as a second
+// node, both can vote. With a network partition between the two, each side can promote a primary in the same
+// epoch.
 func TestTwoBodiesOneEpoch(t *testing.T) {
 	w := newWorld(0, 3, false, rules{})
 	before := w.nodes[0].raft.entries

@@ -43,11 +43,12 @@ type rules struct {
 	// olderEpochs disables a safety rule: that a primary acknowledges only commits of its own epoch. The
 	// primary then acknowledges an earlier epoch's commit as soon as a quorum has it.
 	olderEpochs bool
-	// noCut injects a bug: a voter reports commits to a candidate although an earlier failover discarded them.
-	// A voter still holds such commits if it has not truncated its log yet.
+	// A voter's log may still hold commits that an earlier failover discarded. The voter must leave them out
+	// when it reports its log position to a candidate. noCut injects a bug by including them.
 	noCut bool
-	// noLine disables a safety rule: commits that a failover discarded stay in the nodes' logs and count in
-	// later elections. The log with the highest epoch and transaction ID then wins, as in Raft.
+	// Nodes normally remove the commits that a failover discarded. If noLine is set, those commits stay in the
+	// logs and count in later elections. The log with the highest epoch and transaction ID then wins, as in
+	// Raft.
 	noLine bool
 	// anyCandidacy injects a bug: a candidate can be promoted although another has since campaigned in a higher
 	// epoch.
@@ -70,8 +71,9 @@ type rules struct {
 	// The unguarded flag injects a bug: Raft applies a pending voter change even if another one took effect
 	// first. The primary's safety check for the pending change is then outdated.
 	unguarded bool
-	// laterVoters injects a bug: a deposed primary keeps counting quorums for its lease and its commits, using
-	// a voter set that a later Raft leader may have changed.
+	// laterVoters injects a bug: a primary keeps renewing its lease and acknowledging commits after its Raft
+	// term has ended. It counts quorums among the voters in its Raft log, which a newer leader may have
+	// changed.
 	laterVoters bool
 	// anyTerm injects a bug: a voter change that was requested in one Raft term may be applied in a later term.
 	anyTerm bool
@@ -85,17 +87,20 @@ type rules struct {
 	// witnessAtOnce injects a bug: a witness becomes a voter before the other voters have caught up. A witness
 	// stores no data, so it can then help elect a node that lacks acknowledged commits.
 	witnessAtOnce bool
-	// archiveAtOnce injects a bug: the archive becomes the third voter of a two-host cluster before both hosts
-	// are up to date.
+	// archiveAtOnce injects a bug: a two-host cluster adds its tie-breaking voter before both hosts have every
+	// acknowledged commit. That voter is stored in the archive and starts empty, so it could help elect the
+	// lagging host.
 	archiveAtOnce bool
-	// recordFirst injects a bug: when the archive stops serving as a tie-breaking voter, the commits it holds
-	// are erased too early. Raft still counts it toward quorums at that point.
+	// A two-host cluster has a tie-breaking voter, whose record in the archive holds recent commits.
+	// recordFirst injects a bug into the removal of that voter: the record is erased first, while the voter
+	// still counts toward quorums.
 	recordFirst bool
 	// sameHost injects a bug: after an empty host replaces an old one, the primary assumes that the new host
 	// has the old host's commits.
 	sameHost bool
-	// fewCopies injects a bug: in a cluster with a witness, the primary acknowledges a commit that only half of
-	// the voters have, instead of a majority. A later change of voters can then lose the commit.
+	// fewCopies injects a bug into clusters with a witness, a voter that stores no data. The primary
+	// acknowledges a commit once half of the voters have it, instead of a majority. A later change of voters
+	// can then lose the commit.
 	fewCopies bool
 }
 
@@ -171,8 +176,8 @@ type world struct {
 	twins          *twins        // nil unless a node was cloned
 	// witnesses vote but store no databases.
 	witnesses set
-	// archiveNode marks the simulated node that stands in for the archive, the third voter of a two-host
-	// cluster. The set is empty if the simulation has no such voter.
+	// archiveNode is a set of at most one node. That node simulates the tie-breaking voter that a two-host
+	// cluster keeps in its archive.
 	archiveNode set
 	disturb     func() // injects a fault and schedules the next; defaults to injectFault
 
@@ -181,8 +186,9 @@ type world struct {
 	committed []entry
 	states    []*state.State
 	results   []result
-	// reinitialized is set if the primary has recreated the database as empty during the current election. The
-	// candidate may still hold the old data, so a rejected promotion is then not a violation.
+	// This flag is set if the old primary has reset the database to empty during the current election. The
+	// reset discards the commits that the candidate may plan to continue from. Rejecting the candidate's
+	// promotion is then correct, and not a violation.
 	reinitialized bool
 
 	acked     map[state.Position]bool

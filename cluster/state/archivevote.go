@@ -6,8 +6,8 @@ import "fmt"
 // the related Raft commands, so the leader enables it only once all members support it.
 type ArchiveVote struct {
 	Wanted bool `json:"wanted,omitempty"`
-	// ID is the Raft server ID of the third voter, which the hosts simulate with an object in the archive. Key
-	// encrypts that object's content. Both are empty while there is no such voter.
+	// A two-host cluster can have a tie-breaking voter, whose state is stored in the archive. ID is that
+	// voter's Raft server ID, and Key encrypts its state. Both are empty while there is no such voter.
 	ID  string `json:"id,omitempty"`
 	Key []byte `json:"key,omitempty"`
 }

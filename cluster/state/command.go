@@ -86,16 +86,16 @@ type RemoveNode struct {
 	ID string `json:"id"`
 }
 
-// AddDatabase is the command that registers a database or records its file name.
-//   - If File is set and Epoch is not, the command only records the file name. In all other cases it registers
-//     the database.
-//   - If Epoch is set, it must be the current primary's. The database is then recorded as starting out empty,
-//     unless that primary has already recorded where it starts.
+// AddDatabase is the command that registers a database. With a File but no Epoch, it only records the file name
+// and registers nothing.
+//
+// A nonzero Epoch must be the current primary's epoch. It records that the database starts empty in that epoch.
+// A start position already recorded for the epoch is left unchanged.
 type AddDatabase struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch,omitempty"`
-	// File is the database's file name on every node. Older binaries ignore this field, so they register the
-	// database even if the command was meant only to record its file name.
+	// File is the database's file name on every node. Older binaries ignore this field, and treat every
+	// AddDatabase command as a request to register the database.
 	File string `json:"file,omitempty"`
 }
 
@@ -112,10 +112,10 @@ type Candidacy struct {
 }
 
 // Promote is the command that turns the current candidate into the primary. The Start field gives the position
-// at which it takes over each database. Any later commits by previous primaries are discarded.
+// from which the new primary continues each database. Any later commits by previous primaries are discarded.
 //
-// As an exception, a zero position is ignored if the database already has a history. A node with an empty
-// replica thus cannot wipe out everyone else's data.
+// A zero position is not recorded if the database already has a history, so the earlier commits stay valid. An
+// empty replica thus cannot wipe out the other nodes' data.
 type Promote struct {
 	Epoch uint64              `json:"epoch"`
 	Node  string              `json:"node"`
@@ -337,12 +337,12 @@ func (s *State) addDatabase(c AddDatabase) error {
 	return nil
 }
 
-// startDatabase records that a database starts out empty under the current primary, which discards all earlier
-// commits. It does nothing if this primary has already recorded where the database starts. An epoch other than
-// the primary's gets ErrStaleEpoch.
+// startDatabase records that a database starts empty in the current primary's epoch. Commits from earlier
+// epochs then count as discarded. A start position already recorded for the epoch is left unchanged. Any other
+// epoch gets ErrStaleEpoch.
 //
-// This is safe even during an election. If the candidate planned to build on the discarded commits, its
-// [Promote] command is rejected.
+// This is safe during an election, because a [Promote] command that starts from a discarded commit fails with
+// ErrOffLine.
 func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
@@ -395,8 +395,9 @@ func (s *State) promote(c Promote) error {
 		case !line.OnLine(db, p) || uint64(p.Epoch) >= c.Epoch:
 			return fmt.Errorf("promote node %s in epoch %d: database %s at %s: %w", c.Node, c.Epoch, db, p, ErrOffLine)
 		case p.IsZero() && len(line.Segments(db)) > 0:
-			// The new primary has none of this database's earlier commits. Recording position zero would
-			// discard them permanently. Record nothing, so that another node can still bring them back.
+			// The new primary has none of this database's earlier commits. A start position of zero would mark
+			// them as permanently discarded. Omit the position, so that the commits stay valid on any node that
+			// still has them.
 		default:
 			start[db] = p
 		}
@@ -409,8 +410,9 @@ func (s *State) promote(c Promote) error {
 	return nil
 }
 
-// trimHistory drops the oldest entries from the history of primaries once it exceeds MaxHistory or MaxStarts.
-// For each database, it always keeps the newest entry that has a position for that database.
+// trimHistory drops the oldest entries from the history of primaries. Each entry holds one primary's start
+// position for each database. The limits are MaxHistory entries and MaxStarts positions in total. An entry with
+// a database's newest start position is always kept.
 func trimHistory(history []Term) []Term {
 	// Count how many of the newest history entries fit within the size limits.
 	keep, starts := 0, 0
@@ -432,7 +434,8 @@ func trimHistory(history []Term) []Term {
 			newest[db] = true
 		}
 	}
-	// Keep an older entry, despite the size limits, if no newer entry has a position for one of its databases.
+	// Among the history entries beyond the size limits, keep those that hold the newest start position of some
+	// database.
 	var kept []Term
 	for i := excess - 1; i >= 0; i-- {
 		needed := false

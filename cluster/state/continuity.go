@@ -3,18 +3,19 @@ package state
 import "time"
 
 const (
-	// maxInterruption is the longest time that a cluster can be without a primary and still count as working. A
-	// working cluster ignores "lsnode recover" on another host as a mistake.
+	// maxInterruption is the longest time that a cluster can be without a primary and still count as working.
+	// "lsnode recover" on one host removes all other members. If their cluster kept working, they treat the
+	// removal as a mistake and carry on.
 	maxInterruption = time.Minute
 	// ClocksDiffer is the clock skew that is tolerated when times from two hosts are compared.
 	ClocksDiffer = 2 * time.Second
 )
 
-// LivedThrough reports whether the cluster is known to have had a primary ever since the given time. Failovers
-// that took at most maxInterruption do not count as interruptions.
+// LivedThrough reports whether the cluster is known to have had a primary throughout the interval [at,
+// lastContact]. Failovers that took at most maxInterruption do not count as interruptions.
 //
-// The check extends only up to lastContact, when this node last heard from the primary. To allow for clock
-// skew, lastContact must be more than [ClocksDiffer] after the given time, or the result is false.
+// lastContact is when this node last heard from the primary. The two times can come from different clocks, so
+// the result is false unless the interval is longer than [ClocksDiffer].
 func (s *State) LivedThrough(at, lastContact time.Time) bool {
 	if s.Primary.Since.IsZero() {
 		return false

@@ -23,11 +23,14 @@
 // [Line] is the timeline derived from the history. It determines which commits have survived all failovers, and
 // where a diverged log must be truncated.
 //
-// The cluster's secret token is replaced in three phases. Nodes first accept the new token, then use it, and
-// finally retire the old one. Every member must confirm each phase, unless an operator has chosen to skip that
-// member. In the last two phases, the primary must also confirm that it has updated the archive. The last
-// confirmation ends a phase automatically, regardless of which node is the leader.
+// The state also tracks the rotation of the cluster's secret token, which has three phases. Nodes first accept
+// the new token, then use it, and finally retire the old one:
 //
 //	begin ──▶ accept ──▶ use ──▶ retire ──▶ done
 //	            └──▶ canceled
+//
+// Every member must confirm each phase, unless an operator has chosen to skip that member. The token also
+// proves that the cluster owns its archive. In the last two phases, the primary must confirm that it has
+// updated that proof. [Apply] ends a phase when the last confirmation arrives, so no leader has to drive the
+// rotation.
 package state

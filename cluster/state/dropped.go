@@ -17,17 +17,16 @@ type Recovery struct {
 // there was none.
 func (s *State) LastRecovery() Recovery { return Recovery{Epoch: s.Recovered, At: s.RecoveredAt} }
 
-// DroppedBy reports whether "lsnode recover", run on another node, has removed this member from the cluster, as
-// far as this member alone can judge. lastContact is when this member last heard from its primary, or zero if
-// it has not since starting.
+// DroppedBy reports whether this member should consider itself removed by r, a run of "lsnode recover" on
+// another node. lastContact is when this member last heard from its primary, or zero if it has not since
+// starting.
 //
-// The result is true except in these cases:
-//   - This member's state already includes that recovery or a later one.
-//   - The recovery was unnecessary: this cluster has kept working, and this member has heard from its primary
-//     within maxInterruption.
-//   - The recovery and the last contact are both only seconds old, so clock skew hides which came first.
+// The result is false in these cases:
+//   - s already includes r or a later recovery.
+//   - r was unnecessary: this member's cluster has kept working, and lastContact is within maxInterruption.
+//   - r.At and lastContact are both only seconds old, so clock skew hides which came first.
 //
-// The last two exceptions apply only if the time of the recovery is known.
+// The last two cases require a nonzero r.At.
 func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	switch {
 	case r.Epoch <= s.Recovered:
@@ -40,15 +39,15 @@ func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	return now.Sub(lastContact) >= maxInterruption || !s.LivedThrough(r.At, lastContact)
 }
 
-// FromRecovery reports whether a voter's epoch is so far ahead of a candidate's that "lsnode recover" has
-// probably run in between. An election normally raises the epoch by one, whereas a recovery jumps at least to
-// the next multiple of a million. The arguments are the voter's epoch and the candidate's.
+// FromRecovery reports whether a voter's epoch ("promised") probably results from a run of "lsnode recover"
+// that a candidate has missed. An election normally raises the epoch by one. A recovery jumps at least to the
+// next multiple of a million above the candidate's epoch ("own").
 func FromRecovery(promised, own uint64) bool { return promised >= nextStep(own) }
 
 // HasJoined reports whether all the named nodes have joined this cluster at or after the given time.
 //
-// It returns false if any of them was removed by "lsnode recover" and has not returned, even if a different
-// member now uses the same name.
+// A name never counts as joined while it is in s.Dropped, the nodes removed by "lsnode recover". A new member
+// that reuses the name does not change this.
 func (s *State) HasJoined(names []string, since time.Time) bool {
 	for _, n := range s.Dropped {
 		if slices.Contains(names, n.Name) {

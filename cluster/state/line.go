@@ -12,11 +12,10 @@ import (
 type Term struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"` // ID of the primary
-	// Start maps each database to the last commit that this primary inherited from earlier epochs. Anything
-	// that previous primaries wrote after that commit is discarded.
+	// Start maps each database to the last commit that this primary inherited from its predecessors. Their
+	// later commits are discarded.
 	//
-	// The zero position means that the database starts out empty. If a database has no entry, this term
-	// discards none of its commits.
+	// A zero position discards all of a database's earlier commits. A missing entry discards none.
 	Start map[string]Position `json:"start,omitempty"`
 }
 
@@ -33,8 +32,8 @@ type Segment struct {
 	// out empty, or if the position is unknown.
 	From Position
 	To   walstream.TXID // the epoch's last TXID on the timeline; math.MaxUint64 in the newest segment
-	// End is the full position, including the checksum, at which a later primary took over from this epoch. It
-	// is zero if no later primary has done so yet.
+	// End is the position, including the checksum, of this epoch's last commit on the timeline. A later primary
+	// continued from there. End is zero if no later primary has done so yet.
 	End Position
 }
 
@@ -86,8 +85,8 @@ func (l Line) Segments(db string) []Segment {
 			continue
 		}
 		if len(out) > 0 && epoch < end.Epoch {
-			// The history does not say where the preceding primary took over this database, perhaps because old
-			// entries were trimmed. Stop tracing back here.
+			// The next segment would need the start position of epoch end.Epoch, but the history has none for
+			// this database. Old entries may have been trimmed. Stop walking back through the history.
 			break
 		}
 		out = append(out, Segment{Epoch: epoch, From: start, To: end.To, End: end.End})
@@ -116,13 +115,14 @@ func (s Segment) contains(p Position) bool {
 	return true
 }
 
-// effectiveSegments is like [Line.Segments], but assumes that all commits of the newest primary survive.
+// effectiveSegments returns the ranges of a database's commits that no failover has discarded. Unlike
+// [Line.Segments], it assumes that all commits of the newest primary are valid.
 //
-// A primary announces a new database through Raft, and then starts writing. Those commits can reach this node
+// A primary announces a new database through Raft, and then starts writing. Its commits can reach this node
 // before the announcement does, and must not be mistaken for discarded ones.
 //
-// The assumption is safe because a primary writes only after Raft has committed the announcement. Raft accepts
-// the announcement only from the newest primary.
+// The assumption is safe: a primary writes only after its announcement commits, and Raft accepts announcements
+// only from the newest primary.
 func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {
@@ -160,9 +160,9 @@ func (l Line) Cut(db string, last Position, at Lookup) Position {
 	}
 	p, ok := last, !last.IsZero()
 	for _, s := range segments {
-		// Each segment is one epoch's range of surviving commits. Find the log's newest commit in this range,
-		// or else move on to the next older range. A commit with the right TXID but the wrong checksum does not
-		// count.
+		// Look for the log's newest commit that no failover has discarded. s is one epoch's range of valid
+		// commits. If the log has no commit in that range, try the next older range. A commit with the right
+		// TXID but the wrong checksum does not count.
 		if ok && p.Compare(Position{Epoch: s.Epoch, TXID: s.To}) > 0 {
 			p, ok = at(s.Epoch, s.To)
 		}

@@ -2,8 +2,9 @@ package state
 
 import "time"
 
-// Pause disables automatic failover. While it is set, only the last primary or the target of a switchover may
-// be promoted, unless the last primary is no longer a member. States written by older binaries have no pause.
+// A Pause disables automatic failover: only the last primary or the target of a switchover may be promoted. The
+// restriction does not apply once the last primary has left the cluster. Older binaries omit the Pause when
+// they save the state.
 type Pause struct {
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"` // name of the node on which the pause was requested
@@ -25,8 +26,8 @@ func (s *State) MayBePrimary(node string) bool {
 	if p == nil || node == p.Heir || node == s.Primary.Node {
 		return true
 	}
-	// While failover is paused, other nodes may become primary only if the previous primary is no longer a
-	// member, or never existed.
+	// Failover is paused, and this node is neither the last primary nor a switchover's target. It may be
+	// promoted only if there is no last primary among the members.
 	_, isMember := s.Nodes[s.Primary.Node]
 	return !isMember
 }
@@ -40,8 +41,8 @@ func (s *State) setPause(c SetPause) error {
 	return nil
 }
 
-// clearSwitchoverTarget revokes the permission of a switchover's target to become primary while failover is
-// paused. The permission lasts only until the next promotion, whichever node wins.
+// While failover is paused, a switchover's target has special permission to become primary.
+// clearSwitchoverTarget revokes that permission. Every promotion calls it, whichever node wins.
 func (s *State) clearSwitchoverTarget() {
 	if s.Paused != nil && s.Paused.Heir != "" {
 		paused := *s.Paused

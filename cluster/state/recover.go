@@ -18,8 +18,9 @@ const (
 	epochSlots    = epochStep / 2 / epochSlotSize
 )
 
-// The Beyond function picks an epoch far enough ahead that unreachable nodes are unlikely to have used it. The
-// result depends on the node ID, so two nodes that start from the same epoch rarely collide.
+// The Beyond function picks a starting epoch for a recovered or restored cluster. The result skips ahead of
+// "known", the highest known epoch, because unreachable nodes may have held more elections. It includes a hash
+// of the node ID, so that independent recoveries rarely pick the same epoch.
 func Beyond(known uint64, node string) uint64 {
 	return nextStep(known) + uint64(crc32.ChecksumIEEE([]byte(node))%epochSlots)*epochSlotSize
 }
@@ -27,10 +28,11 @@ func Beyond(known uint64, node string) uint64 {
 // nextStep returns the smallest multiple of epochStep that is greater than known.
 func nextStep(known uint64) uint64 { return (known/epochStep + 1) * epochStep }
 
-// The Began method returns the oldest epoch in the retained history of primaries, or zero if there is none.
+// The Began method returns the epoch of the oldest entry in s.History, or zero if there is none. Trimming the
+// history can raise the value, but "lsnode recover" does not change it.
 //
-// It distinguishes a cluster restored from the archive from the original: the restored one has a higher value.
-// "lsnode recover" does not change the value.
+// A cluster restored from the archive starts a new history at a much higher epoch. The value therefore
+// distinguishes it from the original cluster.
 func (s *State) Began() uint64 {
 	if len(s.History) == 0 {
 		return 0
@@ -59,8 +61,8 @@ func (s *State) Recover(self string, floor uint64) (*State, error) {
 	next.recoverRotation()
 	// Resume automatic failover, because pausing it could prevent this node's promotion.
 	next.Paused = nil
-	// If the archive is a third voter, forget its ID and key. The removed members may still be running and
-	// using that voter, and two clusters must not share one vote.
+	// Forget the ID and key of any tie-breaking voter stored in the archive. The members that this recovery
+	// removes may still be running and using that voter, and two clusters must not share one vote.
 	if vote := s.ArchiveVoter(); vote.ID != "" {
 		next.ArchiveVote = &ArchiveVote{Wanted: vote.Wanted}
 	}

@@ -5,8 +5,9 @@ import (
 	"maps"
 )
 
-// ResumeDatabase is the command that records the position at which the current primary took over a database.
-// Without that position, the commits of earlier primaries would later be treated as discarded.
+// ResumeDatabase is the command that records the position from which the current primary continues a database.
+// That position links this epoch to earlier ones. Without the link, the commits of earlier primaries would
+// later be treated as discarded.
 //
 // The command is needed only if the promotion did not record the position, for example because the database was
 // unregistered then.
@@ -18,16 +19,16 @@ type ResumeDatabase struct {
 	From  Position `json:"from"` // where the database's log ended before this primary wrote to it
 }
 
-// Resumable reports whether the primary of the given epoch may take over an existing database at the given
-// position. The position must be a surviving commit from an earlier epoch. The result is false if this primary
-// has already taken the database over.
+// Resumable reports whether the primary of the given epoch may continue an existing database from the given
+// position. The position must be a commit from an earlier epoch that no failover has discarded. The result is
+// false if the database already has a start position in this epoch.
 func (l Line) Resumable(db string, epoch uint64, from Position) bool {
 	_, begun := l.Start(db, epoch)
 	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)
 }
 
-// resumeDatabase records how far a database had advanced when the current primary took it over. It does nothing
-// if that position is already recorded.
+// resumeDatabase records c.From as the position from which the current primary continues writing an existing
+// database. It does nothing if the database already has a start position in this epoch.
 func (s *State) resumeDatabase(c ResumeDatabase) error {
 	line, last := s.Line(), len(s.History)-1
 	if last < 0 || line.Newest() != c.Epoch {

@@ -16,8 +16,8 @@ const maxSealedToken = 1024
 
 // RotationPhase is one of the three steps in which a cluster replaces its token.
 //
-// A phase ends once every member has confirmed it or has been skipped by an operator. Some phases also wait for
-// an update of the archive; see [Rotation.WaitsForArchive].
+// A phase ends once every member has confirmed it or has been skipped by an operator. The token also proves
+// ownership of the archive, so the last two phases wait for the primary to update that proof.
 type RotationPhase string
 
 // The phases of a token rotation, in order.
@@ -49,8 +49,9 @@ type Rotation struct {
 	// Sealed is the new token, encrypted with a key derived from the old one.
 	Sealed []byte        `json:"sealed"`
 	Phase  RotationPhase `json:"phase"`
-	// Confirmed lists the IDs of the members that have durably completed the rotation's current phase. Archived
-	// is true once the primary has updated the archive for this phase.
+	// Confirmed lists the IDs of the members that have durably completed the current phase of the token
+	// rotation. The Archived field is true once the primary has done its part of this phase: updating the
+	// archive's token-based proof of ownership.
 	Confirmed []string  `json:"confirmed,omitempty"`
 	Archived  bool      `json:"archived,omitempty"`
 	Left      []string  `json:"left,omitempty"` // IDs of members that the rotation does not wait for
@@ -116,10 +117,10 @@ func (s *State) WaitsFor() (nodes []string) {
 	return nodes
 }
 
-// WaitsForArchive reports whether the token rotation is waiting for the primary to update the proof that this
-// cluster owns the archive. That proof is derived from the token.
+// A cluster proves that it owns its archive with a key derived from its token. WaitsForArchive reports whether
+// the token rotation is waiting for the primary to update that proof.
 //
-// The primary has to confirm this step even if the cluster has no archive.
+// The result does not depend on whether an archive is configured, so the primary must always confirm this step.
 func (r *Rotation) WaitsForArchive() bool { return r.Phase != RotationAccept && !r.Archived }
 
 func (s *State) beginRotation(c BeginRotation) error {
@@ -229,8 +230,9 @@ func (s *State) advanceRotation() {
 
 // recoverRotation adjusts an unfinished token rotation when "lsnode recover" removes all other members.
 //
-// A rotation that is still in its first phase is canceled. The removed nodes still accept the old token then,
-// unless an operator let the rotation skip this node. A rotation in a later phase continues.
+// A rotation in its first phase is canceled, and the cluster keeps the old token. The removed nodes can
+// normally still rejoin with that token. The exception is a rotation that an operator allowed to continue
+// without this node. A rotation in a later phase continues.
 //
 // The serial number jumps far ahead, so that returning nodes do not ignore the new token state as outdated.
 func (s *State) recoverRotation() {

@@ -20,14 +20,14 @@ const (
 // database and a consumer counts as one stream, and the limit is MaxSent.
 var ErrManySent = errors.New("too many change sinks")
 
-// The Sent command saves the progress of change data capture in the Raft state. Older binaries exit on reading
-// it, so it is proposed only if all members support it.
+// The Sent type is the Raft command that saves the progress of change data capture. Older binaries exit when
+// they read this command, so it is proposed only if all members support it.
 type Sent struct {
 	Epoch uint64 `json:"epoch"`
 	// Places maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.
 	Places map[string]string `json:"places"`
-	// Receivers lists the names of all configured consumers of row changes. The saved progress of any other
-	// consumer is deleted if the state would exceed [MaxSent] entries.
+	// Receivers lists the names of all configured consumers of row changes. If State.Sent would exceed
+	// [MaxSent] cursors, the cursors of consumers missing from this list are deleted.
 	Receivers []string `json:"receivers"`
 }
 
@@ -68,8 +68,9 @@ func (s *State) recordSent(c Sent) error {
 	return nil
 }
 
-// recordSinks adds names to the list of known consumers of row changes. If the list has grown beyond MaxSent
-// names, it is cleared first.
+// recordSinks adds names to s.Sinks, the list of known consumers of row changes. To bound its size, a list with
+// more than MaxSent names is replaced instead. The caller passes all configured consumers, so only former ones
+// are forgotten.
 func (s *State) recordSinks(names []string) {
 	known := s.Sinks
 	if len(known) > MaxSent {
@@ -83,8 +84,8 @@ func (s *State) recordSinks(names []string) {
 // IsNewSink reports whether the named sink, a consumer of row changes, is new. A sink is new if the state has
 // neither its name nor a cursor for it.
 //
-// A cluster restored from the archive cannot know which sinks existed before, so the result there is always
-// false. Such a cluster is recognized by its very high first epoch.
+// A cluster restored from the archive cannot know which sinks existed before, so it treats none as new. A
+// restore skips ahead to an epoch of at least epochStep, which is how IsNewSink detects it.
 func (s *State) IsNewSink(name string) bool {
 	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
 		return false
@@ -97,8 +98,8 @@ func (s *State) IsNewSink(name string) bool {
 	return true
 }
 
-// The Knows method reports whether the state already contains all the change data capture progress in the given
-// command. It ignores databases that are not registered.
+// The Knows method reports whether the state already has every cursor in sent.Places. A cursor identifies the
+// last row change delivered to a consumer. Cursors of unregistered databases are ignored.
 func (s *State) Knows(sent Sent) bool {
 	for key, cursor := range sent.Places {
 		_, db, _ := strings.Cut(key, "/")

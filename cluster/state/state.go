@@ -33,8 +33,8 @@ type State struct {
 	// are registered again.
 	Unregistered []string `json:"unregistered,omitempty"`
 	// Files maps a database name to the file name that its replicas have on every node. A database may have no
-	// entry. Older binaries do not know this field and omit it from their Raft snapshots. Lost entries return
-	// when a node proposes them again with [AddDatabase].
+	// entry. Older binaries drop this map from their Raft snapshots. A node can restore a dropped entry by
+	// proposing [AddDatabase] again.
 	Files map[string]string `json:"files,omitempty"`
 
 	// Epoch is the counter from which candidates for primary get their epochs. Each new candidate gets a higher
@@ -50,8 +50,9 @@ type State struct {
 	// none.
 	Failovers []Failover `json:"failovers,omitempty"`
 
-	// The Recovered field is the epoch that the last "lsnode recover" set, or zero. The Dropped map holds, by
-	// ID, the nodes that the command has removed and that have not rejoined.
+	// These two fields record the effects of "lsnode recover". State.Recovered is the epoch to which the last
+	// recovery moved the cluster, or zero. State.Dropped holds, by ID, the removed nodes that have not
+	// rejoined.
 	Recovered uint64          `json:"recovered,omitempty"`
 	Dropped   map[string]Node `json:"dropped,omitempty"`
 	// RecoveredAt is when the cluster was last recovered from a loss of quorum. Older binaries do not record
@@ -82,7 +83,7 @@ type State struct {
 	// Sinks is the sorted list of the change data capture consumers that the cluster has seen, so that it can
 	// recognize new ones. A name stays even after the consumer's databases are removed.
 	//
-	// Older binaries omit this list from their Raft snapshots. The primary's next progress report adds the
+	// The list is lost if an older binary writes the Raft snapshot. The primary's next [Sent] command adds the
 	// configured consumers again.
 	Sinks []string `json:"sinks,omitempty"`
 
@@ -104,8 +105,8 @@ type Node struct {
 	NoPromote bool `json:"noPromote,omitempty"`
 	// Witness marks a node that votes but stores no databases and is never primary.
 	//
-	// Older binaries omit the flag from their Raft snapshots, so it can be missing until the witness announces
-	// itself again. That cannot lose data, because a witness never acknowledges commits.
+	// Older binaries omit the flag from their Raft snapshots, so a witness can look like a regular voter until
+	// it announces itself again. It still acknowledges no commits, so it is never counted as holding one.
 	Witness bool      `json:"witness,omitempty"`
 	Joined  time.Time `json:"joined"`
 }

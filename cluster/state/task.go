@@ -8,13 +8,13 @@ import (
 )
 
 // ErrTaskBusy means that a run-once task, such as a schema migration, cannot start. The task is already
-// running, has already succeeded, or conflicts with another running task. An outdated request to retry gets the
-// same error.
+// running, has already succeeded, or conflicts with another running task. The error is also returned if the
+// request does not have the task's next attempt number.
 var ErrTaskBusy = errors.New("a task is running or has already run")
 
-// These limits keep the history of run-once tasks, such as schema migrations, small. A task counts as 1 toward
-// MaxTasks, plus 1 for each database that it lists. Beyond MaxTasks, the oldest tasks are forgotten unless they
-// are still running.
+// These limits keep the history of run-once tasks, such as schema migrations, small. The history's size is the
+// sum of 1+len(task.Before) over all tasks. When it exceeds MaxTasks, the oldest tasks that are not running are
+// forgotten.
 const (
 	MaxTasks         = 4096
 	MaxTaskDatabases = 64
@@ -44,14 +44,16 @@ type Task struct {
 	Ended   time.Time `json:"ended,omitzero"`
 	End     TaskEnd   `json:"end,omitempty"`
 	Status  int       `json:"status,omitempty"` // exit status of a failed command
-	// The Before and After maps hold a bookmark for each database that this task uses, from the task's start
-	// and from its successful end. A database that did not exist yet maps to "". A map is left empty if it
-	// would exceed MaxTaskDatabases entries.
+	// The Before and After maps identify the last commit of each database that this run-once command uses, as a
+	// bookmark string. Before is from the command's start, and After from its successful end.
+	//
+	// A database that did not exist yet maps to "". A map is left empty if it would exceed MaxTaskDatabases
+	// entries.
 	Before map[string]string `json:"before,omitempty"`
 	After  map[string]string `json:"after,omitempty"`
-	// Contents is one checksum over the databases that this task uses, taken when the task starts. It shows
-	// whether they have changed since. It replaces the Before map if the task uses more than MaxTaskDatabases
-	// databases.
+	// Contents is one checksum over the databases that this run-once command uses, taken when the command
+	// starts. It shows whether they have changed since. With more than MaxTaskDatabases databases, it is stored
+	// instead of the per-database positions in [Task.Before].
 	Contents string `json:"contents,omitempty"`
 }
 
@@ -66,7 +68,8 @@ type BeginTask struct {
 // EndTask is the Raft command that records the outcome of a run-once task, such as a schema migration. Only the
 // first outcome of each attempt counts.
 //
-// A report of success is rejected after a failover, which may have discarded the task's commits.
+// A report of success is rejected if the epoch has changed since the attempt began, because a failover may have
+// discarded the attempt's commits.
 type EndTask struct {
 	ID      string            `json:"id"`
 	Attempt uint64            `json:"attempt"`
@@ -94,8 +97,9 @@ func (s *State) TaskRuns(t Task) bool {
 	return t.ID != "" && t.End == "" && t.Epoch == s.Primary.Epoch
 }
 
-// TaskRival returns a running task that would conflict with starting the task with the given ID on the given
-// databases. Two tasks conflict if they share a database, or if either of them lists no databases.
+// TaskRival returns a running task that would conflict with starting task id. A task is a run-once command,
+// such as a schema migration. Two tasks conflict if they share a database. A task with an empty database list
+// conflicts with every other task.
 func (s *State) TaskRival(id string, databases map[string]string) (Task, bool) {
 	for _, t := range s.Tasks {
 		if t.ID == id || !s.TaskRuns(t) {

@@ -9,8 +9,8 @@ import (
 // The Needed function fails the test unless disabling a safety rule causes a violation for some seed. The
 // callback simulates one seed without the rule, and returns the violation or "".
 //
-// The first number is a seed known to cause a violation. If it no longer does, Needed searches from seed 0 and
-// logs a replacement. The second number limits how many seeds it tries. LSNODE_LONG=1 forces the search.
+// The parameter "found" is a seed known to cause a violation, and is tried first. If it causes none, Needed
+// tries the seeds in [0, search) and logs the first that does. LSNODE_LONG=1 skips the known seed.
 func Needed(t *testing.T, found, search uint64, run func(seed uint64) (violation string)) {
 	t.Helper()
 	shown := func(seed uint64) bool {

@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The held method converts a list of transactions into the value that is written to the simulated object store.
-// For simplicity, that value identifies only the last transaction. Readers look up the full list in w.contents.
+// This method encodes a list of transactions as an [archivevoter.Held], for writing to the simulated object
+// store. For simplicity, the encoding identifies only the last transaction. Readers look up the full list in
+// w.contents.
 func (w *world) held(data []txn) archivevoter.Held {
 	if len(data) == 0 {
 		return archivevoter.Held{}
@@ -24,8 +25,9 @@ func (w *world) contentsOf(r archivevoter.Record) []txn {
 	return w.contents[uint64(r.Held["app"].End().Checksum)]
 }
 
-// askArchive sends this host's next request to the object store, which serves as the cluster's third voter.
-// Depending on the host's phase, it requests a vote, asks which commits are stored, or replicates the Raft log.
+// askArchive sends this host's next request to the cluster's third voter, whose state is kept in the object
+// store. During a Raft election, it requests a vote. As a candidate for primary, it asks which commits are
+// stored. Otherwise it replicates the Raft log.
 func (h *host) askArchive(now time.Duration) {
 	if h.busy || now < h.archiveNext {
 		return
@@ -72,8 +74,9 @@ func (h *host) askArchive(now time.Duration) {
 		if !h.selfYes && h.handlePositionRequest(epoch, h.newest()) {
 			h.selfYes = true
 		}
-		// Wait until this host's databases are read-only. The request below shuts out earlier primaries by
-		// erasing their lease from the object store, and that lease may be this host's own.
+		// The request below erases any earlier primary's lease from the object store. That lease may be this
+		// host's own, and a host must not be writable without its lease. So wait until this host's databases
+		// are read-only.
 		if !h.selfYes && !rules.askEarly {
 			return
 		}
@@ -94,8 +97,8 @@ func (h *host) askArchive(now time.Duration) {
 	}
 }
 
-// applyTermRule returns the archive voter's record, normally unchanged. If the test injects the noTerm bug, it
-// returns a copy without the Raft term and vote, so that requests from outdated terms succeed.
+// applyTermRule normally returns r, the third voter's state, unchanged. If a test sets rules.noTerm, it returns
+// a copy without the Raft term and vote. This deliberate bug lets requests from outdated terms succeed.
 func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	if !h.w.rules.noTerm {
 		return r
@@ -105,10 +108,10 @@ func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	return &free
 }
 
-// write sends this leader's Raft log to the object store, which serves as the cluster's third voter.
+// write sends this leader's Raft log to the cluster's third voter, whose state is kept in the object store.
 //
-// From promotion onward, each such request also renews the lease. Once the host is primary, the request carries
-// its durable transactions too.
+// While the host is being promoted to primary, the request also renews its lease. After the promotion, the
+// request renews the lease and carries the host's durable transactions.
 func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, archivevoter.Record) bool) {
 	rules := &h.w.rules
 	term, epoch, log, was, attempt := h.term, h.epoch, h.log, h.phase, h.attempt
@@ -156,9 +159,9 @@ func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, ar
 	})
 }
 
-// writeUnconditionally saves transactions in the archive voter's record without checking the record's Raft term
-// or version. It is deliberately unsafe: a test enables it with rules.bareData to show that those checks are
-// necessary.
+// writeUnconditionally saves transactions in the object store without checking the stored Raft term or version,
+// so even a deposed primary succeeds. It is deliberately unsafe: a test enables it with rules.bareData to show
+// that those checks are necessary.
 func (h *host) writeUnconditionally(data []txn, attempt int) {
 	h.request(func() outcome {
 		if ahead(data, h.w.contentsOf(h.w.store.record)) {
@@ -173,10 +176,11 @@ func (h *host) writeUnconditionally(data []txn, attempt int) {
 	})
 }
 
-// lift lets this host catch up when the object store, which serves as the third voter, has a newer Raft log.
+// The cluster's third voter has no process, only a Raft log and other state in the object store. If that log is
+// newer than this host's, lift copies it.
 //
-// Raft accepts entries only from a leader. The host therefore pretends that the store has won a new term,
-// copies the log, and then campaigns again.
+// Raft accepts entries only from a leader, so the host pretends that the third voter has won a new term. The
+// host then campaigns again.
 func (h *host) lift() {
 	rules := &h.w.rules
 	own, index, last := h.term, uint64(0), uint64(0)
@@ -189,8 +193,8 @@ func (h *host) lift() {
 	},
 		func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 			term := max(own, r.Raft.Term) + 1
-			// Check again that the log read from the object store is newer than this host's. The host's term
-			// and log may have advanced while it waited for the store.
+			// The third voter's Raft log has just been read from the object store. Check again that it is newer
+			// than this host's log. This host's term and log may have advanced during the request.
 			if !ok || v != archivevoter.Write || h.term >= term || atLeastAsNew(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
 				return
 			}

@@ -32,8 +32,8 @@ const (
 	follower  phase = iota
 	preVoting       // asking the other voters whether this host could win a Raft election
 	voting          // requesting votes in a Raft election
-	// proposing means that this host is Raft leader and has appended an entry that makes it a candidate for
-	// primary. It is waiting for that entry to commit.
+	// In the proposing phase, this host has won the Raft election but is not yet the database primary. It has
+	// appended a log entry to apply for that role, and is waiting for the entry to commit.
 	proposing
 	collecting // candidate for primary, waiting for the voters' log positions
 	promoting  // waiting for the promotion to commit and the lease to be granted
@@ -62,8 +62,8 @@ type host struct {
 	data           []txn
 	synced         int
 
-	// open is true if the databases have been made writable. It stays true after lsnode crashes, until the
-	// guard process makes the databases read-only or lsnode restarts.
+	// The open flag is true if the databases have been made writable. A crash of lsnode does not clear it. It
+	// stays set until lsnode restarts, or until the guard, a separate process, makes the databases read-only.
 	open bool
 	// deadline is the time at which the databases become read-only unless the lease is renewed.
 	deadline time.Duration
@@ -81,8 +81,8 @@ type host struct {
 	heard   time.Duration
 	nextTry time.Duration
 	phaseAt time.Duration
-	// The ready field is the earliest time at which this host, as a candidate, counts its own log position in
-	// the election. The delay simulates stopping local writers, so that the position is final.
+	// A candidate for primary must stop its local writers before it reads its own log position. This field is
+	// the time at which that simulated step finishes.
 	ready        time.Duration
 	attempt      int
 	epoch        uint64 // epoch in which this host is primary or a candidate for primary
@@ -92,8 +92,8 @@ type host struct {
 	peerMatch    int // Raft entries replicated to the other host in this term
 	archiveMatch int
 	best         []txn
-	// mayHoldClaim is set when this host tries to write its lease to the archive voter's record in the object
-	// store. It is cleared when the host releases that lease or restarts.
+	// mayHoldClaim is true if the object store might contain this host's lease, so that the host knows to
+	// release the lease later. It is set before the lease is written, and cleared by a release or a restart.
 	mayHoldClaim bool
 	// archiveSent is when this host, as Raft leader, last sent its log to the object store.
 	archiveSent time.Duration
@@ -237,8 +237,9 @@ func (h *host) newest() uint64 {
 	return 0
 }
 
-// handlePositionRequest reports whether the host may give its log position to a candidate for primary. If
-// so, it records the host's promise to reject lower epochs.
+// handlePositionRequest reports whether this host supports a candidate for primary, by revealing its log
+// position. That position must be final, so the host also promises to reject commits from epochs below the
+// candidate's.
 func (h *host) handlePositionRequest(epoch, term uint64) bool {
 	if h.phase == collecting && h.clock() < h.ready || !h.voter.Ask(h.clock(), epoch, term).Answer {
 		return false
@@ -378,8 +379,8 @@ func (h *host) tick() {
 	} else if h.mayHoldClaim && h.phase == leading && h.holder.Fresh(name(1-h.id), now) {
 		h.release(h.epoch)
 	}
-	// Limit how long one step of becoming primary, such as the Raft election, may take before the host gives
-	// up. Slower steps get more time below.
+	// The host abandons its attempt to become primary if one phase takes too long. The Raft election phases get
+	// this short timeout, and later phases a longer one.
 	timeout := 700 * ms
 	if h.phase >= proposing {
 		timeout = 6000 * ms
@@ -392,8 +393,8 @@ func (h *host) tick() {
 	}
 }
 
-// renewSelf requests a lease renewal from this host itself, which is one of the three voters. The same rules
-// apply as to a request from the other host.
+// renewSelf asks this host's own voter to renew the lease, under the same rules as any other request. The
+// cluster's three voters are the two hosts and a tie-breaker in the object store.
 func (h *host) renewSelf() {
 	if h.voter.Renew(h.clock(), h.epoch, hosts.Lease) {
 		h.holder.Answered(name(h.id), h.clock())

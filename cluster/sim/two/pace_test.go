@@ -9,7 +9,7 @@ import (
 // longestOutage cuts the link between the two hosts just as the primary resigns, and returns the longest time
 // without an acknowledged commit. Both hosts can still reach a fast object store.
 //
-// The duration argument adds a delay to every attempt to become primary.
+// The parameter "closing" is how long each candidate for primary takes to stop its local writers.
 func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Duration) {
 	w := newWorld(seed, r)
 	w.loss, w.slow, w.closing, w.calmAt = 0, false, closing, 1
@@ -35,8 +35,9 @@ func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Du
 	return max(longest, end-w.lastAck)
 }
 
-// Two hosts that cannot reach each other elect a primary promptly, even if each election is slow. They
-// coordinate through a shared object store. A host that sees the other's election in progress there backs off.
+// Two hosts cannot reach each other, but share an object store that holds a tie-breaking vote. They must elect
+// a primary promptly, even if each election is slow. This works because a host backs off when the store shows
+// that its peer is being elected.
 func TestElectionsAreLeftAlone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs long schedules")

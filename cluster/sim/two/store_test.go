@@ -87,11 +87,11 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	})
 }
 
-// updateRecord changes the archive voter's record in the simulated object store, using compare-and-swap. It
+// updateRecord changes the third voter's state in the simulated object store, using compare-and-swap. It
 // retries after a conflict or timeout. It does nothing if this host already has an update in progress.
 //
-// The "decide" callback computes the new record from the current one. The "then" callback receives the outcome,
-// with the previous record and the time at which the write was sent.
+// The "decide" callback computes the new state from the current one. The "then" callback receives the outcome,
+// the previous state and the time at which the write was sent.
 func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return
@@ -164,10 +164,10 @@ func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Rec
 	step(8, "", 0, archivevoter.Record{})
 }
 
-// observe caches the content of the store's only object after a read or write.
+// observe caches r, the third voter's state, after a read or write of the object store.
 //
-// A primary renews its lease by updating that object. observe notes when it first sees each renewal, so that
-// this host can tell when the lease expires.
+// That state includes the primary's lease. If the lease has changed, observe records the current time. This
+// host measures the lease's expiry from that time.
 func (h *host) observe(r register, own bool) {
 	h.rival.See(&r.record, own, h.clock(), timing)
 	if h.reg.version == 0 || h.reg.record.Lease != r.record.Lease {

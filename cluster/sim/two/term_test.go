@@ -45,8 +45,9 @@ func (h *host) append(kind byte, epoch uint64) {
 	h.log = append(slices.Clip(h.log), e)
 }
 
-// advance takes the host's next step if two of the three voters have responded. Depending on the host's phase,
-// it continues the Raft election, continues the promotion to primary, or acknowledges transactions.
+// advance takes the host's next step, if a quorum has agreed to the previous one. A quorum is this host plus
+// one of the other two voters. The step continues the Raft election, continues the promotion to primary, or
+// acknowledges transactions.
 func (h *host) advance() {
 	if h.phase >= proposing {
 		n := max(h.peerMatch, h.archiveMatch)
@@ -104,8 +105,8 @@ func (h *host) startCollecting() {
 	h.askPeer()
 }
 
-// plan proposes this host as primary once it knows its own log position and that of one other voter. If that
-// voter is ahead, this host first catches up with it.
+// The plan method proposes this host as primary once it knows the log positions of a quorum: itself and one of
+// the other two voters. If that voter is ahead, this host first catches up with it.
 func (h *host) plan() {
 	if !h.selfYes && h.handlePositionRequest(h.epoch, h.newest()) {
 		h.selfYes = true
@@ -190,8 +191,8 @@ func (h *host) askPeer() {
 
 // beat sends the leader's heartbeat, with its Raft log, to the other host.
 //
-// From promotion onward, each heartbeat also renews the sender's lease. Once the sender is primary, the
-// heartbeat carries its database transactions too.
+// While the sender is being promoted to primary, the heartbeat also renews its lease. After the promotion, the
+// heartbeat renews the lease and carries database transactions.
 func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.Entry, answer func(*host, func())) {
 	renews, ships := h.phase >= promoting, h.phase == leading
 	commit, data := h.commit, slices.Clip(h.data)

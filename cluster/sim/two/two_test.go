@@ -76,8 +76,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 // TestSecondLine checks that each safety rule listed below is only a second line of defense. Disabling just one
 // of them must not cause a violation.
 //
-// For example, a lease needs two of the three votes, and a host's vote expires much sooner than the archive's.
-// A primary that steps down therefore soon becomes read-only, even if it gave up the archive's vote too early.
+// For example, a primary should become read-only before it erases its lease from the object store. But a lease
+// also needs a grant from a host, and those grants expire quickly. Writes therefore stop soon even without that
+// rule.
 func TestSecondLine(t *testing.T) {
 	for name, r := range map[string]rules{
 		"nobody's written time counts":                   {storeClock: true},

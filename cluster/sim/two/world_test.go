@@ -17,16 +17,16 @@ type rules struct {
 	noCAS bool
 	// countLost injects a bug: a write to the object store that timed out counts as successful.
 	countLost bool
-	// localYes injects a bug: a host that is trying to become primary counts the archive's vote without
-	// recording it in the object store.
+	// localYes injects a bug: a candidate counts the third voter's vote without recording that vote in the
+	// shared object store. Both hosts can then count the same vote.
 	localYes bool
 	// noTerm injects a bug: the third Raft voter, whose state is kept in the object store, forgets its current
 	// term and whom it voted for.
 	noTerm bool
 	// noLogCheck injects a bug: the archive votes for a candidate even if the candidate's Raft log is outdated.
 	noLogCheck bool
-	// blindCopy injects a bug: a host that is catching up from the third voter copies that voter's Raft log
-	// even if its own is newer.
+	// A host that has fallen behind can catch up from a Raft log kept in the object store. blindCopy injects a
+	// bug: the host copies that log even if its own log is newer.
 	blindCopy bool
 	// noWait injects a bug: a host tries to become primary without waiting for the other host's lease, as
 	// recorded in the object store, to expire.
@@ -37,14 +37,14 @@ type rules struct {
 	// replyTime injects a bug: a lease renewal counts from when the object store responded, instead of from
 	// when the request was sent.
 	replyTime bool
-	// countFreed injects a bug: a primary keeps relying on its lease in the object store after erasing it. The
-	// other host is by then free to take over.
+	// A primary stores its lease in the object store to keep the other host from taking over. countFreed
+	// injects a bug: the primary erases that lease but keeps relying on it.
 	countFreed bool
-	// openFreed injects a bug: a primary that steps down erases its lease from the object store while its
-	// databases are still writable.
+	// A primary stores its lease in the object store to keep the other host from taking over. openFreed injects
+	// a bug: when stepping down, the primary erases that lease while its databases are still writable.
 	openFreed bool
-	// askEarly injects a bug: a former primary that campaigns again erases its old lease from the object store
-	// without waiting until its databases are read-only.
+	// A primary stores its lease in the object store to keep the other host from taking over. askEarly injects
+	// a bug: when a former primary campaigns again, it erases that lease before its databases are read-only.
 	askEarly bool
 	// shortWait injects a bug: a former primary helps elect a successor before its own lease has expired,
 	// although its databases may still be writable.
@@ -55,13 +55,15 @@ type rules struct {
 	// forgetData injects a bug: a new primary continues from its own log position even if a voter is further
 	// ahead.
 	forgetData bool
-	// dropEarly injects a bug: a primary that erases its lease from the object store also deletes the commits
-	// that it saved there. The other host may not have those commits yet.
+	// While the other host is unreachable, a primary saves its lease and its commits in the object store.
+	// dropEarly injects a bug: erasing the lease also deletes those commits, which the other host may still
+	// lack.
 	dropEarly bool
 	// anyOne injects a bug: a candidate becomes primary without learning the log position of any other voter.
 	anyOne bool
-	// noBackoff injects a bug: a host takes the archive's vote even when it sees that the other host has just
-	// won an election. The two can then disrupt each other's elections repeatedly.
+	// The two hosts share a tie-breaking vote, which is kept in the object store. noBackoff injects a bug: a
+	// host takes that vote even if the other host has just won an election. The two can then disrupt each
+	// other's elections repeatedly.
 	noBackoff bool
 	// wildClocks makes the hosts' clock rates differ by more than the lease's safety margin allows.
 	wildClocks bool
