@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestLargeRecord checks that the archive voter's record is split across several objects when it covers
-// thousands of databases. A mere lease renewal must not rewrite those objects, and they must be deleted once
-// the record is small again.
+// With thousands of databases, the commits in a Record no longer fit in one object. TestLargeRecord checks that
+// the Record is then split into pieces. A write that only renews the primary's lease must reuse the pieces. The
+// pieces must be deleted once the Record is small again.
 func TestLargeRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes a large record")
@@ -66,8 +66,8 @@ func TestLargeRecord(t *testing.T) {
 			t.Errorf("who restores reads %d databases, %v", len(tails), err)
 		}
 		text, _, err := storeAdapter{st}.Read(t.Context(), Key(voterID))
-		// The oversized state must be stored as format version 2, so that older binaries reject it instead of
-		// misreading it.
+		// A record that is split across several objects must have format version 2, so that older binaries
+		// reject it instead of misreading it.
 		if err != nil || !strings.HasPrefix(string(text), `{"version":2,`) {
 			t.Errorf("%.40s, %v", text, err)
 		}
@@ -82,7 +82,7 @@ func TestLargeRecord(t *testing.T) {
 	})
 }
 
-// Reading a large archive voter record fails if one of the overflow objects that it is split into is corrupt.
+// A large Record is stored in several pieces. Reading the Record must fail if one piece is corrupt.
 func TestOtherContent(t *testing.T) {
 	m := store.NewMemory(nil)
 	p := newPair(t, m)

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestElectionIsLeftAlone checks that when one host wins an election, the other backs off so that the winner
-// has time to become primary. The back-off must grow with each election that produces no primary.
+// A newly elected Raft leader needs time to become primary. TestElectionIsLeftAlone checks that the other host
+// stays out of elections meanwhile. That pause must grow with each election that produces no primary.
 func TestElectionIsLeftAlone(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.vote(p.a, 2, 3, 1, Write)
@@ -35,13 +35,14 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	waits(p.a, 6*time.Second)
 	waits(p.b, 9*time.Second)
 	p.clock.advance(10 * time.Second)
-	// The first host has not read the archive for ten seconds, so the other host's election win could be long
-	// past. The first host must not back off for it.
+	// The first host has not read the shared voting record for ten seconds, so the other host's win could be
+	// long past. The first host must get the vote without waiting.
 	p.vote(p.a, term, 3, 1, Write)
 }
 
-// A host backs off for longer each time the other host wins an election, up to a limit. TestClaimEndsElections
-// checks that the back-off is reset once a new primary acquires the lease.
+// Each time one host wins a Raft election, the other stays out of elections for longer, up to a limit.
+// TestClaimEndsElections checks that this back-off is reset once a winner acquires the lease and so becomes
+// primary.
 func TestClaimEndsElections(t *testing.T) {
 	var o Rival
 	timing := Timing{}.withDefaults()
@@ -66,8 +67,8 @@ func TestClaimEndsElections(t *testing.T) {
 	old := Claim{Epoch: 1, Node: "a", Count: 1}
 	see(3, old)
 	lasts(0)
-	// The other host wins another election, which must start a back-off. The lease still belongs to the
-	// previous primary, so it must not end that back-off.
+	// The other host wins another election, so this host must stay out of elections for a while. The previous
+	// primary's lease is still recorded, and must not cancel that pause.
 	see(4, old)
 	lasts(3 * time.Second)
 	old.Count++ // a lease renewal in the same epoch does not reset the election back-off
@@ -81,8 +82,9 @@ func TestClaimEndsElections(t *testing.T) {
 	lasts(30 * time.Second)
 }
 
-// TestAwaitVote checks that a host that waits out the primary's lease gets its vote within 100 ms of the
-// expiry. Meanwhile it must read the object store only about once per second.
+// A vote request is denied while another host holds the primary's lease. TestAwaitVote checks that AwaitVote
+// succeeds within 100 ms after that lease expires. While waiting, it must read the object store only about once
+// per second.
 func TestAwaitVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, reads := time.Now(), 0

@@ -97,8 +97,8 @@ func entries(terms ...uint64) (log []Entry) {
 
 func never(*Record) bool { return false }
 
-// lead replicates a Raft log to the archive voter, as the leader of the given term. The log has one entry for
-// each value in terms. It returns the voter's term afterwards.
+// The lead method makes v write a Raft log to the store, as the leader of the given term. The variadic
+// arguments give the Raft term of each log entry. It returns the term that the store holds afterwards.
 func (p *pair) lead(v *Voter, term uint64, terms ...uint64) uint64 {
 	p.t.Helper()
 	r, err := v.Write(p.t.Context(), term, func(Raft) (Raft, error) { return Raft{Entries: entries(terms...)}, nil }, never)
@@ -149,8 +149,8 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		p.vote(p.a, 2, 3, 1, Agreed) // Repeating a granted vote request, as after a lost response, succeeds without a write.
 		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
-		// The first host repeats its request for term 2, and its stale cache grants it again. That is harmless,
-		// because the host did win that term.
+		// Host a repeats its vote request for term 2. Its cached record does not show term 3 yet, so the
+		// request is granted again. That is harmless, because host a did win term 2.
 		p.vote(p.a, 2, 3, 1, Agreed)
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
 		if known := p.lead(p.a, 2, 1, 1, 1, 2); known != 3 {
@@ -198,8 +198,9 @@ func TestClaimStands(t *testing.T) {
 	})
 }
 
-// TestHeldInTerm checks that Voter.Held does not return cached commits from an earlier Raft term. Another
-// primary may have replaced them since.
+// Voter.Held returns a cached copy of the commits that a primary has saved in the archive. TestHeldInTerm
+// checks that a cache from an earlier Raft term is not used, because another primary may have saved different
+// commits since.
 func TestHeldInTerm(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	held := func(v *Voter, term, want uint64) {
@@ -226,8 +227,8 @@ func TestHeldInTerm(t *testing.T) {
 	held(p.a, 3, 9)
 }
 
-// TestClaimIsOver checks two cases in which a host can be elected before the primary's lease expires: the host
-// was that primary itself, or the primary has released the lease.
+// An unexpired lease normally blocks elections. TestClaimIsOver checks two exceptions: the lease holder itself
+// can be elected, and either host can be elected once the lease is released.
 func TestClaimIsOver(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.claim(p.a, 5, 7)
@@ -321,8 +322,8 @@ func TestBothWrite(t *testing.T) {
 	})
 }
 
-// TestLostRecord checks that vote requests fail with ErrLost once the archive voter's record, which stores its
-// past votes, has been deleted or rolled back.
+// The emulated voter remembers its past votes in one stored object. TestLostRecord checks that vote requests
+// fail with ErrLost once that object is deleted or replaced with an older version.
 func TestLostRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -359,7 +360,7 @@ func TestLostRecord(t *testing.T) {
 }
 
 // A Raft leader can leave a copy of its log in the archive. TestLift checks that a lagging host can fetch that
-// copy with Lift, and that Lift fails for a host that is up to date.
+// copy with Lift. For an up-to-date host there is nothing to fetch, so Lift must fail.
 func TestLift(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.lead(p.a, 4, 1, 1, 1, 4)

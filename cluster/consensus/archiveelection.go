@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// awaitSilence waits until no other voting host has responded for Timing.Silence. It then returns the archive
-// voter, an object store that casts the third vote.
+// The voter that is emulated in the archive is needed only if the other host is unreachable. awaitSilence
+// therefore waits until no other voting host has responded for Timing.Silence, and then returns that voter.
 //
 // If another host keeps responding, awaitSilence soon returns errNotNeeded. It returns errNoVoter if this node
 // has no access to the archive voter.
@@ -36,15 +36,15 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 	return v, nil
 }
 
-// longestElection is how long a candidate keeps retrying a pre-vote that the archive has denied. Raft itself
-// waits up to twice its election timeout for votes.
+// longestElection is how long a candidate keeps retrying a denied pre-vote request to the emulated third voter.
+// It matches the longest time that Raft waits for votes: twice the election timeout.
 const longestElection = 2 * archiveElectionTimeout
 
-// vote requests a vote or pre-vote for this node from the archive voter, a third voter that the hosts emulate
-// in object storage.
+// The vote method requests a vote or pre-vote for this node from the archive voter, a third voter that the
+// hosts emulate in object storage.
 //
-// If a pre-vote is denied because the other host seems active, vote retries for up to longestElection. Raft
-// itself would retry only seconds later.
+// A pre-vote is denied until the other host's lease or election has ended. The method then retries for up to
+// longestElection, because Raft itself would retry only seconds later.
 func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	pre bool) (granted bool, known uint64, err error) {
 	v, err := a.awaitSilence(id)
@@ -75,8 +75,8 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 		default:
 		}
 	}
-	// Reporting a higher term makes Raft abandon its election. Do that only if the outdated term is the reason
-	// for a denial, and never for a pre-vote.
+	// Returning a higher term to Raft makes it abandon this election. Return the voter's term only if the voter
+	// denied a real vote, not a pre-vote, because this node's term is outdated.
 	if pre || verdict != archivevoter.Higher {
 		known = term
 	}
@@ -113,8 +113,9 @@ func (t *peerTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddre
 	return err
 }
 
-// A Raft leader can leave a copy of its log in the archive voter's record. catchUpLoop fetches that copy when
-// the archive voter denies this node a vote because this node's log is older. It runs until Raft is closed.
+// catchUpLoop updates this node's Raft log from the copy that a leader left in the archive. It fetches the copy
+// whenever the emulated third voter denies this node a vote for having an older log. It runs until Raft is
+// closed.
 func (a *archiveVoter) catchUpLoop() {
 	for {
 		select {
@@ -166,8 +167,9 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	return 0, 0, fmt.Errorf("read entry %d of the local Raft log: %w", index, err)
 }
 
-// send feeds the given log to this node's own Raft instance by posing as a remote leader with the given ID. It
-// requests this node's vote, replicates the log, and then hands leadership to this node.
+// send delivers a log that was fetched from the archive to this node's own Raft instance. Raft accepts entries
+// only from a leader, so send poses as a remote leader with the given ID. It requests this node's vote,
+// replicates the log, and then hands leadership to this node.
 func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error {
 	self := raft.ServerID(a.c.config.Mux.NodeID())
 	own, err := a.c.addresses.ServerAddr(self)

@@ -17,15 +17,15 @@ import (
 // archiveVoter emulates a third Raft peer for a two-host cluster, by turning Raft's RPCs into reads and writes
 // of an object in the archive.
 //
-// The peer is only a fallback, so replication requests to it block until it is needed. Failing them would make
-// Raft back off, and respond slowly when the need arises.
+// The peer is a fallback for when the other host is down or stalls. Until then, replication requests to it
+// block. If they failed instead, Raft would back off and be slow to use the peer in an outage.
 type archiveVoter struct {
 	c         *Consensus
 	transport *peerTransport
 	voter     atomic.Pointer[archivevoter.Voter] // nil while this node has no access to the archive voter
 	closed    <-chan struct{}
-	// The behind channel wakes catchUpLoop when the archive denies this node a vote because this node's Raft
-	// log is outdated. The value is the term of that election.
+	// The channel named behind wakes catchUpLoop when the emulated voter denies this node a vote for having an
+	// outdated Raft log. The value sent is the term of that election.
 	behind chan uint64
 
 	mu           sync.Mutex
@@ -41,18 +41,19 @@ var (
 )
 
 const (
-	// stallTimeout is how long a Raft entry may stay uncommitted before the leader turns to the archive, as the
-	// third voter, to commit it. This handles a follower that responds to heartbeats but cannot store entries,
-	// for example because its disk is full.
+	// stallTimeout is how long a Raft entry may stay uncommitted in a two-host cluster. After that, the leader
+	// gets its quorum by writing the entry to the archive. This handles a follower that responds to heartbeats
+	// but cannot store entries, for example because its disk is full.
 	stallTimeout = time.Second
-	// heartbeatCacheTTL is how long Raft's heartbeats to the archive voter are answered locally, to save
-	// requests to the object store. The period starts when the leader confirms that it was the last to write
-	// the voter's state.
+	// Answering a Raft heartbeat for the emulated voter takes a request to the object store. Once a request
+	// shows that no other host has overwritten the leader's last write, heartbeats are answered locally for
+	// heartbeatCacheTTL.
 	//
 	// A primary that renews its lease through the archive uses a period based on the lease duration instead.
 	heartbeatCacheTTL = 2 * time.Second
-	// candidacyDelay is the typical time between a new Raft leader's first two log entries. The first is Raft's
-	// no-op entry. With the second, the leader announces that it wants to become primary.
+	// candidacyDelay is the longest that a new Raft leader delays writing its initial no-op entry to the
+	// archive. The leader's request to become primary usually follows within that time, so one write can store
+	// both entries.
 	candidacyDelay = 20 * time.Millisecond
 	// snapshotThreshold keeps writes to the archive small when the archive acts as a Raft voter. Each write
 	// contains all log entries since the last snapshot. If there are more entries than this, the leader takes a
@@ -87,7 +88,7 @@ func (a *archiveVoter) leads(term uint64) bool {
 // await blocks until this leader needs the archive voter, which the hosts emulate in object storage, and then
 // returns it. That voter is needed in any of these cases:
 //   - No other voting host responds.
-//   - The primary's lease depends on it.
+//   - The primary is renewing its lease by writing to the archive.
 //   - A log entry stays uncommitted for stallTimeout.
 //
 // await returns errNotNeeded if this node stops being leader of the given term, or if the voter is removed.
@@ -118,8 +119,9 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 	return nil, errNotNeeded
 }
 
-// append answers the leader's AppendEntries request to the archive voter by copying the Raft log to object
-// storage. That voter is only a fallback, so append first blocks until the leader needs it for a quorum.
+// The append method handles AppendEntries for the emulated third voter, by copying the leader's Raft log to
+// object storage. That voter is only a fallback, so the method first blocks until the leader needs it for a
+// quorum.
 func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	v, err := a.await(id, req.Term)
@@ -132,8 +134,8 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	}
 	upTo := req.PrevLogEntry + uint64(len(req.Entries))
 	if n := len(req.Entries); n > 0 && req.Entries[n-1].Type == raft.LogNoop {
-		// A new leader follows its no-op entry with a second entry almost immediately. Wait briefly for it, to
-		// save a slow write to object storage.
+		// A new leader follows its no-op entry with a second entry almost immediately. Wait briefly, so that
+		// one slow write to object storage can store both.
 		a.awaitEntry(upTo, candidacyDelay)
 	}
 	ctx, cancel := a.context()
@@ -149,8 +151,8 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: record.Raft.Term, LastLog: last,
 		Success: record.Raft.Term == req.Term && last >= upTo}
 	if len(req.Entries) == 0 && !isHeartbeat(req) {
-		// This request had no entries, and Raft will send another like it soon after this call returns. Slow
-		// that loop down by pausing, unless a new entry arrives.
+		// An idle Raft leader keeps sending empty requests like this one, each soon after the previous one
+		// returns. Pause to make them less frequent, but stop pausing if a new entry arrives.
 		a.awaitEntry(upTo, a.transport.idleInterval)
 	}
 	return nil
@@ -170,9 +172,10 @@ func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	}
 }
 
-// recentlyAcked reports whether a Raft heartbeat can be answered locally, without a request to the object
-// store. That is allowed if this host recently confirmed that no other leader has written there. It is also
-// allowed for the first stallTimeout of a slow or failing store.
+// The emulated voter's state is in an object store, so answering a Raft heartbeat for it normally takes a store
+// request. recentlyAcked reports whether that request can be skipped. It can if this host recently confirmed
+// that no other leader has written the state. It also can during the first stallTimeout of a slow or failing
+// store.
 //
 // Answering too many heartbeats is safe: the leader only steps down later.
 func (a *archiveVoter) recentlyAcked(v *archivevoter.Voter, term uint64) bool {
@@ -200,9 +203,9 @@ func (a *archiveVoter) context() (context.Context, context.CancelFunc) {
 	return ctx, cancel
 }
 
-// Disk returns a function that reads this node's Raft snapshot and log, so that they can be copied to the
-// archive voter's record. The function fails unless this node is the leader of the given term both before and
-// after reading. A leader never overwrites its entries, so the result is consistent.
+// The Disk method returns a function that reads this node's Raft snapshot and log from disk, for copying to the
+// archive. The function fails unless this node is the leader of the given term both before and after reading. A
+// leader never overwrites its entries, so the result is consistent.
 func (c *Consensus) Disk(term uint64) archivevoter.Log {
 	return func(archivevoter.Raft) (archivevoter.Raft, error) {
 		a := c.archive

@@ -142,10 +142,12 @@ func (b *ballots) stored() (s ballot, err error) {
 	return s, errors.Join(absent(errs[0]), absent(errs[1]), absent(errs[2]))
 }
 
-// forgetBootstrap resets the Raft term to zero, to undo a bootstrap that crashed after writing the term but
-// before writing the first log entry. Raft treats a node with a term as a cluster member, so that node would
-// otherwise wait forever. Call it only if there is no log entry or snapshot. The reset is safe because it is
-// skipped if the node has ever voted.
+// forgetBootstrap resets the Raft term to zero, to undo a bootstrap that crashed between writing the term and
+// writing the first log entry. Raft treats a node with a term as a cluster member, so the node would otherwise
+// wait forever.
+//
+// Call it only if there is no log entry or snapshot. A node that has ever voted keeps its term, so the reset
+// cannot cause a second vote in one term.
 func (b *ballots) forgetBootstrap() {
 	if b.current.VoteTerm == 0 && b.current.Candidate == nil {
 		b.current.Term = 0

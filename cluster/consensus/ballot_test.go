@@ -140,8 +140,9 @@ func TestBallotsOfVersionBefore(t *testing.T) {
 	old(5, "c")
 	expectBallot(t, reopen(), 5, 5, "c")
 
-	// Simulate a crash followed by a downgrade. The older version never sees term 9, and votes in term 7. After
-	// the next upgrade, both the higher term and that vote must be present.
+	// Simulate a crash followed by a downgrade. Only a clean close copies the term to the log store, so the
+	// older version never sees term 9 and votes in term 7. The next upgrade must keep both term 9 and that
+	// vote.
 	if err := reopen().SetUint64([]byte(keyTerm), 9); err != nil {
 		t.Fatal(err)
 	}

@@ -20,8 +20,8 @@ func (c *Consensus) LastIndex() uint64 { return c.raft.LastIndex() }
 // Campaign does not wait for the outcome; watch [Consensus.Changed]. On the leader it does nothing and returns
 // true.
 //
-// If this node is already a candidate, Campaign does nothing and returns false. Voters that still follow the
-// old leader may reject that earlier election, so try Campaign on one of them.
+// If this node is already a candidate, Campaign does nothing and returns false. The election in progress may be
+// an ordinary one, which voters reject while they follow the old leader. Try Campaign on another voter then.
 func (c *Consensus) Campaign(ctx context.Context) (began bool, err error) {
 	if c.IsLeader() {
 		return true, nil
@@ -58,8 +58,8 @@ func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress
 }
 
 // Unhurried(true) raises Raft's election timeout to at least archiveElectionTimeout, and Unhurried(false)
-// restores it. The longer timeout is needed when the archive is a voter. Its vote takes slow requests to an
-// object store, and Raft ignores late votes.
+// restores it. A two-host cluster needs the longer timeout when it emulates a third voter in an object store.
+// Requests to the store are slow, and Raft ignores late votes.
 func (c *Consensus) Unhurried(on bool) error {
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()

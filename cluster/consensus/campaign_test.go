@@ -38,8 +38,8 @@ func TestCampaign(t *testing.T) {
 	w.apply("on we go", nodes...)
 }
 
-// A leadership transfer must fail if the leader has been replaced without noticing. Otherwise the transfer
-// would unseat the new leader.
+// A former leader may not know yet that it has been replaced. Its attempt to transfer leadership must fail.
+// Otherwise the target would start an election and unseat the new leader.
 func TestTransferByAFormerLeader(t *testing.T) {
 	t.Parallel()
 	w := steady(t)

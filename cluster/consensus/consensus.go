@@ -18,9 +18,9 @@ import (
 type Consensus struct {
 	config Config
 	raft   *raft.Raft
-	// ready publishes the Raft instance to other goroutines, and is nil during startup. Raft's goroutines can
-	// call into this package before its constructor has returned. Such calls must use ready, because reading
-	// the plain raft field would race with its assignment.
+	// The ready field holds the same pointer as the raft field, and is nil during startup. Raft's goroutines
+	// can call into this package before raft.NewRaft has returned. Such calls must load this field, because
+	// reading c.raft would race with its assignment.
 	ready      atomic.Pointer[raft.Raft]
 	voterCache atomic.Pointer[voterCache] // cached result of the Voters method
 	store      *raftboltdb.BoltStore
@@ -124,8 +124,8 @@ func (c *Consensus) start() error {
 	}
 	c.ready.Store(c.raft)
 	c.wg.Go(c.archive.catchUpLoop)
-	// The observer is never deregistered. Deregistering needs a lock that Raft holds while it calls
-	// heartbeatRouter.observe, and that call can block.
+	// The observer is never deregistered, because deregistering could hang. It needs a lock that Raft holds
+	// while calling heartbeatRouter.observe, and that call can block.
 	c.raft.RegisterObserver(raft.NewObserver(c.observations, false, func(o *raft.Observation) bool {
 		c.transport.heartbeats.observe(o)
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -135,9 +135,9 @@ func (c *Consensus) start() error {
 	return nil
 }
 
-// refuses reports whether a node's connections are rejected. A node in Raft's newest configuration is always
-// accepted, whatever Config.Refuse returns. The reason is that Config.Refuse relies on the replicated state,
-// which is stale after a restart. It might reject the very leader that would update that state.
+// refuses reports whether a node's connections are rejected. It asks Config.Refuse only about nodes outside
+// Raft's newest configuration. That callback relies on the replicated state, which is stale after a restart.
+// The callback could therefore reject the very leader that would update the state.
 func (c *Consensus) refuses(id string) bool {
 	_, member := c.member(raft.ServerID(id))
 	return !member && c.config.Refuse(id)

@@ -163,8 +163,8 @@ func TestTransferToTheDead(t *testing.T) {
 			t.Errorf("apply %s: %v", when, err)
 		}
 	}
-	// Commit an entry that the dead node lacks. The first attempt to make it leader may then get as far as
-	// waiting for it to catch up.
+	// Commit an entry that the dead node lacks. The leader may not know yet that the node is dead, so the first
+	// transfer may wait for the node to catch up. That wait must not hang.
 	apply("what c lacks")
 	w.eventually("the dead is known as dead", func() bool {
 		err := nodes[0].TransferTo(w.ctx(), "c")

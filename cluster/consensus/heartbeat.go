@@ -58,9 +58,9 @@ func (b *heartbeatRouter) tryFastPath(rpc raft.RPC) bool {
 	return true
 }
 
-// observe is called synchronously by Raft's main loop on each state change. It holds up a new election until
-// heartbeats in progress on other goroutines have finished, because they could overwrite this node's term or
-// role.
+// observe is called synchronously by Raft's main loop on each state change. When this node becomes a candidate,
+// observe waits for other goroutines to finish handling incoming heartbeats. Otherwise such a heartbeat could
+// reset the candidate to its old term or to follower.
 func (b *heartbeatRouter) observe(o *raft.Observation) {
 	if state, ok := o.Data.(raft.RaftState); ok && state == raft.Candidate {
 		b.calls.Lock()

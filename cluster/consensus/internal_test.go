@@ -26,8 +26,8 @@ func (s *concatMachine) Apply(_ uint64, command []byte) any { s.text += string(c
 func (s *concatMachine) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
 func (s *concatMachine) Restore(data []byte) error          { s.text = string(data); return nil }
 
-// Awaits reports whether a replication request may be blocked waiting for the given node. It is only a hint for
-// tests: it also returns true once the node has ever responded.
+// Awaits reports whether a replication request may be blocked waiting for the given node. The result is a
+// useful hint for tests only if the node has never responded. After any response it is true regardless.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()

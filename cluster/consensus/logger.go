@@ -67,9 +67,9 @@ func (s *logSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	s.logger.Log(ctx, to, msg, args...)
 }
 
-// aboutArchive reports whether the arguments of a Raft log message name the archive voter, an object store that
-// casts the third vote. Such messages are noise, because requests to that voter block or fail on purpose while
-// it is not needed. Its real failures are reported elsewhere.
+// aboutArchive reports whether the arguments of a Raft log message name the archive voter, a fallback voter
+// that is emulated in object storage. Such messages are noise: while the hosts form a quorum by themselves,
+// requests to that voter deliberately block or fail. Its real failures are reported elsewhere.
 func aboutArchive(args []any) bool {
 	for _, arg := range args {
 		switch arg := arg.(type) {

@@ -31,13 +31,13 @@ type dedupPipeline struct {
 	// The remaining fields are used only by the sending goroutine.
 	commit uint64
 	sent   time.Time
-	// The missed channel is closed if a heartbeat to the peer has failed since this pipeline last sent a
-	// request.
+	// The channel named missed is closed when a heartbeat to the peer fails. The peer may have restarted, so
+	// the next request is then sent even if it is redundant. Each sent request replaces the channel.
 	missed <-chan struct{}
 	// This channel is closed when the local Raft log changes. It is nil until await first needs it.
 	next <-chan struct{}
-	// The idle counter is the number of calls with nothing new to send since the Raft log last changed. At
-	// idleThreshold, such calls start to block.
+	// The idle field counts the redundant AppendEntries calls since the Raft log last changed. From
+	// idleThreshold on, such calls block, so that an idle leader uses less CPU.
 	idle int
 }
 
@@ -122,10 +122,10 @@ func closed(ch <-chan struct{}) bool {
 	}
 }
 
-// await saves CPU time by blocking Raft's replication goroutine while there is nothing to send. It returns when
-// the log changes, a heartbeat fails, or a periodic resend is due.
+// Raft keeps calling AppendEntries even when there is nothing new to send. await saves CPU time by blocking
+// such a call until the log changes, a heartbeat fails, or resendInterval has passed since the last send.
 //
-// It does not block right after a log change, because a new commit index will soon need sending.
+// The first few calls after a log change return immediately, because a new commit index will soon need sending.
 func (p *dedupPipeline) await() {
 	if p.next == nil || closed(p.next) {
 		p.next, p.idle = p.logChanged.Next(), 0

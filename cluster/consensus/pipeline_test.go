@@ -65,8 +65,8 @@ func TestPipelineAfterARefusal(t *testing.T) {
 	})
 }
 
-// The pipeline sends new entries and new commit indexes immediately. It sends a request that carries nothing
-// new only occasionally.
+// The pipeline sends new entries and new commit indexes immediately. It drops most requests that carry nothing
+// new.
 func TestSparingPipeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wire := &countingPipeline{}

@@ -149,8 +149,8 @@ func skipAhead(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnap
 		return err
 	}
 	defer func() { err = errors.Join(err, content.Close()) }()
-	// Raise this node's term before writing a snapshot with the raised term. Even after a crash, a node's term
-	// must not be lower than its snapshot's.
+	// Jump to a much higher term, so that the former members' logs are clearly behind. Store the term before
+	// writing the snapshot: even after a crash, a node's term must not be lower than its snapshot's.
 	term := max(meta.Term, ballots.current.Term) + recoveryGap
 	if err := store.SetUint64([]byte(keyTerm), term); err != nil {
 		return err

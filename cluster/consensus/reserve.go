@@ -15,8 +15,8 @@ const reserveBytes = 1 << 20
 // reservedLog is a log store that allocates disk space before it needs it. A new primary must commit log
 // entries on a quorum, so a voter that cannot append because its disk is full would block the failover.
 //
-// The reserve does not change the file's size or content. It is best effort: a copy-on-write file system
-// needs free space for every write.
+// The preallocation changes neither the file's apparent size nor its content. It is best effort: a
+// copy-on-write file system needs free space for every write.
 type reservedLog struct {
 	raft.LogStore
 	path string

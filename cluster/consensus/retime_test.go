@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/consensus"
 )
 
-// After Retime raises the timeouts, a leader whose only follower has stopped does not step down within ten
-// times its original LeaderLease.
+// A Raft leader steps down if it has no quorum for the LeaderLease timeout. TestRetimeExtendsLeaderLease raises
+// the timeouts with Retime and stops the only follower. The leader must stay in office long after the original
+// timeout.
 func TestRetimeExtendsLeaderLease(t *testing.T) {
 	t.Parallel()
 	const original = 50 * time.Millisecond

@@ -133,8 +133,8 @@ func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(at), nil
 }
 
-// keySeparator joins a peer's address to an ID of the cluster's current secret token. Raft pools connections by
-// address, so after the token changes it stops reusing the old connections.
+// Raft pools connections by address. To keep it from reusing connections after the cluster's secret token
+// changes, each peer address ends with an ID of the current token. keySeparator precedes that ID.
 const keySeparator = "#"
 
 // peerTransport wraps Raft's network transport, mainly so that a peer catches up promptly after an outage. Raft
@@ -149,7 +149,7 @@ type peerTransport struct {
 	member  func(raft.ServerID) (Member, bool)
 	started time.Time
 	// idleInterval throttles Raft traffic that is not urgent. It is the extra delay before each heartbeat to a
-	// non-voter. The pause between redundant AppendEntries requests is derived from it.
+	// non-voter. It also spaces out AppendEntries requests that carry nothing new.
 	idleInterval time.Duration
 	logChanged   *notify.Notifier // notified when the local log changes
 	// anyResponse is notified when another host responds to a vote request or to an AppendEntries request that
@@ -211,8 +211,8 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 }
 
 // InstallSnapshot implements [raft.Transport]. The target may be the archive voter, a peer that is emulated in
-// object storage. For that peer an ordinary append is enough, because each append writes the snapshot as well
-// as the log.
+// object storage. Each write to that peer replaces its snapshot and log together, so the request is handled as
+// an ordinary append.
 func (t *peerTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !archivevoter.Is(string(id)) {

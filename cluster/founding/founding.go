@@ -175,11 +175,11 @@ func (f *founder) meet(ctx context.Context, address string) (answer MeetAnswer, 
 	return answer, err
 }
 
-// mayCampaign reports whether this node may request votes to bootstrap the cluster. The map holds this node and
-// the peers that it has reached.
+// mayCampaign reports whether this node may request votes to bootstrap the cluster. The keys of the met map are
+// the IDs of this node and of the peers that it has reached.
 //
-// A node that has already voted may campaign only if it voted for itself. Any other node may campaign once it
-// has reached all expected nodes, and only if it has the lowest ID among them.
+// If this node has already voted, it may campaign only if it voted for itself. If it has not voted, it must
+// have reached all expected nodes and have the lowest ID among them.
 func (f *founder) mayCampaign(met map[string]string) bool {
 	f.mu.Lock()
 	vote := f.vote

@@ -26,8 +26,8 @@ func (g *Gossip) Starts(node string) (count int) {
 	return count
 }
 
-// A node is reported with the address of its most recently started live process, regardless of the order of
-// join and leave events.
+// After a restart, gossip can list two processes for one node. The lookup method must return the address of the
+// newest live process, regardless of the order of join and leave events.
 func TestNewestStartCounts(t *testing.T) {
 	first, second := memberlistNode(incarnationName("n", 100), `{"a":"first:1"}`, 1), memberlistNode(incarnationName("n", 200), `{"a":"second:1"}`, 2)
 	for _, c := range []struct {

@@ -50,8 +50,8 @@ func TestIdentityStays(t *testing.T) {
 	}
 }
 
-// A node that is marked as a witness is still a witness after its identity is reloaded. While the mark is set,
-// identity.json has format version 2, which older binaries reject.
+// A witness is a voter that stores no databases. That setting must survive a reload of the node's identity. A
+// witness's identity.json must have format version 2, so that binaries without witness support reject it.
 func TestIdentityOfWitness(t *testing.T) {
 	dir := t.TempDir()
 	id, err := identity.Load(dir)

@@ -34,8 +34,8 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
-	// The joining node has already seen a higher epoch and would reject this primary. GoBeyond raises the
-	// cluster's epoch past it and forces a new election.
+	// The joining node has seen a higher epoch than this primary's, so it would reject this primary. GoBeyond
+	// forces a new election in an even higher epoch.
 	if r.Promised > term.Epoch() {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, term.GoBeyond(ctx, r.Promised))
 	}
@@ -114,8 +114,8 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
 			return errOldMember("node " + n.Name)
 		}
-		// Ignore members whose version cannot be checked. Even if one is too old to know about witnesses, no
-		// data is at risk, because a witness never acknowledges commits.
+		// Ignore members whose version cannot be checked. At worst, an old version mistakes the witness, which
+		// stores no databases, for a replica. That risks no data, because a witness never acknowledges commits.
 		return nil
 	})
 	if err != nil {

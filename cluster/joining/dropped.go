@@ -23,11 +23,11 @@ import (
 //	only the archive records a recovery  ─▶ keep everything and wait
 //	no recovery is found                 ─▶ become primary
 //
-// In the second case, the new cluster may have been lost as well. The operator would then run "lsnode recover"
-// on one of the old nodes, so those must keep their Raft state.
+// If only the archive records a recovery, the new cluster may have been lost too. The old nodes keep their Raft
+// state, so that the operator can still run "lsnode recover" on one of them.
 //
-// In the third case, a new cluster may exist but be unreachable. Its primary keeps trying to contact the
-// dropped nodes, so that the two clusters merge later (see [Joining.TellDropped]).
+// If no recovery is found, a new cluster may still exist but be unreachable. Its primary keeps trying to
+// contact the dropped nodes. Once it succeeds, one side joins the other; see [Joining.TellDropped].
 
 const (
 	// peerTimeout limits the requests to other nodes while this node checks whether "lsnode recover" has
@@ -44,8 +44,8 @@ const (
 )
 
 // NoticeTime is how long a primary may need to start up and tell former members that "lsnode recover" has
-// removed them. Older versions do not find that out by themselves, so their elections are postponed for up to
-// this long.
+// removed them. A former member that runs an older lsnode cannot detect its removal. Voters stall that member's
+// attempts to become primary for up to this long.
 const NoticeTime = member.StartTogether + 3*droppedInterval
 
 // ArchivedRecovery is the archive's record that "lsnode recover" rebuilt this cluster on another node after a
@@ -70,19 +70,19 @@ func (j *Joining) handleRecovery(context.Context, string, member.Empty) (recover
 		Address: j.member.Address()}, nil
 }
 
-// Interrupted reports whether this node has been without a primary for longer than a failover takes, or ever
-// since it started. If so, an operator may have rebuilt the cluster elsewhere, and the local state may be
-// obsolete.
+// Interrupted reports whether this node has seen an outage. It returns true if the node has not heard from a
+// primary since startup, or if the primary has been silent for longer than a failover takes. During an outage,
+// an operator may have rebuilt the cluster elsewhere with "lsnode recover".
 func (j *Joining) Interrupted() bool {
 	return time.Since(j.primaries.Heard(j.member.State())) > j.member.Timing().Lease+2*state.ClocksDiffer
 }
 
 // AwaitCurrent keeps this node from becoming primary if an operator has rebuilt the cluster elsewhere with
-// "lsnode recover". In that case it blocks and keeps trying to reach the new cluster. Once that succeeds, the
-// node is told to stop and rejoin.
+// "lsnode recover". In that case it blocks and polls for the new cluster. On reaching that cluster, it arranges
+// for this node to stop and rejoin.
 //
-// To keep failover fast, it skips the check unless there has been a longer outage or news of a recovery. The
-// caller must ensure that the local replicated state is up to date.
+// To keep an ordinary failover fast, it checks only if [Joining.Interrupted] reports an outage or a recovery is
+// already known. The caller must ensure that the local replicated state is up to date.
 func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	s := j.member.State()
 	if s.Primary.Node == "" || len(s.Nodes)+len(s.Dropped) < 2 || !j.Interrupted() && !j.Replaced() {
@@ -108,9 +108,9 @@ func (j *Joining) AwaitCurrent(ctx context.Context) error {
 // "lsnode recover". Unlike [Joining.CheckRecovery], it does not use the network.
 func (j *Joining) Replaced() bool { return j.replaced.Load() }
 
-// Missed reports whether this node is stranded: it has no primary, and it knows that "lsnode recover" has
-// rebuilt the cluster without it. That knowledge is also read from disk, because a restarted node without a
-// quorum would not discover it again.
+// Missed reports whether this node has missed a recovery: it has no primary, and it knows that "lsnode recover"
+// has rebuilt the cluster without it. It checks both memory and a file on disk, because a restarted node
+// without a quorum would not discover the recovery again.
 func (j *Joining) Missed() bool {
 	if !j.Interrupted() {
 		return false
@@ -149,8 +149,8 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	if ctx.Err() != nil {
 		return j.Replaced()
 	}
-	// Ignore a recovery that is recorded in the archive if it predates this cluster's own recovery, or if it
-	// does not make this cluster obsolete.
+	// The archive may record a run of "lsnode recover". Ignore that run if this cluster was itself rebuilt by a
+	// later one, or if the run does not make this cluster obsolete.
 	if archived.At.Before(s.RecoveredAt) || !j.droppedBy(ctx, archived.Recovery) {
 		archived = ArchivedRecovery{}
 	}
@@ -167,8 +167,8 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 // shareMissed tells the other members that an operator has abandoned this cluster and started a new one with
 // "lsnode recover".
 //
-// The members save that news, so that none of them becomes primary. If the command is later run on one of them,
-// the news also lets it pick a higher epoch.
+// The members save the new cluster's epoch, so that none of them becomes primary. A later "lsnode recover" on
+// one of those members also picks an epoch above the saved one.
 func (j *Joining) shareMissed(ctx context.Context, r state.Recovery) {
 	j.eachOtherMember(ctx, func(ctx context.Context, n state.Node) {
 		if err := j.member.CallAddress(ctx, member.At(n), methodMissed, r, nil); err != nil {
@@ -250,9 +250,9 @@ func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newes
 	return newest
 }
 
-// Rejoin reports whether the given run of "lsnode recover" has made this node's cluster obsolete. If so, it
-// makes this node stop with [member.ErrDropped] and join the new cluster at the given address on its next
-// start.
+// Rejoin moves this node to the new cluster that the given run of "lsnode recover" created, if that cluster
+// replaces the current one. It reports whether that is the case. The node then stops with [member.ErrDropped],
+// and joins through the given address on its next start.
 func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) bool {
 	if !j.droppedBy(ctx, r) {
 		return false
@@ -263,11 +263,10 @@ func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) 
 	return true
 }
 
-// droppedBy reports whether this node must switch to the new cluster that the given run of "lsnode recover"
-// created.
+// droppedBy reports whether the given run of "lsnode recover" has replaced this node's cluster with a new one.
 //
 // That command is meant for a cluster that is down, so droppedBy returns false if the old cluster kept working.
-// It asks the other members about that, since this node may have restarted and not know.
+// This node may have been offline at the time, so it also asks the other members.
 func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 	s := j.member.State()
 	if !s.DroppedBy(r, j.primaries.Heard(s), time.Now()) {
@@ -279,16 +278,17 @@ func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 			lived.Store(true)
 		}
 	})
-	// Stay in the old cluster if any member saw it keep working. Also stay if ctx was canceled, because some
-	// responses may be missing.
+	// Disregard the recovery if any member saw this cluster keep a primary since "lsnode recover" ran. Also
+	// disregard it if ctx was canceled, because some responses may be missing.
 	return !lived.Load() && ctx.Err() == nil
 }
 
-// sawPrimaryThrough asks a member whether the cluster still had a primary when "lsnode recover" was run, which
-// would make that command a mistake. It returns false if the member does not respond or cannot know.
+// sawPrimaryThrough asks a member whether the cluster has kept a primary ever since "lsnode recover" was run.
+// If so, the run was a mistake, because the command is meant for a cluster that is down. The result is false if
+// the member does not respond or cannot know.
 func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.Recovery) bool {
-	// A node that has already moved to the recovered cluster would answer for that cluster instead of the old
-	// one, so do not ask it.
+	// Skip a node that has already joined the cluster that "lsnode recover" created. It would report on that
+	// cluster's primary rather than on this cluster's.
 	var theirs recoveryResponse
 	if j.member.CallAddress(ctx, member.At(n), methodRecovery, member.Empty{}, &theirs) == nil &&
 		theirs.Recovery.Epoch > j.member.State().Recovered {
@@ -301,8 +301,8 @@ func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.R
 		}
 		return answer.Lived, nil
 	}
-	// A node that has just started answers yes to any date. Detect such a node, whatever its version, by first
-	// asking about next year.
+	// A node that has just started claims that its cluster has had a primary since any date it is asked about.
+	// Detect such a node, whatever its version, by first asking about next year.
 	if unknown, err := lived(time.Now().AddDate(1, 0, 0)); err != nil || unknown {
 		return false
 	}

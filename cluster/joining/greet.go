@@ -53,9 +53,9 @@ func (j *Joining) handleGreet(ctx context.Context, r nodeRequest) error {
 	return j.checkNoClone(ctx, known, r)
 }
 
-// AwaitGreeted blocks until this node may vote and grant leases. On a restarted member, that is after
-// [Joining.Greet] has checked for another process with this node's ID. AwaitGreeted fails if the node is
-// removed or ctx is done first.
+// AwaitGreeted blocks until this node may vote and grant leases. A restarted member must first run
+// [Joining.Greet], which looks for another process with the same ID, because the two could cast conflicting
+// votes. AwaitGreeted fails if the node is removed or ctx is done first.
 func (j *Joining) AwaitGreeted(ctx context.Context) error {
 	select {
 	case <-j.greeted:

@@ -19,8 +19,8 @@ import (
 const (
 	methodGreet        = "cluster.greet"        // sent at startup to ask whether another process uses the sender's ID
 	methodKnowsWitness = "cluster.knowsWitness" // succeeds if the node's version supports witnesses
-	// methodLived asks a node whether its cluster has had a primary ever since a given time. If it has, running
-	// "lsnode recover" at that time was unnecessary.
+	// methodLived is the RPC that asks whether a node's cluster has had a primary from a given time until now,
+	// apart from short gaps. If so, running "lsnode recover" at that time was unnecessary.
 	methodLived = "cluster.lived"
 	// methodDropped tells a node that "lsnode recover" rebuilt the cluster without it, and that it must join
 	// again. The rebuilt cluster's primary sends it.
@@ -37,8 +37,9 @@ const (
 	// that an older primary fails the request instead of admitting the witness as a replica.
 	methodJoinWitness = "cluster.joinWitness"
 	methodAnnounce    = "cluster.announce" // reports a member's current address and settings
-	// methodForget asks a cluster to remove the sender, so that the sender can join afresh. A node uses it to
-	// return after "lsnode recover" has split it off by mistake.
+	// methodForget asks a cluster to remove the sender. A node on which "lsnode recover" was run by mistake
+	// sends it to its original cluster. Once removed, the node can safely discard its Raft state and join that
+	// cluster again.
 	methodForget = "cluster.forget"
 )
 
@@ -82,7 +83,8 @@ type Primary interface {
 	// ends.
 	Voters() *reconfig.Voters
 	// GoBeyond makes this node step down as primary, and ensures that the next primary's epoch exceeds the
-	// given one. Call it when another node has already reached that epoch.
+	// given one. Call it when a joining node has already seen that epoch, because such a node rejects primaries
+	// of lower epochs.
 	//
 	// It never returns nil. On success it returns [member.ErrNoPrimary], since the cluster now has no primary.
 	GoBeyond(ctx context.Context, epoch uint64) error

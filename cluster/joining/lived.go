@@ -13,9 +13,10 @@ import (
 // kept running. There are then two clusters. The original one survives, and the recovered node rejoins it in
 // these steps:
 //
-//	query the other nodes ─▶ get removed as a member ─▶ discard the Raft state ─▶ join
+//	query the other nodes ─▶ ask to be removed ─▶ discard the Raft state ─▶ join
 //
-// The removal must come first, because a voter that forgets its Raft log could help to lose committed entries.
+// The removal must come first. Otherwise the node would still be a voter with an empty Raft log, and could help
+// elect a leader that lacks committed entries.
 
 // livedRequest asks a node whether its cluster has kept working since the given time. If so, running "lsnode
 // recover" at that time was a mistake, because the command is meant for a cluster that is down.
@@ -24,8 +25,9 @@ type livedRequest struct {
 }
 
 type livedResponse struct {
-	// Lived is true if the cluster has had a primary, apart from short gaps, ever since livedRequest.At. A node
-	// that has just started does not know yet, and assumes true.
+	// Lived is true if the cluster has had a primary from the requested time until now, apart from short gaps.
+	// A node that has just started does not know yet. It answers true, so that a working cluster is not taken
+	// for dead.
 	Lived   bool `json:"lived"`
 	Primary bool `json:"primary"` // the responding node has heard from a primary within the last lease duration
 }
@@ -44,7 +46,8 @@ func (j *Joining) LivedThrough(at time.Time) bool {
 	return time.Since(heard) < maxPrimarySilence && s.LivedThrough(at, heard)
 }
 
-// handleLived reports whether this node's cluster has had a primary ever since the requested time.
+// handleLived reports whether this node's cluster has had a primary from the requested time until now, apart
+// from short gaps.
 //
 // A node that has just started does not know yet, and answers yes. A wrong no could make the caller treat a
 // working cluster as dead.
@@ -59,10 +62,10 @@ func (j *Joining) handleLived(r livedRequest) livedResponse {
 	return livedResponse{Lived: j.LivedThrough(r.At), Primary: time.Since(heard) < j.member.Timing().Lease}
 }
 
-// droppedNodesLived asks the nodes that "lsnode recover" removed whether their cluster kept working, which
-// would make the recovery a mistake. It returns true if any node says yes.
+// The nodes that "lsnode recover" removed may have kept the original cluster running, which would make the
+// recovery a mistake. droppedNodesLived asks them, and returns true if any node confirms it.
 //
-// The second result is a node that said yes and currently has a primary, or nil.
+// The second result is a node that confirmed it and currently has a primary, or nil.
 func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived bool, by *state.Node) {
 	if s.RecoveredAt.IsZero() {
 		return false, nil

@@ -46,12 +46,12 @@ type droppedRequest struct {
 // TellDropped runs on the primary until ctx is done. The "lsnode recover" command removes all members but one,
 // and TellDropped periodically invites the removed nodes to rejoin.
 //
-// If those nodes turn out to have a working cluster of their own, TellDropped tries to move this node into it
-// instead, and returns on success.
+// If the removed nodes have kept the original cluster running, the recovery was a mistake. TellDropped then
+// tries to move this node back to the original cluster, and returns on success.
 func (j *Joining) TellDropped(ctx context.Context) {
 	// The former members will be asked whether they have had a primary since "lsnode recover" ran. To allow for
-	// clock skew, they disregard the first few seconds after that time. Wait that out, or they would wrongly
-	// answer no.
+	// clock skew, they count only contact with a primary that comes several seconds after the recovery. Wait
+	// until then, or even a working cluster would answer no.
 	select {
 	case <-time.After(min(2*state.ClocksDiffer-time.Since(j.member.State().RecoveredAt), 2*state.ClocksDiffer)):
 	case <-ctx.Done():
@@ -90,8 +90,9 @@ func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	}
 }
 
-// handleDropped handles a request to join a cluster that was rebuilt with "lsnode recover". It arranges for
-// this node to stop and rejoin, unless it has already done so.
+// handleDropped handles a notice from the primary of a cluster that "lsnode recover" rebuilt without this node.
+// It arranges for this node to stop and join that cluster. It ignores the notice if this node has already
+// joined.
 //
 // It returns an error if this node's current cluster may still be working, because the recovery would then be a
 // mistake.

@@ -17,11 +17,11 @@ const (
 func (t Timing) Slow(delay time.Duration) bool { return t.Renewal+delay > t.Lease/2 }
 
 // AfterStall chooses a longer lease after a renewal was late by the given delay. Each [Level] is a preset lease
-// duration. AfterStall returns the lowest level above the current one that tolerates 1.5 times the delay, or
-// else the highest level.
+// duration. AfterStall returns the first higher level whose lease would survive a renewal that is late by 1.5 *
+// delay, or else the highest level.
 //
-// A delay beyond the longest lease is an outage, which says little about the right duration. It raises the
-// level by only one step.
+// As an exception, a delay beyond the longest lease raises the level by only one step. Such a delay is an
+// outage, which says little about the right duration.
 func AfterStall(level Level, delay time.Duration) Level {
 	next := min(level+1, LevelWAN)
 	if delay > LevelWAN.Timing().Lease {
@@ -40,8 +40,8 @@ func AfterStall(level Level, delay time.Duration) Level {
 // renewals have been fast enough for that shorter lease for a while.
 type Adapter struct {
 	quiet time.Duration
-	// The level field is the last timing level, or preset lease duration, that the Adapter saw. When the level
-	// changes, the Adapter discards its measurements.
+	// The level field is the lease duration preset that the Adapter saw last. When the preset changes, the
+	// Adapter discards its measurements.
 	level Level
 	// quietSince is the start of the current run of lease renewals that were all fast enough for a shorter
 	// lease. Changing the lease duration starts a new run.
@@ -74,8 +74,9 @@ func (a *Adapter) Observe(now time.Duration, level Level, delay time.Duration) {
 	a.slow = append(a.slow, slowRenewal{now, delay})
 }
 
-// Next returns the timing level that the cluster should use, given the current one. A level is a preset lease
-// duration. If renewals have repeatedly been slow, Next also returns the worst delay.
+// Next returns the lease duration preset that the cluster should use, given the current one. If the primary's
+// lease renewals have repeatedly been slow, the delay result is the worst of those delays. Otherwise it is
+// zero.
 func (a *Adapter) Next(now time.Duration, level Level) (next Level, delay time.Duration) {
 	a.advance(now, level)
 	switch {

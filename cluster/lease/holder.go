@@ -40,8 +40,8 @@ func (h *Holder) Epoch() uint64 { return h.epoch }
 // SetVoters sets the nodes of which a quorum must grant the lease. Pass the voters of this primary's newest
 // Raft configuration, even if it is not committed yet.
 //
-// Once another Raft leader has taken over, do not pass its configuration. Those voters may already support a
-// new primary, so counting them could allow two writers.
+// Never pass a configuration that a later Raft leader created. Its voters may already support a new primary, so
+// counting them could allow two writers.
 //
 // Adding a voter can raise the quorum. To keep the lease valid, have the new node grant it first.
 func (h *Holder) SetVoters(ids []string) {
@@ -53,9 +53,11 @@ func (h *Holder) SetVoters(ids []string) {
 // Answered is shorthand for [Holder.Granted] with the lease duration that was passed to [NewHolder].
 func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sent, h.timing) }
 
-// Granted records that a node has granted a lease renewal that the primary sent at the given time. The node's
-// grant then lasts until sent + timing.Lease - timing.Margin. A renewal never shortens an existing grant. Call
-// Granted for any node, including non-voters and the primary itself.
+// Granted records that a node has granted a lease renewal that the primary sent at the given time. The grant
+// lasts until sent + timing.Lease, less the safety margin timing.Margin. A renewal never shortens an existing
+// grant.
+//
+// The node may be the primary itself. It may also be a non-voter, whose grant counts once it becomes a voter.
 func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	h.sent[node] = max(h.sent[node], sent)
 	until := sent + timing.Lease - timing.Margin
@@ -67,7 +69,8 @@ func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 // Promised is like [Holder.Granted], but takes the time at which a node's grant of the lease expires. The
 // caller must already have subtracted the safety margin. It never shortens an earlier grant.
 //
-// Use it for a voter that chooses its own lease duration, such as the archive.
+// Use it for the third voter that a two-host cluster emulates in its archive. That voter has its own lease
+// duration.
 func (h *Holder) Promised(node string, until time.Duration) {
 	if old, ok := h.expiries[node]; !ok || until > old {
 		h.expiries[node] = until
@@ -77,8 +80,8 @@ func (h *Holder) Promised(node string, until time.Duration) {
 // Votes reports whether a node is a voter.
 func (h *Holder) Votes(node string) bool { return slices.Contains(h.voters, node) }
 
-// Strike makes the lease stop depending on the given voter. Call it before telling that voter that it is free
-// to support another candidate.
+// Strike discards a voter's grant of the lease. Call it before releasing that voter from its promise. Otherwise
+// the voter could help elect a new primary while this primary still counts its grant.
 func (h *Holder) Strike(node string) { delete(h.expiries, node) }
 
 // Fresh reports whether the lease that a node has granted is still valid at now, allowing for the safety
@@ -101,8 +104,9 @@ func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.sel
 // Until returns when the primary's lease expires, which is when it loses the support of a quorum. It returns
 // [Forever] for a sole voter, and zero if there is no lease.
 //
-// With several voters, the time left never exceeds [Voter.Record], so a former primary knows how long its lease
-// can last. The archive may grant longer leases, but it cannot form a quorum alone.
+// With several voters, the time left never exceeds this node's maximum lease duration, [Voter.Record]. A former
+// primary can therefore outwait its own lease. A voter that is emulated in the archive may grant more time, but
+// every quorum also includes a host.
 func (h *Holder) Until() time.Duration {
 	if h.resigned || !slices.Contains(h.voters, h.self) {
 		return 0
@@ -128,8 +132,8 @@ func (h *Holder) Until() time.Duration {
 // Timing returns the duration and safety margin of the current lease. No other primary can start before
 // [Holder.Until] plus that margin.
 //
-// If voters granted different durations, Timing returns the shortest that the lease depends on. If none is
-// known, it returns the timing passed to [NewHolder].
+// Voters may have granted different durations. Timing considers the grants that last at least as long as the
+// lease, and picks the shortest duration. If none is known, it returns the timing passed to [NewHolder].
 func (h *Holder) Timing() Timing {
 	until, timing, found := h.Until(), h.timing, false
 	for _, v := range h.voters {

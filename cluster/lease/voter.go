@@ -11,8 +11,9 @@ import (
 // A Voter forgets its promises when it restarts, so it then waits out the longest lease that it could have
 // granted. The caller keeps that maximum on disk; see [Voter.NextRecord].
 type Voter struct {
-	// timing is the configured timing. A restarted voter waits at least timing.Lease before it supports a
-	// candidate, so leases up to that length are always safe to grant.
+	// The timing field is the configured timing. A restarted voter has forgotten its grants, so it waits at
+	// least timing.Lease before it supports a candidate. Leases up to that length are therefore always safe to
+	// grant.
 	timing   Timing
 	promised uint64        // highest epoch of any candidate that this voter has accepted; lower epochs are refused
 	started  time.Duration // reading of the node's monotonic clock when the process started
@@ -23,16 +24,17 @@ type Voter struct {
 	// primaryEpoch is this node's epoch while it is primary, and 0 otherwise.
 	primaryEpoch uint64
 
-	// The record field is the longest lease that this voter may grant now. It is the configured lease duration,
-	// or a longer one that has been saved to disk.
+	// The record field is the longest lease that this voter may grant now. It exceeds the configured lease
+	// duration only once the longer value is on disk, where it tells a restarted voter how long to wait.
 	record time.Duration
-	// The needed map holds, for each lease duration in use above timing.Lease, the time when the last such
-	// lease expires. Until then, [Voter.NextRecord] must not return less.
+	// The needed field maps each lease duration above timing.Lease to the expiry time of the last lease of that
+	// length. Until that time, [Voter.NextRecord] returns at least that duration.
 	needed map[time.Duration]time.Duration
 }
 
-// NewVoter returns the voter of a process that started at the given time. The promised argument is the highest
-// candidate epoch that the node has ever accepted, as read from disk.
+// NewVoter creates the Voter for a process that started at the given time. The second argument is read from
+// disk: it is the highest epoch in which this node has supported a candidate for primary. The Voter refuses
+// lower epochs.
 func NewVoter(timing Timing, promised uint64, started time.Duration) *Voter {
 	return &Voter{timing: timing, promised: promised, started: started, heldUntil: started + timing.Lease,
 		record: timing.Lease, needed: map[time.Duration]time.Duration{}}
@@ -45,14 +47,15 @@ func (v *Voter) Restore(record time.Duration) {
 	v.hold(v.started, v.record)
 }
 
-// The Record method returns the longest lease that the voter may grant now, which is at least the configured
-// lease duration.
+// The Record method returns the longest lease that the voter may grant now. That is the configured lease
+// duration, or a longer one that is recorded on disk.
 func (v *Voter) Record() time.Duration { return v.record }
 
-// Limit caps a lease duration at the time that this node would wait after a restart for old leases to expire.
-// Call it for each renewal that this node receives or sends.
+// After a restart, this node waits a limited time for old leases to expire, so a longer lease would be unsafe.
+// Limit shortens the given lease duration to that limit. Call it for each renewal that this node receives or
+// sends.
 //
-// Limit also remembers the full duration, so that [Voter.NextRecord] can raise the cap for later renewals.
+// Limit also remembers the full duration, so that [Voter.NextRecord] can raise the limit for later renewals.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	covered := min(lease, v.record)
 	v.need(now, lease)
@@ -60,12 +63,12 @@ func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	return covered
 }
 
-// NextRecord returns the duration that the caller should save to disk, to tell a restarted voter how long its
-// earlier leases could last. The result covers every lease that may still be running, and is at least floor and
-// the configured lease duration.
+// NextRecord returns the maximum lease duration that the caller should save to disk. A restarted voter waits
+// that long for its earlier leases to expire. The result covers every lease that may still be running, and is
+// at least floor and the configured lease duration.
 //
-// A lower value limits new leases immediately. A higher one applies only after the caller has saved it and
-// called [Voter.Recorded]. Only one save may be in progress at a time.
+// If the result is below the current maximum, it limits new leases immediately. To raise the maximum, save the
+// result and then call [Voter.Recorded]. Only one save may be in progress at a time.
 func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	maps.DeleteFunc(v.needed, func(_, until time.Duration) bool { return now >= until })
 	next := max(v.timing.Lease, floor)
@@ -76,12 +79,12 @@ func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	return next
 }
 
-// Call Recorded after saving the latest result of [Voter.NextRecord] to disk. The voter may then grant leases
-// that long, because it will know to wait them out after a restart.
+// Call Recorded after saving the latest duration from [Voter.NextRecord] to disk. The voter may then grant
+// leases of up to that duration, because after a restart it will know how long to wait for them to expire.
 func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
 
-// need keeps [Voter.NextRecord] from returning less than the given duration until a lease of that length,
-// starting now, has expired.
+// The need method notes that a lease of the given duration may be starting now. Until that lease expires,
+// [Voter.NextRecord] keeps the saved maximum lease duration at least that high.
 func (v *Voter) need(now, lease time.Duration) {
 	if lease > v.timing.Lease {
 		v.needed[lease] = max(v.needed[lease], now+lease)
@@ -101,7 +104,8 @@ func (v *Voter) Promised() uint64 { return v.promised }
 // Renew reports whether the voter grants a primary's request to renew its lease. The voter refuses if it has
 // supported a candidate in a higher epoch, or knows that this primary has stopped writing.
 //
-// It also refuses a lease that is longer than the voter would wait out after a restart; see [Voter.Limit].
+// It also refuses a lease longer than [Voter.Record], because a restarted voter would support another candidate
+// before that lease expired.
 func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool {
 	if epoch < v.promised || epoch <= v.fenced || lease > v.record {
 		return false
@@ -110,12 +114,13 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 	return true
 }
 
-// BecomePrimary records that this node is primary in an epoch. The voter then supports no candidate until
-// [Voter.Deposed] is called, or [Voter.Fenced] is called for this epoch or a higher one.
+// BecomePrimary records that this node is primary in the given epoch. From then on, v supports no candidate.
+// Calling [Voter.Deposed] ends that state. So does calling [Voter.Fenced] with this epoch or a higher one.
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryEpoch = epoch }
 
-// Call Deposed when this node stops being primary but its databases may still be writable. The voter then makes
-// candidates wait until the longest lease that this node could hold has expired.
+// Call Deposed when this node stops being primary but its databases may still be writable. Candidates must then
+// wait for this node's old lease to expire, so v withholds its support for the maximum lease duration,
+// [Voter.Record].
 func (v *Voter) Deposed(now time.Duration) {
 	v.primaryEpoch = 0
 	v.hold(now, v.record)
@@ -148,10 +153,11 @@ type Decision struct {
 }
 
 // Ask decides whether the voter may support a candidate that wants to become primary in the given epoch. The
-// last argument is the previous primary's epoch, or zero if there was none.
+// term argument is the previous primary's epoch, or zero if there was none. If that primary is known to have
+// stopped writing, the candidate need not wait for its lease to expire.
 //
-// Once the voter supports the candidate, it refuses lease renewals for lower epochs. To make that survive a
-// restart, the caller must save the candidate's epoch to disk before responding.
+// After agreeing, the voter refuses lease renewals for lower epochs. To make that survive a restart, the caller
+// must save the candidate's epoch to disk before responding.
 func (v *Voter) Ask(now time.Duration, epoch, term uint64) Decision {
 	if epoch < v.promised {
 		return Decision{Refuse: true}

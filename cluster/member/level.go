@@ -18,8 +18,8 @@ func (m *Member) Timing() Timing {
 }
 
 // AdoptLease makes a node that runs with --timing auto match its timeouts to the lease duration that the
-// primary requests. It has an effect only while no timing is recorded in Raft, as in a cluster with older
-// binaries.
+// primary requests. This is a fallback, for example in a cluster with older binaries. It has no effect once the
+// leader has recorded a cluster-wide lease duration in Raft.
 func (m *Member) AdoptLease(length time.Duration) {
 	if level := int32(lease.LevelOf(length)); m.adopted.Swap(level) != level {
 		m.changed.Notify()

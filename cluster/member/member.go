@@ -53,8 +53,8 @@ type Member struct {
 	removed   chan struct{}                // closed once this node cannot continue as a member
 	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
 	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
-	// The adopted field is the lease.Level last set by [Member.AdoptLease]. It applies only while no timing is
-	// recorded in Raft.
+	// The adopted field holds the preset of lease and Raft timeouts (a lease.Level) that [Member.AdoptLease]
+	// chose last. It applies only until the leader records a cluster-wide preset in Raft.
 	adopted atomic.Int32
 	// rejoined tracks the nodes that have come back after "lsnode recover" rebuilt the cluster without them.
 	rejoined rejoined
@@ -70,8 +70,8 @@ type Member struct {
 	stop      context.CancelFunc // stops the RPC server
 
 	mu sync.Mutex
-	// The confirmed field holds the epochs that this node's replicated state must reach to count as up to date.
-	// It is nil until Confirm is called. Guarded by mu.
+	// The confirmed field holds the cluster's progress, as last passed to [Member.Confirm], or nil. This node's
+	// replicated state counts as up to date once it has reached that point. Guarded by mu.
 	confirmed  *Progress
 	removalErr error // set when removed is closed; guarded by mu
 }
@@ -186,8 +186,8 @@ func (m *Member) Await(ctx context.Context, done func(*state.State) bool) error 
 	return nil
 }
 
-// NameOf returns the display name of the node with the given ID, or the ID itself if the node is unknown. When
-// the archive acts as a Raft voter it has an ID as well, and its name is "archive".
+// NameOf returns the display name of the node with the given ID, or the ID itself if the node is unknown. It
+// returns "archive" for the third voter that a two-host cluster emulates in its archive.
 func (m *Member) NameOf(id string) string {
 	if name := m.State().NameOf(id); name != "" {
 		return name
@@ -223,8 +223,8 @@ func (m *Member) Removal() error {
 	return m.removalErr
 }
 
-// The Silence method returns how long a node in a two-host cluster waits for an unresponsive peer before it
-// falls back on the archive as the third voter.
+// A two-host cluster can emulate a third voter in its archive. The Silence method returns how long a host waits
+// for its unresponsive peer before it turns to that voter.
 func (m *Member) Silence() time.Duration { return 2 * m.Timing().Renewal }
 
 // Token returns the cluster token that this node authenticates with.
@@ -247,8 +247,8 @@ func (m *Member) Tokens() []secure.Token {
 // Notify wakes the goroutines that are waiting on [Member.Changed].
 func (m *Member) Notify() { m.changed.Notify() }
 
-// JoinBy records the peers through which this node joins, so that it can contact them later. If the node is
-// removed before it receives the Raft configuration, it may know no other members.
+// JoinBy records the peers through which this node joins, for [Member.Acquaintances]. Until the node receives
+// the Raft configuration, they may be the only members that it knows. It could be removed before then.
 func (m *Member) JoinBy(peers []string) { m.joinedBy.Store(&peers) }
 
 // Belong sets the ID of the cluster that this node belongs to.

@@ -15,14 +15,16 @@ import (
 // forwards the request.
 const methodPropose = "cluster.propose"
 
-// MethodAbsent names an RPC for two-host clusters, which simulate their missing third voter with an object in
-// the archive. The primary calls it to check that the other host can use that object.
+// MethodAbsent names an RPC for two-host clusters. In place of an absent third host, they emulate a voter whose
+// state is an object in the archive. The primary calls this RPC to check that the other host can use that
+// object.
 //
 // Older versions lack this RPC, so it also serves as a version check.
 const MethodAbsent = "cluster.absent"
 
-// Apply proposes a command to Raft and waits for the result. It returns the highest epoch that the cluster has
-// allocated once the command is applied. It works only on the Raft leader.
+// Apply proposes a command to Raft and waits until it is applied. It works only on the Raft leader. It returns
+// the cluster's highest allocated epoch right after the command, which tells a candidate for primary its new
+// epoch.
 func (m *Member) Apply(ctx context.Context, command state.Command) (uint64, error) {
 	data, err := command.Encode()
 	if err != nil {
@@ -149,13 +151,14 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 	return AtLeader(ctx, m, "", name, in, do)
 }
 
-// checkArchiveVoteChange validates a change to the setting that lets the archive act as the third voter. It
-// runs on the Raft leader, and returns true if the setting already has the wanted value.
+// A two-host cluster can emulate a third voter in its archive. checkArchiveVoteChange validates a request to
+// turn that on or off. It runs on the Raft leader, and returns true if the setting already has the wanted
+// value.
 //
-// A cluster with a witness cannot enable the setting, because the witness already has the third vote.
+// The setting cannot be enabled if a witness, a node without databases, already provides the third vote.
 //
-// Before the first change, every member must confirm that it knows the setting. An older version would exit on
-// reading the Raft entry.
+// Before the first change, every member must confirm that its version supports the setting. An older version
+// would exit on reading the Raft entry.
 func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done bool, err error) {
 	// Apply all committed log entries first, because a new leader's state may lag behind its log.
 	if err := m.Raft.Barrier(ctx); err != nil {

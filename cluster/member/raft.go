@@ -14,8 +14,8 @@ func (m *Member) Voters() []string { return slices.Clone(m.Raft.Voters()) }
 // IsVoter reports whether a node is a voter.
 func (m *Member) IsVoter(node string) bool { return slices.Contains(m.Voters(), node) }
 
-// SoleVoter reports whether this node is the only voter. No other node can then be promoted, and this
-// node's databases are not fenced when its term ends.
+// SoleVoter reports whether this node is the only voter. No other node can then be promoted, so the databases
+// are not fenced when this node's term as primary ends: they stay writable.
 func (m *Member) SoleVoter() bool {
 	voters := m.Voters()
 	return len(voters) == 1 && voters[0] == m.Self()
@@ -28,8 +28,8 @@ func (m *Member) Leader() string { return m.Raft.Leader() }
 // of a two-host cluster.
 func (m *Member) VotingHosts() []string { return slices.DeleteFunc(m.Voters(), archivevoter.Is) }
 
-// ArchiveVoter returns the Raft ID under which the archive votes in a two-host cluster, or "" if the archive
-// does not vote.
+// ArchiveVoter returns the Raft ID of the third voter that a two-host cluster emulates in its archive, or "" if
+// there is no such voter.
 func (m *Member) ArchiveVoter() string {
 	voters := m.Raft.Voters()
 	if i := slices.IndexFunc(voters, archivevoter.Is); i >= 0 {
@@ -47,10 +47,11 @@ func (m *Member) Dropped(id string) bool {
 	return dropped
 }
 
-// Confirm sets the epochs that this node's Raft state must reach before [Member.Current] reports it as up to
+// Confirm sets the point that this node's Raft state must reach before [Member.Current] reports it as up to
 // date.
 //
-// The epochs must have been obtained since this process started, for example from the Raft leader.
+// The caller must have obtained r during this process's lifetime, for example from the Raft leader. A value
+// from before a restart could be outdated.
 func (m *Member) Confirm(r Progress) {
 	m.mu.Lock()
 	m.confirmed = &r
@@ -61,8 +62,8 @@ func (m *Member) Confirm(r Progress) {
 // Current returns this node's copy of the Raft state, and reports whether the copy has caught up with the
 // cluster since this process started.
 //
-// An outdated copy may lack the latest epochs. Valid commits from those epochs would then appear to have been
-// lost in a failover.
+// Commits are checked against the state's history of primaries. An outdated copy may lack the latest primaries,
+// so their valid commits would appear to have been lost in a failover.
 func (m *Member) Current() (*state.State, bool) {
 	m.mu.Lock()
 	least := m.confirmed

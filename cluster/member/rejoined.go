@@ -13,19 +13,20 @@ const (
 	// methodRecovered is the RPC method that asks a node for the epoch of the last quorum-loss recovery that it
 	// knows of. The response is zero if there was none.
 	methodRecovered = "cluster.recovered"
-	// rejoinCheckTimeout limits the RPC that asks a node whether it has rejoined the cluster, in case the local
-	// member list is outdated. After a timeout, the node's next Raft connection triggers a retry.
+	// The local state may still list a node as removed after it has rejoined, so this node asks it directly.
+	// rejoinCheckTimeout limits that RPC. After a timeout, the node's next Raft connection triggers a retry.
 	rejoinCheckTimeout = 5 * time.Second
 )
 
 // rejoined tracks which nodes have come back after "lsnode recover" removed them, so that their Raft
 // connections are accepted again.
 //
-// A lagging node cannot wait for the Raft log to bring this news. If the returning node is now the leader,
-// rejecting its connections would block the log forever.
+// This node asks them by RPC instead of waiting for the Raft log. A returning node may now be the leader, and
+// while its connections are rejected, no log entries arrive.
 type rejoined struct {
-	// The recovery map caches each node's answer to the question "in which epoch did lsnode recover last run?",
-	// by node ID. An answer that matches this node's own shows that the other node has rejoined.
+	// The recovery map caches, by node ID, the epoch of the last "lsnode recover" that each removed node knows
+	// of. A removed node gets that epoch by rejoining this cluster, so a match with this node's own value shows
+	// that it is back.
 	recovery sync.Map
 	// checking holds the IDs of the nodes for which a checkRejoined call is running, so that each node has at
 	// most one.
@@ -54,8 +55,9 @@ func (m *Member) rejectsRaft(id string) bool {
 	return true
 }
 
-// checkRejoined asks a removed node for the epoch in which "lsnode recover" last ran, and caches the answer.
-// That node's Raft state includes the recovery that removed it only once the node has rejoined the cluster.
+// checkRejoined helps to detect that a node removed by "lsnode recover" has come back. It asks the node for the
+// epoch of its last known recovery, and caches the answer. Until the node rejoins, its Raft state lacks the
+// recovery that removed it.
 func (m *Member) checkRejoined(id, address string) {
 	defer m.rejoined.checking.Delete(id)
 	ctx, cancel := context.WithTimeout(context.Background(), rejoinCheckTimeout)
