@@ -29,8 +29,9 @@ func (r *Follower) HandleLookupChecksum(_ context.Context, _ string, body []byte
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
 	}
-	// Without a transaction log of the database, this node cannot look up the checksum. Return an error,
-	// because answering "no match" could make the requester move a good file aside.
+	// The requester wants to know whether its file's checksum matches any state in this node's transaction log.
+	// This node has no log of the database, so return an error. Answering "no match" could make the requester
+	// move a good file aside.
 	if r.Shared.TXLog.Last(request.Database).IsZero() {
 		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
 	}

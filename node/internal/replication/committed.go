@@ -25,11 +25,11 @@ type committedRequest struct {
 }
 
 const (
-	// committedInterval is how often the primary makes new commits durable on a quorum for
-	// [Syncer.WatchCommitted]. Each time, other voters must fsync.
+	// committedInterval is how often the primary makes new commits durable on a quorum while
+	// [Syncer.WatchCommitted] runs. A shorter interval would cost the other voters more fsyncs.
 	committedInterval = 40 * time.Millisecond
-	// committedIntervalSole replaces committedInterval in a one-voter cluster. It is longer because such a node
-	// must fsync the database files as well as its log.
+	// committedIntervalSole is how often the primary of a one-voter cluster makes new commits durable. It is
+	// longer than committedInterval, because such a node must fsync the database files as well as its log.
 	committedIntervalSole = 100 * time.Millisecond
 	// committedCallTimeout limits how long the primary streams TXIDs in response to one [MethodCommitted]
 	// request.
@@ -96,8 +96,9 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 //
 // A follower gets that TXID from the primary. The primary advances it by making followers fsync.
 //
-// The hasReaders callback reports whether a client is reading the database's change log. To spare its
-// followers, the primary pauses while there is no such client. It does not pause if no follower is up.
+// To spare the followers needless fsyncs, the primary does so only while a client is reading the database's
+// change log, as reported by hasReaders. If no follower is up, there is nobody to spare, and the primary always
+// advances the TXID.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {

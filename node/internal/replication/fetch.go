@@ -31,8 +31,8 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 	}
 	var holders []string
 	for id, s := range all {
-		// Also count a node that has a transaction log for the database. It was primary, and had just started
-		// to replicate its own file when it lost that role.
+		// A node with a transaction log for the database also counts as having its file. Such a node is a
+		// former primary that had just started to replicate the file.
 		if _, logged := s.Databases[d.Name]; logged || slices.Contains(s.Files, d.Name) {
 			holders = append(holders, id)
 		}
@@ -52,12 +52,14 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 		strings.Join(names, " and "), d.Name, names[0])
 }
 
-// HandOverToHolder tries to make another node primary, so that it can start replicating its file as a new
-// database. It always returns an error that explains why this node is not serving the database.
+// HandOverToHolder tries to make another node, the holder, primary. The holder has the file of a new database,
+// and only a primary can start replicating it. The result is always an error, which explains why this node is
+// not serving the database.
 //
-// The handover is postponed while this node has a new database of its own to add.
-//
-// An only voter that already serves databases hands over only if the operator chose the other node.
+// There is no handover in two cases:
+//   - This node still has a new database of its own to add.
+//   - This node is the cluster's only voter and already serves databases. Setting "chosen", which means that
+//     the operator picked the holder, overrides this.
 func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
 	if own := o.pendingAdoption(ctx); own != "" {
@@ -73,8 +75,9 @@ func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, hold
 		failed)
 }
 
-// NoneHasReplica reports whether this node has lost its replica and no reachable node has another. The
-// transaction log alone cannot rebuild the database.
+// NoneHasReplica reports whether this node has lost its replica and no reachable node has one either. A node
+// that has only the database's transaction log does not count, because the log alone cannot rebuild the
+// database.
 func (o *Peers) NoneHasReplica(ctx context.Context, d *database.Database) bool {
 	return d.LacksReplica() && !o.AnyHasReplica(ctx, d.Name)
 }
@@ -100,7 +103,7 @@ func (o *Peers) AllAlive() bool {
 }
 
 // pendingAdoption returns the name of a local database that this primary is about to add to the cluster, or "".
-// A switchover should wait for it, because the next primary would not have the file.
+// A switchover should wait until that database is added, because the next primary would not have the file.
 func (o *Peers) pendingAdoption(ctx context.Context) string {
 	s := o.Cluster.State()
 	for name := range o.Databases.Registry.Local() {
@@ -141,11 +144,11 @@ func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r clu
 	return err
 }
 
-// HandOverTo starts a switchover to the given node, or to the best candidate if node is "". It returns nil when
-// ctx is canceled, or an error if the switchover fails first.
+// HandOverTo starts a switchover to the given node, or to the best candidate if node is "". It returns an error
+// if the switchover fails early.
 //
-// The context must be canceled when this node stops being primary. The switchover waits for the caller to
-// return, so it has to finish in the background.
+// The switchover cannot complete until the caller has returned, so it runs in the background. Pass a context
+// that is canceled when this node stops being primary. HandOverTo returns nil at that point.
 func (o *Peers) HandOverTo(ctx context.Context, node string) error {
 	return handOver(ctx, node, o.Cluster.Switchover)
 }

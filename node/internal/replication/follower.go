@@ -35,8 +35,9 @@ func NewFollower(r *role.Roles, findSeed SeedFinder, link *Link) *Follower {
 // SeedFinder returns the newest archived point of a database, from which a new replica is restored.
 type SeedFinder func(ctx context.Context, name string) (*restore.Point, error)
 
-// maxConcurrentPulls limits how many databases fetch missing transactions at a time. Too few would expose
-// network latency. Too many would overload the primary with handshakes and delay its lease renewal.
+// maxConcurrentPulls limits how many databases fetch missing transactions at a time. With a lower limit,
+// catching up would be dominated by network round trips. With a higher one, connection handshakes would
+// overload the primary and delay its lease renewal.
 const maxConcurrentPulls = 16
 
 // FollowerSession is the state of following one primary in one epoch: the subscription to the primary's live

@@ -24,11 +24,12 @@ type followerTracker struct {
 	mu    sync.Mutex
 	nodes map[string]*followerState // by node ID; guarded by mu
 
-	// published holds the quorum-durable TXID of each database, as PublishSynced last recorded it locally. It
-	// lets PublishSynced skip its work if nothing has changed.
+	// published holds, for each database, the highest TXID that is durable on a quorum. PublishSynced copies
+	// these TXIDs to the databases' Progress, and uses this field to skip the copying if nothing has changed.
 	published atomic.Pointer[quorum.Majority]
-	// publishedAt is when PublishSynced last checked for commits that have become durable on a quorum. It
-	// limits the rate of those checks, and is nil when this node has just become primary.
+	// publishedAt is the time of the last check for commits that have become durable on a quorum.
+	// [Heartbeats.PublishSynced] uses it to limit the rate of those checks. It is nil until this primary's
+	// first check.
 	publishedAt atomic.Pointer[time.Time]
 }
 
@@ -41,8 +42,9 @@ type followerState struct {
 	behind    bool
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
-	// The quorum-durable TXID that this follower was last told for each database. It is cleared every
-	// syncedRepeat, to force a resend.
+	// Heartbeats tell a follower the highest TXID of each database that is durable on a quorum. The synced map
+	// holds the values last sent, so that unchanged ones can be omitted. It is cleared periodically (see
+	// syncedRepeat) to force a resend.
 	synced          map[string]walstream.TXID
 	syncedClearedAt time.Time
 }
@@ -59,8 +61,9 @@ func (t *followerTracker) caughtUp(id string) bool {
 	return f != nil && f.caughtUp && time.Since(f.at) < 5*heartbeatInterval
 }
 
-// changedSynced selects the quorum-durable TXIDs to include in a follower's next heartbeat. It omits those that
-// the follower has recently received.
+// changedSynced filters the synced map for a follower's next heartbeat. The map holds each database's highest
+// TXID that is durable on a quorum. The result omits entries that were recently sent to this follower with the
+// same value.
 func (t *followerTracker) changedSynced(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -44,12 +44,11 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 // heartbeatInterval is how often the primary sends heartbeats.
 const heartbeatInterval = 200 * time.Millisecond
 
-// Each heartbeat costs its receiver an fsync. No quorum depends on nonvoting replicas, so they take turns
-// receiving heartbeats.
+// A node must fsync for every heartbeat that it receives. No quorum depends on nonvoting replicas, so each
+// round of heartbeats goes to only some of them, in rotation.
 //
-// A round of heartbeats normally includes at most replicasPerRound such replicas. A large cluster includes
-// more, so that each gets a heartbeat at least every maxReplicaRounds rounds. A replica needs heartbeats to
-// measure its lag.
+// The target is replicasPerRound such replicas per round. A large cluster exceeds that target, because every
+// replica needs a heartbeat at least every maxReplicaRounds rounds to measure its lag.
 const (
 	replicasPerRound = 8
 	maxReplicaRounds = 3

@@ -7,11 +7,11 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 )
 
-// Receive handles a heartbeat on a follower, as [quorum.Responder.OnHeartbeat]. It returns nil unless the
-// sender is this node's primary in the heartbeat's epoch.
+// Receive handles a heartbeat on a follower. It implements [quorum.Responder.OnHeartbeat].
 //
-// The caller then passes this node's log positions to the returned function, which detects lag and missed
-// transactions.
+// It returns a function that detects lag and missed transactions. The caller passes this node's log positions
+// to that function. The function is nil if the heartbeat's sender or epoch is not that of this node's current
+// primary.
 func (h *Heartbeats) Receive(from string, q quorum.Request) (compare func(own *quorum.Ends)) {
 	now := time.Now()
 	session := h.follower.FollowerSession()

@@ -13,11 +13,10 @@ import (
 )
 
 // CheckCanReregister checks whether this primary's file can be used to resume replicating a database that was
-// removed from the cluster. It fails if another node may have newer data. The caller passes the epoch in which
-// this node is primary.
+// removed from the cluster. It fails if another node may have newer data. The caller passes the current epoch.
 //
-// An unreachable node that stores databases also fails the check, unless the database was still replicated in
-// that epoch. In that case this primary has every commit.
+// An unreachable node that stores databases is assumed to have newer data. The exception is a database that was
+// still replicated in the current epoch, because this primary then has every commit.
 func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walstream.Epoch) error {
 	silent, all := []string{}, o.inventories(ctx)
 	for id, n := range o.Cluster.State().Nodes {
@@ -64,8 +63,9 @@ func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]
 	return true
 }
 
-// checkNoNewerData returns an error if another node's inventory suggests that it has newer data than this node.
-// The error names that node and the operator's next step.
+// checkNoNewerData helps decide whether a removed database can be replicated again from this node's file. Each
+// inventory is another node's report of the databases that it has. If one suggests newer data than this node's,
+// the error names that node and the operator's next step.
 func checkNoNewerData(nodes map[string]state.Node, name string, own quorum.LastTxn, all map[string]quorum.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		inventory, node := all[id], nodes[id].Name

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// raftReplayGrace gives Raft time to replay its log after a restart. Until then, the cluster state may still
-// list a database that was removed from the cluster. A follower that acted on this would take over a file that
+// raftReplayGrace gives Raft time to replay its log after a restart. During the replay, the cluster state may
+// still list a database that has since been removed. Replicating that database would take over a file that
 // applications now use directly.
 const raftReplayGrace = 300 * time.Millisecond
 

@@ -118,8 +118,8 @@ func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.D
 
 // syncLocal fsyncs this node's transaction log and records that pos is durable on this node.
 //
-// With one or two voting hosts, it also fsyncs the database files. This node could restart as the only voter,
-// and would then rely on those files rather than on its log.
+// With one or two voting hosts, this node could restart as the cluster's only voter. Such a node treats its
+// database files, not its log, as authoritative. So in that case syncLocal also fsyncs those files.
 func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
 	if err := c.Shared.TXLog.Sync(ctx); err != nil {
 		return err
@@ -133,8 +133,9 @@ func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Dat
 	return nil
 }
 
-// MayBeSole prepares this node to become the cluster's only voter, and reports whether it is ready. It fsyncs
-// all open databases, because an only voter recovers from a crash using those files, not its transaction log.
+// MayBeSole prepares this node to become the cluster's only voter, and reports whether it is ready. After a
+// crash, a one-voter cluster treats its database files as authoritative, rather than its transaction log.
+// MayBeSole therefore fsyncs all open databases.
 func (c *Syncer) MayBeSole() bool {
 	for _, d := range c.Databases.All() {
 		if err := d.SyncFiles(context.Background()); err != nil && !errors.Is(err, dbfile.ErrAbsent) {

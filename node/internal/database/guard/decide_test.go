@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// The guard process does not try to make the same database read-only twice in one epoch. When the node's list
-// of writable databases grows, only the new ones are processed. In a new epoch, all listed databases are
-// processed again.
+// When the node's lease ends, the guard process makes the node's writable databases read-only. It must handle
+// each database only once per epoch, even if the node later adds others to its list. A new epoch starts over
+// with all listed databases.
 func TestEachIsDealtWithOnce(t *testing.T) {
 	g := &guard{}
 	publish := func(epoch uint64, names ...string) (left []string) {

@@ -167,8 +167,8 @@ func (s *fixture) signalAndAwaitLocks(ctx context.Context, sig syscall.Signal, p
 			if err != nil {
 				s.t.Fatal(err)
 			}
-			// PID -1 means an open file description (OFD) lock. The node's guard process uses such locks and
-			// applications do not, so the guard holds this one.
+			// PID -1 means an open file description (OFD) lock, which applications do not use. So the lock
+			// holder is the guard, the process under test.
 			return held && pid == -1
 		})
 		if len(unlocked) == 0 {

@@ -19,8 +19,8 @@ func newJob(t *testing.T, path string) (*fenceRound, *job) {
 	return newFenceRound(&guard{}, view{}), j
 }
 
-// A full disk prevents marking the database read-only, but the write lock already stops writers. A later retry
-// must keep that earlier stop time.
+// On a full disk, the first attempt to mark the database read-only fails, but its write lock already blocks
+// writers. After a successful second attempt, blockedAt must still show the time of the first.
 func TestBlockedAtOnFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("mounts a file system")

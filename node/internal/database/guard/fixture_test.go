@@ -52,18 +52,20 @@ func TestMain(m *testing.M) {
 var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}}
 
 // slowTiming makes the guard process block writers ten seconds before the lease deadline, which gives a test
-// time to observe them blocked. Its long lease keeps a slow node from being killed as hung.
+// time to observe them blocked. The guard waits one lease duration before it kills a running node as hung, so
+// the long lease also protects slow test nodes.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
-// beNode runs a fake primary that registers one writable database with its guard process. It then executes
-// commands from standard input. By default each lease renewal lasts a minute, so that a busy machine does not
-// let the lease expire. The options string may contain:
+// beNode runs a fake primary with one writable database. It starts a guard, the process that makes the database
+// read-only if the primary dies or hangs. It then executes commands from standard input.
 //
+// By default each lease renewal lasts a minute, so that a busy machine does not let the lease expire. The
+// options string may contain:
 //   - "slow": use a very long lease and safety margin.
 //   - "locked": hold the database's write lock.
 //   - "sole": act as the only voter, whose lease never expires.
-//   - "disk full": tell the guard that the node holds the write lock on purpose. A real node blocks writers
-//     that way when a full disk keeps it from marking the database read-only.
+//   - "disk full": call [Client.Locked], as a real node does when a full disk keeps it from marking the
+//     database read-only.
 func beNode(options, dir, path string) error {
 	timing := testTiming
 	if strings.Contains(options, "slow") {
@@ -245,8 +247,8 @@ func (s *fixture) openPage() {
 	s.t.Fatal("the node shares no memory")
 }
 
-// cleanup kills the node and waits for its guard process to exit. The guard may be waiting for a node restart,
-// so cleanup fakes one.
+// cleanup kills the node and waits for the node's guard process to exit. A guard can outlive its node, keeping
+// the databases open until the node restarts. So cleanup also fakes a restart.
 func (s *fixture) cleanup() {
 	_ = s.node.Process.Kill()
 	// If setup failed early, no goroutine is waiting for the node process. Reap it here.

@@ -200,7 +200,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// When a lease's timing changes, the guard process must use the new settings to decide when to block writers.
+// The guard process starts blocking writers one safety margin before the lease deadline. If a renewal changes
+// that margin, the guard must use the new value.
 func TestMarginFollowsDeadline(t *testing.T) {
 	c, err := Open(Config{Timing: cluster.TimingLAN()})
 	if err != nil {
@@ -305,7 +306,8 @@ func TestNilClient(t *testing.T) {
 	}
 }
 
-// A change from an unlimited lease to an expiring one must wake the guard process. Ordinary renewals must not.
+// In a one-voter cluster the lease has no deadline, so the guard process that enforces it polls only rarely.
+// The node must wake the guard when the lease gains a deadline, but not on ordinary renewals.
 func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	c, err := Open(Config{Node: "a", DataDir: t.TempDir(), Timing: testTiming})
 	if err != nil {

@@ -92,8 +92,8 @@ func TestHoldIsUndone(t *testing.T) {
 	s.wantWritable("the node went on in time")
 }
 
-// If a long transaction makes the guard process miss its deadline for stopping writes, the node's status shows
-// that even after a restart.
+// A long transaction can keep writers from being blocked in time when the lease expires. The node's status must
+// report such an incident, even after a restart.
 func TestLateIsKept(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "sole")
@@ -116,8 +116,8 @@ func TestLateIsKept(t *testing.T) {
 	}
 }
 
-// An application's write transaction may outlast the lease. The guard process must wait for it to finish, and
-// must not kill the node as hung.
+// After the lease expires, the guard process needs the write lock to make the database read-only. It may kill a
+// node that holds this lock. If an application holds the lock, the guard must wait and leave the node alive.
 func TestApplicationWrites(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -185,9 +185,9 @@ func TestWALIsKeptForNextLife(t *testing.T) {
 	}
 }
 
-// The node's guard process must not open a database while an operator is restoring it. Here the operator copies
-// a backup in two steps: first the database, then its WAL. Opening the database in between would create a
-// wal-index that hides the commits in the backup's WAL.
+// An operator restores a backup in two steps: first the database, then its WAL. The guard process, which keeps
+// the node's databases open, must not open the new file in between. SQLite would build a wal-index for an empty
+// WAL, and then ignore the backup's commits.
 func TestReplacedInSteps(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -206,8 +206,8 @@ func TestReplacedInSteps(t *testing.T) {
 	for range 3 {
 		before := s.page.beat()
 		s.eventually("the guard looks", func() bool {
-			// Keep updating the file's modification time, so that the guard process believes that the file is
-			// still being copied.
+			// Simulate a slow restore by updating the database file's modification time. While the file keeps
+			// changing, the guard process must not open it.
 			if err := os.Chtimes(s.path, time.Time{}, time.Now()); err != nil {
 				t.Error(err)
 			}

@@ -59,8 +59,9 @@ func TestFenceUnusableFiles(t *testing.T) {
 	}
 }
 
-// A node whose disk is full blocks writers by holding the write lock. Its guard process must not kill it for
-// that. If the node dies anyway, the guard makes the database read-only.
+// When its lease ends, a node must block writers. If a full disk prevents marking the database read-only, the
+// node holds the write lock instead. The guard process must not mistake that for a hang and kill the node. If
+// the node dies anyway, the guard makes the database read-only.
 func TestNodeHoldsLockOnFullDisk(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "locked, disk full")

@@ -25,8 +25,9 @@ func (w *world) elect() {
 	}
 	up = slices.DeleteFunc(up, func(n *node) bool { return n.witness })
 	w.turn = (up[0].id + 1) % len(w.nodes)
-	// If a guard process outlives its primary, it makes the database read-only before the lease expires. An
-	// election waits for that expiry, so let the guards act first.
+	// When a primary dies, its guard process may survive and make the database read-only. A real guard does so
+	// before the lease expires, and an election waits for that expiry. So run the simulated guards before the
+	// election.
 	for _, n := range w.nodes {
 		w.fenceByGuard(n)
 	}
@@ -63,8 +64,8 @@ func (w *world) promote(n *node, o Observation) {
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	// A commit that this failover discards may exist only in a damaged file. Such a loss is not lsnode's fault,
-	// so excuse it.
+	// The last trace of a commit that this failover discards could be in a damaged file, from which it cannot
+	// be recovered. That loss is not lsnode's fault, so do not fail the simulation for it.
 	w.checkCommits(true)
 	last := w.entries[n.log.end]
 	// No application can write yet, so this WAL position is a stable starting point for the new epoch.
@@ -122,8 +123,8 @@ func (w *world) start(n *node) {
 	n.up, n.role, n.open, n.lastQuarantined, n.repairedTo, n.captured, n.guard, n.ready = true, follower, nothing, content{}, 0, walPosition{}, false, false
 }
 
-// die simulates the death of the node's lsnode process. The boolean says whether the guard process survives to
-// make a primary's database read-only.
+// The die method simulates the death of the node's lsnode process. Set "guard" to let the guard survive. The
+// guard is a helper process that makes a dead primary's database read-only.
 func (w *world) die(n *node, guard bool) {
 	n.guard = guard && n.open != nothing && n.role == primary && (n.rec.maybeDirty && n.rec.file == n.open.file || w.rules.closeAny)
 	n.guarded = n.open

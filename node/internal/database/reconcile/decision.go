@@ -15,8 +15,9 @@ const (
 	// Damaged means that something other than an application's commit, such as a disk fault, has changed pages
 	// of the file.
 	Damaged
-	// Other means that no other Relation applies. For example, the file is a different database, mixes pages of
-	// two databases, or is an old backup that was then written to.
+	// Other means that the database file relates to the node's transaction log in none of the ways above. For
+	// example, the file is a different database, mixes pages of two databases, or is an old backup that was
+	// then written to.
 	Other
 )
 
@@ -42,9 +43,9 @@ func Classify(o Observation) Relation {
 		return Ahead
 	case o.MaybeDirty && o.WALContinues && !o.CapturedIntact && !o.ExtraCommits && o.Content == FewPagesDiffer:
 		return Damaged
-	// The WAL is new, so the changes cannot be verified, although the database header looks plausible. Accept
-	// them if an operator allowed writes with "lsnode release", or if there is no other way to restore the
-	// database.
+	// The file has changed, and the WAL that could prove the changes to be application commits is gone. The
+	// database header looks plausible, though. Accept the changes if an operator allowed writes with "lsnode
+	// release", or if there is no other way to restore the database.
 	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible && (o.Released || o.OnlyReplica && !o.LogSuffices):
 		return Ahead
 	case !o.MaybeDirty && o.Fenced && o.MatchesRecord:
@@ -57,8 +58,8 @@ func Classify(o Observation) Relation {
 // node inspects the file again when it restarts.
 type Action int
 
-// Actions that [Decide] returns for a follower or candidate. Such a node must keep its database file read-only
-// for applications.
+// These are the actions that [Decide] returns for a follower or candidate. They turn the node's database file
+// into a valid replica that applications cannot write to.
 const (
 	Proceed Action = iota // nothing to do
 	Wait                  // wait until the database file and its WAL stop changing
@@ -75,8 +76,8 @@ const (
 	Fence     // make the file read-only for applications
 	// Quarantine saves a copy of the database file if it has data that the cluster lacks.
 	//
-	// It also cuts lost commits off the transaction log after a failover. That cut can be postponed until the
-	// file contains those commits, so that a copy preserves them.
+	// It also removes commits that a failover discarded from the transaction log. If some of them were never
+	// applied to the file, the removal can wait until they are applied and saved too.
 	Quarantine
 	Repair    // repair the file from the log or from another node
 	MarkClean // record that the file has no commits that the log lacks
@@ -127,16 +128,16 @@ func Decide(o Observation) Action {
 	case !o.Fenced:
 		return Fence
 	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead || relation == Damaged && o.OnlyReplica && !o.LogSuffices):
-		// This node is about to become primary, so leave its database file as it is. If the file has commits
-		// that were never replicated, the node replicates them once it is primary.
+		// This node is about to become primary, so its database file needs neither quarantine nor repair. If
+		// the file has commits that were never replicated, the node replicates them once it is primary.
 		return Proceed
 	case o.MaybeDirty && (relation == Equal && !o.DivergedTail || relation == Behind):
 		return MarkClean
 	case o.MaybeDirty, relation == Other:
 		return Quarantine
 	case relation != Equal && o.LogSuffices:
-		// Bring the file up to date from the local log. This includes commits that the cluster lost in a
-		// failover, so that a later step can quarantine them by copying the file.
+		// Bring the file up to date from the local log. Apply even the commits that a failover has discarded. A
+		// later step saves a copy of the file for the operator, and that copy should contain them.
 		return Repair
 	case o.DivergedTail:
 		return Quarantine
@@ -158,8 +159,8 @@ func DecidePrimary(o Observation, sole bool) Action {
 	case sole && o.Path == SameFile && (relation == Damaged || relation == Unreadable):
 		return ReportDamage
 	case sole:
-		// The database file was changed or replaced unexpectedly. No other node can take over, so accept the
-		// new content.
+		// The database file was changed or replaced unexpectedly. In this case (sole), no other node is
+		// eligible to become primary, so accept the new content instead of stepping down.
 		return Capture
 	case relation == Damaged && o.Path == SameFile:
 		return HandOver

@@ -6,8 +6,8 @@ type event struct {
 	do   func(w *world, n *node) bool // returns false if the event is not possible now
 }
 
-// The first three entries of the events list are application commits. The simulation picks them more often than
-// the rest.
+// The constant busy is the number of entries at the start of the events slice that simulate application
+// commits. The simulation picks those entries more often than the rest.
 const busy = 3
 
 var events = []event{
@@ -128,18 +128,19 @@ var events = []event{
 	})},
 }
 
-// atRest reports whether a node's database matches its transaction log and is either a read-only replica or a
-// running primary.
+// atRest reports whether node n is in a steady state. Its database must match its transaction log, and n must
+// either hold a read-only replica or be a running primary.
 //
-// The simulation corrupts pages only in this state. In other states, corruption could pass for an application's
-// write.
+// The simulation corrupts pages only in this state. At other times, lsnode could not tell corruption from an
+// application's write.
 func (w *world) atRest(n *node) bool {
 	c, closed := w.viewOf(n.atPath)
 	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.maybeDirty || n.up && n.role == primary)
 }
 
-// byOperator wraps a simulated operator mistake or disk fault, so that it strikes only while enough other nodes
-// have intact data. lsnode guarantees nothing otherwise.
+// byOperator wraps a simulated operator mistake or disk fault, and skips it if the cluster could not be
+// expected to recover. Recovery requires intact data on other nodes: on a majority of the cluster, or on one
+// node if the cluster has a witness.
 func byOperator(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	return func(w *world, n *node) bool {
 		whole := 0
@@ -177,8 +178,8 @@ func (w *world) other() int {
 	return w.makeFile(databaseFile{pages: w.newDatabase(), foreign: true, resized: w.pick(3) == 0})
 }
 
-// The copied method returns a random file for an operator to copy over the database. It clears the read-only
-// flag, except in an unmodified backup.
+// The copied method returns a random file for a simulated operator to copy over the database. The file is
+// writable, unless it is an unmodified backup of a read-only database.
 func (w *world) copied() databaseFile {
 	from := w.files[w.other()]
 	from.fenced = from.fenced && from.pages == w.backup
@@ -204,8 +205,8 @@ func (w *world) copyOver(n *node, from databaseFile, count int) bool {
 		return false
 	}
 	if n.atPath.wal >= 0 && w.wals[n.atPath.wal].copied < len(w.wals[n.atPath.wal].commits) && f.pages != from.pages {
-		// The database file is being overwritten, but its old WAL stays. SQLite will mix that WAL's commits
-		// with the new content.
+		// The database file is being overwritten, but its old WAL stays, so SQLite will mix that WAL's commits
+		// with the new content. Record that the WAL no longer belongs to any file.
 		w.wals[n.atPath.wal].of = none
 		w.excuseHidden(from.pages)
 	}
@@ -229,8 +230,9 @@ func (w *world) restoreBackup(n *node) bool {
 		if n.atPath.file != file {
 			return
 		}
-		// The backup's last commit is in a WAL that the operator restores only now. If lsnode has already
-		// opened the database, SQLite never reads that WAL.
+		// The operator has copied a backup's main file, and now copies the backup's WAL, which holds its last
+		// commit. If lsnode opened the database in between, SQLite is already using another WAL and misses that
+		// commit.
 		if n.atPath.wal >= 0 && n.open == n.atPath {
 			w.states[later].excused = true
 			w.fail("a backup's WAL is not seen: n%d has opened the first file", n.id)

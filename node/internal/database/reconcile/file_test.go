@@ -51,12 +51,12 @@ type walFile struct {
 	// different database. The simulated node cannot see this field.
 	of int
 
-	// disagrees is set if the wal-index lists frames that the WAL lacks. lsnode then cannot commit the header
-	// change that makes the database read-only.
+	// The disagrees flag is set if the wal-index lists frames that the WAL lacks. No commit can succeed on such
+	// a WAL, not even lsnode's commit that marks the database read-only.
 	disagrees bool
 	revoked   bool // lsnode made the wal-index unusable, to lock all connections out
-	// fenced is set once lsnode has tried to stop all writes by invalidating the wal-index. A later application
-	// commit fails the simulation.
+	// fenced is set once lsnode believes that it has stopped all writes by invalidating the wal-index. If an
+	// application still commits afterward, the simulation fails.
 	fenced bool
 }
 
@@ -65,8 +65,8 @@ type commit struct {
 	id    int32 // unique ID, which models the WAL's running checksum
 	mask  uint8 // bit set of the pages written
 	pages content
-	// fenced is the value of the read-only flag in the database header that this commit writes. It is ignored
-	// if the commit does not write the header page.
+	// fenced is set if this commit marks the database read-only. That mark is in the header page, so the field
+	// is ignored if the commit does not write that page.
 	fenced bool
 	// The own flag is set if lsnode made the commit, rather than an application.
 	own bool

@@ -22,8 +22,8 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 		n.app = n.atPath
 	}
 	p := n.app
-	// The application's connection is stale: it uses a replaced database file with a mismatched WAL. Disconnect
-	// instead of committing.
+	// The application still has an old database file open that is no longer at the path, and its WAL does not
+	// belong to that file. Disconnect instead of committing.
 	if w.wals[p.wal].of != p.file && p.file != n.atPath.file {
 		n.app = nothing
 		return false
@@ -74,7 +74,7 @@ func (w *world) disconnect(n *node) bool {
 	if n.atPath.wal == p.wal {
 		n.atPath.wal = none
 		// On close, SQLite deletes the WAL by name. If the database was replaced meanwhile, that destroys the
-		// new database's WAL, which counts as an external fault.
+		// new database's WAL. Count this in n.acts, the number of file changes that lsnode did not cause.
 		if n.atPath.file != p.file {
 			n.acts++
 		}

@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// The disagreement event truncates a WAL that is in use, losing its uncheckpointed frames. lsnode normally
-// stops writers with a commit, so this event tests its fallback.
+// The disagreement event truncates a WAL that is in use, so that it no longer matches its wal-index. lsnode
+// then cannot commit the header change that makes the database read-only. This tests lsnode's fallback for
+// stopping writers.
 var disagreement = event{"WAL and index disagree", byOperator(func(w *world, n *node) bool {
 	if !n.up || n.open == nothing || n.open != n.atPath || w.wals[n.atPath.wal].disagrees {
 		return false
@@ -20,8 +21,9 @@ var disagreement = event{"WAL and index disagree", byOperator(func(w *world, n *
 	return true
 })}
 
-// randomScheduleWithDisagreement runs a random simulation that may also truncate a WAL in use. Adding that
-// event to randomSchedule would change the outcome of seeds that other tests hard-code.
+// randomScheduleWithDisagreement is like randomSchedule, with one more kind of fault: a WAL is truncated and
+// then disagrees with its wal-index. It is a separate function because other tests hard-code seeds for
+// randomSchedule, and a new fault would change their outcome.
 func randomScheduleWithDisagreement(seed uint64, r *rules, trace func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 13))}
 	w := newWorld(r, c, seed%3 == 0, trace)
@@ -36,8 +38,9 @@ func (w *world) revoke(wal int) {
 	w.wals[wal].fenced, w.wals[wal].revoked = true, !w.rules.noRevoke
 }
 
-// closeDisagreeing simulates recovery from a truncated WAL: lock clients out, quarantine the content, and close
-// the file. Each call performs one step, so that the simulation can crash the node between steps.
+// closeDisagreeing simulates recovery from a truncated WAL that no longer matches its wal-index. The node locks
+// clients out, saves a copy of the database in quarantine, and closes the file. Each call performs one step, so
+// that the simulation can crash the node between steps.
 func (w *world) closeDisagreeing(n *node) {
 	c, _ := w.viewOf(n.open)
 	switch {
@@ -54,8 +57,9 @@ func (w *world) closeDisagreeing(n *node) {
 	}
 }
 
-// Once lsnode has locked writers out, no application can commit, even if the WAL was truncated while the
-// wal-index was in use. All other invariants of TestNoViolation also hold.
+// lsnode normally blocks writers by committing a read-only flag, which fails if the WAL was truncated while in
+// use. Its fallback must still keep every application from committing. All other invariants of TestNoViolation
+// must also hold.
 func TestWALAndIndexDisagree(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -27,8 +27,8 @@ func (w *world) ownOnly(wal int) bool {
 	return !slices.ContainsFunc(w.wals[wal].commits, func(c commit) bool { return !c.own })
 }
 
-// resetFound restarts the search for surviving commits. It begins with those in the cluster's history, in
-// quarantine, and in files that lsnode has renamed.
+// resetFound reinitializes w.found, which tracks the commits that can still be recovered. It starts with the
+// commits in the cluster's history, in quarantined copies, and in files that lsnode has renamed.
 func (w *world) resetFound() {
 	w.found = append(w.found[:0], make([]bool, len(w.states))...)
 	for _, n := range w.living() {
@@ -44,8 +44,9 @@ func (w *world) resetFound() {
 	}
 }
 
-// markRecoverable marks the commits that can be recovered from a node's database file. This includes commits
-// that replaying a transaction log would restore, even a compatible log from another node.
+// markRecoverable records in w.found the commits that can be recovered from a node's database file. It includes
+// commits that replaying a transaction log onto the file would restore. That log may be another node's, if the
+// two nodes' logs overlap and have not diverged.
 func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if w.files[p.file].garbage {
 		return
@@ -80,8 +81,8 @@ func (w *world) markFound(c content) {
 	}
 }
 
-// markFoundByPages salvages commits from a damaged database file. A commit counts as surviving if every page
-// that it wrote is intact.
+// markFoundByPages records in w.found the commits that are still recoverable from a damaged database file. A
+// commit counts as recoverable if every page that it wrote is intact.
 func (w *world) markFoundByPages(c content) {
 	if w.byContent[c] != 0 {
 		return
@@ -106,10 +107,10 @@ func (w *world) checkAllFound(excuse bool) {
 	}
 }
 
-// excuseHidden lets the simulation lose the commit that produced content c.
+// excuseHidden exempts the commit that produced content c from the simulation's data loss check.
 //
-// It is used when an operator overwrites a database that has a live WAL. The resulting mix of pages looks like
-// disk damage, so lsnode may repair it.
+// It is used when an operator copies c over a database that has a live WAL. The resulting mix of pages looks
+// like disk damage, so lsnode may overwrite c during a repair.
 func (w *world) excuseHidden(c content) {
 	if s := w.byContent[c]; s != 0 {
 		w.states[s].excused = true
@@ -130,12 +131,10 @@ func (w *world) checkReaders() {
 	}
 }
 
-// finalCheck ends a simulation by checking that no commit confirmed by a majority was lost.
+// finalCheck ends a simulation by checking for data loss, and updates the statistics.
 //
-// If all nodes survived, every other acknowledged commit must be recoverable too, unless an injected fault
-// excuses its loss.
-//
-// It also updates the statistics.
+// Commits that a majority has confirmed must never be lost. If all nodes survived, even commits without that
+// confirmation must be recoverable, unless an injected fault excuses their loss.
 func (w *world) finalCheck() {
 	w.resetFound()
 	if len(w.living()) == len(w.nodes) {

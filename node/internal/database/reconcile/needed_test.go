@@ -47,8 +47,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Some of the rules for repairing a database file are not needed for safety, but limit the harm. Disabling any
-// of them must make the simulation's statistics worse.
+// Some rules for repairing a database file are not needed for safety, but reduce harm such as lost commits or
+// needless quarantined copies. With any one of these rules disabled, the simulation must count more of that
+// harm.
 func TestEachRuleHelps(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -28,6 +28,7 @@ func randomScheduleForNewDatabase(seed uint64, r *rules, trace func(string)) *wo
 	return w.runRandom(c)
 }
 
-// The simulation's safety checks must hold while a new database is first copied to the followers. Meanwhile its
-// only holder may die, or applications may create rival files on other nodes.
+// The simulation's safety checks must hold for a new database, which at first exists only on the primary.
+// Before the followers have replicas, the primary may die, or applications may create their own files at the
+// same path on other nodes.
 func TestNewDatabase(t *testing.T) { tryMany(t, randomScheduleForNewDatabase, 5000, 1_000_000) }

@@ -29,23 +29,22 @@ type node struct {
 	aside      []content
 	atPath     pair // the files at the database's path
 
-	// The fields from here on describe the host.
-	//
-	// app is the database file and WAL that the application has open, or nothing if it is disconnected.
+	// app holds the database file and WAL that the application has open. While the application is disconnected,
+	// app has the value "nothing".
 	app             pair
 	reader          pair // files that a long-running reader has open
 	mark            int  // Number of WAL commits that the long-running reader sees. Checkpoints stop there.
 	unnoticedChange bool // an operator changed the file, and lsnode has not dealt with it yet
-	// guard is set while a guard process has work pending: lsnode has died, and the guard is about to make the
-	// database read-only.
+	// The guard flag is set between the death of lsnode and the moment when its helper process, the guard,
+	// makes the database read-only.
 	guard bool
 	// The database file and WAL that the simulated guard process makes read-only after lsnode dies.
 	guarded pair
 	witness bool  // votes, but has no database
 	dead    bool  // permanently down
 	boot    int32 // boot ID of the host
-	// corrupt is set when the primary's database file has been damaged. A checkpoint could hide the damage, so
-	// the simulation runs no random checkpoints while corrupt is set.
+	// corrupt is set when the primary's database file has been damaged. The simulation then runs no random
+	// checkpoints, which could overwrite the damaged pages before lsnode detects them.
 	corrupt bool
 	// secondStep finishes an operator's two-step action. For example, it copies a backup's WAL after the
 	// database file has been copied. It is nil if no such action is in progress.
@@ -58,12 +57,14 @@ type node struct {
 	open     pair        // files that lsnode has open
 	locked   bool        // lsnode holds SQLite's write lock on the open files
 	captured walPosition // how far the primary has copied the WAL into its log
-	// unproven is set while a new primary replicates changes that it cannot verify. They could come from an
-	// unrelated file that an operator swapped in.
+	// unproven is set while a new primary replicates changes found in its file without a WAL to show their
+	// origin. Such changes could be application commits, or come from an unrelated file that an operator
+	// swapped in.
 	unproven        bool
 	lastQuarantined content // content most recently quarantined
-	// repairedTo is the log entry of a database copy that the node has just downloaded, or 0. The node's next
-	// step clears it, and restarts the local log from that entry if necessary.
+	// After the node downloads a copy of the database, repairedTo identifies the last commit in that copy.
+	// Otherwise it is 0. The node's next step clears the field, and starts a new local log at that commit if
+	// necessary.
 	repairedTo int32
 	ready      bool
 	// The number of external changes to this follower's files at the time it last caught up.
@@ -131,8 +132,8 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	return w.rules.weakenObservation(o), c, marked
 }
 
-// The continues method makes two checks on a node's open files. The first is that the last logged commit came
-// from the current WAL. The second is that the main file is also undamaged.
+// This method checks a node's open files. The "continues" result is true if the last logged commit came from
+// the current WAL. The "below" result is true if, in addition, the main file beneath that WAL is undamaged.
 func (w *world) continues(n *node) (continues, below bool) {
 	f, l, at := &w.files[n.open.file], &w.wals[n.open.wal], w.capturedUpTo(n)
 	switch {
@@ -152,13 +153,14 @@ func (w *world) continues(n *node) (continues, below bool) {
 		for i, c := range l.commits {
 			switch {
 			case c.mask&(1<<page) == 0:
-			// This commit is not logged yet, but may be checkpointed. Finding its page in the main file is not
-			// damage.
+			// This WAL commit is not in the transaction log yet, but a checkpoint may already have copied it to
+			// the main file. So accept this commit's version of the page as undamaged.
 			case i >= at.count:
 				right = right || f.pages[page] == c.pages[page]
 			default:
-				// This commit is logged. Once it is checkpointed, the main file must have the page that it
-				// wrote. Until then, SQLite reads that page from the WAL.
+				// This WAL commit is in the transaction log, so expect its version of the page in the main
+				// file. If the commit is not checkpointed yet, accept any version, because SQLite reads the
+				// page from the WAL.
 				want, right = c.pages[page], right || i >= l.copied
 			}
 		}
@@ -177,8 +179,8 @@ func (w *world) capturedUpTo(n *node) walPosition {
 	return w.lastHere(n)
 }
 
-// lastHere returns the WAL position at which n's transaction log ends. It skips empty entries from other hosts,
-// because their positions refer to a different WAL.
+// lastHere returns the WAL position at which n's transaction log ends. It skips entries that change no pages
+// and were made on another host, because their positions refer to that host's WAL.
 func (w *world) lastHere(n *node) walPosition {
 	e := n.log.end
 	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
@@ -252,8 +254,8 @@ func (w *world) step(n *node) {
 func (w *world) lead(n *node, o Observation, c content) {
 	if is := Classify(o); o.Path == SameFile && o.Fenced && (is == Equal || is == Ahead) {
 		n.ready = false
-		// Record that the file may be modified before making it writable. These are separate simulation steps,
-		// so that a crash can occur between them.
+		// Before making the file writable, note in the node's record that it is possibly dirty. These are
+		// separate simulation steps, so that a crash can occur between them.
 		if is == Equal && !o.MaybeDirty && !w.rules.lateRecord {
 			n.rec = w.recordOf(n, true)
 			n.rec.end = 0
@@ -294,11 +296,10 @@ func (w *world) lead(n *node, o Observation, c content) {
 	}
 }
 
-// strayWAL reports whether the database file was replaced while the old file's WAL stayed behind. Either sign
-// suffices:
-//
-//   - The WAL marks the database as a read-only replica, but no header page in the WAL matches the main file's.
-//   - The WAL is known to the node, but the main file is not.
+// strayWAL reports whether the database file was replaced while the old file's WAL stayed behind. It concludes
+// this in either of two cases:
+//   - The WAL has lsnode's read-only flag, but none of its header pages matches the main file's header.
+//   - The last logged commit came from this WAL, but the main file is not the one that the node has on record.
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	header := w.files[n.open.file].pages[0]
 	own := slices.ContainsFunc(w.wals[n.open.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
@@ -318,7 +319,8 @@ func (w *world) recordOf(n *node, open bool) record {
 // The mark method sets or clears the database's read-only flag with a commit. If the WAL is too damaged for a
 // commit, it locks all connections out instead.
 //
-// The flag is also set directly in the main file, so that lsnode can detect a later overwrite of that file.
+// The flag is also set directly in the main file. If it later vanishes from there, lsnode knows that the file
+// was overwritten.
 func (w *world) mark(p pair, closed bool) {
 	if w.wals[p.wal].disagrees {
 		w.revoke(p.wal)
@@ -358,8 +360,8 @@ func (w *world) elsewhere(n *node, c content) bool {
 	return is >= EarlierState && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)
 }
 
-// quarantineStep performs one part of the Quarantine action per call, so that a crash can follow any of
-// them.
+// quarantineStep simulates the Quarantine action, which saves a copy of the database and then updates the
+// node's log or record. Each call performs only one step, so that the node can crash between steps.
 func (w *world) quarantineStep(n *node, o Observation, c content) {
 	is := Classify(o)
 	switch {

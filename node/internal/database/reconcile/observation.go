@@ -7,8 +7,8 @@ type PathState int
 
 // Values of [Observation.Path].
 const (
-	// SameFile is the normal state: the path holds a real database file. If this node has the database open, it
-	// is that same file.
+	// SameFile is the normal state: the path holds a real database file, and that file has not been replaced
+	// while this node had it open.
 	SameFile    PathState = iota
 	NoFile                // no file, or an empty one
 	Placeholder           // an empty read-only database that lsnode created to reserve the path
@@ -23,8 +23,9 @@ type Content int
 // Values of [Observation.Content].
 const (
 	Differs Content = iota // The file matches no position in the log, or was not compared.
-	// FewPagesDiffer means that the database file is up to date except for slight damage, typically to one or
-	// two pages other than page 1. The damage may be invisible to readers.
+	// FewPagesDiffer means that the database file is up to date except for slight damage. Typically one or two
+	// pages are wrong, and the header page is intact. Readers may not see the damage yet, if the WAL has good
+	// versions of those pages.
 	FewPagesDiffer
 	EarlierState // The file has the content that an earlier logged commit produced.
 	AtLogEnd     // The file has exactly the content that the last logged commit produced.
@@ -34,14 +35,14 @@ const (
 // expensive to check, so the observer may skip them and leave their fields unset.
 type Observation struct {
 	Path PathState
-	// Quiescent is set unless another process seems to be still changing the files. While it is false, lsnode
-	// waits before it acts on unexpected content.
+	// Quiescent is normally true. It is false while another process seems to be changing the database's files.
+	// lsnode then waits before it acts on unexpected content.
 	Quiescent bool
 	Readable  bool // Readable is set if SQLite can read the file as a database.
 	// Fenced is set if the database header marks the database read-only.
 	//
-	// Unless MaybeDirty is set, the main file itself must have the mark. A mark in the WAL could be left over
-	// from a file that was overwritten.
+	// For a file recorded as an unmodified replica (MaybeDirty is false), a mark in the WAL alone does not
+	// count. Another program may have overwritten the main file and left the old WAL behind.
 	Fenced bool
 	// MaybeDirty is set if the state record says that applications may have written to the file. The state
 	// record is the metadata that this node stores about the file.
@@ -53,18 +54,19 @@ type Observation struct {
 	Tampered bool
 	// Released is set if an operator has made the file writable with "lsnode release".
 	Released bool
-	// HadFullLog is set if every logged commit is known to have reached this file. A reboot without a clean
-	// shutdown clears it, because the file may have lost unsynced writes.
+	// HadFullLog is set if the database file is known to have received every commit in this node's transaction
+	// log. A reboot without a clean shutdown clears it, because the file may have lost unsynced writes.
 	HadFullLog bool
 	// WALContinues is set if the WAL is still the one from which the last logged commit was read. Its salts and
 	// checksums prove this.
 	WALContinues bool
-	// CapturedIntact is set if a checksum check found no damage in the pages that are already logged. The check
-	// may cover only a sample.
+	// CapturedIntact is set if the database file's pages match their checksums from the last logged commit.
+	// Pages that newer commits have changed are exempt. The check may cover only a sample.
 	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
-	// CountersPlausible is false if the header's change counter or schema cookie suggests an old backup or
-	// another database. The signs are a value that has decreased, or a huge jump in the cookie.
+	// CountersPlausible is set if the file's change counter and schema cookie could follow from those of the
+	// last replicated commit. A lower value, or a huge jump in the cookie, suggests an old backup or another
+	// database.
 	CountersPlausible bool
 	Content           Content
 	// LogSuffices is set if the log alone can bring the file up to date, because it has the current version of

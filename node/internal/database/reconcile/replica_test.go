@@ -1,7 +1,8 @@
 package reconcile
 
-// The alone method reports whether no other running node can produce an up-to-date replica from its own file
-// and log. Nodes whose logs have diverged from the cluster are ignored.
+// The alone method reports whether n is the only possible source of the database. Another node counts as a
+// source if it is running and can bring its own file up to date from its own log. That log must not have
+// diverged from the cluster.
 func (w *world) alone(n *node) bool {
 	for _, o := range w.nodes {
 		if o == n || !o.up || o.atPath.file < 0 || o.log.end == 0 || w.files[o.atPath.file].garbage {
@@ -69,8 +70,8 @@ func (w *world) fetch(n *node) {
 func (w *world) repair(n *node, o Observation, c content) {
 	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.open.file].foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)]) {
 		for s := w.byContent[c]; s != w.byContent[w.end(n)]; s = w.states[s].parent {
-			// A power loss cut these commits from the local log but left them in the replica. This repair is
-			// allowed to overwrite them.
+			// A power loss cut these commits from the local log but left them in the replica. The repair resets
+			// the file to the end of the log, so do not count overwriting them as data loss.
 			w.states[s].excused = true
 		}
 	}
@@ -103,7 +104,8 @@ func (w *world) apply(n *node, to, from content) {
 	mask := differing(from, to)
 	if l := &w.wals[n.open.wal]; l.copied == len(l.commits) && !w.rules.bareWAL {
 		// Start each WAL of a replica with the header page, which has the read-only flag. If the database file
-		// is later replaced, that flag exposes the WAL as a leftover.
+		// is later replaced, this header will not match the new file's. lsnode can then tell that the WAL is a
+		// leftover.
 		mask |= 1
 	}
 	w.write(n.open.wal, commit{mask: mask, pages: to, fenced: true, own: true}, false)
@@ -118,8 +120,8 @@ func (w *world) capture(n *node, c content) {
 	e := w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: w.entries[n.log.end].txid + 1, mask: differing(end, c), after: c, place: at})
 	if !w.descendsFrom(is, was) {
 		if n.unproven && n.unnoticedChange {
-			// An operator has swapped the file in a way that lsnode cannot detect. That is a documented
-			// limitation, so end the simulation without a violation.
+			// An operator has swapped in another database file, and lsnode has mistaken it for the original
+			// plus new commits. That is a documented limitation, so end the simulation without a violation.
 			w.counts.gap++
 			w.over = true
 			return
@@ -141,8 +143,8 @@ func (w *world) endOf(n *node) walPosition {
 	return p
 }
 
-// proceed advances a node whose file matches its log. A follower pulls from the primary. A candidate
-// catches up, becomes primary or gives up.
+// The proceed method simulates the next step of a node whose file matches its log. A follower pulls from the
+// primary. A candidate catches up, becomes primary or gives up.
 func (w *world) proceed(n *node, o Observation) {
 	switch {
 	case n.role == candidate && n.log.end == w.target:

@@ -8,24 +8,24 @@ type rules struct {
 	anyClosed, noKeep, trustPath, anyWhole, forgetOdd, noLast, lateRecord, anyCommits            bool
 
 	// Each of these fields disables one safety check, so that a test can show that the check is needed:
-	//   - anySalt: the WAL's salt matches the transaction log.
-	//   - anyFrame: the checksum of the last replicated WAL frame is unchanged.
-	//   - notBelow: the main file's pages are undamaged.
-	//   - markInWAL: the main file is marked read-only, and not just the WAL.
-	//   - keepWAL: the WAL is not left over from a replaced file.
+	//   - anySalt: accept a WAL whose salt does not match the transaction log.
+	//   - anyFrame: accept a WAL whose last replicated frame has changed.
+	//   - notBelow: do not check the main file's pages for damage.
+	//   - markInWAL: trust a read-only mark that is only in the WAL.
+	//   - keepWAL: keep a WAL that is left over from a replaced file.
 	anySalt, anyFrame, notBelow, markInWAL, keepWAL bool
 	// Each of these fields injects one bug into the simulated node:
 	//   - dropNameless: close a deleted or replaced database without quarantining it.
 	//   - bareWAL: start a replica's WAL without the header page that marks it read-only.
 	//   - trustDead: count on another node's replica even if that node is down.
 	//   - staleWAL: leave a replaced file's WAL next to the new file.
-	//   - closeAny: make a file read-only without first recording that it may be modified.
+	//   - closeAny: make any open file read-only, even one that the node has not recorded as possibly dirty.
 	//   - repairOpen: repair the primary's file while applications can write to it.
 	//   - markInWALAlone: mark the database read-only in the WAL but not in the main file.
 	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool
 
-	// noRevoke disables the last resort for stopping writers. If a node cannot commit the database's read-only
-	// flag, it normally locks all clients out by invalidating SQLite's wal-index.
+	// If a node cannot mark its database read-only, it normally stops writers by invalidating SQLite's
+	// wal-index. noRevoke turns that fallback off.
 	noRevoke bool
 }
 

@@ -14,16 +14,16 @@ type sole struct {
 	images    int32
 	rotten    uint8 // bit set of pages that changed without a commit
 	committed uint8 // bit set of pages changed by commits that are not logged yet
-	// The built flag means that an application has committed a change to a corrupt page. The corruption then
-	// looks like part of a commit.
+	// The built flag is set once an application's commit has built on a corrupt page. lsnode can then no longer
+	// tell the corruption from the commit's own changes.
 	built    bool
 	replaced bool // the file was replaced with an old backup or another database
 }
 
 func (s *sole) image() int32 { s.images++; return s.images }
 
-// happen applies a random event: an application commit, disk corruption, or replacement by an older copy or
-// another database.
+// The happen method simulates one random event. An application commits, the disk corrupts a page, or the
+// database file is replaced with an older copy or another database.
 func (s *sole) happen(c chooser) {
 	page := c.pick(pageCount)
 	switch c.pick(6) {
@@ -45,8 +45,9 @@ func (s *sole) happen(c chooser) {
 	}
 }
 
-// capture simulates one check of the primary's database file, and returns the action that DecidePrimary chose.
-// For Capture, it logs all pages. For ReportDamage, it logs only the pages that commits changed.
+// The capture method simulates one check of the primary's database file, and returns the action that
+// DecidePrimary chose. Capture copies all pages to the transaction log. ReportDamage copies only the pages that
+// commits changed, to keep corrupt pages out.
 func (s *sole) capture() Action {
 	o := Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true, ExtraCommits: s.built}
 	switch {
@@ -72,8 +73,8 @@ func (s *sole) capture() Action {
 	return a
 }
 
-// A cluster's only voter never steps down, even if its database is replaced with an older copy. A check that
-// reports damage does not log the corrupt pages.
+// A cluster's only voter never steps down, even if its database is replaced with an older copy. When the voter
+// detects and reports corrupt pages, it must keep them out of its transaction log.
 func TestSingleVoter(t *testing.T) {
 	for seed := range uint64(5000) {
 		c := random{rand.New(rand.NewPCG(seed, 7))}

@@ -84,8 +84,9 @@ func (w *world) further(a, b int32) bool {
 	return x.epoch > y.epoch || x.epoch == y.epoch && x.txid > y.txid
 }
 
-// compare reports whether database content c is current, outdated, slightly damaged or unrelated, judging by
-// the given log. It also reports whether that log has all the pages needed to make c current.
+// compare classifies the database pages in c by comparing them with each state in the given transaction log.
+// The result is current, outdated, slightly damaged or unrelated. It also reports whether that log has all the
+// pages needed to make c current.
 func (w *world) compare(log logFile, c content) (is Content, suffices bool) {
 	missing := differing(c, w.entries[log.end].after)
 	switch missing {

@@ -55,8 +55,8 @@ type counts struct {
 	// lost is the number of simulations after which no node could rebuild the database. An operator would then
 	// have to choose which node's file to continue with.
 	lost int
-	// The number of times that a primary replicated a file that an operator had swapped in. This is a known
-	// limitation: some swaps are undetectable.
+	// gap counts how often a primary replicated the wrong database after an operator swapped the file. This is
+	// a known limitation: some swaps are undetectable.
 	gap int
 	// The number of acknowledged commits missing from the cluster's final database, not counting losses excused
 	// by injected faults.
@@ -133,8 +133,8 @@ func (w *world) begin() {
 	}
 }
 
-// turnOf starts an election if one is needed, runs one step of node n, and checks the invariants. A witness or
-// a stopped node takes no step.
+// turnOf gives node n one turn in the simulation. It starts an election if one is needed, lets n perform one
+// action, and checks the invariants. The turn is skipped if n is stopped or stores no database (a witness).
 func (w *world) turnOf(n *node) {
 	w.elect()
 	if !n.up || n.witness {

@@ -129,8 +129,8 @@ func TestConflictIsTold(t *testing.T) {
 	}
 }
 
-// If the last state that both databases shared (the branch point) is unknown, the generated SQL only inserts
-// rows.
+// Compare generates SQL that recovers lost commits from a quarantined copy of the database. If the point where
+// that copy diverged from the current database is unknown, the SQL must only insert rows.
 func TestUnknownBranchPointOnlyAdds(t *testing.T) {
 	t.Parallel()
 	kept, now := pair(t, "CREATE TABLE t(id PRIMARY KEY, v); INSERT INTO t VALUES(1,'a'),(2,'b')",
@@ -268,7 +268,8 @@ func TestSchemaConflictClause(t *testing.T) {
 	}
 }
 
-// A failover loses a DELETE, and the row then gets a value in a new column. Recovery must not delete that row.
+// A failover loses a DELETE, and the surviving row then gets a value in a new column. The SQL that reapplies
+// the lost commits must not delete that row.
 func TestDeleteWithAddedColumn(t *testing.T) {
 	t.Parallel()
 	now, sql, report := threeWayDiff(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'a')",

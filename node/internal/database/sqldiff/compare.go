@@ -15,13 +15,14 @@ type Options struct {
 	// in SQL comments. The default is 100.
 	Limit int
 	Still bool // Set if no process writes to the current database. It is then read without locks.
-	// Branch is a callback that rebuilds the branch point, the common ancestor of the two compared databases,
-	// in a new file at path. Its first argument names a scratch copy of the current database.
+	// Compare works on two databases: a quarantined copy and the cluster's current database. Branch is a
+	// callback that rebuilds their common ancestor in a new file at path. Its "now" argument names a scratch
+	// copy of the current database.
 	//
-	// If the callback returns false, the branch point is unknown, and the generated SQL does not update or
-	// delete rows.
+	// The callback returns false if the ancestor is unknown. Compare then cannot tell which database changed a
+	// row, so the generated SQL does not update or delete rows.
 	//
-	// If Branch is nil, the current database serves as the branch point.
+	// If Branch is nil, the current database serves as the ancestor.
 	Branch func(now, path string) (known bool, err error)
 	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
 	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
@@ -30,8 +31,9 @@ type Options struct {
 
 // Report summarizes the result of a comparison.
 type Report struct {
-	// Schema counts the tables, indexes and other schema objects that differ. If a common ancestor is known,
-	// changes made only in the current database do not count.
+	// Schema counts the tables, indexes and other schema objects that differ between the quarantined copy and
+	// the current database. If their common ancestor is known, only the quarantined copy's changes count,
+	// because only those need recovering.
 	Schema   int
 	Tables   []Table // tables that have differing rows or could not be compared
 	Compared int     // number of tables that Compare tried to compare, including those that failed
@@ -41,16 +43,16 @@ type Report struct {
 // changes made only in the current database do not count.
 type Table struct {
 	Name string
-	// Kept counts the rows that exist in the quarantined copy but not in the current database. If the common
-	// ancestor of the two is known, rows that are unchanged in the quarantined copy do not count.
+	// Kept counts the rows that exist in the quarantined ("kept") copy but not in the current database. If the
+	// common ancestor of the two is known, only rows that the copy has added or changed since that ancestor
+	// count.
 	Kept    int64
 	Now     int64 // rows only in the current database
 	Changed int64
 	LeftOut int64 // differing rows omitted because of Options.Limit
-	// Conflicts counts the row changes that cannot be reapplied to the current database, for example because
-	// they violate a constraint.
-	//
-	// A row that both databases changed is included only if their common ancestor is known.
+	// Conflicts counts the row changes in the quarantined copy that cannot be reapplied to the current
+	// database. For example, a change violates a constraint, or the current database has changed the same row.
+	// Detecting the latter requires the common ancestor of the two.
 	Conflicts int64
 	Err       error // why the comparison of this table is incomplete
 }
@@ -117,9 +119,9 @@ type comparison struct {
 	tables   []*Table
 	notes    []string // comments about differences that no statement resolves
 	steps    []*step
-	// taken holds the keys of parent rows that cannot be restored: either an unrelated row now has the key, or
-	// the parent is itself a skipped child. Statements for their child rows are skipped, because the children
-	// would get the wrong parent or none.
+	// The generated SQL restores rows from the quarantined copy. The taken map holds the keys of rows that
+	// cannot be restored, because an unrelated row now has the key or the row's own parent was skipped. Rows
+	// with a foreign key to them are skipped too, to avoid a wrong or missing parent.
 	taken             map[reference]bool
 	suspendedTriggers []object // triggers that the SQL drops and recreates
 }

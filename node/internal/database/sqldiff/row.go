@@ -28,11 +28,12 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	default:
 		f.Changed++
 	}
-	// Without a primary key, two databases can give the same rowid to unrelated new rows. Restore such a row
-	// under a new rowid.
+	// Without a primary key, the quarantined copy and the current database can give the same rowid to unrelated
+	// new rows. In that case, insert the quarantined row into the current database under a new rowid.
 	rowidCollision := t.implicitRowid && was == nil && now != nil && !t.baseUnknown
 	adds := kept != nil && was == nil && now == nil || rowidCollision
-	// Deleting the row is unsafe if it has columns that were not compared, because they may hold newer data.
+	// Only the columns that all versions of the table share are compared. If the current table has additional
+	// columns, deleting the row is unsafe: they may hold data written after the failover.
 	blindDelete := kept == nil && t.currentRow != nil && !t.allColumns
 	if t.dropped || blindDelete || !adds && (t.baseUnknown || !sameRow(was, now)) {
 		if kept != nil && was == nil && now != nil {
@@ -105,8 +106,8 @@ func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 // reference identifies a row by table and key, as a foreign key does.
 type reference struct{ table, key string }
 
-// The row method identifies a row as the target of a foreign key. It returns the zero value for a composite key
-// or an implicit rowid.
+// The row method returns the reference by which a foreign key would point to the row with the given key. It
+// returns the zero value for a composite key or an implicit rowid.
 func (t *tableDiff) row(key []any) reference {
 	if len(key) != 1 || t.implicitRowid {
 		return reference{}

@@ -44,8 +44,8 @@ func (c *comparison) compareSchemas() {
 		now, there := find(c.now.schema, o.kind, o.name)
 		before, was := find(c.branch.schema, o.kind, o.name)
 		switch {
-		// Skip a schema object that is the same in both databases, or that only the current database has
-		// changed.
+		// Skip the object in two cases. Either the quarantined copy and the current database define it
+		// identically, or the copy has not changed it since their common ancestor.
 		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now:
 			continue
 		case there:
@@ -88,11 +88,10 @@ func (c *comparison) tableNames() (names []string) {
 	return names
 }
 
-// selectSuspendedTriggers chooses the triggers that the generated SQL drops temporarily, so that its changes do
-// not fire them.
-//
-// Triggers that mention a virtual table stay, because nothing else would update that table. So do triggers with
-// unprintable characters, because the SQL is displayed to the user.
+// selectSuspendedTriggers chooses the triggers that the generated SQL drops and later recreates, so that its
+// changes do not fire them. Two kinds of trigger stay in place:
+//   - Triggers that mention a virtual table, because nothing else would update that table.
+//   - Triggers with unprintable characters, because their CREATE statements would be displayed to the user.
 func (c *comparison) selectSuspendedTriggers() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {

@@ -135,9 +135,8 @@ func (c *comparison) mayHaveForeignKeys() bool {
 // runPhase runs SQL statements whose order may change, and returns the successful ones in execution order.
 //
 // A statement can violate a UNIQUE constraint until another statement changes the conflicting row. So runPhase
-// retries the failed statements for as long as some of them succeed. If the rest are all updates that can be
-// split into a delete and an insert, it tries that instead (see swap). Statements that still fail become SQL
-// comments.
+// retries the failed statements for as long as some of them succeed. As a last resort, it tries to split the
+// remaining updates into deletes and inserts (see swap). Statements that still fail become SQL comments.
 func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err error) {
 	for {
 		var left []*step
@@ -174,11 +173,11 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 	}
 }
 
-// The do method tests a generated statement on a temporary copy of the database, switching to its fallback if
-// necessary. The first result says why the statement is unusable. The second reports other failures, such as
-// I/O errors.
+// The do method tests a generated statement on a temporary copy of the database. If SQLite rejects s.sql, the
+// alternative statement s.fallback replaces it, if there is one.
 //
-// A statement that needs an SQLite extension that lsnode lacks is assumed to work.
+// If no statement is usable, the "rejected" result says why. Other failures, such as I/O errors, are returned
+// in err. A statement that needs an SQLite extension that lsnode lacks is assumed to work.
 func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 	if !safeToPrint(s.sql) {
 		return errors.New("a name contains unprintable characters"), nil

@@ -18,20 +18,21 @@ type tableDiff struct {
 	// implicitRowid is set if rows are matched by rowid for lack of a usable primary key. Each compared
 	// database assigns rowids on its own, so two new rows with the same rowid may be unrelated.
 	implicitRowid bool
-	// allColumns is set if every column of the current table is compared. Otherwise, deleting and reinserting a
-	// row would lose the remaining columns.
+	// allColumns is set if the comparison covers every column that the table has in the cluster's current
+	// database. Only then can the generated SQL delete and reinsert a row without losing column values.
 	allColumns bool
 	dropped    bool // the table is missing from the current database
-	// baseUnknown is set if there is no shared earlier version of the table, which would show which of the
-	// compared databases changed a row. Either that version could not be reconstructed, or both databases
-	// created the table after they diverged.
+	// baseUnknown is set if the two compared databases have no known common ancestor of this table. It is then
+	// impossible to tell which of them changed a row. Either the ancestor could not be reconstructed, or both
+	// databases created the table after they diverged.
 	baseUnknown bool
 	// currentRow looks up a row by key in the current database. It is nil unless this is a three-way
 	// comparison.
 	currentRow  *sql.Stmt
 	foreignKeys map[string]string // maps a foreign key column to the referenced table
-	// orAbort is " OR ABORT" if the table may have an ON CONFLICT clause, which could silently replace a row or
-	// skip a change. It is empty otherwise, so that triggers keep their own conflict handling.
+	// orAbort is inserted after INSERT and UPDATE. It is " OR ABORT" if the table may have an ON CONFLICT
+	// clause, which could silently replace a row or skip a change. Otherwise it is empty, because OR ABORT also
+	// overrides the conflict handling inside triggers.
 	orAbort string
 	// statements counts the rows that need an SQL statement, including rows omitted because of Options.Limit.
 	statements int
@@ -157,8 +158,8 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	return nil
 }
 
-// insertAll generates an INSERT for each row of a table that exists only in the quarantined copy, up to
-// Options.Limit.
+// insertAll handles a table that exists only in the quarantined copy, which holds the commits lost in a
+// failover. It generates an INSERT for each row, up to Options.Limit.
 func (t *tableDiff) insertAll(ctx context.Context, of sideTable) error {
 	t.columns, t.dropped, t.baseUnknown = of.columns, false, false
 	return of.each(ctx, of.columns, func(row []any) error {
@@ -187,7 +188,7 @@ func (h sideTable) each(ctx context.Context, columns []string, do func(row []any
 }
 
 // byRowid finds the rows that differ between two versions of a table, by scanning both in rowid order. The
-// first version has the changes to recover, and the second is the baseline.
+// "kept" version has the changes that were lost in a failover, and "before" is the baseline.
 func (t *tableDiff) byRowid(ctx context.Context, kept, before sideTable) error {
 	a, err := t.walk(ctx, kept)
 	if err != nil {
@@ -254,8 +255,8 @@ func (w *walker) next() error {
 	return nil
 }
 
-// byKey finds the rows that differ between two versions of a table, matching them by primary key. The first
-// version has the changes to recover, and the second is the baseline.
+// byKey finds the rows that differ between two versions of a table, matching them by primary key. The "kept"
+// version has the changes that were lost in a failover, and "before" is the baseline.
 func (t *tableDiff) byKey(ctx context.Context, kept, before sideTable) error {
 	err := t.lookUp(ctx, kept, before, func(key, a, b []any) error { return t.compareRow(ctx, key, a, b) })
 	if err != nil {
@@ -308,8 +309,9 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 	return scanRow(rows, len(t.columns))
 }
 
-// compareRow receives a row's version to recover and its baseline version, with nil for a missing row. If they
-// differ, it decides how to apply that change to the current database.
+// compareRow checks whether the commits lost in a failover changed a row. If so, it decides how to reapply that
+// change to the current database. The "kept" argument is the row with those commits, and "was" is the row
+// without them. A missing row is nil.
 func (t *tableDiff) compareRow(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil

@@ -13,9 +13,9 @@ func Wait(ctx context.Context, wait time.Duration) time.Duration {
 	return min(2*wait, MaxDelay)
 }
 
-// Throttle pauses a polling loop after a poll of the given duration. It sleeps nine times as long as the poll
-// took, but at most [MaxThrottle], and returns early if ctx is canceled. Unless that limit applies, polling
-// takes about a tenth of the time, and each poll picks up many changes.
+// Throttle slows down a polling loop, so that it spends about 10% of its time polling and each poll picks up
+// many changes. Pass the duration of the last poll. Throttle sleeps for min(9*took, [MaxThrottle]), or until
+// ctx is canceled.
 func Throttle(ctx context.Context, took time.Duration) {
 	Wait(ctx, min(9*took, MaxThrottle))
 }

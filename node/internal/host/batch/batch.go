@@ -14,8 +14,9 @@ type Group[T any] struct {
 	// Overlap is how long one execution of the work function may last before the next may start alongside it.
 	// If Overlap is zero, executions never overlap.
 	Overlap time.Duration
-	// Gather lets a batch wait briefly for more calls to Do. Without it, goroutines that call Do in a loop
-	// split into two alternating batches instead of sharing one.
+	// Gather makes a batch wait briefly for more callers before its work starts. This helps goroutines that
+	// call [Group.Do] in a loop. Without the wait, the callers of one batch just miss the next, so they form
+	// two groups that take turns.
 	Gather bool
 
 	mu sync.Mutex
@@ -23,11 +24,11 @@ type Group[T any] struct {
 	next *run[T]
 	// The most recently started batch of Do calls, or nil. Guarded by mu.
 	last *run[T]
-	// failedGathers counts consecutive failed attempts to enlarge a batch by waiting for more callers. It is
-	// capped at maxFailedGathers. Guarded by mu.
+	// failedGathers counts how many batches in a row waited for more callers but gained too few. The higher the
+	// count, the more batches skip that wait. It is capped at maxFailedGathers. Guarded by mu.
 	failedGathers int
-	// skipGathers is how many upcoming batches ignore the Gather option, because its delay has not paid off
-	// lately. Guarded by mu.
+	// skipGathers is how many upcoming batches start without waiting for more callers, because recent waits
+	// gained too few. Guarded by mu.
 	skipGathers int
 }
 
@@ -51,8 +52,8 @@ const (
 	// maxGather caps how long a batch waits for more calls to Do. The wait scales with the previous batch's
 	// duration, which an outage can make very long.
 	maxGather = 10 * time.Millisecond
-	// maxFailedGathers caps the backoff of the Gather option. After n fruitless delays in a row, the next 2^n-1
-	// batches start immediately.
+	// A batch can wait for more callers before it starts (see [Group.Gather]). After n useless waits in a row,
+	// the next 2^n-1 batches do not wait. maxFailedGathers is the upper limit for n.
 	maxFailedGathers = 6
 )
 
@@ -112,11 +113,11 @@ func (s *Group[T]) finish(current *run[T]) {
 	close(current.done)
 }
 
-// gather delays a batch until it reaches its expected size, so that goroutines that call Do in a loop can share
-// it.
+// gather delays a batch so that the previous batch's callers can call Do again and join it. The delay ends once
+// the batch has previous.demand callers.
 //
-// The delay is at most maxGather. It is also no longer than the previous batch took, which is about what a
-// latecomer loses by missing this batch.
+// The delay never exceeds maxGather or the previous batch's duration. Waiting any longer would cost more than
+// running another batch for the latecomers.
 //
 // If the delay attracts too few calls, later batches skip it, with exponential backoff.
 func (s *Group[T]) gather(current, previous *run[T]) {
@@ -141,8 +142,10 @@ func (s *Group[T]) gather(current, previous *run[T]) {
 	s.skipGathers = 1<<s.failedGathers - 1
 }
 
-// planGather reports whether a batch should wait for more calls, and if so sets its target size. It also
-// returns the size halfway to that target, which the batch must reach for the wait to count as useful.
+// planGather reports whether a batch should wait for more calls, and if so sets its target size.
+//
+// The "half" result is the midpoint between the batch's current size and that target. The wait counts as useful
+// if the batch grows at least that large.
 func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,8 +157,8 @@ func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile b
 	return (current.callers + previous.demand + 1) / 2, true
 }
 
-// await waits for r to finish, and reports whether it did. A nonzero overlap is a timeout, measured from the
-// start of r.
+// await waits for r to finish, and reports whether it did. If the "overlap" argument is not zero, await gives
+// up once r has been running for that long.
 func (r *run[T]) await(overlap time.Duration) bool {
 	select {
 	case <-r.done:

@@ -77,9 +77,9 @@ func testOverlap(t *testing.T) {
 	first.Wait()
 }
 
-// With the Gather option, a batch waits briefly for more callers. Goroutines that submit work in a loop then
-// mostly end up in one batch. Without the option they split into batches that take turns, so the work runs more
-// often.
+// Several goroutines call Do in a loop. With the Gather option, each batch waits briefly for more callers, so
+// most of the goroutines share one execution of the work function. Without the option, some of them miss each
+// batch, and the function runs more often.
 func TestGather(t *testing.T) { synctest.Test(t, testGather) }
 
 func testGather(t *testing.T) {
@@ -106,8 +106,8 @@ func testGather(t *testing.T) {
 	}
 }
 
-// The Gather option delays each batch to collect more calls. If none arrive, the delay must be skipped more and
-// more often.
+// The Gather option delays each batch to collect more calls. If those delays repeatedly collect nothing, the
+// Group must back off and skip more and more of them.
 func TestGatherInVain(t *testing.T) { synctest.Test(t, testGatherInVain) }
 
 func testGatherInVain(t *testing.T) {
@@ -124,8 +124,8 @@ func testGatherInVain(t *testing.T) {
 			if left == 0 {
 				return 0, nil
 			}
-			// Queue a second call while the first is running. The next batch then waits in vain for the first
-			// caller to call Do again.
+			// Queue a second call while the first is running. With the Gather option, the next batch expects
+			// the first caller to call Do again, and waits for it. That call never comes.
 			calls.Go(func() { call(left - 1) })
 			for !joined() {
 				time.Sleep(time.Millisecond)
@@ -156,7 +156,8 @@ func testGatherIsBounded(t *testing.T) {
 	})
 	<-begun
 	start := time.Now()
-	// The previous call takes a second. The Gather option must not add a similarly long delay to this call.
+	// With the Gather option, a call waits for more callers for up to the previous call's duration, here a
+	// second. That extra wait must be capped at maxGather.
 	_, _ = s.Do(context.Background(), func() (int, error) { return 0, nil })
 	if took := time.Since(start); took > time.Second+maxGather {
 		t.Errorf("took %v: it waited for the other one as long as that had taken", took)

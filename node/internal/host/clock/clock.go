@@ -60,8 +60,8 @@ func newClock(read func() (time.Time, time.Duration)) *Clock {
 	return c
 }
 
-// Now returns the current time for use in timestamps. That is normally the host's wall clock, unless more of
-// the other known clocks agree on a different time.
+// Now returns the current time for use in timestamps. That is normally this host's wall clock. But if other
+// clocks, such as those of other nodes, outvote the wall clock, Now returns their time.
 //
 // If the wall clock jumps by more than a minute, Now ignores the jump until other clocks confirm it. See also
 // [Clock.Follow].
@@ -84,11 +84,11 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 	return c.last.time, wall
 }
 
-// agreed returns the time that has the most other arguments within maxSkew of it. A tie goes to the earlier
-// argument.
+// The agreed function picks one of the given times by vote. Each time votes for all times within maxSkew of it,
+// and a tie goes to the earlier argument.
 //
-// The first argument is the previous result, advanced to the present. It takes part only if it disagrees with
-// the wall clock.
+// "previous" is the last result, advanced to the present. It comes from this host, like the wall clock, so the
+// two count as one vote if they agree.
 func agreed(previous, wall time.Time, others []time.Time) time.Time {
 	all := append([]time.Time{previous, wall}, others...)
 	// Both previous and wall come from this host. If they agree, count them as one clock.
@@ -121,8 +121,9 @@ func describeOffset(a, b time.Time) string {
 
 func near(a, b time.Time) bool { return a.Sub(b).Abs() <= maxSkew }
 
-// CheckHost returns an error if the host's wall clock is more than a minute away from [Clock.Now], which other
-// nodes' clocks can correct. Commit timestamps then do not match the time that a user sees on this host.
+// CheckHost returns an error if this host's wall clock is more than a minute away from [Clock.Now]. That can
+// happen when Now follows other nodes' clocks. The error warns that commit timestamps do not match the time
+// that a user sees on this host.
 func (c *Clock) CheckHost() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -51,8 +51,8 @@ func (c *limiter) onStateChange(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// evictLocked closes the connection that has been idle the longest. If all others are busy, that is the one
-// just accepted.
+// evictLocked closes the connection that has been idle the longest. A new connection counts as idle, so it is
+// the one that gets closed if all older connections are busy.
 func (c *limiter) evictLocked() {
 	var longest net.Conn
 	for conn, since := range c.conns {

@@ -158,7 +158,8 @@ func (w *Writer) ReadFrom(r io.Reader) (total int64, err error) {
 }
 
 // enqueueWait queues a copy of text, and reports whether it did. It waits for room in a full queue, but gives
-// up after stallTimeout without progress. Pass true to skip the wait.
+// up after stallTimeout without progress. Set "stalled" if the previous call gave up; enqueueWait then does not
+// wait.
 func (w *Writer) enqueueWait(text []byte, stalled bool) bool {
 	for !w.enqueue(text) {
 		if stalled {

@@ -35,8 +35,9 @@ const (
 	lowerAfterSamples = 10
 	// A goroutine that waits this many seconds to be scheduled counts as late.
 	longWait = 0.01
-	// maxLate is how many long scheduling delays one load sample may show before GOMAXPROCS=1 is ruled out. It
-	// is small because the runtime reports only some delays.
+	// GOMAXPROCS is lowered to 1 only while goroutines get scheduled promptly. maxLate is the number of long
+	// scheduling delays tolerated per load sample. It is small because the Go runtime measures only a fraction
+	// of all delays.
 	maxLate = 3
 )
 

@@ -52,7 +52,8 @@ func Orphans(ctx context.Context) {
 // scan looks in /proc for zombie children of the given process. It reaps only those that earlier scans have
 // also seen, so that code waiting for a child can collect it first.
 //
-// The caller must pass the result to the next call. It counts, by PID, the scans that have seen each zombie.
+// The result maps each zombie's PID to the number of scans that have seen it. The caller must pass that map to
+// the next call.
 func scan(parent int, before map[int]int, reap func(pid int)) map[int]int {
 	now := map[int]int{}
 	paths, _ := filepath.Glob("/proc/[0-9]*/stat")

@@ -41,8 +41,8 @@ func ReadEnvironment(text string) (env Environment) {
 		}
 	}
 	for _, variable := range exported {
-		// If the file sets a variable both with and without "export", keep the value without it. That is the
-		// value that the service has been using, because systemd ignores export lines.
+		// If the file has both a plain assignment and an "export" line for a variable, the plain assignment
+		// wins. The service has been using that value, because systemd ignores export lines.
 		if name, _, _ := strings.Cut(variable, "="); env.index(name) < 0 {
 			env.Set(variable)
 		}

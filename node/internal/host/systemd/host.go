@@ -178,8 +178,9 @@ func (f File) Write() (err error) {
 	return nil
 }
 
-// Apply brings the given files up to date on disk, then enables and starts the service. If a change requires a
-// restart, it stops the service first. It returns the paths of such changes.
+// Apply brings the given files up to date on disk, then enables and starts the service. Changing a file
+// requires a restart unless its NoRestart field is set. Apply stops the service before such a change, and
+// returns the paths of the files that required the restart.
 func Apply(files []File) (changed []string, err error) {
 	var write []File
 	for _, f := range files {

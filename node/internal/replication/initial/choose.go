@@ -15,11 +15,13 @@ import (
 // database.
 const pollInterval = 20 * time.Millisecond
 
-// Choose selects the given node's files as the initial content of the new databases that are still undecided.
-// The operator names the node by name or ID. Choose waits until those databases are decided, which can make
-// that node primary. It skips a database if the node has no data for it and several other hosts do.
+// Choose lets the operator pick the host whose files become the initial content of new databases. It affects
+// only databases for which the cluster has not picked a file yet. The node is given by name or ID.
 //
-// It does nothing and returns nil if no database is undecided, or if the node is unknown, is down or cannot
+// Choose waits until the choice takes effect, which can make that node primary. It skips a database if the node
+// has no data for it and several other hosts do.
+//
+// It does nothing and returns nil if no database awaits a choice, or if the node is unknown, is down or cannot
 // become primary.
 func (f *Files) Choose(ctx context.Context, node string) error {
 	s := f.Cluster.State()
@@ -32,8 +34,9 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 	// The node is down. Leave the error to the switchover that the caller attempts next.
 	case !f.Cluster.Alive(m.ID):
 		return nil
-	// Skip the RPC if no new database is waiting for a choice of file. A witness cannot tell, so it always
-	// sends the RPC.
+	// The RPC below tells the node to use its files as the initial content of new databases. Skip it if every
+	// database already has its initial content. A witness stores no databases and cannot check that, so it
+	// always sends the RPC.
 	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing):
 		return nil
 	}
@@ -47,8 +50,8 @@ func comparing(d *database.Database) bool {
 	return c != nil || err != nil
 }
 
-// chooseOwn selects this node's file for each new database that is still undecided, and waits for the
-// decisions.
+// chooseOwn proposes this node's file as the initial content of each new database that has none yet. It then
+// waits until the primary has settled the content of those databases.
 //
 // It skips a database if this node has no data for it and several other hosts do.
 func (f *Files) chooseOwn(ctx context.Context) error {
