@@ -42,8 +42,8 @@ var stacks = []stack{
 	{"Go, mattn", "main.go", []string{"go", "run", "FILE"}, []string{"go", "version"}},
 }
 
-// withoutExtension is a PHP test program that does not load lsnode's SQLite extension. It opens a new
-// connection for each request, which lets it write once its node becomes primary.
+// withoutExtension is a PHP test program that does not load lsnode's SQLite extension. A connection used on a
+// follower would stay read-only after a promotion, so the program opens a new connection for each request.
 var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, []string{"php", "-r", "exit(class_exists('PDO') ? 0 : 1);"}}
 
 // jars is the class path of Debian's SQLite JDBC driver and HikariCP packages.

@@ -97,8 +97,9 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 // restoreToPoint runs a point-in-time restore, verifies the rows, and returns the number of the last restored
 // commit.
 //
-// The restore may stop short of the target commit, but must not pass it. It must include each earlier commit
-// that is listed as exactly restorable.
+// Compaction merges commits in the archive, so the restore may stop before the target commit. It must not go
+// past the target. The slice named sure lists commits that end an archive file. The restore must include each
+// of those that precedes the target.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)

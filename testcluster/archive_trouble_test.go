@@ -165,8 +165,9 @@ func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	after := a.checkArchive(n)
 	first, err := strconv.ParseUint(before.TXID, 16, 64)
 	a.must(err)
-	// The TXID first+1 is the first commit made during the S3 outage. The node dropped that commit from its log
-	// before archiving it.
+	// The commit first+1 is the first one made during the S3 outage. The node's log overflowed and dropped it
+	// before it was archived. A restore with --or-before must therefore return the state from before the
+	// outage.
 	again, err := a.restore(a.direct(), "--or-before", "--txid", fmt.Sprint(first+1))
 	if err != nil || again.TXID != before.TXID || again.Checksum != before.Checksum {
 		t.Errorf("restored to %d: %+v, %v; what was archived before is %+v, then %+v", first+1, again, err, before, after)

@@ -112,9 +112,8 @@ func TestRowChangesOfRollback(t *testing.T) {
 	written()
 	point := a.waitArchived(primary)
 	written()
-	// The next step reads the primary's position from its status, which can lag behind the latest commits.
-	// waitArchived is called here for a side effect: it makes the primary process all commits so far, which
-	// updates that position.
+	// The next step reads the primary's position from its status. That position advances only when lsnode reads
+	// new commits from the WAL. waitArchived sends a sync request, which makes lsnode read them all now.
 	a.waitArchived(primary)
 	caughtUp(1)
 	before := len(reader.Events)

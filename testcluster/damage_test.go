@@ -154,8 +154,8 @@ func TestDamageIsRepaired(t *testing.T) {
 		reader := w.startAccountReader(n)
 		for i, damage := range damages {
 			if n == w.primary() && i == 3 {
-				// Skip the kind of damage that clears the read-only flag in the database header. Only replicas
-				// have that flag set.
+				// This kind of damage clears the read-only flag in the database header. The target is the
+				// primary, whose file does not have that flag set, so skip it.
 				continue
 			}
 			w.checkpoint(n)

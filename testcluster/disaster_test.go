@@ -26,8 +26,8 @@ type archived struct {
 	*world
 	url, dir string
 	token    string // path of the saved copy of the cluster token
-	// base holds the paths of files that list commits known to be in the archive. TestDisaster sets it each
-	// time it destroys the cluster.
+	// Each test writer records its commits in a file. The base field lists the record files from before
+	// TestDisaster last destroyed the cluster. The archive must still have those commits.
 	base []string
 	// The before field is the number of test writers that were started before TestDisaster last destroyed the
 	// cluster.
@@ -128,9 +128,10 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 	return s.Archived(testcluster.DatabaseName).TXID
 }
 
-// archivedRecords returns the paths of files that list commits known to be in the archive. It copies each test
-// writer's list of commits, and then waits for the archive to catch up. The result also covers archived commits
-// from before TestDisaster destroyed the cluster.
+// archivedRecords returns the paths of files that list commits known to be in the archive.
+//
+// It first copies each test writer's list of commits, because the lists may still grow. It then waits until the
+// archive has caught up, and so has every copied commit. The result also includes the earlier lists in a.base.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)
@@ -324,8 +325,8 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	sure := a.archivedRecords(other)
 
-	// Restart the archive's original owner. Another cluster has taken the archive over, so writes must succeed
-	// but archiving must fail.
+	// Restart the node that originally owned the archive. It must still accept writes. Its archiving must fail,
+	// because another cluster has taken the archive over.
 	a.must(a.StartNode(owner))
 	_, err = owner.WaitFor(a.ctx, "a primary", testcluster.IsPrimary)
 	a.must(err)
@@ -339,8 +340,8 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	owner.Kill()
 
-	// Adopting an archive is permanent. After its data is wiped, the new owner must be able to restore with
-	// just its token, without --adopt-archive.
+	// Adopting an archive is permanent. Wipe the node that adopted it, and check that this node can restore
+	// with just its token, without --adopt-archive.
 	a.saveToken(other)
 	a.destroy(other)
 	other.TokenFile, other.Args = a.token, args

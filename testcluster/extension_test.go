@@ -297,9 +297,9 @@ func TestCommitWithoutMajority(t *testing.T) {
 	}
 }
 
-// TestCommitWaitsForArchive checks that on a single node a commit can wait for the archive, even the first
-// commit of a database that the application creates. It covers databases registered with --db and found
-// with --db-dir.
+// TestCommitWaitsForArchive checks that on a single node a commit can block until it is stored in the archive.
+// That must work even for the commit that creates the database, when lsnode is not replicating the file yet.
+// The test covers both --db and --db-dir.
 func TestCommitWaitsForArchive(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 1, Databases: []string{}})
@@ -360,15 +360,15 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(3)", "COMMIT")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(4)", "ROLLBACK")
-	// lsnode_transaction_waits affects only one transaction. This commit again waits to be archived, and
-	// reports an error because there is no archive.
+	// lsnode_transaction_waits('no') turned off waiting only for the transactions above. This commit follows
+	// the connection's setting and waits to be archived. It reports an error because there is no archive.
 	c.want(1, fails, "INSERT INTO t VALUES(5)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 0", "INSERT INTO t VALUES(6)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 1000", "INSERT INTO t VALUES(7)")
 	c.want(1, "1,1,1,1,2,3,5,6,7", "SELECT group_concat(x) FROM t")
 
-	// A commit to an attached, replicated database also waits to be archived, and reports an error because
-	// there is no archive.
+	// The connection is set to wait until each commit is archived. That setting covers attached databases that
+	// lsnode replicates, so this commit reports an error: the node has no archive.
 	c.want(1, fails, "ATTACH '"+n.DB("second")+"' AS second", "INSERT INTO second.item(n) VALUES(1)")
 	c.want(1, "", "DETACH second")
 
@@ -385,8 +385,9 @@ func TestExtensionConnections(t *testing.T) {
 	w.must(n.Start())
 	c.want(1, "majority", "SELECT lsnode_commit_waits('majority', 60)")
 	c.want(1, "", "INSERT INTO t VALUES(7)") // The commit blocks until the restarted node confirms it.
-	// lsnode_sync must succeed and return a bookmark, which identifies a commit. Success means that a quorum
-	// has all of this connection's earlier commits, including the one made while the node was down.
+	// The application writes directly to the database file, so one INSERT above committed while lsnode was
+	// down. lsnode_sync must confirm that a quorum has all earlier commits, including that one, and return a
+	// bookmark.
 	if r := c.run(1, "SELECT lsnode_sync()"); !strings.HasPrefix(r.String(), "lsb1-") {
 		t.Errorf("sync: %s", r)
 	}

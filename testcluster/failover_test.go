@@ -139,8 +139,8 @@ func TestPrimaryLost(t *testing.T) {
 	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, reported, exact)
 	low, high := int64(v.Quarantined), int64(v.Quarantined+v.Doubtful)
 	if !exact {
-		// The nodes' count of lost commits is only a lower bound. Require just that it is nonzero if a commit
-		// was lost.
+		// The nodes could not count their quarantined commits exactly, so their total may be lower than the
+		// test's own count. Require only that their total is nonzero if a commit was lost.
 		low = min(low, 1)
 	}
 	if reported < low || reported > high {

@@ -130,8 +130,8 @@ func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	bank := w.writer(n, "bank", "--rate", "200")
 	w.waitMore(bank, 20)
 	w.must(n.Stop())
-	// lsnode is suspended, but the application writes directly to the database file. With a single voter, those
-	// writes must keep succeeding after the lease would have expired.
+	// While lsnode is suspended, the application keeps writing directly to the database file. No other node can
+	// take over, so the writes must keep succeeding for longer than a lease would last.
 	w.waitMore(bank, 300)
 	w.must(n.Cont())
 	n.Kill()

@@ -85,8 +85,8 @@ type world struct {
 	// probing holds each node's prober, an application that keeps trying to write. It is nil until
 	// world.probers is called.
 	probing map[*testcluster.Node]*app.Child
-	// primaries lists the successive primaries that the test has recorded. checkSingleWriter uses it to confirm
-	// that the primary changed.
+	// primaries lists the successive primaries that the test has recorded. checkSingleWriter requires at least
+	// two, because its check proves nothing unless the primary changed.
 	primaries []*testcluster.Node
 }
 
@@ -247,11 +247,11 @@ func (w *world) pause(most time.Duration) {
 	time.Sleep(time.Duration(w.rng.Int64N(int64(most))))
 }
 
-// checkSingleWriter fails the test if two nodes were writable at the same time. It reads one file per node,
-// which records when test writes succeeded there.
+// checkSingleWriter fails the test if two nodes were writable at the same time. On each node, a prober process
+// has logged the periods in which its writes succeeded. The notes map holds the paths of those logs.
 //
-// To avoid passing vacuously, it also requires that the test has seen at least two primaries. The files must
-// record at least as many writable periods as there were primaries.
+// To avoid passing vacuously, the check also requires at least two successive primaries, and at least as many
+// logged periods as primaries.
 func (w *world) checkSingleWriter(notes map[*testcluster.Node]string) {
 	w.t.Helper()
 	if len(w.primaries) < 2 {

@@ -90,8 +90,8 @@ func TestHooksThatFail(t *testing.T) {
 	for _, n := range w.Nodes {
 		n.Args = append([]string{"--on-demote", "exec sleep 1000", "--hook-timeout", "1000s", "--on-promote", "sleep 0.1"}, calm...)
 	}
-	// Give one node a promote hook that hangs until the test creates a signal file, and then fails. Meanwhile,
-	// the test can check that the old primary is read-only.
+	// Give one node a failing promote hook, so that it must step down. The hook first waits for a signal file.
+	// That gives the test time to check that the old primary is read-only, before the role moves again.
 	bad, looked := w.Nodes[1], filepath.Join(w.Dir, "looked")
 	bad.Args = append([]string{"--hook-failure", "stepdown", "--hook-timeout", "1000s", "--on-promote",
 		fmt.Sprintf("until [ -e %s ]; do sleep 0.1; done; echo tried >> %s; echo no address left; exit 4", looked, hookLog.path)}, calm...)

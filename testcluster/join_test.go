@@ -132,9 +132,9 @@ func TestJoinOverEmptyFile(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// TestFencedCopyStartsNoCluster checks that a follower that lost its data directory but kept its replica
-// does not bootstrap a second cluster. "lsnode run" must refuse the file and suggest "lsnode join" and
-// "lsnode release".
+// TestFencedCopyStartsNoCluster checks that a follower does not bootstrap a second cluster after losing its
+// data directory. Its read-only replica is still on disk, and "lsnode run" must refuse to use it. The error
+// must suggest "lsnode join" to rejoin, and "lsnode release" to make the replica writable.
 func TestFencedCopyStartsNoCluster(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})

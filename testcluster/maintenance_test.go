@@ -24,8 +24,8 @@ func (w *world) items(path string) (n int64) {
 	return n
 }
 
-// commit inserts an item into the database at path. It then runs "lsnode sync" on n to wait until a quorum has
-// the commits of the database named "extra".
+// commit inserts an item into the test's "extra" database, whose file is at path. It then runs "lsnode sync" on
+// n to wait until a quorum has that commit.
 func (w *world) commit(n *testcluster.Node, path string) {
 	w.t.Helper()
 	w.must(w.insertItem(path))
@@ -174,8 +174,8 @@ func TestPausedFailover(t *testing.T) {
 // highestEpoch returns the highest epoch that any node reports, skipping the given node. It also checks that
 // the queried nodes report failover as paused.
 //
-// A rise in the epoch shows that an election took place. The winner raises the epoch even if it then declines
-// to become primary.
+// A rise in the epoch reveals an election even if the primary does not change. While failover is paused,
+// another node can win an election but may not become primary.
 func (w *world) highestEpoch(except *testcluster.Node) (highest uint64) {
 	w.t.Helper()
 	for _, n := range w.Nodes {

@@ -124,10 +124,11 @@ func (p *powerCluster) boot(hosts ...*testcluster.Host) (early []*app.Child) {
 	return early
 }
 
-// check verifies that all replicas are equal and that no commit has disappeared without good reason. A commit
-// that the test marked as durable must be in the database. Any other commit may instead be in a node's
-// quarantine directory. A commit may vanish entirely only if its host lost power and no later commit by the
-// same writer survived.
+// check verifies that all replicas are equal, and that each commit is accounted for:
+//   - A commit that the test marked as durable must be in the database.
+//   - Other commits must be in the database or in a node's quarantine directory.
+//   - The exception is a host that lost power. Its writers' last commits may vanish if they were not marked as
+//     durable.
 func (p *powerCluster) check() {
 	p.t.Helper()
 	p.must(p.WaitSettled(p.ctx))
@@ -204,10 +205,11 @@ func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 // checkQuarantineEntry checks that a quarantined database has every commit that its node had logged. It also
 // updates the given map with each writer's last commit.
 //
-// The check counts rows: each transaction adds one, except the first of an epoch.
+// Each epoch starts with one transaction that adds no row, and every other transaction adds one. The file must
+// therefore have at least txid-epoch rows.
 //
-// The count is skipped for clusters with nonvoters. It is also skipped if no logged commit was lost, because
-// the saved file may then lag behind the log.
+// The rows are not counted in clusters with nonvoters. Nor are they counted if no logged commit was lost,
+// because the saved file may then lag behind the log.
 func (p *powerCluster) checkQuarantineEntry(e quarantineEntry, newest map[int64]int64) {
 	p.t.Helper()
 	got, err := oracle.Rows(p.ctx, e.path)

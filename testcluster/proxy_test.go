@@ -174,8 +174,8 @@ func (v *visitor) check(n *testcluster.Node, method string, page app.Page) error
 	return nil
 }
 
-// satisfied reports whether the simulated browser may stop. It needs one completed write, and reads served
-// locally by two different nodes.
+// satisfied reports whether the simulated browser may stop. It must have completed a write, and at least two
+// nodes must have served it a read from their own database file.
 func (v *visitor) satisfied() bool { return v.writes > 0 && len(v.local) > 1 }
 
 // startVisitors starts the given number of simulated browsers. The deaths argument must be true if the test

@@ -178,8 +178,8 @@ func TestRotateTokenWithoutOutage(t *testing.T) {
 }
 
 // checkLateJoiners runs after a token rotation. It checks that a new node is refused with the cluster's
-// original token, and can join with the current token. An existing member must still start when given the
-// original token.
+// original token, and can join with the current token. An existing member must start even if given the original
+// token, because it has the current token in its data directory.
 func (w *webCluster) checkLateJoiners(a *archived, first secure.Token) {
 	w.t.Helper()
 	late := w.stranger("late", w.tokenFile("first", first))
@@ -259,9 +259,11 @@ func TestRotateTokenThroughKills(t *testing.T) {
 	t.Logf("%+v", a.verify())
 }
 
-// rotateThroughKills rotates the cluster token once and kills the primary in each of the three phases:
-// "accept", "use" and "retire". To hold the rotation in a phase, it keeps a node down or makes the archive
-// unavailable. Every phase waits for all nodes, and the last two also wait for the archive.
+// rotateThroughKills rotates the cluster token once, and kills the primary in each phase of the rotation. The
+// nodes first accept the new token, then use it, and finally retire the old one.
+//
+// Every phase waits for all nodes, and the last two also wait for the archive. The test can therefore stall a
+// phase by keeping a node down or making the archive unavailable.
 func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	a.t.Helper()
 	primary := a.ready(banks)
@@ -308,8 +310,8 @@ func (w *world) another(not *testcluster.Node) *testcluster.Node {
 // killInPhase waits until a token rotation is stalled in the given phase, and then kills and restarts the
 // primary.
 //
-// The caller stalls the rotation by killing another node or by making the archive unavailable. It passes the
-// killed node, if any, to be restarted too.
+// If away != nil, the rotation is waiting for that stopped node, and killInPhase restarts it too. Otherwise,
+// the rotation is waiting for an unavailable archive.
 func (a *archived) killInPhase(phase string, primary, away *testcluster.Node) {
 	a.t.Helper()
 	_, err := primary.WaitFor(a.ctx, "phase "+phase, func(s testcluster.Status) bool {

@@ -109,8 +109,8 @@ func (a *archived) restore(url string, args ...string) (restored, error) {
 }
 
 // checkArchive waits until all commits are archived and restores the database. The restored file must have the
-// same pages and rows as the primary's database. It must also agree with the test writers' commit records,
-// except that it may lack commits lost in a failover. No application may write during the check.
+// same pages and rows as the primary's database. It must also contain every commit that the test's applications
+// have logged, except those lost in a failover. No application may write during the check.
 func (a *onS3) checkArchive(primary *testcluster.Node) restored {
 	a.t.Helper()
 	txid := a.waitArchived(primary)

@@ -308,8 +308,8 @@ func TestSwitchoverUnderSyncs(t *testing.T) {
 	for i := range w.Nodes {
 		old, heir := w.Nodes[i], w.Nodes[(i+1)%len(w.Nodes)]
 		if i == 0 {
-			// Make sure that the node named old starts as the primary. The error can be ignored, because the
-			// test waits for that state below.
+			// Put the first node in the primary role before the first round. Ignore any error from the command,
+			// because the test waits for that node to be primary below.
 			_, _ = heir.Run(w.ctx, "switchover", "--to", old.Name)
 		}
 		_, err := old.WaitFor(w.ctx, "it is primary", testcluster.IsPrimary)

@@ -150,20 +150,20 @@ func TestTwoHostsApart(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// TestTwoHostsLost checks that synced commits survive the loss of both hosts, even before the periodic upload
-// to the archive. It syncs commits while one host is down, so the archive, which is the third voter, must store
-// them to form a quorum.
+// TestTwoHostsLost checks that commits confirmed by a quorum survive the loss of both hosts, even before the
+// periodic upload to the archive. The archive is the third voter. While one host is down, a quorum therefore
+// requires the archive to store each commit.
 //
-// The test then destroys both hosts. A restore, a promoted standby ("lsnode restore --follow") and a node
-// bootstrapped from the archive must all have the commits.
+// The test commits in that state and then destroys both hosts. A restore, a promoted standby ("lsnode restore
+// --follow") and a node bootstrapped from the archive must all have the commits.
 func TestTwoHostsLost(t *testing.T) {
 	t.Parallel()
 	o := twoHostOptions()
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}
 	a.startAll()
-	// Force an upload now instead of in ten minutes. The cluster cannot fail over with two hosts until it has
-	// written to the archive.
+	// A two-host cluster needs the archive as a third voter to fail over, and the archive votes only after the
+	// first upload. This test sets the upload interval to ten minutes, so force an upload now.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()
@@ -177,8 +177,8 @@ func TestTwoHostsLost(t *testing.T) {
 	first.Crash()
 	end()
 	a.must(second(a.WaitPrimary(a.ctx, first)))
-	// With one host down, a commit is confirmed only once the archive stores it. No periodic upload is due, so
-	// restoring these rows proves that this happened.
+	// With one host down, a quorum needs the archive, so each sync must upload its commits. No periodic upload
+	// is due. If the restores below find these rows, the syncs must have uploaded them.
 	end = a.syncRows(last, 20)
 	last.Crash()
 	end()
@@ -199,8 +199,9 @@ func TestTwoHostsLost(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// TestNewDatabaseWithOneHost creates a database while one of two hosts is down. The archive stands in for the
-// missing host, so confirming a commit must store the whole new database there.
+// TestNewDatabaseWithOneHost creates a database while one of two hosts is down. A quorum then needs the
+// archive, which is the third voter. The archive has no copy of the new database yet, so the first sync must
+// upload all of it.
 //
 // The other host, a restore and a newly bootstrapped cluster must each be able to get the database from the
 // archive.
@@ -215,8 +216,8 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 		n.Args = append(slices.Clone(n.Args), "--db-dir", dirs[n])
 	}
 	a.startAll()
-	// Force an upload now instead of in ten minutes. The cluster cannot fail over with two hosts until it has
-	// written to the archive.
+	// A two-host cluster needs the archive as a third voter to fail over, and the archive votes only after the
+	// first upload. This test sets the upload interval to ten minutes, so force an upload now.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()

@@ -56,8 +56,8 @@ func (w *webCluster) nginx(path string) string {
 // caddyfile adapts one of the documentation's Caddy configurations to the test cluster, and returns the path of
 // the resulting file.
 //
-// Caddy can health-check only one node here, because it uses one port for all checks and the nodes share an IP
-// address.
+// Caddy sends every health check to the same port. The test nodes share one IP address, so all checks reach a
+// single node, which the health parameter selects.
 func (w *webCluster) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
 	w.t.Helper()
 	config := w.snippet("caddy", number)

@@ -36,16 +36,18 @@ type delivery struct {
 	body  replay
 	began time.Time
 
-	// marksLost is true if the client's cookies or headers name a lost commit or an unknown database. The
-	// response then replaces those cookies.
+	// A client's cookies and headers name the commits that it has already seen. marksLost is true if one of
+	// those commits was lost in a failover or belongs to an unknown database. The response then replaces the
+	// cookies.
 	marksLost bool
 	// appDown is true if the proxy has just tried to serve a read from this follower's own application server,
 	// and that attempt failed. The next attempt then goes to the primary, if there is one.
 	appDown    bool
 	sent       bool // an application may have received the request
 	deliveries int  // number of attempts that may have reached an application
-	// The writable field holds the epoch in which this node, as primary, passed the request to its application.
-	// It is 0 if the node was not accepting writes.
+	// The writable field is this node's epoch as primary at the time the client's request went to the local
+	// application. It is 0 if the node was not accepting writes. The proxy uses it to detect a change of
+	// primary during the request.
 	writable uint64
 	// The before field holds each database's position from just before the request. After a write, the proxy
 	// waits for a quorum only on databases that have advanced. The field is empty unless Rules.Sync enables
@@ -129,7 +131,8 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, e
 // waitForReplica waits briefly for this node to catch up with the commits that the client has seen, and reports
 // whether it did.
 //
-// It returns false immediately if the proxy cannot identify those commits or knows that they were lost.
+// It returns false immediately if the client's bookmark says "unknown", or names a commit that is known to be
+// lost.
 func (t *delivery) waitForReplica(ctx context.Context, sendBy time.Time, remotePrimary bool) bool {
 	if t.marks.Unknown || t.marksLost {
 		return false

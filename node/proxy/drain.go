@@ -32,11 +32,11 @@ func endless(resp *http.Response) bool {
 		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
-// holdLargeBody makes a large forwarded request wait on the primary while the primary's application restarts.
+// holdLargeBody delays a large request that a follower has forwarded, while the primary's application restarts.
 // The wait is limited, and ends if the primary changes.
 //
-// Small requests are refused instead, so that their sender can retry them on whichever node is primary. A large
-// body cannot be resent.
+// A small request is refused instead, because the follower has buffered its body and can retry. A large body
+// does not fit in that buffer.
 func (p *Proxy) holdLargeBody(r *http.Request) {
 	if !p.requests.isClosed() || r.ContentLength >= 0 && r.ContentLength <= maxReplay {
 		return

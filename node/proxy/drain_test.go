@@ -60,8 +60,9 @@ func TestDrainedPrimaryHoldsRequests(t *testing.T) {
 	large := strings.Repeat("x", 2*maxReplay)
 	read, write := w.client().async("n1", "GET", "/", ""), w.client().async("n2", "POST", "/", "small")
 	upload := w.client().async("n3", "POST", "/", large)
-	// The primary, n1, is paused. It holds two requests itself: its own client's read, and the upload, which is
-	// too large to resend. Node n2 holds the small write and keeps retrying it.
+	// The proxy on the primary, n1, has stopped passing requests to its application. Two requests wait on n1:
+	// the GET, and the large POST that n3 forwarded and cannot resend. The small POST waits on n2, which keeps
+	// retrying it.
 	n.awaitHeld(t, 2)
 	w.node("n2").awaitHeld(t, 1)
 	if n.requests() != 0 {

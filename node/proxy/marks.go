@@ -62,8 +62,8 @@ func (m Marks) String() string {
 
 // ParseMarks parses database positions as encoded by [Marks.String].
 //
-// It also accepts a bare bookmark, a position without a database name, as the sync API returns it. For such
-// input, the second argument supplies the name and must not be empty.
+// It also accepts a bookmark without a database name, which is the form that the sync API returns. The
+// parameter named sole then supplies the database name and must not be empty.
 func ParseMarks(text, sole string) (Marks, error) {
 	switch {
 	case text == "":

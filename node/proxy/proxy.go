@@ -125,8 +125,8 @@ const (
 	read        class = iota // a read that any node can serve once it has the commits that the client has seen
 	primaryRead              // a read that must go to the primary
 	write                    // may write, so it must go to the primary
-	// passthrough is a request for a path that is configured as not using any database. The local application
-	// handles it on every node.
+	// passthrough is a request for a path that is configured as not using any database. Whichever node receives
+	// the request passes it to its own application.
 	passthrough
 )
 

@@ -64,8 +64,9 @@ func TestReadsDoNotGoBack(t *testing.T) {
 	c.do("n3", "GET", "/", "").want(t, 200, "n3 reads 3")
 }
 
-// A response normally tells the client which commits it has seen. If the node becomes primary during a read,
-// the proxy cannot be sure of that, and must report "*" for unknown.
+// A response's bookmark normally names the newest commit that the client may have read. A primary's application
+// can see commits before lsnode does. So if the node becomes primary during a read, the bookmark must be "*",
+// for unknown.
 func TestReadWhileNodeBecomesPrimary(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -110,8 +111,9 @@ func TestBookmarkHeader(t *testing.T) {
 	w.client().send(r).want(t, 400, "not a bookmark")
 }
 
-// The proxy uses cookies to track which commits a client has written and read. If such a commit was lost in a
-// failover, the client's next read goes to the primary, and the response resets those cookies.
+// Cookies name the commits that a client has written and read. If one of those commits was lost in a failover,
+// no follower can catch up to it. The next read must then go to the primary and reset the cookies to the
+// current position.
 func TestLostBookmark(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, counter)
 	c := w.client()
@@ -328,8 +330,8 @@ func TestSettle(t *testing.T) {
 	w.client().do("n1", "POST", "/", "").want(t, 503, "It is safe to retry")
 }
 
-// If the position of a client's read is unknown, its next read goes to the primary. A follower might return
-// older data than the client has already seen.
+// If the proxy cannot determine which commits a client has just read, the client's next read goes to the
+// primary. A follower might return older data than the client has already seen.
 func TestReadWithUnknownPositionDoesNotGoBack(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, counter)
 	w.failing = errors.New("disk full")

@@ -36,8 +36,9 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		if err != nil && resp.StatusCode < http.StatusInternalServerError {
 			return err
 		}
-		// The request's commits may be lost, but a 5xx response promises the client nothing, so let it through.
-		// Marking the positions as unknown sends the client's next reads to the primary.
+		// The proxy could not confirm the request's commits, so a failover may lose them. A 5xx response
+		// promises the client nothing, so let it through. Give the client an "unknown" bookmark, which sends
+		// its next reads to the primary.
 		if err != nil {
 			marks = Marks{Unknown: true}
 		}
@@ -69,8 +70,9 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 		return
 	}
 	resp.Header.Set(HeaderBookmark, text)
-	// A follower serves a client only if it has the commits named in the client's cookies. If the cookies name
-	// lost commits or say "unknown", no follower qualifies, so overwrite them with the current positions.
+	// The client's cookies name the commits that a follower must have before serving that client. If a cookie
+	// names a lost commit or holds the placeholder for an unknown position, no follower qualifies. Reset such
+	// cookies to the current positions.
 	renew := t.marksLost || t.marks.Unknown
 	if t.class == write || renew {
 		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, text).String())
@@ -83,10 +85,10 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	}
 }
 
-// responseMarks returns, for each database, the newest position that the local application may have seen while
-// it handled the request.
+// responseMarks returns the database positions for a response's bookmark. They cover every commit that the
+// local application may have seen while it handled the request.
 //
-// After a write, it also waits for a quorum if the proxy is configured to do so.
+// For a write request, it also waits for a quorum if the proxy is configured to do so.
 func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	if t.writable == 0 {
 		return t.p.cfg.Cluster.Seen(), nil
@@ -100,8 +102,9 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	case errors.Is(err, ErrDeposed):
 		return Marks{}, err
 	case err != nil:
-		// The write was handled, but its position is unknown. The proxy cannot tell which followers have it, so
-		// the client must read from the primary.
+		// The application has handled the write, but lsnode could not determine the commit's position in the
+		// transaction log. Without it, the proxy cannot tell which followers have the commit, so the client
+		// must read from the primary.
 		t.p.cfg.Logger.Warn("the response to a write has no bookmark; the client's reads go to the primary until it receives one",
 			"error", err)
 		marks = Marks{Unknown: true}
@@ -121,8 +124,8 @@ func (p *Proxy) syncBaseline() Marks {
 	return p.cfg.Cluster.Seen()
 }
 
-// sync waits until a quorum has a write request's commits on disk. The caller passes the database positions
-// from after the request; sync fails if they are unknown.
+// sync waits until the commits of a write request are on disk on a quorum. The marks parameter holds each
+// database's position after the request. If marks.Unknown is set, sync fails.
 func (t *delivery) sync(ctx context.Context, marks Marks) error {
 	if marks.Unknown {
 		return fmt.Errorf("%w: they cannot currently be replicated", errUnconfirmed)

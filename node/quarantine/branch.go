@@ -35,13 +35,14 @@ type Branch struct {
 	PageCount uint32 `json:"page_count,omitempty"`
 	// Changed lists the pages that the quarantined commits are known to have changed.
 	Changed []uint32 `json:"changed,omitempty"`
-	// Images holds page contents from before the node's history diverged from the cluster's, or is nil. It can
-	// be incomplete, because the transaction log may no longer have a page's old content.
+	// Images holds the old contents of pages that the quarantined commits overwrote, so that those commits can
+	// be undone. It can be nil or incomplete, because the transaction log may no longer have a page's old
+	// content.
 	Images *walstream.Txn `json:"-"`
 }
 
-// KeepBranch saves a description of a database as it was before a set of quarantined commits. It writes the
-// description atomically and durably into the quarantine entry with the given ID.
+// KeepBranch saves b atomically and durably in the quarantine entry with the given ID. The entry holds commits
+// that were lost in a failover, and b describes the database just before those commits.
 func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	dir := filepath.Join(q.Path, entry)
 	defer func() {
@@ -85,8 +86,9 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 // SQLite file at path. If the result does not have the expected checksum, it returns false and leaves no file.
 // If path exists, the error wraps [fs.ErrExist].
 //
-// Some old pages may not have been saved. The parameter "now" is the path of a copy of the cluster's current
-// database, from which BranchPoint fills those gaps.
+// The quarantine entry may lack the old content of some pages. BranchPoint takes those pages from the cluster's
+// current database, where they may still be unchanged. The parameter named now is the path of a copy of that
+// database.
 func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (exact bool, err error) {
 	if _, err := os.Lstat(path); err == nil {
 		return false, fmt.Errorf("reconstruct the database at the branch point: %s: %w", path, fs.ErrExist)
@@ -164,8 +166,8 @@ func records(r io.Reader) iter.Seq2[*walstream.Record, error] {
 	}
 }
 
-// A patch reconstructs a database as it was before commits that the cluster has lost. Comparing the two states
-// shows an operator what those commits changed.
+// A patch undoes the quarantined commits in a copy of a database. Comparing the result with the quarantined
+// file shows an operator what those commits changed.
 type patch struct {
 	Branch
 	ctx                       context.Context
@@ -205,8 +207,9 @@ func (p *patch) close() (err error) {
 // run reconstructs the database as it was before the quarantined commits, in three steps:
 //
 //  1. Copy the quarantined database.
-//  2. Guess the old content of each changed or truncated page by taking it from the cluster's current database.
-//  3. Overwrite the guesses wherever the exact old content was recorded.
+//  2. Take each changed or truncated page from the cluster's current database. This is a guess, which is right
+//     if the cluster has not changed the page since.
+//  3. Replace the guess wherever the quarantine entry has the page's exact old content.
 func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 	size := int64(0)
 	for {
@@ -289,6 +292,6 @@ func (p *patch) finish() (sum walstream.Checksum, err error) {
 // asFenced sets the file format version bytes in page 1 to the values that a replica has. Call it before
 // comparing an exported database's checksum with a replica's.
 //
-// Byte 19 is part of the checksum. Byte 18 is not, but it affects any per-page checksum that the database
-// itself stores in page 1.
+// Both bytes matter. lsnode's checksum covers byte 19 directly. Byte 18 counts indirectly if the database
+// stores a checksum of its own in page 1.
 func asFenced(page1 []byte) { page1[18], page1[19] = sqlitefile.MarkFenced, sqlitefile.MarkWAL }

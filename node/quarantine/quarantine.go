@@ -40,16 +40,16 @@ type Entry struct {
 	// commits that reached the transaction log, and are zero if no time is known.
 	Begun time.Time `json:"logged_from,omitzero"`
 	Ended time.Time `json:"logged_to,omitzero"`
-	// Written is the last modification time of the database's WAL. It is set only if some quarantined commits
-	// are missing from lsnode's transaction log. Their exact times are unknown, but they are no later than
-	// Written.
+	// The Written field is the last modification time of the database's WAL. It is set only if some of the lost
+	// commits never reached lsnode's transaction log. Their exact times are unknown, so this time serves as an
+	// upper bound.
 	Written time.Time `json:"written,omitzero"`
 	Found   time.Time `json:"found"`
 	File    string    `json:"file"` // name of the database copy in the entry's directory
 }
 
-// Commits returns the number of commits in the entry. Unless Exact is set, it is an estimate and usually too
-// low.
+// Commits returns the number of lost commits that this quarantine entry preserves. Unless k.Exact is set, some
+// commits could not be counted, and the result is an estimate that is usually too low.
 func (k Entry) Commits() uint64 { return k.Logged + uint64(k.Uncaptured) }
 
 // pageSource is the content of a database at one instant.

@@ -41,8 +41,8 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 	})
 	switch {
 	case askErr != nil:
-		// The attempt to ask whether the commit survived has failed. Do not quote that error: it may say
-		// "nothing was changed", which the client would take to mean its commit.
+		// Report the original failure, err, and leave out askErr. The text of askErr may say "nothing was
+		// changed", and the client would wrongly conclude that its commit had no effect.
 		return outcomeUnknown(fmt.Errorf("it was committed on the primary, but no quorum confirmed the commit: %w", err))
 	case !kept:
 		return &hrana.Error{Code: hrana.TransactionLost,

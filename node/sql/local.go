@@ -18,9 +18,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// writable returns this node's current term as primary if SQL may write here now, and nil otherwise.
+// writable returns this node's session as primary, or nil if SQL may not write on this node now.
 //
-// During a switchover, only open transactions may write. The argument says whether the request continues one.
+// During a switchover, only existing transactions may write. The open parameter is true if the request belongs
+// to such a transaction.
 func (s *Service) writable(open bool) *role.Session {
 	t := s.Session()
 	if t == nil || s.Current() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
@@ -72,8 +73,8 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	if answer.Status != http.StatusOK {
 		return nil, rejection(answer)
 	}
-	// The response tells the client how recent its data is. Look up that position after running the SQL, which
-	// may have seen newly arrived commits.
+	// The response includes the replica's position, which tells the client how recent its data is. Read the
+	// position only now, because new commits may have arrived while the SQL was running.
 	out := &outcome{body: answer.Body, rows: answer.Rows, length: answer.Length, at: d.Progress.MaxVisible()}
 	if !answer.Commits {
 		return out, nil
@@ -91,11 +92,10 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	return out, nil
 }
 
-// workerError classifies a failure of the SQL worker process.
-//
-// It returns errRefused, which tells the caller to retry, if the request never ran or was a read that the node
-// killed on purpose. Other reads fail with READ_FAILED. For a possible write, the outcome is unknown and err is
-// returned unchanged.
+// workerError converts a failure of the SQL worker process to the error for the request:
+//   - If the request never ran, the result wraps errRefused, which tells the caller to retry.
+//   - If the request may have written, its outcome is unknown and err is returned unchanged.
+//   - A read gets errRefused if the node killed the worker on purpose, and READ_FAILED otherwise.
 func workerError(err error, mayWrite bool) error {
 	switch {
 	case errors.Is(err, worker.ErrUnavailable), !mayWrite && errors.Is(err, worker.ErrKilled):
@@ -138,8 +138,8 @@ func (s *Service) capturedPosition(ctx context.Context, d *database.Database, te
 // Drain stops client SQL before this node gives up the primary role. It gives open transactions a limited time
 // to finish, and then kills the SQL worker process.
 //
-// Finally it gives running requests a moment to look up their commits' positions. They need those to ask the
-// next primary whether the commits survived.
+// Request handlers in this process may still be looking up the log positions of their commits, so Drain waits
+// briefly for them. A handler needs that position to ask the next primary whether the commit survived.
 func (s *Service) Drain(ctx context.Context) {
 	draining, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
@@ -149,13 +149,13 @@ func (s *Service) Drain(ctx context.Context) {
 	}
 }
 
-// captureWait is how long a departing primary waits for SQL requests to look up their commits' positions. A
-// request needs its position to ask the next primary whether its commit survived.
+// After a commit, an SQL request looks up the commit's log position. With it, the request can ask the next
+// primary whether the commit survived. captureWait is how long a departing primary waits for those lookups.
 const captureWait = 250 * time.Millisecond
 
 // Forget makes the SQL worker close its idle connections to the database file at path.
 func (s *Service) Forget(ctx context.Context, path string) error { return s.worker.Forget(ctx, path) }
 
-// Kill kills the SQL worker process immediately. A primary calls it before it fences its databases (makes them
-// read-only) at the end of its term.
+// Kill kills the SQL worker process immediately, which releases any SQLite locks that it holds. A primary calls
+// Kill at the end of its term, unless it is the only voter.
 func (s *Service) Kill() { s.worker.Kill() }

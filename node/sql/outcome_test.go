@@ -72,9 +72,10 @@ func isUnknown(err error) bool {
 	return err != nil && !rejected && !errors.Is(err, errRefused)
 }
 
-// When the SQL worker process fails, a request is retried only if that is safe. A request that never ran is
-// retried, and so is a read whose worker the node killed. An interrupted write is not retried, nor is a read
-// that crashed the worker.
+// When the SQL worker process fails, a request is retried only if that is safe:
+//   - A request that never ran is retried.
+//   - A read is retried if the node killed the worker on purpose, but not if the worker crashed.
+//   - An interrupted write is not retried.
 func TestWorkerError(t *testing.T) {
 	if !errors.Is(workerError(worker.ErrKilled, false), errRefused) || !errors.Is(workerError(worker.ErrUnavailable, true), errRefused) {
 		t.Error("a request without effect is not retried")

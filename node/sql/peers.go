@@ -30,12 +30,13 @@ import (
 //	              earlier versions skip the interruption
 //	GET  /keeps   reports whether a commit is part of this primary's history
 //
-// The primary sends the response body first and then waits for a quorum. It reports a failed wait in an HTTP
-// trailer. The forwarding node thus knows the commit's position even if the primary dies while waiting.
+// The primary sends the commit's position and the response body before it waits for a quorum. The forwarding
+// node thus knows the position even if the primary dies during the wait. If the wait fails, the primary reports
+// that in an HTTP trailer.
 //
-// A body longer than [worker.MaxChunk] is streamed straight through to the client, so a trailer would come too
-// late. For such a body, the primary waits for the quorum first and sets the Lsnode-Confirmed header. Earlier
-// versions neither send nor read that header.
+// The forwarding node does not buffer a body longer than [worker.MaxChunk], so the client would receive the
+// result before the trailer arrives. For such a body, the primary waits for the quorum first and sets the
+// Lsnode-Confirmed header. Earlier versions neither send nor read that header.
 const Protocol = "lsnode-sql/1"
 
 // HTTP headers used between nodes.
@@ -46,9 +47,9 @@ const (
 	// the commit is durable yet.
 	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
-	// headerConfirmed is set if the primary finished waiting for a commit to become durable before it sent the
-	// response. If a response reports a commit but lacks this header, the receiver must check the HTTP trailer
-	// for a failure.
+	// headerConfirmed is set if a commit was already durable when the primary sent the response. Without this
+	// header, the primary waits for durability after sending the body, and reports any failure in an HTTP
+	// trailer.
 	headerConfirmed = "Lsnode-Confirmed"
 	headerRows      = "Lsnode-Rows" // The body is a cursor's rows or a dump, streamed as it is produced.
 	headerCode      = "Lsnode-Code" // error code of a request that had no effect
@@ -137,8 +138,8 @@ func (s *Service) cancel(number string) {
 // runOnce keeps a forwarded request from taking effect twice. Calls with the same request number share one
 // outcome. A request that succeeds without committing is forgotten, because repeating it is harmless.
 //
-// After a broken connection, the sender asks only for the outcome, and the callback is nil. If the request has
-// not arrived by then, it is refused, now and when it arrives.
+// If run is nil, the sender has lost its connection and only wants the outcome. If the original request has not
+// arrived yet, runOnce records it as refused, so that it cannot run later.
 func (s *Service) runOnce(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
 	// The request must outlive its connection, because the sender may reconnect and ask for the result.
 	ctx := context.Background()

@@ -17,12 +17,13 @@ const (
 	// bytesPerValue is the approximate memory that one JSON value needs once it is decoded.
 	bytesPerValue = 64
 	// decodingBudget is the memory, in bytes, available for decoding large SQL requests concurrently. A request
-	// that exceeds it on its own waits for the whole budget. Requests that continue a transaction are exempt.
+	// that needs more than this reserves the entire budget, and so excludes other large requests. Requests that
+	// continue a transaction are exempt.
 	decodingBudget = 64 << 20
 )
 
 // decodingCost estimates the bytes of memory needed to decode a request, or returns 0 for a small one. It
-// rejects a request whose JSON values would exceed both the given limit and [decodingBudget].
+// returns an error if the decoded JSON values would need more than max(memory, decodingBudget) bytes.
 func decodingCost(body []byte, memory int64) (int64, error) {
 	if len(body) <= smallRequest {
 		return 0, nil
@@ -37,8 +38,8 @@ func decodingCost(body []byte, memory int64) (int64, error) {
 
 // reserve waits a limited time for the memory needed to decode a large SQL request.
 //
-// A request that continues a transaction skips this, to avoid a deadlock: the requests that hold the memory may
-// be waiting for that transaction's lock.
+// A request that continues a transaction reserves nothing. Other requests may hold all the memory while they
+// wait for that transaction's write lock, so waiting for them would deadlock.
 func (s *Service) reserve(ctx context.Context, pipeline []byte, open bool) (release func(), err error) {
 	cost, err := decodingCost(pipeline, s.Config.SQLMemory)
 	if cost == 0 || open {

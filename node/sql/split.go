@@ -50,10 +50,11 @@ func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 // doFunc runs a request, like [Service.Do].
 type doFunc func(context.Context, api.SQLRequest) (api.SQLAnswer, error)
 
-// doInParts runs two halves of a client's list of SQL requests in order, in one session but possibly on
-// different nodes. It joins their results into one streamed response.
+// doInParts runs a client's list of SQL requests in two parts. The first part can thus finish a read-only
+// transaction on a follower, and the second can write on the primary. Both parts use one session, and their
+// results are joined into one streamed response.
 //
-// The second half runs before a large result of the first has been fully read.
+// The second part starts without waiting for the client to read the first part's results.
 func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second rawPipeline) (none api.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(first); err != nil {
 		return none, badRequest(err)
@@ -88,8 +89,9 @@ func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second r
 	return after, nil
 }
 
-// doSecond runs the rest of a client's SQL requests after the first ones have already run. It reports a
-// rejection inside the response, because an error would wrongly suggest that nothing ran.
+// doSecond runs the second part of a list of SQL requests that [doInParts] has split. If a node rejects this
+// part, doSecond returns a response that marks each of its requests as failed. Returning an error would wrongly
+// suggest that the first part had not run either.
 func doSecond(ctx context.Context, do doFunc, q api.SQLRequest, second rawPipeline) (a api.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(second); err != nil {
 		return a, err

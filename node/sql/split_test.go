@@ -37,8 +37,9 @@ func TestSplitAfterTransaction(t *testing.T) {
 	}
 }
 
-// SQL requests can be run in two halves, so that each half can use a different node. The client gets one
-// combined response, even if the second half is rejected.
+// A list of SQL requests can be split after a COMMIT, so that a follower finishes a read-only transaction and
+// the primary runs the writes that follow. The client gets one combined response, even if the second part is
+// rejected.
 func TestDoInParts(t *testing.T) {
 	long := strings.Repeat("]}", 10000)
 	for _, rejected := range []bool{false, true} {

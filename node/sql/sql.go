@@ -52,8 +52,8 @@ const (
 //   - Confirm: until a quorum has a commit that the caller has just made.
 //   - Archived: until the archive has all commits so far.
 //
-// Confirm takes a [dbfile.Clock] time from before the commit, and fails if a failover since that time may have
-// lost the commit.
+// Unlike Sync, Confirm also fails if a failover may have lost the caller's commit. To detect that, it needs a
+// [dbfile.Clock] timestamp taken before the commit.
 type Host interface {
 	Sync(ctx context.Context, database string) (api.Synced, error)
 	Confirm(ctx context.Context, database string, begun int64) (bookmark string, err error)
@@ -144,8 +144,8 @@ func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer,
 	return s.do(ctx, q, summary)
 }
 
-// doPart runs one half of a list of SQL requests that was split between two nodes. Unlike [Service.Do], it
-// never splits its input.
+// doPart is like [Service.Do], but never splits its input. Do may split a list of SQL requests where a
+// read-only transaction ends, so that later writes can run on the primary. doPart runs either of the two parts.
 func (s *Service) doPart(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
 	return s.do(ctx, q, fastjson.Summarize(q.Pipeline))
 }
@@ -177,8 +177,9 @@ func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Sum
 	s.count(result)
 	answer.Continued, answer.OpenFor = summary.Baton, max(q.Time, s.Config.SQLIdle, maxReadIdle)
 	if out.length < 0 && hrana.ParseBaton(summary.Baton).Transaction {
-		// Streaming rows does not change the baton, the token that identifies the client's session. The open
-		// transaction therefore keeps the baton that the client sent.
+		// The client is in a transaction, identified by the baton (session token) that it sent. Most responses
+		// issue a new baton, but a streamed response does not. Report the transaction as still open under the
+		// same baton.
 		answer.Open = summary.Baton
 	}
 	return answer, nil
@@ -207,8 +208,8 @@ func badRequest(err error) error {
 // fail returns a response in which every request of q's pipeline failed with e.
 func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, err error) {
 	p, err := hrana.FormPipeline.Read(q.Pipeline)
-	// A malformed request cannot have run. Report it as a bad request, rather than as a lost or uncertain
-	// commit.
+	// The caller's error e says that a commit was lost or that its outcome is unknown. Neither can be true of a
+	// malformed request, which cannot have run. Report a bad request instead.
 	if err != nil {
 		s.count(resultRefused)
 		return none, badRequest(err)
@@ -222,10 +223,10 @@ func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, er
 // route picks a node and runs the request there. After an error other than [api.SQLError], the request may or
 // may not have taken effect.
 //
-// A session that is tied to a live node goes to that node. Otherwise, likely writes go to the primary, and
-// reads stay here if this replica is recent enough.
+// If the client's session names a node and that node is alive, the request goes there. Otherwise, a request
+// that looks like a write goes to the primary. A read runs locally if this replica is recent enough.
 //
-// If those choices refuse the request, route keeps trying the current primary.
+// If the chosen node refuses the request, route keeps trying the current primary.
 func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summary) (*outcome, error) {
 	self, baton := s.Cluster.Self(), hrana.ParseBaton(p.Baton)
 	run := func(node string) (*outcome, error) {

@@ -40,9 +40,9 @@ type wrapped struct {
 	driver.Driver
 	wait   func(context.Context) error
 	opened atomic.Int64 // number of connections opened so far
-	// staleUpTo marks old connections as stale. Connections are numbered as they are opened, and those up to
-	// this number are discarded. A connection used on a follower stays read-only even after the node becomes
-	// primary.
+	// Connections are numbered as they are opened, and those up to staleUpTo are discarded. It is raised when a
+	// reused connection rejects a write as read-only. Connections that were used on a follower stay read-only
+	// even after the node becomes primary, so they must be replaced.
 	staleUpTo atomic.Int64
 }
 
@@ -69,11 +69,12 @@ type conn struct {
 // Unwrap returns the driver's own connection.
 func (c *conn) Unwrap() driver.Conn { return c.Conn }
 
-// checkReadOnly makes database/sql retry on another connection if this one may be stuck read-only. That happens
-// to connections that were used before the node became primary.
+// checkReadOnly turns SQLite's read-only error into [driver.ErrBadConn], so that database/sql retries on
+// another connection. This helps because SQLite keeps a connection read-only even after its node becomes
+// primary.
 //
-// It returns the error unchanged inside a transaction, on a fresh connection, or if it is not SQLite's
-// read-only error.
+// Other errors are returned unchanged. So is a read-only error inside a transaction or from a connection's
+// first statement.
 func (c *conn) checkReadOnly(err error) error {
 	used := c.used
 	c.used = true
@@ -86,8 +87,8 @@ func (c *conn) checkReadOnly(err error) error {
 // markIfReadOnly reports whether err is SQLite's read-only error, and if so marks the connection to be
 // discarded.
 //
-// A previously used connection may be read-only just because it predates the node's promotion. Its siblings
-// would be too, so they are all marked.
+// If the connection was used before, it may have become stuck read-only while the node was a follower. The
+// driver's other open connections may be stuck too, so they are all marked.
 func (c *conn) markIfReadOnly(err error, used bool) bool {
 	if err == nil || !strings.Contains(err.Error(), "readonly database") {
 		return false

@@ -162,8 +162,9 @@ func (failedRows) Columns() []string           { return []string{"x"} }
 func (failedRows) Close() error                { return nil }
 func (r failedRows) Next([]driver.Value) error { return r.err }
 
-// A write can fail as read-only while its rows are being read. The driver then discards the connection, and
-// does not wait for replication.
+// Some SQLite drivers run INSERT … RETURNING only when the caller reads the result, so a read-only error
+// appears late. The wrapper must still discard the connection. It must not wait for replication, because
+// nothing was committed.
 func TestReadOnlyErrorFromRows(t *testing.T) {
 	const query = "INSERT INTO t VALUES(1) RETURNING x"
 	for _, inTx := range []bool{false, true} {

@@ -15,8 +15,9 @@ var reportingPragmas = []string{
 	"QUICK_CHECK", "TABLE_INFO", "TABLE_LIST", "TABLE_XINFO",
 }
 
-// connectionPragmas lists pragmas that change no rows. If one runs as a query, the driver does not wait for
-// replication afterward, because that wait would fail on a follower. Exec does not consult this list.
+// connectionPragmas lists pragmas that change no rows. After running one through Query, the driver skips its
+// wait for replication, which would fail on a follower. Exec does not inspect its SQL, so this list has no
+// effect there.
 var connectionPragmas = []string{
 	"ANALYSIS_LIMIT", "AUTOMATIC_INDEX", "BUSY_TIMEOUT", "CACHE_SIZE", "CACHE_SPILL", "CASE_SENSITIVE_LIKE",
 	"CELL_SIZE_CHECK", "CHECKPOINT_FULLFSYNC", "DEFER_FOREIGN_KEYS", "FOREIGN_KEYS", "FULLFSYNC", "HARD_HEAP_LIMIT",

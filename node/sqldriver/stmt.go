@@ -43,9 +43,11 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 	return s.c.rows(ctx, s.query, r, err)
 }
 
-// rows returns the result of a query, wrapped if the query may write. Outside a transaction, such a query
-// commits only when its rows are exhausted or closed. The wrapper then waits for that commit to become
-// durable. It also detects a read-only error that the driver reports only when the rows are read.
+// The rows method wraps the result of a query that may write, and returns other results unchanged.
+//
+// Outside a transaction, such a query commits only when its result is exhausted or closed. At that point, the
+// wrapper waits for the commit to become durable. The wrapper also detects read-only errors that the underlying
+// driver delays until Next.
 func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error) (driver.Rows, error) {
 	used := c.used
 	if err := c.checkReadOnly(err); err != nil {
@@ -62,8 +64,8 @@ type rows struct {
 	driver.Rows
 	c   *conn
 	ctx context.Context
-	// The used field is true if this is not the connection's first statement. A read-only error may then be
-	// left over from before the node became primary.
+	// The used field is true if the connection ran a statement before this one. If the node was a follower
+	// then, SQLite may keep the connection read-only even though the node is now primary.
 	used bool
 	// The commits field is true if finishing these rows will commit the statement.
 	commits bool
@@ -77,8 +79,8 @@ func (r *rows) Next(dest []driver.Value) error {
 			return err
 		}
 	} else if r.c.markIfReadOnly(err, r.used) {
-		// The write was rejected, so there is no commit to wait for. It is too late for database/sql to retry
-		// the query.
+		// The write was rejected, so there is no commit to wait for. Return the error unchanged, because
+		// database/sql does not retry a query once it has started reading the rows.
 		r.commits = false
 	}
 	return err

@@ -205,8 +205,8 @@ func (w *writer) committed(seq int64) error {
 		return err
 	}
 	if w.ack == nil || w.ack() != nil {
-		// The commit succeeded, but no quorum has confirmed it. That is not an error, so return without logging
-		// a confirmation.
+		// The commit succeeded, but the writer did not ask for a quorum or did not get one. Tests expect such
+		// commits, so return no error. Just do not log the commit as synced.
 		return nil
 	}
 	w.report.Synced++

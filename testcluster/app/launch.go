@@ -27,11 +27,11 @@ type Report struct {
 	// Seq measures progress: it is the highest sequence number or row ID written or seen. Applications that
 	// observe several writers ("reader" and "hold") report the sum over all writers.
 	Seq int64 `json:"seq,omitempty"`
-	// First is the [Clock] time of the first successful operation, such as a commit or a read. Some benchmark
-	// workloads set it to their start time instead, and some applications leave it at zero.
+	// First is the [Clock] time of the first successful operation, such as a commit or a read. A restart or a
+	// rejected write can reset it, so that it shows when work resumed.
 	//
-	// It is reset when a supervised application restarts. Writers such as "bank" also reset it after a rejected
-	// write.
+	// Benchmark workloads may store their start time instead. Applications that do not track it leave it at
+	// zero.
 	First int64 `json:"first,omitempty"`
 	// Last is the [Clock] time of the latest successful operation. For the "load" application, it is the end
 	// time. Some applications leave it at zero.

@@ -69,9 +69,9 @@ type prober struct {
 	longLived *Conn
 }
 
-// round attempts a write on a fresh connection and then on the long-lived connection. If the long-lived
-// connection is not open, round opens it without attempting a write. It returns the lines to append to the
-// --intervals file.
+// round tests whether the database is writable, first on a fresh connection and then on p.longLived. If
+// p.longLived is not open, round only opens it for the next call. It returns the results as log lines, in the
+// format that [runProber] describes.
 func (p *prober) round() (note string, err error) {
 	fresh, err := Open(p.db, Settings{Busy: probeBusy})
 	if err != nil {
@@ -90,8 +90,8 @@ func (p *prober) round() (note string, err error) {
 		return note, err
 	}
 	if strings.HasPrefix(note, "W") && !strings.HasPrefix(second, "W") {
-		// The fresh connection could write, but the long-lived one could not. A connection that has seen the
-		// database as read-only stays read-only, so close the long-lived one. The next call reopens it.
+		// A newly opened connection could write, but p.longLived could not. SQLite keeps a connection read-only
+		// once it has seen a read-only database. Close p.longLived, so that the next round reopens it.
 		err = p.longLived.Close()
 		p.longLived = nil
 		return note, err

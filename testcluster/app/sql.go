@@ -121,8 +121,8 @@ func runExec(ctx context.Context, r *run) error {
 	return r.write(ctx, func(w *writer, seq int64) error { return w.execute(seq, w.payload(20+w.rng.IntN(200))) })
 }
 
-// addRow inserts a row into the register table. If the statement runs twice for the same row, it corrupts
-// the row on purpose, so that the test detects the duplicate execution.
+// addRow is the SQL that inserts one test row. Running it twice for the same row corrupts that row on purpose,
+// so that the test detects the duplicate execution.
 const addRow = `INSERT INTO register(worker, seq, payload, crc) VALUES(?, ?, ?, ?) ON CONFLICT DO UPDATE SET payload=x'', crc=0`
 
 // execute adds one row through the SQL function lsnode_exec, which runs the insert on the primary. When that

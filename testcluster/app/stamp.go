@@ -93,8 +93,8 @@ func runWatch(ctx context.Context, r *run) (err error) {
 		if err := r.maybeReport(); err != nil {
 			return err
 		}
-		// A commit becomes visible to readers only some time after its last write to the WAL. So keep polling for
-		// the --linger duration after each wakeup.
+		// inotify reports a write to the WAL before the commit becomes visible to readers. So after waitFile
+		// returns, keep polling for the --linger duration before blocking again.
 		if now-changed < int64(r.linger) {
 			sleepUntil(now + int64(r.pause))
 			continue

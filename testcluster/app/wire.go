@@ -58,8 +58,9 @@ func runSpot(ctx context.Context, r *run) error {
 	})
 }
 
-// runCarry is the sender in a benchmark of replication without lsnode. Another process keeps overwriting a page
-// in the --db file, and runCarry sends each new version it sees over TCP.
+// runCarry is the sender in a baseline benchmark, which measures how fast a change can travel between two files
+// without lsnode. Another process simulates commits by overwriting a page in the --db file. runCarry sends each
+// version that it sees over TCP.
 func runCarry(ctx context.Context, r *run) (err error) {
 	conn, err := net.Dial("tcp", r.url)
 	if err != nil {

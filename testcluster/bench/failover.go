@@ -216,8 +216,8 @@ func (b *bench) switchoverOnce(ctx context.Context, g *group) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// Wait until the writer on the old primary reports a rejected write. From then on, the writer's report
-	// holds the time of its final commit.
+	// Wait until the old primary has rejected a write from its test writer. Only then is the writer's latest
+	// commit known to be its final one.
 	old := g.banks[primary]
 	refused := old.Last().Refused
 	if err := waitReport(ctx, old, func(r app.Report) bool { return r.Refused > refused }); err != nil {

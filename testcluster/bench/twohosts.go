@@ -140,8 +140,8 @@ func (p *pair) waitHealthy(ctx context.Context) (*testcluster.Node, error) {
 
 // waitSyncable retries "lsnode sync" on n for up to a minute, until the command succeeds.
 //
-// When one of two hosts goes down, the other depends on the archive for its quorum. A slow archive can make it
-// lose the primary role briefly.
+// When one of two hosts goes down, the survivor needs the archive's vote for a quorum. If the archive responds
+// too slowly, the survivor can briefly lose the primary role.
 func waitSyncable(ctx context.Context, n *testcluster.Node) error {
 	for end := time.Now().Add(time.Minute); ; {
 		_, err := n.Run(ctx, "sync", testcluster.DatabaseName, "--timeout", "10s")

@@ -179,9 +179,9 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// In a cluster of two hosts, the page shows the archive as the third voter, and shows whether its vote is
-// needed. If a host is down or the archive is unreachable, the page warns that the cluster cannot survive
-// another host failure.
+// A cluster of two hosts can use its archive as a third voter. The status page lists that voter and shows
+// whether the quorum currently depends on it. If a host is down or the archive is unreachable, the page warns
+// that the cluster cannot survive another host failure.
 func TestPageWithArchiveVote(t *testing.T) {
 	s := newFixture(t, 2, "--archive-votes")
 	s.wait("vote", "third voter, on standby: one host may fail")

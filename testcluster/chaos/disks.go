@@ -52,8 +52,8 @@ func (a *injector) fillDisk(n *testcluster.Node) error {
 			for _, d := range s.Databases {
 				reported = reported || strings.Contains(d.Error, "no space left")
 			}
-			// If the application hits the full disk first, lsnode has nothing to write and sees no error. So
-			// after 10 s, also accept a status that shows almost no free space.
+			// lsnode may never report "no space left": if the application hits the full disk first, lsnode has
+			// nothing to write. So after 10 s, a status that shows almost no free space counts as a report too.
 			for _, d := range s.Disks {
 				reported = reported || d.FreeBytes < 1<<20 && time.Until(end) < 10*time.Second
 			}

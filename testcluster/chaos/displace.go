@@ -30,10 +30,11 @@ type displacement struct {
 	// mixed is true if SQLite may combine the replacement database file with the old file's WAL. That can
 	// destroy commits in the replacement, so the test tolerates their loss.
 	//
-	// The test assumes this risk whenever applications keep running during the fault.
+	// The test also sets this field whenever applications keep running during the fault.
 	mixed bool
-	// inPlace is true if the fault overwrites the database file but leaves its WAL. On a follower, the old WAL
-	// may then destroy commits in the new content, which the test tolerates.
+	// inPlace is true if the fault overwrites the database file with another database but leaves the old WAL.
+	// On a follower, SQLite may then apply that WAL to the replacement and destroy its commits. The test
+	// tolerates that loss.
 	inPlace bool
 	prepare func(*injector, *displacementTarget) error // creates the replacement file; nil if none is needed
 	do      func(*injector, displacementTarget) error
@@ -195,14 +196,14 @@ func displaceOnce(hows []displacement) func(*injector) error {
 			}
 			err = a.awaitTakeover(old, at)
 		}
-		// Give the node time to notice that its database file was replaced. Until then, the old WAL can make
-		// the wrong file look up to date.
+		// Give the node time to notice that its database file was replaced. Until then, the test's queries read
+		// the replacement together with the old WAL, and could mistake the result for a repaired database.
 		if err == nil && how.mixed {
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			// Wait until the node is serving again. Otherwise the next check could find the expected row in the
-			// tampered file and mistake that for a repair.
+			// awaitCommit below treats a marker row as proof that lsnode has repaired the database. The
+			// tampered file might show that row too, so first wait until the node is serving again.
 			err = a.awaitStarted(d.node)
 		}
 		if err == nil {
@@ -289,9 +290,9 @@ func (a *injector) makeHotBackup(d *displacementTarget) error {
 	return err
 }
 
-// foreignWorker is the index reserved for the test writer that commits to database files outside the cluster.
-// It lets the checks recognize that writer's commits. It is the highest index that fits in the last two digits
-// of a writer ID; see [scenario.worker].
+// foreignWorker is the index of the test writer that commits to database files outside the cluster. It lets the
+// checks recognize that writer's commits. A writer ID ends in index+1, so this writer's IDs end in 99; see
+// [scenario.worker].
 const foreignWorker = 98
 
 func isForeignWorker(worker int64) bool { return worker%100 == foreignWorker+1 }
@@ -310,8 +311,8 @@ func (a *injector) writeForeignCommits(d displacementTarget, path string) error 
 
 // awaitMarkerCommit waits for a new row to reach every node, and returns its key.
 //
-// The caller then injects a fault that removes or replaces a node's database files. It waits for this row to
-// reappear on that node, as a sign that lsnode has repaired the database.
+// The row serves as a marker. After the test removes or replaces a node's database files, the marker's return
+// shows that lsnode has repaired the database.
 func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)

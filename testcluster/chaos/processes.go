@@ -36,8 +36,8 @@ func (a *injector) killPrimaryHost() error {
 	if a.rng.IntN(2) == 0 {
 		return a.startHost(a.ctx, old)
 	}
-	// Restart the old primary's application before its lsnode. The application may get in a few commits
-	// although another node is now primary, and lsnode must quarantine them.
+	// Restart the old primary's application before its lsnode process. Until lsnode fences the database, the
+	// application can still commit, although another node is now primary. lsnode must quarantine those commits.
 	if err := errors.Join(a.startWriters(old), a.startProbers(old), a.start(old)); err != nil {
 		return err
 	}

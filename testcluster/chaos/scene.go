@@ -234,8 +234,8 @@ func (s *scenario) startBaseline() (err error) {
 	return nil
 }
 
-// firstWriters returns the first writer application of each node. The first writer always commits to the
-// node's local file, so a commit by it shows that the node accepts writes.
+// firstWriters returns writers[0] of each node. Every workload starts its list with an application that commits
+// directly to the local file. A commit by that application therefore shows that the node accepts writes.
 func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 	all := map[*testcluster.Node]*app.Child{}
 	for n, h := range s.hosts {

@@ -18,11 +18,11 @@ type Row struct {
 	Commits int    `json:"commits"`
 	Synced  int    `json:"synced"`
 	Lost    int    `json:"lost"` // successful commits that are missing from the final replicas
-	// Excepted counts the lost commits that are expected because of an injected fault. Such a commit was made
-	// on a node while the fault could prevent lsnode from blocking writes there.
+	// Some faults leave a node writable although it is not primary, so its commits are expected to be lost. The
+	// Excepted field counts the lost commits that were made during such a fault.
 	Excepted int `json:"excepted"`
-	// AtLeast counts the saved database files whose number of lost commits is only a lower bound. Such a file
-	// is in quarantine, or lsnode renamed it to make room for a replica.
+	// lsnode preserves lost commits by quarantining or renaming a database file. AtLeast is the number of those
+	// files that have no exact count of their lost commits.
 	AtLeast     int             `json:"at_least"`
 	Restarts    int             `json:"restarts"`
 	Unwritten   time.Duration   `json:"unwritten"`

@@ -75,10 +75,11 @@ func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node)
 	}
 }
 
-// The function two wraps a fault for a two-host cluster, in which the archive is the third voter. The wrapper
-// first waits until both hosts are up and the archive can vote.
+// two wraps a fault injector for a two-host cluster, in which the archive is the third voter. The wrapper first
+// waits until both hosts are up and the archive can vote.
 //
-// Half of the time, it also waits until the hosts no longer need the archive's vote for a quorum.
+// The primary may still rely on the archive's vote just after a host returns. Half of the time, the wrapper
+// also waits for that to end.
 func two(inject func(*injector) error) func(*injector) error {
 	return func(a *injector) error {
 		rest := a.rng.IntN(2) == 0

@@ -14,8 +14,9 @@ import (
 type Baton struct {
 	Node   string // ID of the node on which the stream should continue; empty if any node will do
 	Stream string // random stream ID
-	// Transaction is set while the client has a transaction to end. An aborted transaction counts too, so that
-	// its remaining statements fail instead of committing individually.
+	// Transaction is set from the start of a transaction until the client ends it, even if the server has
+	// aborted it. The remaining statements of an aborted transaction then fail. Otherwise, they would run in
+	// autocommit mode.
 	Transaction bool
 	ReadOnly    bool // the transaction was started with BEGIN READONLY
 	NoKeys      bool // the client has turned PRAGMA foreign_keys off

@@ -104,8 +104,8 @@ func TestIndexInText(t *testing.T) {
 	}
 }
 
-// After a failed request, the client's baton (session handle) records an open transaction if the client was in
-// a transaction or tried to begin one.
+// After a failed request, a client may still believe that it is in a transaction. Its baton (session token)
+// must then record a transaction, so that the remaining statements do not run in autocommit mode.
 func TestFailed(t *testing.T) {
 	text := func(s string) *string { return &s }
 	open := NewBaton("n1", true, true).String()

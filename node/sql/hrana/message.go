@@ -140,16 +140,17 @@ func (e *Error) Error() string { return e.Message }
 // number or string.
 type Index string
 
-// unset is the JSON placeholder that the node replaces with a transaction ID in an encoded SQL response. It
-// cannot match user data, because quotation marks inside JSON strings are escaped.
+// The SQL process does not know transaction IDs, so it writes this placeholder into the JSON response for the
+// node to replace. The placeholder cannot match user data, because quotation marks inside JSON strings are
+// escaped.
 const unset = `"replication_index":"@"`
 
-// Unset is a placeholder for the transaction ID in an SQL result. The process that runs the SQL does not know
-// the ID, so the node fills it in later.
+// The Unset constant is a placeholder for the transaction ID in an SQL result. SQL runs in a separate worker
+// process, which does not know the ID. The node's main process fills it in later.
 const Unset Index = "@"
 
-// IndexText returns a search string and its replacement. Applying them to an encoded SQL response fills in the
-// transaction ID where the response has a placeholder.
+// IndexText returns two byte strings for a find-and-replace on an encoded SQL response. The first is the
+// replication_index field with a placeholder value. The second is the same field with txid as its value.
 func IndexText(txid uint64) (was, is []byte) {
 	is = append(make([]byte, 0, 48), `"replication_index":"`...)
 	return []byte(unset), append(strconv.AppendUint(is, txid, 10), '"')
@@ -210,8 +211,8 @@ func (p *Pipeline) inTransaction() bool {
 // Failed returns a response in which every request failed with e.
 //
 // The response includes a new [Baton], the token that the client sends with its next request. If the client may
-// be in a transaction, that baton makes later statements fail until ROLLBACK. This keeps the rest of the
-// transaction from committing on its own.
+// be in a transaction, that baton makes later statements fail until ROLLBACK. Otherwise, those statements would
+// run in autocommit mode and commit only part of the transaction.
 func (p *Pipeline) Failed(e *Error) Answer {
 	before := ParseBaton(p.Baton)
 	next := NewBaton("", p.inTransaction(), before.NoKeys)

@@ -11,8 +11,8 @@ import (
 // {"statements": [SQL, {"q": SQL, "params": VALUES}]}, where VALUES is an array or an object keyed by name.
 // Each request gets its own connection. The response is an array with a result or an error for each statement.
 //
-// The response encoder here is only for requests forwarded by earlier versions of lsnode. For direct clients,
-// package api builds the response itself.
+// Package api normally builds that response on the node that the client contacted. The encoder in this file is
+// needed only when a node running an earlier lsnode version forwards such a request to this node.
 
 // readStatements converts a request in libSQL's older HTTP protocol, {"statements": […]}, to a [Pipeline].
 func readStatements(body []byte) (*Pipeline, error) {

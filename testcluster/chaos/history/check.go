@@ -16,12 +16,12 @@ const (
 	// maxCrowdedGap replaces MaxReadGap on a busy machine, where a reader can stall for a long time through no
 	// fault of lsnode.
 	maxCrowdedGap = 20 * time.Second
-	// baselineWindow helps to distinguish a slow machine from a slow lsnode. When a read of a replica stalls,
-	// the checker looks this far before and after it for stalls on a database that lsnode does not manage. It
-	// adds the longest of those stalls to the allowed delay.
+	// A slow machine can stall reads through no fault of lsnode, so the test also reads a plain SQLite database
+	// as a baseline. When a replica stalls, the checker finds the longest baseline stall within baselineWindow
+	// of that time. It raises the limit for the replica by that amount.
 	baselineWindow = 5 * time.Second
-	// slack is the timing tolerance when the checker matches a change that a reader saw with the same change in
-	// a node's polled status.
+	// A reader may see a replica go back to older data after an epoch change. The test learns of epoch changes
+	// by polling, so the two times can differ. slack is the tolerance for matching them.
 	slack = time.Second
 	// maxDiscardDelay is the longest expected time from when a node saves commits in quarantine until it
 	// removes them from its replica.
@@ -159,12 +159,13 @@ func (c *checker) checkContent(f Copy, recorded map[oracle.Key]Commit) {
 }
 
 // checkLosses reports successful commits that are missing from the replica f. It tolerates a missing commit in
-// two cases:
+// these cases:
 //
 //   - A node saved the commit in quarantine or in a renamed database file.
 //   - The commit was made while a fault had removed or replaced the database file.
+//   - The commit was in a replacement file, where the old file's WAL may have destroyed it.
 //
-// Neither case excuses a commit that lsnode had confirmed to be on disk on a quorum.
+// No case excuses a commit that lsnode had confirmed to be on disk on a quorum.
 func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
 	held := f.keys()
 	var synced, silent []oracle.Key
@@ -190,9 +191,10 @@ func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantine
 }
 
 // displaced reports whether a commit's loss is excused because the test removed or replaced its database file.
-// This covers commits between the fault and the repair.
+// This covers commits made from then until lsnode restored the file.
 //
-// It also covers commits inside the replacement file, if the old file's WAL may have overwritten them.
+// SQLite may also apply the old file's WAL to the replacement. In that case, the replacement's own commits are
+// excused too.
 func (c *checker) displaced(commit Commit) bool {
 	return slices.ContainsFunc(c.Displacements, func(x Displacement) bool {
 		from := x.From
@@ -222,8 +224,8 @@ func (c *checker) checkForeignCommits(f Copy, recorded map[oracle.Key]Commit) {
 // checkQuarantineCounts verifies the number of lost commits that lsnode reports for each quarantined database.
 // Each test commit adds one row, so the check counts rows that the cluster lacks.
 //
-// A count that is marked inexact may be too low. It may also be 1 instead of 0, because lsnode assumes one
-// commit when it cannot count.
+// A count that is marked inexact must not exceed the true number. The exception is a count of 1, which lsnode
+// reports when it cannot count at all.
 func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	for _, f := range kept {
 		var only int64
@@ -297,21 +299,23 @@ func (c *checker) checkReads(r Reads) {
 	}
 }
 
-// epochs is a list of events that each excuse a replica for going back to older data once. An event is an epoch
-// change or a quarantine of lost commits.
+// epochs lists a node's epoch changes and quarantines of lost commits. The checker normally fails if a replica
+// goes back to older data. Each listed event permits one such step back.
 type epochs []Epoch
 
-// consumeChange reports whether a replica had a valid reason to go back to older data in the given period. Each
-// epoch change or quarantine can serve as the reason only once.
+// consumeChange reports whether a replica was allowed to go back to older data in the given period. That
+// requires an epoch change or a quarantine, because either can discard commits. The matching event is removed
+// from e, so that it counts only once.
 func (e *epochs) consumeChange(from, until int64) bool {
 	return e.consume(from, until, false) || e.consume(from, until, true)
 }
 
-// consume removes one event that explains why a replica went back to older data in the given period, and
-// reports whether it found one. The bool selects quarantine events instead of epoch changes.
+// consume looks in e for an event that explains why a replica went back to older data in the given period. It
+// removes that event and reports whether it found one. If kept is true, it looks for a quarantine, and
+// otherwise for an epoch change.
 //
-// One failover can cause both kinds of event, so consuming an epoch change also consumes a nearby quarantine
-// event.
+// One failover can cause both events, so removing an epoch change also removes a quarantine from the same
+// period.
 func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack
 	if kept {
@@ -344,8 +348,8 @@ func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	return longest
 }
 
-// epochsOf lists the events that allow a node's replica to go back to older data: epoch changes, and
-// quarantines of lost commits.
+// epochsOf lists a node's epoch changes and quarantines for one database. Either event can discard commits that
+// were lost in a failover, so the replica may then go back to older data.
 //
 // Polling can miss epochs, so a jump from epoch 3 to 6 counts as three changes.
 func (c *checker) epochsOf(node, database string) (all epochs) {
@@ -368,8 +372,8 @@ func (c *checker) epochsOf(node, database string) (all epochs) {
 	return all
 }
 
-// maxMissedEpochs caps the number of epoch changes that the checker assumes between two polls of a node's
-// status.
+// A node's epoch can rise several times between two status polls, and each rise allows its replica to go back
+// to older data once. maxMissedEpochs caps how many rises the checker counts for one such gap.
 const maxMissedEpochs = 10
 
 // describeOrigin returns a phrase for error messages that says where a database file comes from: restored from

@@ -62,13 +62,15 @@ type Displacement struct {
 	Database string `json:"database"`
 	From     int64  `json:"from"`
 	Until    int64  `json:"until"`
-	// The Mixed field is set if the old WAL may have destroyed commits in the replacement database file. It
-	// holds the time at which the test began making those commits.
+	// The Mixed field is set if the test swapped in another database file and SQLite may have applied the old
+	// WAL to it. That can destroy the new file's commits. Mixed is the time at which the test started writing
+	// that file, so commits from then on are excused.
 	Mixed int64 `json:"mixed,omitempty"`
 }
 
-// Epoch records an event that allows a node's replica to go back to older data. The event is a new epoch or, if
-// Kept is set, a quarantine of lost commits. It happened between the times After and By.
+// An Epoch is an event that allows a node's replica to go back to older data. If the Kept field is set, the
+// node quarantined lost commits. Otherwise, it entered a new epoch. The time of the event lies in the interval
+// [After, By].
 //
 // A node can quarantine commits without an epoch change. For example, it may win an election but be deposed
 // before it opens the database for writes.
@@ -123,9 +125,8 @@ type Reads struct {
 	Node     string `json:"node,omitempty"` // empty for a baseline reader, which runs without lsnode
 	Database string `json:"database"`
 	Client   string `json:"client"`
-	// Looks has one pair of numbers per read. The first is the time of the read. The second measures how recent
-	// the data was, or is -1 if the file was missing. Each writer numbers its commits, and the measure is the
-	// sum of all writers' latest numbers.
+	// The Looks field has one {time, progress} pair per read. Progress shows how recent the data was: it is the
+	// sum of each writer's latest commit sequence number. It is -1 if the file was missing.
 	Looks [][2]int64 `json:"looks"`
 	Error string     `json:"error,omitempty"` // the failure that the reader reported, if any
 }
@@ -144,8 +145,8 @@ type Copy struct {
 
 	Restored bool `json:"restored,omitempty"` // the file was restored from the archive
 
-	// Entry identifies a database file that lsnode moved out of the way, by its quarantine ID or its new file
-	// name. It is empty for replicas and restores.
+	// Entry is set if this Copy describes a database file that lsnode quarantined or renamed. It holds the
+	// quarantine ID or the new file name. For a replica or a file restored from the archive, it is empty.
 	Entry string `json:"entry,omitempty"`
 	// Commits is the number of lost commits that this file holds, according to lsnode. It is set only for files
 	// in the quarantine directory.
@@ -330,9 +331,9 @@ func appendIfSet[T any](list []T, one *T) []T {
 	return append(list, *one)
 }
 
-// SetRows stores the keys of the given rows in c.Rows, as ranges. Both arguments map a row's key to its CRC:
-// the first as found in the file, the second as logged by the writers. A row whose two CRCs differ is also
-// added to c.Wrong.
+// SetRows stores the keys of a database file's rows in c.Rows, as ranges. The rows map holds the CRC of each
+// row in that file. The recorded map holds the CRCs that the test applications logged when they wrote the rows.
+// Rows whose CRCs differ are also added to c.Wrong.
 func (c *Copy) SetRows(rows map[oracle.Key]uint32, recorded map[oracle.Key]uint32) {
 	keys := make([]oracle.Key, 0, len(rows))
 	for k := range rows {

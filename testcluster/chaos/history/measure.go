@@ -17,11 +17,11 @@ type Figures struct {
 	// Lost counts the commits that succeeded but are missing from the database at the end of the run, for
 	// example because of a failover.
 	Lost int `json:"lost"`
-	// Excepted counts the lost commits that were made on a node while an [Exception] exempted its writes from
-	// the checks. In such a period, an injected fault can leave the node writable although it is not primary.
+	// Some faults leave a node writable although it is not primary, and an [Exception] records each such
+	// period. The Excepted field counts the lost commits that the affected node made in those periods.
 	Excepted int `json:"excepted"`
-	// The AtLeast field counts the saved database files whose number of lost commits is only a lower bound.
-	// Such a file is in quarantine, or lsnode renamed it to make room for a replica.
+	// lsnode preserves lost commits by quarantining or renaming a database file. AtLeast is the number of those
+	// files that have no exact count of their lost commits.
 	AtLeast  int `json:"at_least"`
 	Restarts int `json:"restarts"` // restarts of nodes that exited unexpectedly
 	// Failovers holds one duration for each injected fault that required a failover. It is the time from the
@@ -119,16 +119,17 @@ func (h *History) longestGap(r Reads) (longest time.Duration) {
 	return longest
 }
 
-// readsExcepted reports whether an [Exception] covers reads on the reader's node at any time in the given
-// period. The node's replica may then be missing, stall or revert to an older state.
+// readsExcepted reports whether the read checks were suspended for the reader's node at any time in the given
+// period. An [Exception] suspends them during a fault that can make a replica disappear, stall or go back to
+// older data.
 func (h *History) readsExcepted(r Reads, from, until int64) bool {
 	return slices.ContainsFunc(h.Exceptions, func(x Exception) bool {
 		return x.Node == r.Node && x.Reads && x.From <= until && from <= x.Until
 	})
 }
 
-// excepted returns 1 if the commit was made while an injected fault allowed its node to accept writes without
-// being primary. Otherwise it returns 0, so that callers can add up the results.
+// Some faults leave a node writable although it is not primary. excepted returns 1 if the commit was made on
+// such a node during the fault. Otherwise it returns 0, so that callers can add up the results.
 func (h *History) excepted(c Commit) int {
 	for _, x := range h.Exceptions {
 		if x.Writes && x.Node == c.Node && x.From <= c.Note.Done && c.Note.Done <= x.Until {

@@ -1,26 +1,27 @@
 // Package life applies a random sequence of ordinary operator actions to one cluster while applications write.
-// One such scenario run is called a life.
+// One run of such a sequence is called a "life".
 //
 //	seed ─▶ action ─▶ checks ─▶ action ─▶ checks ─▶ … ─▶ all replicas are equal
 //
-// After each action, the package checks that:
+// After each action, the package checks the following:
 //
-//   - writes succeed, and every running node is ready and reports an accurate status;
-//   - every commit that an earlier check found replicated is still on every running node, unless it was rolled
-//     back on purpose;
-//   - every other successful commit is on all running nodes, in quarantine, or in the files of a lost or
-//     stopped host, unless an action such as a rollback may have discarded it;
-//   - the archive, if there is one, restores the latest state and an earlier one (checked a third of the time);
-//   - no node keeps logging the same warning or error.
+//   - Writes succeed, and every running node is ready and reports an accurate status.
+//   - A commit that an earlier check found replicated is still on every running node. Only a deliberate
+//     rollback may remove it.
+//   - Every other successful commit can be found: on all running nodes, in quarantine, or on a lost or stopped
+//     host. Commits that an action may have discarded are exempt.
+//   - The archive, if there is one, restores the latest state and an earlier one. This is checked a third of
+//     the time.
+//   - No node keeps logging the same warning or error.
 //
 // If there is an archive, an "lsnode restore --follow" process also maintains a replica from it. The test
-// sometimes makes that process's reads hang or return outdated files. The replica must never understate its
-// lag, and must catch up whenever it can read the current archive.
+// sometimes makes the archive hang for that process, or shows the process an old state of the archive. The
+// replica must never understate its lag, and must catch up whenever it can read the current archive.
 //
-// A seed reproduces a life's plan, but not process scheduling. A life that fails is printed as text such as
-// "archive:switchover.3,kill.9", which can be shortened by hand and passed to the -life flag. The word before
-// the colon is the cluster configuration: "archive" with an archive, "bare" without one. The actions follow,
-// each with the seed for its own random choices.
+// A seed reproduces the sequence of actions, but not process scheduling. A failed sequence is printed as text
+// such as "archive:switchover.3,kill.9", which can be shortened by hand and passed to the -life flag. The word
+// before the colon is the cluster configuration: "archive" with an archive, "bare" without one. The actions
+// follow, each with the seed for its own random choices.
 //
 // Package chaos injects one kind of failure at a time under load. This package instead follows the manual's
 // procedures, and each action starts from the state that the previous ones left behind.
