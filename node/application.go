@@ -21,23 +21,24 @@ func (n *Node) RestartApp(ctx context.Context, req api.RestartApp, report func(a
 
 // recordHandover notes in the data directory that this node gave up the primary role in order to shut down.
 //
-// The shutdown may be for an upgrade of the application on this host. The note lets the restarted node become
-// primary again and run the upgrade's migration; see [once.Reclaimer].
+// The node may restart with a new database migration, and only the primary can run migrations. The note lets
+// the node take the role back; see [once.Reclaimer].
 func (n *Node) recordHandover() {
 	if err := once.RecordHandover(n.cfg.DataDir, n.cluster.ID(), n.cluster.State().Primary.Epoch); err != nil {
 		n.log.Warn("cannot record the handover; after the restart, lsnode once will not take the primary role back", "error", err)
 	}
 }
 
-// execOnceHost is the [once.Host] for "lsnode once" requests that come from the application that this node
-// supervises (--exec).
+// execOnceHost adapts the node to the [once.Host] interface. It serves the "lsnode once" requests of the node's
+// own application, which is started with --exec.
 type execOnceHost struct{ onceHost }
 
 // Term returns the epoch in which this node is primary, and a channel that is closed when the node loses that
 // role.
 //
-// The ok result is true if a task such as a migration may start now. That requires writable databases, and no
-// pending restart of the application for this epoch, which would interrupt the task.
+// The ok result is true if a task such as a migration may start now. The databases must be writable. If the
+// application is restarted after each promotion, that restart must also be over, or it would interrupt the
+// task.
 func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	epoch, over, ok = h.onceHost.Term()
 	return epoch, over, ok && h.app.CanWrite(epoch)

@@ -96,8 +96,8 @@ func TestTwoDestinations(t *testing.T) {
 	a.wantArchived(strings.Join(committed[:len(committed)-1], " "))
 }
 
-// A rotation of the cluster token waits for an unavailable archive destination. The rotation must update every
-// destination, or the cluster could not prove with its new token that it owns them.
+// Each archive destination stores a proof of ownership that is derived from the cluster token. A token rotation
+// must update all these proofs, so it waits for a destination that is unavailable.
 func TestRotationWaitsForAllDestinations(t *testing.T) {
 	t.Parallel()
 	a := newTestArchive(t)
@@ -132,7 +132,8 @@ func TestRotationWaitsForAllDestinations(t *testing.T) {
 }
 
 // A cluster that is restored from two archive destinations uses the newest data that it can read. Afterward,
-// both destinations must lock out the epochs from before the restore.
+// both destinations must record the same minimum epoch, which tells the old cluster's nodes to stop writing
+// there.
 //
 // The restore fails if the only readable destination is empty, or if a destination belongs to another cluster.
 func TestBootstrapFromDestinations(t *testing.T) {

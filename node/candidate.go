@@ -104,12 +104,12 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		// This node is the only voter, so no other node can have been primary. Whatever the application wrote
 		// while lsnode was down is therefore valid, and the file can stay writable.
 		//
-		// The condition above excludes the first promotion after "lsnode recover", because the node may have
-		// been a follower until then.
+		// That reasoning fails right after "lsnode recover", which can turn a follower into the only voter. The
+		// comparison with Recovered excludes that case.
 		return d.OpenIfExists(ctx)
 	}
-	// The database file may hold unlogged commits whose integrity cannot be verified. Keep them only as a last
-	// resort: if this node needs no commits from other nodes, and no reachable node has a replica.
+	// The database file may hold commits that are missing from the log and cannot be verified. Keep them only
+	// if this node is up to date and has the only reachable replica.
 	var noOtherReplica func(context.Context) bool
 	if haveTarget {
 		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
@@ -138,7 +138,7 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	return nil
 }
 
-// errBeyondRepair is the error of fetchTarget when it has no node to fetch or repair a database from.
+// errBeyondRepair means that fetchTarget has no source for a database's data.
 var errBeyondRepair = errors.New("the database file does not match its log, and none of the nodes that responded can repair it")
 
 // fetchTarget fetches the transactions that a database needs to reach the target position. It tries each voter
@@ -155,8 +155,9 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 			err = n.vote.Fetch(ctx, d, epoch, line, target, &repair)
 		case from != n.cluster.Self():
 			err = n.fetchFrom(ctx, d, epoch, line, target, from, &repair)
-			// If a node refuses to send the missing commits, return a SourceError, so that the cluster tries to
-			// make that node primary instead. A "busy" response does not count as a refusal.
+			// The other node has commits that this node needs, but may refuse to send them. A SourceError makes
+			// the cluster try to promote that node instead, which avoids the transfer. A "busy" response is not
+			// a refusal.
 			if refused := new(pull.RemoteError); errors.As(err, &refused) && !errors.Is(err, pull.ErrBusy) {
 				err = &cluster.SourceError{Node: from, Err: err}
 			}
@@ -195,9 +196,9 @@ func (n *Node) CaughtUp(id string) bool {
 		return false
 	}
 	if id == n.cluster.Self() {
-		// With at most two voting hosts, a membership change can leave this node as the only voter. It would
-		// then restart from its database files instead of its log, so MayBeSole first flushes those files to
-		// disk.
+		// In a cluster of at most two voting hosts, this node may become the only voter. An only voter recovers
+		// from a crash using its database files, not its log. The call to MayBeSole fsyncs those files in
+		// preparation.
 		return len(n.cluster.VotingHosts()) > 2 || n.confirmer.MayBeSole()
 	}
 	return n.heartbeats.CaughtUp(id)
@@ -218,8 +219,9 @@ func (n *Node) Expect(nodes []string) (release func()) {
 	return r.Barrier.Expect(r.Ctx, caughtUp)
 }
 
-// NoPromote implements [cluster.Data]. It returns true if Config.NoPromote is set, or if this node cannot
-// write to one of its disks and is not the only voter.
+// NoPromote implements [cluster.Data]. It reports whether this node declines to be primary. The node declines
+// if Config.NoPromote is set. Unless it is the only voter, it also declines while one of its disks is
+// unwritable.
 func (n *Node) NoPromote() bool {
 	return n.cfg.NoPromote || !n.cluster.SoleVoter() && n.disks.Err() != nil
 }

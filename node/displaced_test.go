@@ -125,8 +125,8 @@ func pageChanged(t *testing.T, w *trio) {
 		{"below the WAL", func(path, update string, one, two *dbtest.Application) {
 			one.Run(read) // this reader prevents any checkpoint
 			dbtest.SQLite(t, path, update)
-			// This reader stops the checkpoint below from going past the update. The updated page then ends up
-			// in both the database file and the WAL.
+			// Start a reader, so that the checkpoint below copies the updated page to the database file but no
+			// later commit. The WAL is then not reset, so it keeps its own copy of the page.
 			two.Run(read)
 			one.Run("COMMIT;")
 			one.Insert(0)

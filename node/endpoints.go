@@ -151,9 +151,10 @@ func (h *httpEndpoints) listenAnyPort() (err error) {
 	return err
 }
 
-// address returns the HTTP address to advertise. If the configured port is 0, it fills in the port that the
-// kernel chose. Call it before the HTTP server starts: the server takes over the listener, and address can then
-// no longer look up the port.
+// The address method returns the HTTP address to advertise. If the configured port is 0, it fills in the port
+// that the kernel chose.
+//
+// Call it before the HTTP server starts. The port is read from a listener that the server later takes over.
 func (h *httpEndpoints) address() string {
 	if h.anyPort == nil {
 		return h.Config.HTTP

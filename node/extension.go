@@ -12,14 +12,13 @@ import (
 )
 
 // Confirm implements [extension.Node]. It waits until the database's commits are durable on a quorum, and
-// returns a bookmark that identifies the last of them. The last argument is a timestamp taken before the
-// caller's commit.
+// returns a bookmark that identifies the last of them.
 //
-// Confirm fails if the database has been read-only since that timestamp, because a failover may have lost the
-// commit.
+// The begun parameter is a timestamp from before the caller's commit. Confirm fails if the database was
+// read-only at any later time, because a failover may have lost the commit.
 //
-// The exception is a switchover that is known to have put the commit on a quorum. The node remembers such a
-// switchover until it becomes primary again.
+// The exception is a switchover that is known to have put the commit on a quorum. This exception ends when the
+// node becomes primary again.
 func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
 	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A follower forwards a verify request to the primary if an authorized client asks for forwarding. It does not
-// forward a call to Client.Sync.
+// A follower forwards a verify request to the primary if an authorized client sets Client.Forward. That option
+// has no effect on a sync request, which the follower rejects.
 func followerForwards(t *testing.T, w *trio) {
 	w.waitStable()
 	primary := w.primary()

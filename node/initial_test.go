@@ -24,8 +24,8 @@ type founders struct {
 	nodes   []*Running
 }
 
-// startFounders starts one host for each given number, each with its own database file. Hosts with the number 1
-// get identical files. Any other number is inserted as an extra row, which makes that host's file differ.
+// startFounders starts one host per element of rows. Each host gets a copy of the same database file. If the
+// host's element is not 1, that value is inserted into its copy as an extra row, so that the files differ.
 func startFounders(t *testing.T, rows ...int) *founders {
 	if testing.Short() {
 		t.Skip("starts real nodes")

@@ -54,8 +54,8 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			return fmt.Errorf("register %s: %w", name, err)
 		}
 	}
-	// The operator named this file explicitly. If other hosts have different files for the same database, use
-	// this one as the database's initial content.
+	// Other hosts may have different files for the same database. The operator passed this file to "lsnode
+	// register", so prefer it as the database's initial content.
 	defer n.initial.Prefer(name)()
 	if err := n.registry.Register(name, path); err != nil {
 		return fmt.Errorf("register %s: %w", name, err)
@@ -83,7 +83,8 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 // reregister resumes replication of a database that was unregistered. Changes that applications made to the
 // file in the meantime count as new commits.
 //
-// Passing epoch 0 to AddDatabase keeps the database's history, so that existing replicas stay valid.
+// It passes epoch 0 to AddDatabase. A real epoch would declare that the database starts out empty, and so
+// invalidate the existing replicas.
 func (n *Node) reregister(ctx context.Context, name string) error {
 	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {

@@ -116,8 +116,8 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	w.awaitOnAll("the next row", "more", func(db api.Database) bool { return db.TXID > before })
 	w.wantEqualRows(paths)
 
-	// A new primary must refuse to register a database while the old primary has a writable copy, which
-	// applications may be using. Deleting that copy lets the registration succeed.
+	// Unregister the database, make the primary's file writable again, and switch over. Applications may be
+	// using that file, so the new primary must refuse to register the database until the file is deleted.
 	dbtest.Must(t, c.Unregister(ctx, "more", wait))
 	dbtest.Must(t, apply.Release(ctx, file))
 	_, err := c.Switchover(ctx, "", wait)
@@ -168,8 +168,8 @@ func reseedFollower(t *testing.T, w *trio) {
 	dbtest.SQLite(t, follower.path, "PRAGMA wal_checkpoint(PASSIVE)")
 	dbtest.Run(t, "python3", "-c", "import sys\nf=open(sys.argv[1],'r+b');f.seek(4096+4000);b=f.read(1);f.seek(4096+4000);f.write(bytes([b[0]^0x40]))", follower.path)
 	for range 2 { // the second reseed runs on an undamaged replica
-		// The repair counter may be above zero, because the node can repair the damage on its own. Read it
-		// before the reseed and check for an increase.
+		// Reseed forces a repair of the replica, so the repair counter must increase. The counter may not start
+		// at zero, because the node can also repair a replica on its own.
 		before := follower.metric(`lsnode_repairs_total{database="app"}`)
 		dbtest.Must(t, c.Reseed(t.Context(), follower.cfg.Name, 30*time.Second))
 		if got := follower.metric(`lsnode_repairs_total{database="app"}`); got <= before {

@@ -44,16 +44,17 @@ type Node struct {
 	shared     *dbfile.Shared
 
 	stopStarted atomic.Pointer[time.Time] // when shutdown started; nil before that
-	// reclaimed is set when this node, after a restart, asks to become primary again so that it can run a
-	// migration. The flag limits the node to one such request.
+	// The reclaimed flag is set once this process has asked for the primary role back, so that it asks only
+	// once. A former primary asks after a restart if its application has a new database migration, which only
+	// the primary can run.
 	reclaimed     atomic.Bool
 	promoteFailed chan struct{} // signaled when the promote hook has failed
 
 	stream   *replication.Link
 	follower *replication.Follower
 	roles    *role.Roles // the node's current role
-	// handedOver is true if this node last gave up the primary role in a switchover, and a quorum is known to
-	// have all its commits.
+	// handedOver is true if this node's most recent term as primary ended in a switchover, and a quorum is
+	// known to have all commits of that term.
 	handedOver atomic.Bool
 
 	dirty     *status.DirtySet

@@ -14,10 +14,10 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// "lsnode once" works when there are too many databases to record a position for each (state.MaxTaskDatabases).
-// A stray file in the database directory does not block the command.
-//
-// By the time a second host is told that the command is done, its replicas have the command's changes.
+// "lsnode once" runs a command, such as a migration, once per cluster. The test checks that:
+//   - It works with more than state.MaxTaskDatabases databases.
+//   - A stray file in the database directory does not block it.
+//   - A second host reports success only after its replicas have the command's changes.
 func TestOnceForManyTenants(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), AuditInterval: -1, Timing: "wan"}
@@ -94,7 +94,8 @@ func TestOnceForManyTenants(t *testing.T) {
 	}
 }
 
-// "lsnode once" can run a command that creates a configured database, and waits until that database is durable.
+// A database can be listed in the configuration before its file exists. A migration that runs under "lsnode
+// once" may create that file. "lsnode once" must then wait until the new database is durable.
 func TestOnceCreatesDatabase(t *testing.T) {
 	for _, databases := range [][]string{{"app"}, nil} {
 		dir := t.TempDir()

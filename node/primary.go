@@ -178,9 +178,9 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 	}
 }
 
-// registerRecreated resumes replication of an unregistered database if its file in the watched directory has
-// been deleted and then created again. If another node may still have a replica of the deleted file, it only
-// logs a warning.
+// registerRecreated resumes replication after "lsnode unregister" if the database's file is deleted from the
+// watched directory and then created again. If another node may still have a replica of the old file,
+// registerRecreated only logs a warning.
 //
 // Between calls, the vacant map remembers the names whose file has disappeared.
 func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
@@ -194,8 +194,8 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 		}
 		delete(vacant, name)
 		path, _ := n.registry.Lookup(name)
-		// Skip a file that carries the mark of "lsnode release". It is not a new database, but a former
-		// replica, probably moved away and back.
+		// "lsnode release" turns a replica into a standalone database and marks the file. Skip a marked file,
+		// because it is a former replica and not a new database.
 		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released {
 			continue
 		}
@@ -211,8 +211,9 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 	}
 }
 
-// errOldReplicas explains why a new file with the name of an unregistered database is not registered
-// automatically. Other nodes may still have replicas of the earlier database.
+// errOldReplicas explains why a new file is not replicated automatically. The file reuses the name of a
+// database that was removed with "lsnode unregister", and other nodes may still have replicas of that old
+// database.
 var errOldReplicas = errors.New("other nodes still have replicas of the old database, or do not respond")
 
 // endTerm makes all databases read-only at the end of this node's term as primary. It does nothing if this node

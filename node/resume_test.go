@@ -13,7 +13,8 @@ import (
 )
 
 // A database that is unregistered and registered again keeps its history, so that existing replicas remain
-// valid. The test restarts the node after each step, so that the history has to carry over into new epochs.
+// valid. The history must also survive a change of epoch, which the test causes by restarting the node after
+// each step.
 func TestRegisteredAgainContinuesLine(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -95,8 +95,8 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	close(stop)
 	<-stopped
 	undo()
-	// In this test, each upload to the archive waits for two more commits. The writer has stopped, so fake two
-	// commits to let a pending upload finish.
+	// To detect blocked writers, the test's slowStore holds each upload until the commit counter has grown by
+	// two. The writer has now stopped, so advance the counter to let a pending upload finish.
 	commits.Add(2)
 	dbtest.Must(t, err)
 	left, err := walstream.ParseTXID(back.From)

@@ -232,8 +232,8 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 			}()
 		}
 		peers, bootstrap := n.cluster.RejoinPeers(), false
-		// Make the databases read-only before rejoining the cluster. They may still be writable if this node
-		// used to be the only voter.
+		// Make the databases read-only before rejoining the cluster. A cluster's only voter leaves them
+		// writable when it stops, and this node may have been such a voter.
 		if peers != nil {
 			closing, cancel := context.WithTimeout(ctx, catalog.FenceWait)
 			if err := n.databases.Fence(closing); err != nil {
@@ -421,8 +421,8 @@ func (n *Node) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), catalog.FenceWait)
 	defer cancel()
 	fence := n.stopStarted.Load() != nil && !n.cluster.SoleVoter()
-	// Another node may have asked this one to read its database files, to see whether the hosts start with the
-	// same data. Cancel that work first, because closing the cluster waits for it.
+	// This node may be reading its database files so that another node can compare them with its own. Cancel
+	// the reading now, or cluster.Close would wait for it.
 	n.initial.Close()
 	if n.cluster != nil {
 		errs = append(errs, n.cluster.Close())

@@ -51,8 +51,9 @@ func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 	}
 }
 
-// A node that bootstraps with a supplied token logs that a cluster with the same token might already exist.
-// Without peers or an archive, the node cannot check. A node that generates its own token logs no such message.
+// If the user supplies a token, the user may have meant to join an existing cluster. A node without peers or an
+// archive cannot check for that cluster, so it logs a warning when it bootstraps. With a generated token, there
+// is no warning.
 func TestUncheckedBootstrapIsLogged(t *testing.T) {
 	t.Parallel()
 	for _, token := range []string{"", secure.NewToken().Reveal()} {

@@ -95,8 +95,9 @@ func TestChangesAreSent(t *testing.T) {
 	n1.waitFor("a new beginning", func() bool { return in.count(`"after":{"a":4713}`) == 2 && receiver(n1).Error == "" })
 }
 
-// A webhook receives a table's existing rows when a client requests a backfill. It receives them again after
-// the database is unregistered and registered again, this time preceded by a "begin" event.
+// A webhook receives a table's existing rows when a client requests a backfill. Unregistering and registering
+// the database sends the rows again. In that case, a "begin" event first tells the webhook to discard its old
+// data.
 func TestSinkGetsExistingRows(t *testing.T) {
 	t.Parallel()
 	in := &testWebhook{status: 200}

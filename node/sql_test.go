@@ -60,8 +60,8 @@ func TestSQLBookmarkCoversRead(t *testing.T) {
 		}
 		answered <- a
 	}()
-	// Opening the FIFO blocks until the SQL worker's startup script opens the other end. By then the node has
-	// received the query.
+	// Wait until the node has received the query. The query makes the node launch its SQL worker, whose startup
+	// script opens this FIFO for reading. OpenFile blocks until then.
 	f, err := os.OpenFile(gate, os.O_WRONLY, 0)
 	dbtest.Must(t, err)
 	defer f.Close()
@@ -73,8 +73,8 @@ func TestSQLBookmarkCoversRead(t *testing.T) {
 	}
 }
 
-// If a query inside a transaction streams its rows, SQLAnswer.Open must still identify the transaction. The
-// HTTP server needs that to roll the transaction back if the client's token is revoked.
+// The field SQLAnswer.Open identifies an open transaction. It must be set even if the response streams its
+// rows. The HTTP server uses the field to roll the transaction back if the client's token is revoked.
 func TestSQLCursorReportsOpenTransaction(t *testing.T) {
 	n, _ := startSQLPrimary(t, ":")
 	begun, err := n.SQL(t.Context(), api.SQLRequest{Database: "app", Write: true,

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// stepDownBudget limits how long a graceful shutdown tries to hand the primary role to another node. The
-	// final upload to the archive and the hooks derive their time limits from it too.
+	// stepDownBudget limits how long a graceful shutdown tries to hand the primary role to another node. It is
+	// also the basis of two other shutdown timeouts: for the final upload to the archive, and for the user's
+	// hook commands.
 	stepDownBudget = 8 * time.Second
 	// unreachableTimeout is how long a stopping primary tries to hand over its role if no other voter responds.
 	// It is short because all nodes may be stopping together.

@@ -64,16 +64,17 @@ func (n *Node) eventRole(r cluster.Role) string {
 	return string(r)
 }
 
-// checkEnoughReplicas returns an error if too few voters are reachable to store a commit on a quorum. This
-// check is for clusters with a witness, which keeps the primary's lease alive by voting but stores no data.
+// checkEnoughReplicas returns an error if too few voters are reachable to store a commit on a quorum. A voter
+// that already has the commit counts as reachable.
 //
-// A voter that already has the commit counts as reachable.
+// The check matters in a cluster with a witness, a voter that stores no data. Its vote can keep the primary in
+// its role even though no commit can reach a quorum.
 func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []string) error {
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
-		// Without a witness, the lease makes this check unnecessary: a primary that cannot reach a quorum soon
-		// loses its role.
+		// Every voter stores data, so there is no need to count reachable replicas. A primary that reaches too
+		// few of them cannot renew its lease, and soon loses its role.
 		return nil
 	}
 	var unreachable []string

@@ -136,8 +136,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Promoting a node that lacks a database does not discard the commits that other nodes hold for it. They are
-// discarded only if the new primary explicitly starts the database from scratch.
+// If a new primary lacks a database, that database's commits on other nodes stay valid. The commits are
+// discarded only if the primary uses AddDatabase to declare that the database starts out empty.
 func TestEmptyEndsNoLine(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), candidacy("n2"), promote(2, "n2", Position{}))
 	if _, ok := s.Line().Start("app", 2); ok || !s.Line().OnLine("app", pos(1, 9)) {

@@ -35,8 +35,8 @@ func TestDroppedBy(t *testing.T) {
 	}
 }
 
-// HasJoined is true only if all the named nodes became members at or after a cutoff time. A member that merely
-// reuses the name of a removed node does not count.
+// HasJoined is true only if all the named nodes joined at or after a cutoff time. It is false for a node that
+// "lsnode recover" removed, even if a different member now has the same name.
 func TestHasJoined(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
 	s := New()

@@ -50,15 +50,15 @@ func TestSegments(t *testing.T) {
 	if got := history().Segments("unknown"); got != nil {
 		t.Errorf("of an unknown database: %v", got)
 	}
-	// Segments must return the same ranges after the two oldest history entries are trimmed. The next entry
+	// Trimming the two oldest history entries must not change the ranges of surviving commits. The third entry
 	// still records where the oldest range ends.
 	trimmed := Line{Terms: history().Terms[2:]}
 	want = append(want[:2:2], Segment{Epoch: 1, To: 10, End: pos(1, 10)})
 	if got := trimmed.Segments("app"); !reflect.DeepEqual(got, want) {
 		t.Errorf("trimmed: got  %v\nwant %v", got, want)
 	}
-	// Add an epoch that starts at the zero position, which means an empty database. No commits from earlier
-	// epochs survive.
+	// Extend the history with an epoch in which the database starts out empty. All commits of earlier epochs
+	// must then count as discarded.
 	again := Line{Terms: append(history().Terms, term(8, Position{}))}
 	want = []Segment{{Epoch: 8, To: math.MaxUint64}}
 	if got := again.Segments("app"); !reflect.DeepEqual(got, want) {
@@ -135,9 +135,9 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// A primary's commits can reach a node before the Raft entry that records where the primary started. The node
-// must keep such commits if they come from the newest primary. If an older primary has no such entry, its
-// commits count as discarded.
+// Each new primary records its starting position in Raft, but its commits can reach a node before that record
+// does. The node must therefore keep the newest primary's commits even without the record. An older primary's
+// commits count as discarded if its record is missing.
 func TestNotBegunYet(t *testing.T) {
 	line := Line{Terms: append(history().Terms, Term{Epoch: 8, Node: "n3"})}
 	for _, log := range [][]Position{
@@ -157,8 +157,8 @@ func TestNotBegunYet(t *testing.T) {
 	}
 }
 
-// Cut truncates a log after a failover. It must keep every commit that survived, and must not leave a discarded
-// commit at the end. The test tries many logs of three commits each.
+// Cut truncates a log after a failover. The truncated log must be empty or end with a commit that survived the
+// failover, and no surviving commit may be cut off. The test tries many logs of three commits each.
 func TestCutIsOnLine(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

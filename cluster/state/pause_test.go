@@ -75,8 +75,8 @@ func TestUnregistered(t *testing.T) {
 	}
 }
 
-// A database's file name can be recorded in the cluster state even while the database is unregistered.
-// Recording the name does not register the database.
+// Recording a database's file name in the cluster state must not undo an earlier "lsnode unregister", which
+// stopped the database's replication.
 func TestFiles(t *testing.T) {
 	s := mustApply(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "app", File: "app.sqlite3"}})
 	s = mustApply(t, s, Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// A node that is already primary can still record the position at which it took over a database, with a
-// ResumeDatabase command. The previous primary's commits survive up to that position, and its later ones are
+// A promotion may leave a database's starting position unrecorded. The new primary can record it later with a
+// ResumeDatabase command. The previous primary's commits survive up to that position, and the rest are
 // discarded.
 func TestResumeKeepsEarlierEpochsOnLine(t *testing.T) {
 	resume := func(epoch uint64, from Position) Command {

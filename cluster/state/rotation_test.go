@@ -133,10 +133,11 @@ func TestRotationRefuses(t *testing.T) {
 	}
 }
 
-// "lsnode recover" cancels a token rotation that is still in its first phase, and lets any other rotation
-// continue.
+// "lsnode recover" cancels a token rotation if the nodes are still learning to accept the new token. A more
+// advanced rotation continues.
 //
-// It also raises Tokens.Serial by a large step, so that returning nodes do not ignore the result as outdated.
+// Nodes ignore a token state whose serial number is outdated. Recovery therefore raises that number by a large
+// step.
 func TestRotationRecovered(t *testing.T) {
 	begun := mustApply(t, cluster(t), beginTo("A", "B"))
 	used := mustApply(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)

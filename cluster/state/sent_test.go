@@ -43,9 +43,11 @@ func TestSent(t *testing.T) {
 	}
 }
 
-// The cluster state stores at most MaxSent cursors, each of which records how far a sink has read a database's
-// row changes. When there are more, it drops the cursors of sinks that are no longer configured. If too many
-// remain, the update is rejected.
+// The cluster state stores at most MaxSent cursors. A cursor records how far a sink, such as a webhook, has
+// received a database's row changes.
+//
+// Saving too many cursors evicts those of sinks that are no longer configured. If that is not enough, the save
+// fails.
 func TestSentIsBounded(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}))
 	cursors := map[string]string{}
@@ -67,8 +69,9 @@ func TestSentIsBounded(t *testing.T) {
 	}
 }
 
-// By default, a new consumer of row changes skips a database's existing rows. An old consumer must not be
-// mistaken for a new one, even after its saved progress is deleted or the cluster is restored from the archive.
+// A sink receives a database's row changes. By default, a new sink skips the existing rows, so an old sink
+// would miss data if it were mistaken for a new one. Neither deleting its cursor nor restoring the cluster from
+// the archive may cause that mistake.
 func TestIsNewSink(t *testing.T) {
 	s := &State{Databases: []string{"app"}, Primary: Primary{Epoch: 1}, History: []Term{{Epoch: 1}}}
 	if err := s.recordSent(*sentIn(1, map[string]string{"crm/app": "a"}, "crm").Sent); err != nil {

@@ -25,11 +25,11 @@ const (
 	TimingSetting TimingCause = "setting"
 )
 
-// TimingChange is a Raft command that changes the cluster's timing level, which sets the lease duration. Older
-// binaries exit on reading it.
+// TimingChange is a Raft command that changes the cluster's timing level. The level sets the lease duration.
+// Older binaries exit on reading this command.
 //
-// Its sequence number must be one higher than that of the previous change. A node that has missed a change thus
-// cannot overwrite it.
+// Changes are numbered in Seq, and a change is rejected unless it has the next number. This keeps a node with
+// outdated state from overwriting a newer change.
 type TimingChange struct {
 	Seq   uint64      `json:"seq"` // sequence number of this timing change, starting at 1
 	Level lease.Level `json:"level"`
@@ -43,8 +43,8 @@ type TimingChange struct {
 	At     time.Time   `json:"at"`
 }
 
-// Timing returns the newest change of the timing level, which sets the lease duration. It returns false if the
-// state records no change.
+// The Timing method returns the most recent [TimingChange], which determines the cluster's lease duration. It
+// returns false if the state records no such change.
 func (s *State) Timing() (TimingChange, bool) {
 	if len(s.TimingChanges) == 0 {
 		return TimingChange{}, false

@@ -2,12 +2,12 @@ package state
 
 import "slices"
 
-// The Caught function returns how many voters must have all acknowledged commits before a new set of voters may
-// take effect. With that many, every quorum includes an up-to-date node. The first argument counts all voters,
-// including witnesses.
+// The Caught function returns how many voters must be up to date before a new set of voters may take effect.
+// With that many, every quorum includes an up-to-date node. The count of voters passed in includes the
+// witnesses.
 //
-// The result can be less than a majority, so do not use it to acknowledge commits. A commit must be on a
-// majority of all voters to survive later changes of voters.
+// Do not use the result to acknowledge commits. It can be less than a majority, and a commit needs a majority
+// to survive later changes of voters.
 func Caught(voters, witnesses int) int {
 	if witnesses == 0 {
 		return voters/2 + 1

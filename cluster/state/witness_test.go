@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// Caught returns how many voters must be up to date so that every majority includes at least one of them. The
-// test verifies this by brute force for up to seven voters. With witnesses, it also checks that the number is
-// minimal.
+// The function Caught computes how many voters must be up to date so that every majority includes at least one
+// of them. The test verifies the result by brute force for up to seven voters.
 func TestCaughtMeetsEveryMajority(t *testing.T) {
 	for voters := 1; voters <= 7; voters++ {
 		for witnesses := 0; witnesses < voters; witnesses++ {

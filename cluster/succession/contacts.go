@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// TermEnd describes how a primary's term ended. The primary or its guard process sends it to the voters once
-// the databases are closed to writers.
+// TermEnd describes how a primary's term ended. The primary sends it to the voters after making its databases
+// read-only. If the primary crashes or hangs, a separate process on its host, the guard, sends it instead.
 type TermEnd struct {
 	Reason state.Cause   `json:"reason,omitempty"`
 	Held   time.Duration `json:"held,omitempty"` // in a switchover, how long the primary has already blocked writers
@@ -28,16 +28,16 @@ type receivedTermEnd struct {
 //
 // When this node is about to become primary, it uses that information to:
 //   - describe the outage in the failover history
-//   - learn whether the previous primary chose it in a switchover
-//   - decide whether to wait for the previous primary to report its database positions
+//   - learn whether the previous primary chose this node in a switchover
+//   - decide whether to wait for the previous primary, which may have commits that the other nodes lack
 type Contacts struct {
 	mu    sync.Mutex
 	heard map[string]time.Time // time of the last contact, by node ID; guarded by mu
 	// termEnds holds the latest "writes have stopped" message from each former primary, by node ID. Guarded by
 	// mu.
 	termEnds map[string]receivedTermEnd
-	// The followed field is the epoch of the newest primary to which this node has granted a lease renewal.
-	// Grants to a mere candidate do not count. Guarded by mu.
+	// The followed field is the epoch of the newest primary whose lease this node has renewed. A node also
+	// requests a lease before its promotion is complete, but those requests do not count. Guarded by mu.
 	followed uint64
 }
 
@@ -57,7 +57,8 @@ func (c *Contacts) Hear(node string, at time.Time) {
 func (c *Contacts) Leave(node string, epoch uint64, f TermEnd, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// A former primary and its guard process may both report the end of the same epoch. Keep the first report.
+	// The end of an epoch may be reported twice: by the former primary, and by the guard process that monitors
+	// it. Keep the first report.
 	if w := c.termEnds[node]; w.epoch < epoch {
 		c.termEnds[node] = receivedTermEnd{TermEnd: f, epoch: epoch, at: at}
 	}
@@ -71,10 +72,10 @@ func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	return was.Node != "" && termEnd.epoch == was.Epoch && termEnd.Heir == node
 }
 
-// The Before method returns a partial failover record, which describes how the previous primary's term ended.
+// The Before method returns a partial failover record f, which describes how the previous primary's term ended.
 //
-// It also returns when that primary stopped accepting writes, or zero if unknown. Unlike the times in the
-// record, this one has a monotonic clock reading.
+// The second result is the time at which that primary stopped accepting writes, or zero if unknown. This result
+// has a monotonic clock reading, which the times in f lack.
 func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, stopped time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,15 +85,15 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 		f.Cause = state.CauseStart
 		return f, stopped
 	case was.Node == self:
-		// This node was the previous primary, so the "last contact" is the moment at which it stepped down. A
-		// restart loses that time, leaving it zero.
+		// This node was itself the previous primary, so f.Contact is the time at which it stepped down. That
+		// time is kept only in memory, and is zero if the process has restarted since.
 		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard)
 		return f, stopped
 	case termEnd.epoch == was.Epoch:
 		f.Cause, f.Fenced = cmp.Or(termEnd.Reason, state.CauseFenced), state.Wall(termEnd.at)
 		stopped = heard
-		// In a switchover, the old primary blocks writers some time before it steps down. Include that time in
-		// the write outage.
+		// In a switchover, the old primary blocks writers for some time before it steps down. Report the start
+		// of that blocking as the time at which writes stopped.
 		if termEnd.Held > 0 {
 			stopped = termEnd.at.Add(-termEnd.Held)
 		}
@@ -111,16 +112,16 @@ func (c *Contacts) Last(node string) time.Time {
 	return c.heard[node]
 }
 
-// Follow records that this node has granted a lease renewal to the primary p. Call it only after p's promotion
-// is complete.
+// Follow records that this node has renewed the lease of the primary p, so that [Contacts.Followed] can report
+// it. Do not call Follow for a node whose promotion is not yet complete.
 func (c *Contacts) Follow(p state.Primary) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.followed = max(c.followed, p.Epoch)
 }
 
-// Followed reports whether this process has granted a lease renewal to the primary p, or to a later primary.
-// Grants to a mere candidate do not count.
+// The Followed method reports whether this process has renewed the lease of the primary p or of a later
+// primary. A node also requests a lease before its promotion is complete, but those requests do not count.
 func (c *Contacts) Followed(p state.Primary) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -42,8 +42,8 @@ func TestContacts(t *testing.T) {
 	}
 }
 
-// A node counts as the chosen successor only if a switchover named it. The switchover must also match the
-// previous primary's ID and epoch.
+// In a switchover, the old primary sends a notice that names its successor. Chosen is true only for that
+// successor, and only if it is called with the sender's ID and epoch.
 func TestChosen(t *testing.T) {
 	c := NewContacts()
 	c.Leave("a", 4, TermEnd{Reason: state.CauseSwitchover, Heir: "b"}, time.Now())

@@ -10,11 +10,12 @@ const (
 	// methodQuiet is the RPC that asks a voter how long the primary has been silent. The response also says how
 	// suitable that voter is as the next primary.
 	methodQuiet = "cluster.quiet"
-	// methodCampaign is the RPC that asks a voter to start an election. When a primary dies, the guard process
-	// on its host sends this request.
+	// methodCampaign is the RPC that asks a voter to start an election. The sender is the guard, a separate
+	// process that monitors the primary and notices when it dies.
 	methodCampaign = "cluster.campaign"
-	// MethodFenced notifies a voter that nothing can be written in an epoch any more. The sender is the epoch's
-	// former primary or candidate, or that node's guard process.
+	// MethodFenced is the RPC that notifies a voter that writes in an epoch have stopped permanently. The
+	// sender is the node that was primary, or about to become primary, in that epoch. If that node crashes or
+	// hangs, its monitoring process, the guard, sends the notice.
 	MethodFenced = "cluster.fenced"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Peer is a voter's ID and address. A node's guard process uses it to contact that voter if the node dies or
-// hangs.
+// Peer is a voter's ID and address. If the primary dies or hangs, its monitoring process, the guard, uses these
+// addresses to ask the voters for an election.
 type Peer struct {
 	ID      string `json:"id"`
 	Address string `json:"address"` // HOST:PORT

@@ -69,8 +69,9 @@ type Config struct {
 // Archive gives access to the archive voter, a record in the archive that provides the third vote in a cluster
 // of two hosts.
 type Archive interface {
-	// Quiet returns true if the archive shows no sign that the other host is primary or is being elected. The
-	// ID names the archive voter, whose record the two hosts share. Quiet must return quickly.
+	// Quiet returns true if the other host of a two-host cluster does not appear to be primary or a candidate.
+	// It judges by a voting record that both hosts share in the archive's object store. The id parameter
+	// selects that record. Quiet must return quickly.
 	Quiet(ctx context.Context, id string) bool
 }
 
@@ -129,8 +130,8 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; {
 		length, primary, term := s.renewals.since()
 		leader := s.member.Leader()
-		// Do not disturb a newly elected Raft leader, which may not have had time to become primary and renew
-		// its lease. If it fails, Raft's own timeouts start another election.
+		// Do not start another election if Raft has just elected a leader. That leader may still be on its way
+		// to becoming primary. If it fails, Raft's own timeouts start an election.
 		busy := leader != "" && (leader != primary || s.member.Raft.Status().Term != term ||
 			s.member.State().Candidate == leader)
 		if length < s.renewals.limit() || busy || !s.member.IsVoter(s.member.Self()) {
@@ -156,11 +157,11 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	}
 }
 
-// pollVoters asks the other voters whether the primary's lease has expired. It returns a zero duration if a
-// quorum says so, and otherwise the delay until the next poll.
+// pollVoters asks the other voters whether the primary's lease has expired. If a quorum says so, the returned
+// duration is zero. Otherwise it is the delay until the next poll.
 //
-// Voters then take turns at starting an election, best candidate first. The integer result is this node's turn:
-// 0 is first, and -1 is never.
+// Voters take turns at starting an election, best candidate first. The returned rank is this node's turn: 0 is
+// first, and -1 is never.
 func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()
@@ -188,9 +189,9 @@ func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, 
 	return s.evaluateResponses(voters, answers)
 }
 
-// pollArchive answers the question "has the primary's lease expired?" on behalf of the archive voter, the third
-// voter of a two-host cluster. That voter is only a record in the archive, so this node reads the record and
-// decides.
+// pollArchive responds to a poll on behalf of the archive voter, the tiebreaker of a two-host cluster. That
+// voter is a record in an object store and cannot respond itself. This node therefore reads the record to
+// decide whether the primary's lease has expired.
 func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	answer := quietResponse{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {
@@ -199,11 +200,11 @@ func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	return answer
 }
 
-// evaluateResponses combines the voters' reports of how long the primary has been silent. A voter that did not
-// respond has a zero report.
+// evaluateResponses computes how long it will take until a quorum considers the primary's lease expired. A
+// voter that did not respond has a zero entry in answers.
 //
-// It returns this node's turn to start an election: 0 is first, and -1 is never. It also returns how long it
-// will take until a quorum considers the lease expired.
+// Voters take turns at starting an election. The returned rank is this node's turn: 0 is first, and -1 is
+// never.
 func (s *Succession) evaluateResponses(voters []string, answers []quietResponse) (rank int, wait time.Duration) {
 	self := slices.Index(voters, s.member.Self())
 	if self < 0 {
@@ -235,8 +236,8 @@ func (s *Succession) Fitness() Fitness {
 	}
 }
 
-// campaign immediately starts an election to replace the primary with the given ID. If Raft already has a new
-// leader, it reports success without an election.
+// campaign immediately starts an election. The from parameter is the ID of the old primary. If another node is
+// already the Raft leader, campaign skips the election but still returns true.
 func (s *Succession) campaign(ctx context.Context, from string) (began bool, err error) {
 	if leader := s.member.Leader(); leader != "" && leader != from {
 		return true, nil

@@ -27,8 +27,8 @@ var allowedCallers = map[string][]string{
 	"apply.CreateWith":            {"node/internal/database", "archive/livecopy"},
 	"apply.CreatePlaceholder":     {"node/internal/database/dbfile"},
 	"apply.CreatePlaceholderLike": {"node/internal/database/dbfile", "archive/livecopy"},
-	// Package catalog is allowed because it must remove its empty placeholder databases when a node fails to
-	// join a cluster.
+	// A node creates empty placeholder files at the paths of its future replicas. Package catalog calls this
+	// function to remove them if the node fails to join a cluster.
 	"apply.RemovePlaceholder": {"node/internal/database/dbfile", "node/internal/database/catalog"},
 	"apply.Release":           {"node/cli", "archive/livecopy"},
 }

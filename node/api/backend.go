@@ -125,10 +125,10 @@ type Synced struct {
 	// Archived is true if the request asked to wait for the archive, and the archive now contains the synced
 	// commits.
 	Archived bool `json:"archived,omitempty"`
-	// OpenMS is how long the database has been writable on this node, in milliseconds. Commits made before that
-	// period may have been lost in a failover.
+	// OpenMS is the time since this node last made the database writable, in milliseconds. A failover may have
+	// lost commits that are older than that.
 	//
-	// It is 0 if the node has not had to make the database writable since it started.
+	// OpenMS is 0 if the database has been writable ever since the node started.
 	OpenMS int64 `json:"open_ms,omitempty"`
 }
 

@@ -181,8 +181,8 @@ func TestTLS(t *testing.T) {
 	checkError(t, "another name", elsewhere.remote(t, ca.file, "", ""), "cannot validate certificate for 127.0.0.1")
 	checkError(t, "local, another name", elsewhere.local(t), "")
 
-	// Simulate an impostor: point the second server's local client at the first server. Both certificates come
-	// from the same CA, but their public keys differ.
+	// A local client must reject a server whose public key differs from the recorded one, even if the same CA
+	// signed the certificate. Record one server's address together with the other server's key.
 	if err := WriteEndpoint(elsewhere.dataDir, Endpoint{Address: s.address, Pin: elsewhere.cert.Pin()}); err != nil {
 		t.Fatal(err)
 	}
@@ -331,8 +331,9 @@ func TestParseURL(t *testing.T) {
 	}
 }
 
-// A client on the node's host sends the cluster token with a status request only if the node's data directory
-// says that reads require a token.
+// A client on the node's host must not send the cluster token needlessly, because another process may have
+// taken over the node's port. Status requests carry the token only if the node's endpoint file marks reads as
+// protected.
 func TestLocalClientKeepsTheToken(t *testing.T) {
 	dir := t.TempDir()
 	mustWriteFile(t, filepath.Join(dir, TokenFile), []byte(testToken))

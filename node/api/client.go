@@ -26,8 +26,8 @@ type Client struct {
 	// HTTP is the client that sends the requests. If it is nil, requests use the TLS field, no proxy, and no
 	// timeout other than their context's.
 	HTTP *http.Client
-	// Reserve is an optional source of a token, consulted when a request without a token is rejected. This
-	// avoids sending a secret needlessly. It returns "" if there is no token.
+	// The optional Reserve callback returns a fallback token, or "" if there is none. A client without a token
+	// sends the fallback token only after a request is rejected, so the secret is not sent needlessly.
 	Reserve func() string
 	// TokenFile, if set, names a file whose token is used instead of Token. The file is read for every request,
 	// so the client can retry rejected requests and resume streams after a token rotation. Token is used if the
@@ -44,8 +44,8 @@ type Client struct {
 type Error struct {
 	Code    int    // HTTP status
 	Message string // description of the failure, usually in the node's words
-	// Unmade lists the databases that no application has created yet. It is set only if they are the sole
-	// reason why the node is not ready.
+	// The Unmade field explains a "not ready" error: it lists the databases that no application has created
+	// yet. It is empty if the node has any other reason for not being ready.
 	Unmade []string
 }
 
@@ -127,8 +127,8 @@ func (c *Client) SQL(ctx context.Context, db string, pipeline []byte, waits stri
 		request{method: http.MethodPost, path: "/db/" + url.PathEscape(db) + "/v3/pipeline", body: pipeline, header: h})
 }
 
-// Switchover transfers the primary role to the named node, or to the best candidate if the name is empty.
-// It returns once the new primary accepts writes.
+// Switchover transfers the primary role to the named node, or to the best candidate if the name is empty. It
+// returns once the new primary is promoted, which may be before that node accepts writes.
 func (c *Client) Switchover(ctx context.Context, to string, timeout time.Duration) (Switched, error) {
 	query := timeoutQuery(timeout)
 	if to != "" {

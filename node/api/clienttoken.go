@@ -19,8 +19,8 @@ func (c *Client) token() string {
 	return c.Token
 }
 
-// newestToken returns the token with which to retry a rejected request. If the client has no token configured,
-// newestToken asks the optional Reserve callback for one.
+// newestToken returns the token with which to retry a rejected request. It rereads Client.TokenFile, because
+// the token may have been rotated. It falls back to Client.Token, and then to the Client.Reserve callback.
 func (c *Client) newestToken() string {
 	if token := c.token(); token != "" || c.Reserve == nil {
 		return token

@@ -118,8 +118,8 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 		for _, e := range all {
 			since = max(since, e.ID)
 			if gap && e.ID != 0 {
-				// Resume from the first available event. Its ID can be lower than the requested one, if the
-				// client asked for an ID that does not exist yet.
+				// After a gap, resume from the first available event. This can lower the cursor, because a
+				// client may request an ID that the log has not assigned yet.
 				since, gap = e.ID, false
 			}
 			if o.write(e) != nil {
@@ -127,8 +127,8 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 			}
 		}
 		if gap {
-			// The client's event ID is invalid, and the log is empty. Reset the ID so that no future event is
-			// skipped.
+			// The client asked for events after an ID that the log cannot resume from, and the log is empty.
+			// Reset the cursor, or future events with lower IDs could be skipped.
 			since = 0
 		}
 		if o.flush() != nil {

@@ -206,8 +206,8 @@ func TestEventAfterGapInEmptyLog(t *testing.T) {
 		log, w := eventLog(t, 0), httptest.NewRecorder()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		// Add an event just after the server has read the empty log. The server checks its context at that
-		// moment, and the test's context then calls this function.
+		// This function adds an event just after the server has read the empty log. The server calls ctx.Err at
+		// that moment, and checkedContext runs the function from its Err method.
 		add := sync.OnceFunc(func() { log.Add(events.Event{Type: events.Role, Reason: "late"}) })
 		(&eventWriter{eventStream: newEventStream(w)}).follow(checkedContext{ctx, add}, log, 99)
 		if !strings.Contains(w.Body.String(), "late") {

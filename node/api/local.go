@@ -41,9 +41,11 @@ func LocalClient(dataDir string) (*Client, error) {
 	return c, nil
 }
 
-// tokenForReads returns the cluster token if the endpoint recorded in the data directory requires a token
-// for reading status. Otherwise, or on an error, it returns "". Clients avoid sending the token needlessly,
-// because the node may have died and another process may now listen on its port.
+// tokenForReads returns the cluster token if the local node requires a token for reading status. Otherwise, or
+// on an error, it returns "".
+//
+// Sending the token needlessly is a risk: the node may have died, and another process may now listen on its
+// port.
 func tokenForReads(dataDir string) string {
 	e, err := ReadEndpoint(dataDir)
 	if err != nil || !e.Closed {

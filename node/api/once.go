@@ -40,8 +40,9 @@ const (
 	OnceFailed = "failed"
 )
 
-// OnceStep is one message that the node streams to a client that wants to run a command once per cluster. Any
-// step other than OnceWaiting and OnceRun ends the stream.
+// OnceStep is one instruction from the node to an "lsnode once" client, such as to wait or to run its
+// migration. The node sends these instructions as a stream. The stream continues after OnceWaiting and OnceRun,
+// and ends after any other instruction.
 type OnceStep struct {
 	Step    string `json:"step"`
 	Text    string `json:"text,omitempty"`    // human-readable description
@@ -114,8 +115,9 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // the loop below waits for this goroutine
 		ended <- runner.Once(ctx, req, func(step OnceStep) error {
-			// Revoking the client's token must not abort a running migration, so stop checking the token once
-			// the client is told to run its command. The client still needs a valid token to report the result.
+			// OnceRun tells the client to start its command, such as a migration. Revoking the client's token
+			// must not abort that command, so stop checking the token from here on. The client still needs a
+			// valid token to report the result.
 			if step.Step == OnceRun && !exempt(ctx) {
 				return ErrRevoked
 			}
@@ -188,12 +190,11 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 // Once asks the node whether this client should run a command, such as a migration, that must run only once in
 // the cluster. The callback receives the node's instructions, such as to wait or to run the command.
 //
-// The result is nil after the instruction OnceDone, OnceFailed or OnceStop. It is io.EOF if the node closes the
-// stream without such an instruction. That is normal after this client has reported its outcome with
-// [Client.EndOnce], but io.EOF alone does not prove success.
-//
-// An error from the callback or the connection also ends the call, and so do 30 seconds of silence from the
-// node.
+// The call ends in one of these ways:
+//   - The node sends OnceDone, OnceFailed or OnceStop. The result is nil.
+//   - The node closes the stream. The result is io.EOF, which is normal after [Client.EndOnce] but does not
+//     prove success.
+//   - The callback or the connection fails, or the node is silent for 30 seconds. The result is an error.
 func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

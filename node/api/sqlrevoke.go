@@ -38,8 +38,8 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 	if resp.Rows == nil {
 		return resp, func() { cancel(nil) }, err
 	}
-	// The streaming of result rows commits nothing, so it needs no grace period. Stop it as soon as the token
-	// is revoked.
+	// If the client's token is revoked, stop streaming the rows immediately. A running statement gets a grace
+	// period so that it can commit, but streaming rows commits nothing.
 	release = s.cfg.Access.watch(valid, func() { cancel(ErrRevoked) })
 	resp.Rows = cancellableRows{resp.Rows, ctx}
 	return resp, func() {
@@ -50,13 +50,13 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 
 // watchTransaction arranges for an open SQL transaction to be rolled back if the client's token is revoked.
 //
-// The rollback identifies the transaction by its baton, a single-use handle. The client can prevent the
-// rollback by continuing the transaction with a valid token, through any node. Doing so replaces the baton, so
-// the rollback no longer finds the transaction.
+// A client that switches to a new, valid token in time may continue the transaction through any node.
+// Continuing replaces the transaction's single-use handle, the baton. The rollback uses the old baton, and so
+// has no effect.
 func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() bool) {
 	baton := resp.Open
-	// Keep only the fields that a later rollback needs. It must name the same database and write permission as
-	// the request that opened the transaction.
+	// Keep only the fields that are needed to roll the transaction back later. The rollback request must have
+	// the same Database and Write values as the original request.
 	q = SQLRequest{Database: q.Database, Write: q.Write}
 	release := s.cfg.Access.watch(valid, func() {
 		time.AfterFunc(s.transactionGrace, func() { s.rollBack(q, baton) })

@@ -112,9 +112,10 @@ func (c *statementsResponse) batchField(key string) error {
 	return c.in.skip()
 }
 
-// stepResult appends the result of one successful SQL statement to the JSON response. It writes nothing for a
-// failed or skipped statement. Those always come last in a batch, and their entries are written when the
-// response is completed.
+// stepResult appends the result of one successful SQL statement to the JSON response.
+//
+// It writes nothing for a failed or skipped statement. A failure skips the rest of the batch, so the entries
+// for such statements can be added at the end of the response.
 func (c *statementsResponse) stepResult() error {
 	fields := 0
 	start := func(name string) {

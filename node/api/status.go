@@ -253,8 +253,8 @@ const (
 	// VoteUnneeded means that the archive's object store is configured to break ties between two hosts, but is
 	// not used for that. The cluster has three or more voting hosts and needs no tiebreaker.
 	VoteUnneeded VoteState = "unneeded"
-	// VoteReady means that the archive is the third voter of a two-host cluster, and that this node is not
-	// currently relying on its vote.
+	// VoteReady means that the archive's object store is available as the tiebreaking voter of a two-host
+	// cluster. This node does not need that vote at the moment.
 	VoteReady VoteState = "ready"
 	// VoteNeeded means that the primary of a two-host cluster is using the archive as a third voter to keep its
 	// quorum. Typically the second host is down. Only the primary reports this state.
@@ -281,9 +281,11 @@ type ArchivePlace struct {
 
 // ArchiveDatabase is the archiving progress of one database.
 type ArchiveDatabase struct {
-	Name  string `json:"name"`
-	TXID  string `json:"txid"`
-	At    string `json:"at"` // time of the newest archived commit, RFC 3339
+	Name string `json:"name"`
+	TXID string `json:"txid"`
+	// The At field is the time of the newest archived commit in RFC 3339 format, or "" if unknown. A standby,
+	// which replicates from the archive, reports the time of the last commit that it has applied.
+	At    string `json:"at"`
 	Error string `json:"error"`
 	// Backlog is the number of known commits that are not yet archived. BacklogBytes is their size in the log,
 	// and BacklogSeconds the age of the oldest; these two are set on the primary only.
@@ -308,8 +310,8 @@ func (s Status) normalised() Status {
 	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
 	s.Archive.Databases = orEmpty(s.Archive.Databases)
 	for i, p := range s.Archive.Places {
-		// Do not assign unconditionally. A status that is already normalized may share its Places slice with
-		// other goroutines, and must then only be read.
+		// Write to the Places slice only if there is a nil list to replace. A status that has been through this
+		// method before may share the slice with other goroutines, so a needless write would be a data race.
 		if p.Databases == nil {
 			s.Archive.Places[i].Databases = []ArchiveDatabase{}
 		}

@@ -61,8 +61,8 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 			return synced, err
 		}
 		if attemptStart.Add(-writableFor - time.Millisecond).After(start) {
-			// The database was certainly read-only at some point during this call. A failover may have lost the
-			// caller's commits then, so retrying is pointless.
+			// The database became writable only after this call began. A failover may therefore have lost the
+			// caller's commits, and another sync request cannot rule that out.
 			break
 		}
 	}
@@ -70,8 +70,9 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 		Message: "the database has been read-only in the meantime, so earlier commits may be lost"}
 }
 
-// maxSyncAttempts limits how many requests one call to Sync sends. Sync repeats its request if the response was
-// too slow to prove that no failover happened during the call.
+// maxSyncAttempts limits how many requests one call to Sync sends. To rule out a failover, the database must
+// have been writable since before the call. A delayed response can make that comparison inconclusive, so Sync
+// asks again.
 const maxSyncAttempts = 10
 
 // sync sends one sync request on behalf of a batch of concurrent Sync calls. If the existing connection

@@ -228,8 +228,8 @@ func TestSyncLineIsBounded(t *testing.T) {
 	}
 }
 
-// Sync must not mistake a slow response for a failover. In this test, the first response is too slow to prove
-// that the node was primary throughout the call. Sync must ask again and succeed.
+// Sync rules out a failover by checking that the database has been writable for longer than the call took. A
+// delayed response can fail that check even without a failover. Sync must then ask again and succeed.
 func TestSyncerAnsweredLate(t *testing.T) {
 	b, late := new(fakeBackend), true
 	opened := time.Now()

@@ -57,8 +57,8 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 
 // SetMissedRecovery records that "lsnode recover" rebuilt the cluster on another host, without this node.
 //
-// That host looks like a dead voter from here, so the status advises the operator to restore contact with it
-// instead of removing it.
+// The recovered host looks like a dead voter to this node, but it must not be removed. The status therefore
+// advises the operator to make that host reachable, so that this node can join it.
 func (s *Status) SetMissedRecovery() {
 	s.MissedRecovery, s.Awaits, s.Voters.MayFail = true, "", 0
 	s.Voters.Note = "the cluster was recovered without this node, and the recovered host is unreachable: start that " +

@@ -59,8 +59,8 @@ func TestFullVoterIsNoted(t *testing.T) {
 	}
 }
 
-// The status of a node that missed an "lsnode recover" must not suggest removing an unreachable voter. That
-// voter may be running the recovered cluster.
+// "lsnode recover" can rebuild the cluster on one voter while this node is cut off. This node's status must
+// then not advise removing the unreachable voter, which may be running the rebuilt cluster.
 func TestMissedRecoveryReplacesAdvice(t *testing.T) {
 	s := Status{Awaits: "n3", Voters: CountVoters(makeNodes("vvx"), nil)}
 	s.SetMissedRecovery()

@@ -46,8 +46,8 @@ func (e *Ended) Error() string {
 	return fmt.Sprintf("the application exited with status %d", e.Status)
 }
 
-// Life is the desired state of the application: whether it should run, and for which epoch. Changing from one
-// running Life to another restarts the application. The zero value means that the application should not run.
+// A Life value describes whether the application should run. The zero value means that it should not. A Life
+// can also name the epoch in which this node became primary, so that each promotion restarts the application.
 type Life struct {
 	Runs bool
 	// Epoch is the epoch in which this node is primary, or 0 if the application is not started for a particular
@@ -86,8 +86,8 @@ func New(config Config) *Child {
 // starts, restarts or stops the application to match. Want does not block.
 func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 
-// Lives returns the value passed to [Child.Want] that caused the running application to start. It returns the
-// zero value if the application is not running, or if Want or Restart has asked it to stop.
+// The Lives method returns the [Life] value with which the running application was started. It returns the zero
+// value if the application is not running, or if [Child.Want] or [Child.Restart] has asked it to stop.
 func (c *Child) Lives() Life {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -204,8 +204,8 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		output = new(tail)
 	}
 	c.set(func() { c.state.output = output })
-	// The caller restarts a failed application if a deploy is in progress. A deploy can begin at any time, so
-	// check for one only after the process has exited.
+	// Tell the caller whether a deploy is in progress, because the caller then restarts a failed application.
+	// The check is deferred because a deploy can begin while the application is running.
 	defer func() {
 		state, _ := c.State()
 		end.trial = state.Trial

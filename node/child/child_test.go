@@ -100,8 +100,8 @@ func TestRunsWhileWanted(t *testing.T) {
 	}
 }
 
-// Calling Want with a different epoch restarts the application. The old process must exit before the new one
-// starts, and in between the application is reported as not running.
+// The application is restarted when Child.Want is called with a new epoch, as after a promotion to primary. The
+// old process must exit before the new one starts. In between, the application is reported as not running.
 func TestRestartsForAnotherLife(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -201,9 +201,9 @@ func TestSignalsArePassedOn(t *testing.T) {
 	b.awaitLine("hup")
 }
 
-// The application is launched through a shell that waits for the node's go-ahead. If the node dies before
-// giving it, the application must not start. The node's guard process may not know about the application yet,
-// so nothing would kill it.
+// The application must not outlive its node. A separate process, the guard, ensures that, but only once it
+// knows the application's process group. The application therefore waits for the node's go-ahead, and must not
+// start if the node dies first.
 func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
 	p, err := start(Program{Command: "echo begun >> " + filepath.Join(t.TempDir(), "notes")}, nil, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -35,8 +35,8 @@ type outputCopy struct {
 	done     chan struct{} // closed when copying has finished
 }
 
-// openOutputs returns the files through which the application writes to stdout and stderr. If the *tail
-// argument is not nil, it receives a copy of both streams.
+// openOutputs returns the files through which the application writes to stdout and stderr. The optional buffer
+// named last receives a copy of both streams.
 func openOutputs(stdout, stderr *os.File, last *tail, log *slog.Logger) (outputs, error) {
 	o := outputs{stdout: stdout, stderr: stderr, tail: last}
 	copied := func(info os.FileInfo) bool { return last != nil || isPipe(info) }

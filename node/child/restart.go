@@ -27,10 +27,12 @@ type Program struct {
 
 // State is a snapshot of a [Child].
 type State struct {
-	Wanted bool      // the application should be running
-	PID    int       // ID of the application's top-level process; 0 if it is not running or has been told to stop
-	Run    uint64    // number of starts so far, which identifies the current or last run
-	Since  time.Time // when the application last started, exited or failed to start
+	Wanted bool // the application should be running
+	// PID is the ID of the application's top-level process, or 0 if it is not running. PID is cleared as soon
+	// as the process is told to stop, without waiting for its exit.
+	PID   int
+	Run   uint64    // number of starts so far, which identifies the current or last run
+	Since time.Time // when the application last started, exited or failed to start
 
 	Restarts uint64 // number of calls to [Child.Restart]
 	// Applied counts the calls to [Child.Restart] that have taken effect. It is less than the Restarts field
@@ -85,8 +87,8 @@ func (c *Child) Restart(program Program) (restarting bool) {
 	return restarting
 }
 
-// Confirm marks a newly deployed version of the application as healthy. From then on, a crash of the
-// application leads to a restart only if Config.Supervise is set.
+// Confirm marks a newly deployed version of the application as healthy. Until then, the application is
+// restarted after every crash. Afterward, that happens only if Config.Supervise is set.
 //
 // The argument identifies the process that was found healthy; see [State.Run]. Confirm does nothing if that
 // process has exited, or if it started before the latest deploy.
@@ -123,7 +125,8 @@ func (e exit) reason() string {
 }
 
 // recordFailure records that the application exited on its own or could not be started, and returns the delay
-// before the next attempt. It ignores the failure of an application version that has already been replaced.
+// before the next attempt. It ignores the failure if [Child.Restart] has deployed a new version of the
+// application in the meantime.
 func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
 	c.set(func() {
 		s := &c.state

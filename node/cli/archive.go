@@ -89,11 +89,10 @@ func writeListing(w io.Writer, p palette, l *restore.Listing) error {
 // exactTime formats a commit time at full precision, so that passing it to --timestamp selects that commit.
 func exactTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// describeParent returns the FOLLOWS column of "lsnode archive list". The column shows where an epoch took over
-// from its predecessor, as that predecessor's number and a TXID, or "-" if there is none.
-//
-// By default, a restore reads only the newest epoch and its ancestors. Any other epoch is shown as "(not
-// read)".
+// describeParent returns the FOLLOWS column of "lsnode archive list" for the epoch e. The value is one of:
+//   - the parent epoch, and the TXID at which e branched from it
+//   - "-" if e has no parent
+//   - "(not read)" if a default restore skips e, because e is neither the newest epoch nor one of its ancestors
 func describeParent(e restore.ListedEpoch) string {
 	switch {
 	case !e.OnChain:

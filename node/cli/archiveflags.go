@@ -60,12 +60,12 @@ type archiveFlags struct {
 	silent []string // URLs of the archive destinations that timed out; later searches for a database skip them
 }
 
-// find locates databases in an archive. Its string argument is a URL, the name of a database in --archive, or
-// "" for all databases in --archive. If --archive lists several destinations, find picks the one with each
-// database's newest restore point for target.
+// The find method locates databases in an archive. The string argument is a URL, the name of a database in
+// --archive, or "" for all databases there. If --archive lists several destinations, each database comes from
+// the destination with the newest suitable restore point.
 //
-// An archive that is the third voter of a two-host cluster may hold the latest commits in a separate log. The
-// result covers those commits too, except in client-only builds.
+// A two-host cluster may keep its latest commits in a separate log next to the archive. The result includes
+// that log, except in builds that contain only the client commands.
 //
 // Set inspect to examine the archive rather than restore from it. The result then includes databases that
 // cannot be restored, and ignores the separate log.

@@ -185,8 +185,9 @@ func commandOf(ctx *kong.Context) string {
 	return strings.Join(names, " ")
 }
 
-// formatHelp returns the help text of a flag or argument. If the flag can also be set in the environment, it
-// appends the variable's name. If such a flag has a placeholder and a default, it appends the default too.
+// formatHelp returns the help text of a flag or argument. For a flag that can be set through an environment
+// variable, it appends the variable's name. It also appends that flag's default value if kong would not show
+// it.
 func formatHelp(v *kong.Value) string {
 	if v.Flag == nil || !configurable(v.Flag) {
 		return v.Help

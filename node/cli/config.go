@@ -96,7 +96,8 @@ func (a *app) checkWholeFile(path string, environ []string) (checkedFile, error)
 		rest, inFile := strings.CutPrefix(err.Error(), path+":")
 		number, _, _ := strings.Cut(rest, ":")
 		line, err := strconv.Atoi(number)
-		// Skipping this line did not make its error go away. Give up, and do not report the same line twice.
+		// The parser was already told to skip this line of the configuration file, yet reports it again. Give
+		// up, and drop the duplicate error.
 		if slices.Contains(skip, line) {
 			return checked, errors.Join(errs[:len(errs)-1]...)
 		}
@@ -107,9 +108,11 @@ func (a *app) checkWholeFile(path string, environ []string) (checkedFile, error)
 	}
 }
 
-// checkFile reads a configuration file as --config would, and validates it against this host. The environ
-// argument is used only to expand ${NAME} in the file: LSNODE_ variables do not override settings here. The
-// skip argument lists line numbers whose keys are ignored.
+// checkFile parses a configuration file and checks that its settings, such as paths and addresses, are usable
+// on this host. It ignores the keys on the lines listed in skip, so that the caller can look past a known
+// error.
+//
+// The variables in environ only expand ${NAME} in the file. They do not override settings.
 func (a *app) checkFile(path string, environ []string, skip ...int) (c checkedFile, err error) {
 	checked := &app{ctx: a.ctx, program: a.program, out: a.out, err: a.err,
 		settings: &settings{environ: environ, fileOnly: true, skip: skip}}

@@ -77,7 +77,8 @@ func TestPagesRun(t *testing.T) {
 			}
 			ran++
 			out, err := h.run(t, b)
-			// The manual presents the block that writes copy.db as a nightly job, so a second run must succeed too.
+			// One shell example in the user manual writes copy.db and is meant to run every night. Check that
+			// it also succeeds a second time.
 			if strings.Contains(strings.Join(b.lines, ""), "copy.db") && err == nil {
 				out, err = h.run(t, b)
 			}

@@ -34,8 +34,9 @@ func (c *guardCmd) Run(a *app) error {
 	return err
 }
 
-// guardCommand returns the command line with which a node starts its guard. /proc/self/exe is the binary
-// that the node runs, even if an upgrade has since replaced the file.
+// guardCommand returns the command line of the guard, a process that makes the databases read-only if the node
+// crashes or hangs. The path /proc/self/exe refers to the node's own binary, even if an upgrade has since
+// replaced the file.
 func guardCommand(dataDir, level string) []string {
 	return []string{"/proc/self/exe", "guard", "--data-dir", dataDir, "--log-level", level}
 }

@@ -34,9 +34,9 @@ type identityFlag struct {
 	Identity []string `help:"File of age or SSH private keys that decrypt the archive; repeatable." placeholder:"FILE" sep:"none"`
 }
 
-// warnIfUnencrypted prints a warning if a decryption key was given but the restore plan reads from an
-// unencrypted epoch. Unencrypted objects may be forged: anyone with write access to the store can create them
-// without a key.
+// warnIfUnencrypted prints a warning if a decryption key was given, but part of the data to restore was
+// archived without encryption. Such data may be forged, because anyone with write access to the store can
+// create it without a key.
 func (a *app) warnIfUnencrypted(st store.Store, plan *restore.Plan) error {
 	s, ok := withoutVote(st).(*sealed.Store)
 	if !ok {

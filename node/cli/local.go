@@ -40,7 +40,8 @@ type localFlags struct {
 }
 
 // AfterApply is a kong hook that makes --data-dir default to the directory of the node installed on this host.
-// It does so only if that node's address is readable and the user gave no flag for a node or cluster token.
+// The hook does nothing if the user passed a data directory, an HTTP address or a token. The default also
+// requires a readable endpoint file in that directory.
 func (f *localFlags) AfterApply(a *app) error {
 	if f.DataDir != "" || f.HTTP != "" || f.Token != "" || f.TokenFile != "" {
 		return nil
@@ -162,8 +163,8 @@ func (f *localFlags) clientAt(address string) (*api.Client, error) {
 // connectPeer connects to a cluster member at the HTTP address that another node reported, and returns a client
 // and the member's status. It fails if a different node responds.
 //
-// A reported loopback address could lead to an unrelated process on this host, so the cluster token is
-// withheld. Only a token from --http-token-file is sent.
+// connectPeer never sends the cluster token, because the address might be a loopback address that leads to an
+// unrelated process. It sends only a token from --http-token-file.
 func (f *localFlags) connectPeer(ctx context.Context, cluster string, n api.Node) (*api.Client, api.Status, error) {
 	c, err := f.clientAt(n.HTTP)
 	if err == nil && f.HTTPTokenFile != "" {

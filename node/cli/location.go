@@ -23,8 +23,8 @@ type archiveLocation struct {
 	point *restore.Point // restore point already chosen among the --archive destinations, or nil
 }
 
-// plan decides how to restore the database at this location to the given target. It reuses an earlier result if
-// the location already holds one. The location must refer to a single database.
+// The plan method decides how to restore the database at this location to the given target. If p.point is
+// already set, the method returns that restore point. The location must refer to a single database.
 func (p *archiveLocation) plan(ctx context.Context, target restore.Target) (*restore.Point, error) {
 	if p.point != nil {
 		return p.point, nil
@@ -54,8 +54,8 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 			return nil, err
 		}
 		held := false
-		// A new database may not have been archived yet. An archive that is the third voter of a two-host
-		// cluster also keeps recent commits in a separate log, so look for the database there.
+		// A new database may not have been archived yet. A two-host cluster may still have saved its commits in
+		// a separate log in the same object store, so look there too.
 		if len(epochs) == 0 {
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err

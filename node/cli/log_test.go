@@ -24,8 +24,9 @@ func TestLogThrottlesRepeats(t *testing.T) {
 		}
 		log.Warn("store refuses", "error", errors.New("another"))
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-		// Throttling lets through the first three warnings, and then one after 1, 2, 4 and 8 minutes. The
-		// eighth line is the warning with a different error.
+		// Expect eight lines. The repeated warning is written three times at first, and four more times at
+		// intervals of 1, 2, 4 and 8 minutes. The last line comes from the final Warn call, whose error
+		// differs.
 		if len(lines) != 8 || !strings.Contains(lines[3], `"repeated":29`) || !strings.Contains(lines[7], "another") {
 			t.Errorf("%d lines:\n%s", len(lines), out.String())
 		}

@@ -39,8 +39,8 @@ type throttleState struct {
 
 // repeatState tracks the repetitions of one log record.
 type repeatState struct {
-	// count is the number of occurrences of a log message. Once the message is being throttled, the count
-	// restarts each time the message is written.
+	// The count field is the number of times that a log message has occurred. Once throttling has started, it
+	// covers only the occurrences since the message was last let through.
 	count int
 	// until is the time until which repetitions of this log record are suppressed. It is zero before
 	// suppression starts.

@@ -100,11 +100,11 @@ func (c *command) signal(s syscall.Signal) {
 var errCutOff = errors.New("the command was stopped because the local node is no longer primary or has exited; " +
 	"run lsnode once on the new primary for the next step")
 
-// outcome returns the result of the command that "lsnode once" started. Call it after the connection to the
-// node has closed.
+// The outcome method returns the result of the command that "lsnode once" started. Call it after the connection
+// to the node has closed.
 //
-// Without that connection, another host may be allowed to run the same command. So outcome terminates a command
-// that is still running, and returns an error that wraps errCutOff.
+// That connection acts as a lock: once it closes, another host may run the same command. If the command is
+// still running, the method therefore terminates it and returns an error that wraps errCutOff.
 func (c *command) outcome() error {
 	select {
 	case <-c.exited: // The command has already exited. Wait until onExit has reported its status to the node.

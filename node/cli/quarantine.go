@@ -223,10 +223,11 @@ type tableDiff struct {
 	Changed int64 `json:"changed"`
 	// LeftOut counts differing rows that --limit omits from the generated SQL.
 	LeftOut int64 `json:"left_out"`
-	// Conflicts is the number of lost row changes that cannot be reapplied to the current database, for example
-	// because they would violate a constraint.
+	// Conflicts counts the row changes that a failover lost and that cannot be reapplied, for example because
+	// they would violate a constraint.
 	//
-	// Competing edits to one row are counted only if the row's original value is known.
+	// A competing edit after the failover is also a conflict, but is detected only if the quarantine entry
+	// recorded the row's original value.
 	Conflicts int64 `json:"conflicts"`
 }
 

@@ -94,7 +94,8 @@ func (c *restoreCmd) Run(a *app) error {
 // restoreTo restores a database, given by URL or name, from the archive to path. If one archive destination
 // fails, it tries another. It returns the database's name and the restore point that was used.
 //
-// With the exact option, restoreTo fails rather than risk omitting commits made before the requested time.
+// The nearest restore point may lack some commits made before the requested time. With the exact option, that
+// is an error.
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target, exact bool,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)

@@ -167,9 +167,9 @@ func TestListedTimesAreExact(t *testing.T) {
 	}
 }
 
-// After a failover, the archive can hold commits of the old primary that the new primary never received. A
-// default restore leaves them out. "lsnode archive list" must point out the epoch with those commits, and no
-// other, and name the --epoch flag that restores them.
+// After a failover, the archive can hold commits that the new primary never received. A default restore leaves
+// them out. "lsnode archive list" must flag only the epoch that has such commits. It must also show how to
+// restore them with --epoch.
 func TestListedForks(t *testing.T) {
 	l := &restore.Listing{Database: "app", Epochs: []restore.ListedEpoch{
 		{Epoch: 1, OnChain: true, Last: 10}, {Epoch: 2, Parent: 1, Branch: 10, OnChain: true, Last: 20, Beyond: 1}, {Epoch: 3, Parent: 2, Branch: 15, OnChain: true, Last: 30},

@@ -59,8 +59,9 @@ func (c *rollbackCmd) Run(a *app) error {
 		return err
 	}
 	warnIfInexact(a, back)
-	// Keep any warning from the dry run. An interactive rollback is sent as a TXID, so its response cannot warn
-	// that the requested time was inexact.
+	// Keep the dry run's warning, for example that no restore point matches the requested time exactly. After a
+	// confirmation prompt, the real request names a TXID instead of that time, so its response lacks the
+	// warning.
 	back.Warning = cmp.Or(back.Warning, would.Warning)
 	return c.show(a, back, func() error {
 		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %d pages. To undo this, "+

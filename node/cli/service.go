@@ -206,10 +206,11 @@ func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error
 	return summary, err
 }
 
-// withDefaults adds the defaults of "lsnode setup" to the user's settings. Only "token-file" overrides an
-// existing value.
+// withDefaults adds the defaults of "lsnode setup" to the user's settings. Existing values are kept, except
+// that "token-file" is always set.
 //
-// On a first setup, the result may also remove the example "db" entry from the packaged configuration file.
+// On a first setup, withDefaults may also add a setting that deletes the example "db" entry from the packaged
+// configuration file.
 func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
 	isGiven := func(key string) bool {
 		return slices.ContainsFunc(given, func(one systemd.Setting) bool { return one.Key == key })
@@ -242,8 +243,8 @@ const exampleDatabase = "app=/srv/app/app.db"
 // changedSettings returns the given settings that differ from the configuration file. Settings that matter only
 // for joining are ignored once the host is a cluster member.
 //
-// On a member, or a host that copied a member's settings, the returned "db" setting also keeps the databases
-// that are already configured.
+// A new "db" setting normally replaces the configured databases. It adds to them instead if this host is a
+// member or has copied a member's settings.
 func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
@@ -264,9 +265,9 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 
 // replicatedDatabases returns the databases that the configuration file lists.
 //
-// Before the first "lsnode setup", the file may still list the OS package's example database. So at that stage,
-// the result omits databases that have no state in the data directory. A list that was copied with --inherit is
-// returned in full.
+// Before the first "lsnode setup", the file may still list an example database. To exclude it, the result then
+// omits databases that this node has never replicated. This filter does not apply to settings copied from
+// another member.
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)

@@ -129,7 +129,8 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 // checkArchived waits until each replicated database is archived, except those that no application has created
 // yet. It does nothing unless the node is primary and has an archive.
 //
-// It does not trust the archive status in st, which may come from a previous primary with a different archive.
+// It asks the node to archive each database now. A healthy status in st is no proof, because it may date from a
+// previous primary that used another --archive URL.
 func checkArchived(ctx context.Context, client *api.Client, st api.Status, unmade []string) error {
 	if st.Archive.State == api.ArchiveOff || st.Role != api.RolePrimary {
 		return nil

@@ -37,9 +37,8 @@ func (s *service) runningNode(dataDir string) string {
 // differ from the old one only in [config.ApplicationSettings]. If the application does not become healthy,
 // deploy restores the old file and restarts the application again.
 //
-// A backup of the old file stays on disk until the application is healthy with one configuration or the other.
-// If the next "lsnode setup" finds that backup, it knows that the deploy is unfinished, even if the
-// configuration file looks up to date.
+// A backup of the old file stays on disk until the application is healthy. If the deploy is interrupted, the
+// backup tells the next "lsnode setup" to deploy again, even though the configuration file looks up to date.
 func (s *service) deploy(next systemd.File, dataDir, name string) error {
 	restart := func() error {
 		local := &localFlags{DataDir: dataDir}

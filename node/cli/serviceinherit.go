@@ -82,8 +82,8 @@ func (s *service) inheritFrom(path string) error {
 
 // inherit merges the settings that another member exported into s. It changes nothing on disk.
 func (s *service) inherit(shared sharedSettings) (err error) {
-	// Remove the example "db" entry of the packaged configuration file. It would otherwise survive if the other
-	// host's settings have no "db" entry to replace it.
+	// Remove the example "db" entry from the packaged configuration file before merging in the settings
+	// exported by another member. Those settings may have no "db" entry to overwrite the example.
 	if s.text, err = systemd.Edit(s.text, []systemd.Setting{{Key: "db", Remove: true}}); err != nil {
 		return err
 	}

@@ -7,12 +7,13 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
 )
 
-// The voted type lets a restore include a two-host cluster's latest commits. An archive that is the third voter
-// of such a cluster stores them in a separate log until they are archived.
+// The voted type lets a restore include commits that are not archived yet. A two-host cluster can use the
+// archive's object store as its third voter. The store then also holds a separate log of recent commits, which
+// this type reads.
 type voted = voterlog.Restorer
 
-// withoutVote returns a view of the archive that shows only the archived commits. It hides the separate log of
-// recent commits that the archive keeps as the third voter of a two-host cluster.
+// withoutVote returns a view of st that shows only archived commits. A two-host cluster may keep a separate log
+// of more recent commits in the same object store. The view hides that log.
 func withoutVote(st store.Store) store.Store {
 	if e, ok := st.(*voterlog.Overlay); ok {
 		return e.Store

@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// The voted type is a stub in client-only builds. An archive that is the third voter of a two-host cluster
-// stores recent commits in a separate log. Reading that log requires Linux and cgo, so restores in these builds
-// miss the commits that are only there.
+// The voted type is a stub in client-only builds. In full builds, it reads the recent commits that a two-host
+// cluster keeps in a separate log next to the archive. That requires Linux and cgo, so a client-only restore
+// misses commits that are not archived yet.
 type voted struct {
 	Dir  string
 	Warn func(why error)

@@ -22,8 +22,9 @@ type Prepared struct {
 	Token  secure.Token // zero if no token is configured
 	// ExecEnv holds the variables of Config.ExecEnvFile.
 	ExecEnv []string
-	// Doubled has a warning for each file that is configured under two database names. This mistake is normally
-	// an error, but a node that already replicates both names may keep running.
+	// The Doubled field holds a warning for each file that is configured under two database names. That mistake
+	// is normally an error. It is downgraded to a warning if the node already replicates both names, so that
+	// the node can still start.
 	Doubled []string
 }
 

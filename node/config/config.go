@@ -79,8 +79,9 @@ type Config struct {
 	// Peers lists members to join through, each as HOST:PORT, dns:NAME:PORT or srv:NAME. Without peers, the
 	// node resumes from its data directory or bootstraps a single-node cluster.
 	Peers []string
-	// OrJoin lets a node join a running cluster that it discovers through the archive while bootstrapping. By
-	// default, the bootstrap fails in that case.
+	// The OrJoin option applies if a node is about to bootstrap a cluster, but the members recorded in the
+	// archive are still running. With the option, the node joins those members. Without it, the bootstrap
+	// fails.
 	OrJoin bool
 	// Expect is the number of nodes needed to bootstrap a new cluster together (--bootstrap-expect). With the
 	// default, 0, a node that has peers can only join an existing cluster.
@@ -151,9 +152,11 @@ type Config struct {
 	// encrypted.
 	ArchiveRecipients, ArchiveIdentities []string
 	// HTTPAdminTokenFile and HTTPReadTokenFile contain tokens, one per line, that the HTTP API accepts in
-	// addition to the cluster token. Read tokens may read status, metrics and events, and wait for commits.
-	// Admin tokens may also change the cluster. Neither grants access to database contents. Reading status
-	// requires a token only if HTTPReadTokenFile is set.
+	// addition to the cluster token. Neither kind grants access to database contents.
+	//   - Read tokens may read status, metrics and events, and wait for commits.
+	//   - Admin tokens may also change the cluster.
+	//
+	// If HTTPReadTokenFile is not set, clients may read the status without any token.
 	HTTPAdminTokenFile, HTTPReadTokenFile string
 	// HTTPSQLTokenFile contains tokens that grant SQL access to databases. Each line is "TOKEN DATABASE:read"
 	// or "TOKEN DATABASE:write", where * in DATABASE matches any text. "TOKEN DATABASE:changes" grants the
@@ -382,12 +385,12 @@ func (c Config) validateDatabases() (errs []error) {
 	return errs
 }
 
-// CopyPath returns the default path of the named database's replica, with the extension ".db".
-// [Config.CopyPlace] can keep the extension of the original file.
+// CopyPath returns the default path of the named database's replica, with the extension ".db". To use the same
+// extension as the primary's file, call [Config.CopyPlace] instead.
 func (c Config) CopyPath(name string) string { return c.CopyPlace(name, "") }
 
-// CopyPlace returns the default path for a replica of the named database. The extension comes from the file
-// name that [FileName] chose for the database. If that file name is empty or invalid, the extension is ".db".
+// CopyPlace returns the default path for a replica of the named database. The file parameter supplies the
+// path's extension, and should be a result of [FileName]. If it is empty or invalid, the extension is ".db".
 func (c Config) CopyPlace(name, file string) string {
 	extension, fits := strings.CutPrefix(file, name)
 	if !fits || FileName(name, file) != file {
@@ -402,12 +405,12 @@ func (c Config) CopyPlace(name, file string) string {
 	return filepath.Join(c.DataDir, "db", name+extension)
 }
 
-// FileName returns the file name for a database's replicas: the database's name plus the extension of path. For
-// example, the database "app" at /srv/data.sqlite gets "app.sqlite". An extension that is not 1 to 16 letters
-// and digits becomes ".db".
+// FileName returns the file name for a database's replicas: the database's name plus the extension of path, if
+// any. For example, the database "app" at /srv/data.sqlite gets "app.sqlite". An extension that is not 1 to 16
+// letters and digits becomes ".db".
 //
-// A database name with a dot always gets an extension. Otherwise the database "v1.app" and a database "v1" with
-// the extension ".app" would share one file.
+// If path has no extension but the database's name contains a dot, FileName adds ".db". Otherwise the database
+// "v1.app" and a database "v1" with the extension ".app" would share one file.
 func FileName(name, path string) string {
 	switch extension := filepath.Ext(path); {
 	case fileExtension.MatchString(extension), extension == "" && !strings.Contains(name, "."):

@@ -54,11 +54,13 @@ func (s stamp) same(t stamp) bool {
 		(s.file == nil || os.SameFile(s.file, t.file))
 }
 
-// Open loads a server certificate from its files. On every load of valid files, including the first, the
-// changed callback receives the digest of the public key before the certificate is served. An error from the
-// callback fails the load.
+// Open loads a server certificate from its files.
 //
-// The local argument is an optional client certificate that is accepted even though no client CA has signed it.
+// Each time a certificate is loaded, the changed callback receives the digest of its public key. The
+// certificate is served only if the callback succeeds.
+//
+// The parameter named local is the optional certificate of clients on this host. It is accepted without a CA's
+// signature.
 func Open(files Files, local *x509.Certificate, changed func(pin string) error,
 	log *slog.Logger) (*Certificate, error) {
 	c := &Certificate{files: files, local: local, changed: changed, log: log}
