@@ -17,10 +17,11 @@ func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 	return c.Propose(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
-// Held returns the recent commits that are stored with the archive voter, the third voter of a two-host
-// cluster. A primary stores them there when its follower is unavailable. They may not be archived yet.
+// Cluster.Held returns the commits in the archive voter's record. That record is an object in the archive's
+// store, and acts as the third voter of a two-host cluster. A primary saves recent commits there if its
+// follower is unavailable, independently of regular archiving.
 //
-// Call Held only on the Raft leader. It reads a cache that is outdated on other nodes.
+// Call this method only on the Raft leader. It reads a cache that is outdated on other nodes.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
 
 // ArchiveVote returns the current status of the archive voter. In a two-host cluster, the archive can act as
@@ -30,11 +31,11 @@ func (c *Cluster) ArchiveVote() ArchiveVote {
 	return c.archive.Status(err == nil && t.archive.Holds())
 }
 
-// AwaitArchive blocks until it is time to write commits to the archive in place of an unresponsive follower. It
-// fails unless this node is primary of a two-host cluster that can use the archive as a voter.
+// In a two-host cluster, the archive can act as a third voter and store commits while the follower is
+// unresponsive. AwaitArchive blocks until this primary needs to use the archive in that way. It fails if this
+// node is not primary, or if the archive cannot vote.
 //
-// A follower may also be responsive but slow. To stop waiting for such a follower and switch to the archive,
-// cancel the second context.
+// To use the archive although the follower is merely slow, cancel the context named urgent.
 func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -44,11 +45,11 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 }
 
 // HoldInArchive stores this primary's recent commits with the archive voter, the third voter of a two-host
-// cluster. The commits then survive a failover even if the follower lacks them. It returns the stored commits.
-// A successful write also renews the primary's lease.
+// cluster. The commits then survive a failover even if the follower lacks them. A successful write also renews
+// the primary's lease. The result is all commits that the voter now holds.
 //
-// If the voter has already granted this primary's lease, HoldInArchive may first pass the stored commits to the
-// callback. The callback returns true to skip the write.
+// To avoid a needless write, HoldInArchive may first call enough() with the commits that the voter already
+// holds. If the callback returns true, the write is skipped.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -57,8 +58,8 @@ func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.He
 	return t.archive.Hold(ctx, enough)
 }
 
-// Archive is the node's archive in its role as the third voter of a two-host cluster. Implementations must
-// be safe for concurrent use.
+// Archive lets a two-host cluster use its object store as a third voter. The hosts emulate that voter, and keep
+// its state in one object in the store. Implementations must be safe for concurrent use.
 type Archive = reconfig.Archive
 
 // ArchiveVote is the status of the archive voter, as this node sees it. In a two-host cluster, the archive can

@@ -32,9 +32,10 @@
 //   - A witness is a voter without databases. It votes and grants leases, but never counts as a replica and is
 //     never primary: if Raft elects it, it transfers leadership. It becomes a voter only when every other voter
 //     has all the acknowledged commits (package reconfig).
-//   - A candidate that never saw the last primary at work, for example after a restart, also waits for that
-//     primary's positions. Normally it waits at most a few seconds. If the quorum depends on a witness, it
-//     waits until that primary returns or an operator removes it (lastprimary.go).
+//   - A candidate that has not followed the last primary since it started also waits for that primary's
+//     positions, normally for at most a few seconds. If too few voters with databases respond to form a quorum,
+//     that primary may have the only copy of some commits. The wait then lasts until the primary returns or an
+//     operator removes it (lastprimary.go).
 //   - Nodes do not try to replace a primary that can still renew its lease. The exceptions are a switchover and
 //     the expiry of Raft's own timeouts.
 //   - Voters change one at a time, and only while the primary holds the lease, so the quorums of two
@@ -47,8 +48,8 @@
 //     a majority bootstraps the cluster. Each node has one vote.
 //   - A node tells the voters that an epoch's writes have ended only when that is certain. For a primary, this
 //     means that [Data.RunPrimary] has returned without an error. For a candidate, it means that a quorum
-//     responded and the candidate then gave up. If a node dies or hangs, its guard process can send the notice
-//     instead ([Spokesman]).
+//     reported its positions, but the candidate stopped without becoming primary. If a node dies or hangs, its
+//     guard process can send the notice instead ([Spokesman]).
 //
 // An unresponsive primary is replaced as soon as its lease expires. The voters know that instant, and ask each
 // other whether a quorum has received no renewal (package succession). Raft's slower randomized timeouts are

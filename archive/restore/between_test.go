@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestDatedAhead checks that a restore by time fails if the next commits are dated minutes in the future,
-// because their real time is unknown. It succeeds once that date is only seconds away.
+// TestDatedAhead restores to a time that falls inside a segment with a timestamp in the future. If the
+// timestamp is minutes ahead, it cannot be trusted, and the restore must fail. A few seconds count as normal
+// clock skew, and the restore must succeed.
 func TestDatedAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := store.NewMemory(nil)

@@ -30,7 +30,7 @@ type Checked struct {
 // Problem describes one defect in an archive.
 type Problem struct {
 	Err error `json:"-"`
-	// The Unread field is true if restoring the current timeline never reads the defective object or folder.
+	// The Unread field is true if the problem is in data that a restore of the current timeline never reads.
 	// Such data normally holds commits that the cluster has discarded.
 	Unread bool   `json:"unread"`
 	Text   string `json:"error"`
@@ -94,8 +94,8 @@ type vanished struct {
 type checker struct {
 	source   *Source
 	progress func(Progress)
-	// For each TXID on the current timeline, an archived object that ends there, if any. It is used to compare
-	// the checksums of adjacent objects.
+	// The posts field maps a TXID on the current timeline to an archived object that ends there. An object that
+	// starts at the next TXID must begin with the database checksum at which the mapped object ends.
 	posts map[walstream.TXID]Step
 
 	mu       sync.Mutex
@@ -116,8 +116,9 @@ func (c *checker) addProblems(unread bool, errs ...error) {
 
 // checkCompleteness records a problem for each folder or object that is missing from the archive.
 //
-// Objects can expire while the check runs. An object that was not found therefore counts as missing only if the
-// given listing still shows it. That listing must be newer than the failed read.
+// c.vanished holds objects that could not be found when the check tried to read them. They may simply have
+// expired. The caller therefore lists the archive again and passes the result. A vanished object is a problem
+// only if it is still listed.
 func (c *checker) checkCompleteness(all *survey) {
 	c.addProblems(false, all.lost)
 	c.addProblems(false, all.chain.gaps()...)

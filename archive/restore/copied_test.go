@@ -21,8 +21,8 @@ func copyWithoutMeta(t *testing.T, from *store.Memory, to store.Store) {
 	}
 }
 
-// An archive copied without metadata can still be restored by TXID and by time, and supports Find, List and
-// Check.
+// Copying an archive can drop the key-value metadata that the store keeps with each object. Such a copy must
+// still be restorable by TXID and by time, and must support Find, List and Check.
 func TestRestoreOfACopy(t *testing.T) {
 	for name, st := range stores(t) {
 		t.Run(name, func(t *testing.T) {

@@ -56,8 +56,8 @@ func damages(rng *rand.Rand, good []byte) map[string][]byte {
 }
 
 // TestEveryDamageIsTold damages each archived object in turn, in several ways. A restore must then return
-// either the correct database or an error, and Check must report the damage. A few objects are known to leave
-// no trace when deleted, so Check may miss their deletion.
+// either the correct database or an error, and Check must report the damage. Check is allowed to miss the
+// deletion of an object listed in the undetectable map.
 func TestEveryDamageIsTold(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -118,8 +118,8 @@ var undetectable = map[string]bool{
 	// Removing one of these segments goes unnoticed, because another compaction level holds the same
 	// transactions.
 	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true,
-	// The loss of this segment goes unnoticed because a snapshot closes the gap. Healthy archives can have such
-	// gaps too.
+	// Check does not report the loss of this segment, because a snapshot exists at the end of the resulting
+	// gap. That is acceptable: healthy archives can have such gaps too.
 	"1/0/4-4":   true,
 	"1/0/11-12": true,                                // Epoch 3 abandoned these transactions.
 	"3/0/17-20": true,                                // Without this segment, the archive merely appears to end earlier.

@@ -156,8 +156,9 @@ func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 	return base, ok
 }
 
-// The suffices method reports whether c reaches back far enough for a restore to target, so that no older epoch
-// needs to be read.
+// Chain.suffices reports whether a restore to target can do without archive folders older than those in c. That
+// is the case if there is no older folder to continue from, or if c has a snapshot that makes the older folders
+// unnecessary.
 func (c Chain) suffices(target walstream.TXID) bool {
 	last := c.last().Manifest
 	if last.Parent == 0 {

@@ -15,8 +15,8 @@ import (
 // Head is the newest state of a database in one archive destination. It also identifies the history that the
 // state belongs to.
 type Head struct {
-	// Manifest is the manifest of the newest epoch. It names the cluster and the position at which that epoch
-	// started. It is zero for a Litestream replica.
+	// The Manifest field describes the newest epoch: its cluster and the position at which it started. It is
+	// zero for a Litestream replica, and in a Head built for a restore to an explicit TXID or time.
 	Manifest layout.Epoch
 	// Position is the position of the last archived transaction. Its checksum is zero if the archive records
 	// none. Its epoch is zero in a Litestream replica.
@@ -31,8 +31,8 @@ type Head struct {
 // Compare ranks two archived states of a database. It returns +1 if h is newer, -1 if h is older, and 0 for a
 // tie.
 //
-// Within a cluster, the higher epoch wins, and then the higher TXID. However, a state whose last commit was
-// lost in a failover ranks below a state from after that failover.
+// Within a cluster, the last commits are compared by epoch and then by TXID. There is one exception. If a
+// failover discarded one state's last commit, a state from after that failover wins even with a lower TXID.
 //
 // Epochs of different clusters are not comparable, so the cluster that began archiving its latest epoch more
 // recently wins.
@@ -55,12 +55,12 @@ func (h Head) OtherCluster(other Head) bool {
 	return a != "" && b != "" && a != b
 }
 
-// The Abandons method reports whether h comes from after a failover that discarded the argument's last commit.
-// Both archived states must be from the same cluster.
+// Head.Abandons compares two archived states of the same cluster. It returns true if a failover discarded the
+// argument's last commit, and the receiver is from after that failover.
 func (h Head) Abandons(other Head) bool {
 	p := other.Position
-	// Some archives record no database checksum. Fill in the expected value, so that a missing checksum does
-	// not count as a mismatch.
+	// Some archives record no database checksum. Left compares p with h.Manifest.Start, so copy the checksum
+	// from there. A missing checksum then does not count as a mismatch.
 	if p.Checksum == 0 {
 		p.Checksum = h.Manifest.Start.Checksum
 	}
@@ -85,11 +85,11 @@ func (p *Plan) Manifest() layout.Epoch {
 	return p.chain[0].Manifest
 }
 
-// The head method converts p to a [Head], so that restore points from different archive destinations can be
+// Point.head converts p to a [Head], so that restore points from different archive destinations can be
 // compared.
 //
-// The manifest is included only for a restore of the latest state. It makes the comparison penalize commits
-// lost in a failover, which are valid results for an explicit TXID or time.
+// If the Head has a manifest, the comparison ranks commits lost in a failover lower. A restore to an explicit
+// TXID or time may want such commits, so the manifest is omitted for those targets.
 func (p *Point) head(target Target) Head {
 	h := Head{Position: p.Position, Time: p.Time}
 	if target.TXID == 0 && target.Time.IsZero() {
@@ -103,8 +103,8 @@ type Fingerprint struct {
 	Level layout.Level   `json:"level"`
 	Min   walstream.TXID `json:"min"`
 	Max   walstream.TXID `json:"max"`
-	// Directory says which form the object's key has. It is true for file system paths such as "ltx/0/", and
-	// false for S3 keys such as "0000/". See [layout.Folder].
+	// Litestream names its files differently on a file system ("ltx/0/...") and on S3 ("0000/..."). The
+	// Directory field is true if the fingerprinted file has the first form. See [layout.Folder].
 	Directory bool   `json:"directory"`
 	Size      int64  `json:"size"`
 	Trailer   string `json:"trailer"` // the LTX trailer in hex; it includes the object's checksum
@@ -123,9 +123,11 @@ func (s *Source) fingerprint(ctx context.Context, step Step) (Fingerprint, error
 		Size: step.Size, Trailer: fmt.Sprintf("%x", trailer)}, nil
 }
 
-// The Continues method checks that a Litestream backup has not been replaced. It takes fingerprints of files
-// that the backup had earlier, as returned by [Trail.Head]. It returns true if the first of those files that
-// still exists is unchanged. It returns false if they have all been deleted.
+// Trail.Continues reports whether a Litestream backup is still the same one, given fingerprints of its files
+// from an earlier [Trail.Head] call.
+//
+// Deleted files are skipped. The first remaining file decides: the result is true if that file is unchanged. If
+// no file remains, nothing identifies the backup, and the result is false.
 func (t *Trail) Continues(ctx context.Context, fingerprints []Fingerprint) (bool, error) {
 	for _, want := range fingerprints {
 		step := Step{&Folder{Folder: layout.Folder{Directory: want.Directory}},

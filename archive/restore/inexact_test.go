@@ -21,8 +21,10 @@ func TestInexact(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\n30s 2-6\nraw 7-7 8-8\nepoch 2 parent 1 branch 8\nraw 9-10 13-14")
 	for _, tt := range []struct {
-		// Each case targets a time just past one commit. The fields are that commit's TXID, the TXID at which
-		// the restore must stop, and the following restore point that a warning must name.
+		// Three TXIDs describe each case:
+		//   - after: the target time is just past this commit.
+		//   - want: the restore must stop here.
+		//   - next: the expected value of Inexact.Next.
 		after, want, next walstream.TXID
 		inexact           bool
 	}{{1, 1, 6, true}, {5, 1, 6, true}, {6, 6, 0, false}, {7, 7, 0, false}, {9, 8, 10, true}, {11, 10, 0, true}} {

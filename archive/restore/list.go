@@ -41,8 +41,9 @@ type ListedEpoch struct {
 	// OnChain means that a default restore may use this epoch. It is the newest epoch, or an earlier one whose
 	// history the newest epoch continues.
 	OnChain bool `json:"on_chain"`
-	// Beyond counts the objects that a default restore ignores because they extend past the point where a later
-	// epoch branched off. It is 0 unless OnChain is true.
+	// The Beyond field counts this epoch's objects that extend past the transaction from which a later primary
+	// continued. A default restore ignores them. The count is 0 if a default restore cannot use this epoch at
+	// all.
 	Beyond    int              `json:"beyond"`
 	First     walstream.TXID   `json:"first"`    // lowest TXID in any segment, not counting snapshots; 0 if there is no segment
 	Last      walstream.TXID   `json:"last"`     // highest TXID in any segment or snapshot

@@ -255,8 +255,8 @@ func TestLitestreamRestoresAnEpoch(t *testing.T) {
 				got := l.restore(theirs)
 				var want []byte
 				if last == "9" {
-					// Epoch 2 abandoned epoch 1's transactions 6 to 9. Litestream sees only epoch 1's folder,
-					// so it restores them anyway.
+					// Litestream was given the URL of epoch 1's folder alone. It cannot know that epoch 2
+					// discarded transactions 6 to 9, so it restores them.
 					want = w.At(1, 9)
 				} else {
 					want = w.At(2, 30)

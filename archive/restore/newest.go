@@ -20,8 +20,8 @@ type Place struct {
 // because that destination may have the newest commits. It allows for listing hundreds of thousands of objects.
 const Patience = 10 * time.Minute
 
-// ShortPatience is a short timeout for a slow archive destination when another one is available. It suits
-// callers that cannot wait long, such as interactive commands.
+// ShortPatience is how long to wait for a slow archive destination if a different destination can be used
+// instead. It suits callers that cannot wait long, such as interactive commands.
 const ShortPatience = 10 * time.Second
 
 // NoticeAfter is how long a destination may take to respond before the operator is told about the wait.

@@ -12,13 +12,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// outlineAbove is the number of objects at which a folder becomes too large to list in full for every check.
-// Smaller folders take only one or two requests.
+// outlineAbove is the object count at which an archive folder is considered large. Repeated restore planning
+// lists only the newer segments of a large folder. A smaller folder is listed in full, which takes only one or
+// two requests.
 const outlineAbove = 2000
 
-// segmentLevels returns the compaction levels at which a folder may have segments, highest first. Levels 0 to 3
-// are always included. A higher level is included if the folder's objects or its saved outline mention that
-// level.
+// segmentLevels returns the compaction levels at which folder f may have segments, highest first. Levels 0 to 3
+// are always included. A higher level is included if it occurs in f.Objects or in the second argument, which
+// summarizes an earlier listing of f.
 func segmentLevels(f *Folder, was folderOutline) (levels []layout.Level) {
 	for level := layout.LevelSnapshot - 1; level >= layout.LevelRaw; level-- {
 		_, known := was.from[level]
@@ -40,14 +41,14 @@ type Outline struct {
 // of the folder can then skip the older objects.
 type folderOutline struct {
 	epoch walstream.Epoch
-	// The count field estimates how many objects the archive folder holds. Only a listing of the entire folder
-	// can lower the estimate.
+	// The count field estimates how many objects the archive folder holds. A partial listing sees only some of
+	// them, so it can raise the estimate but never lower it.
 	count int
 	// For each compaction level, the TXID at which the next listing of segments starts. Skipping older segments
 	// saves requests.
 	from map[layout.Level]walstream.TXID
-	// The extra field holds old segments that a restore still needs. They are looked up one by one, so that
-	// listings can skip the old segments around them.
+	// The extra field holds old segments that a restore still needs. Each is looked up by name, so that the
+	// next listing of the folder need not start that far back.
 	extra []layout.Segment
 }
 
@@ -68,8 +69,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 			for _, s := range p.Steps[1:] {
 				switch {
 				case s.Folder != f || s.Level != level:
-				// The restore needs this old segment, but not its neighbors. Look it up individually next time,
-				// instead of listing them all.
+				// The restore needs this old segment, but not its neighbors. Remember its name, so that the
+				// next plan can find it without listing all the old segments.
 				case s.Max <= covered:
 					x.extra = append(x.extra, s.Segment)
 				default:
@@ -83,8 +84,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 	return o
 }
 
-// nextStart returns the TXID at which the next listing of one compaction level can start. This skips the
-// segments that end at or before txid. The last argument is a lower bound for the result.
+// nextStart returns the TXID at which to start listing a compaction level of f in the future. The result lies
+// just past that level's segments that end at or before txid. It is never less than the parameter named from.
 func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {
@@ -97,8 +98,8 @@ func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstr
 // PlanNewest returns a plan to restore the newest state. Errors are those of [Source.Plan].
 //
 // Planning requires a listing of the archive, which is slow if the archive is large. PlanNewest therefore also
-// returns an [Outline] of the parts that the plan uses. Pass it to the next call, which can then skip older
-// objects. Pass nil for a full listing.
+// returns an [Outline], which records where the needed objects begin. Pass it to the next call to start the
+// listing there. Pass nil for a full listing.
 func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outline, error) {
 	if before != nil {
 		plan, err := s.planFromOutline(ctx, before)
@@ -116,8 +117,9 @@ func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outli
 	return plan, plan.outline(nil), nil
 }
 
-// planFromOutline plans a restore of the newest state cheaply, by not listing objects that were already too old
-// for the previous plan. If the error wraps [ErrMissing] or [ErrTooEarly], the caller needs a full listing.
+// planFromOutline plans a restore of the newest state from a partial listing of the archive. The [Outline]
+// comes from an earlier plan, and says where the objects that it needed begin. If the error wraps [ErrMissing]
+// or [ErrTooEarly], the caller needs a full listing.
 func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, error) {
 	epochs, err := s.Epochs(ctx)
 	if err != nil {
@@ -140,8 +142,8 @@ func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, e
 	return MakePlan(s.database, chain, math.MaxUint64)
 }
 
-// readOutlined reads one epoch's archive folder. In a large folder, it saves requests by not listing old
-// segments that the previous restore plan did not need.
+// readOutlined reads one epoch's archive folder. The parameter x records which segments an earlier restore plan
+// needed. In a large folder, the segments before those are not listed, which saves requests.
 func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, error) {
 	if x.count < outlineAbove {
 		return s.Folder(ctx, x.epoch)

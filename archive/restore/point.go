@@ -29,12 +29,14 @@ type Point struct {
 	spare *Point
 }
 
-// The Use method runs a download callback on this restore point. If the archive is damaged or unreadable, Use
-// retries with the newest restore point in the remaining archive destinations. It reports the reason for each
-// switch to onFallback. If no other destination has a restore point, Use returns the error.
+// Point.Use calls read(p) to download the restore point p.
 //
-// A stalled download also causes such a retry, if another destination is known to have a restore point. The
-// stalled destination may be tried again later.
+// If the archive is damaged or unreadable, Use calls the function again with the newest restore point from the
+// other archive destinations. Before that, it passes the error to onFallback. If no other destination has a
+// restore point, Use returns the error.
+//
+// Use also abandons a stalled download if another destination is known to have a restore point. It may return
+// to the stalled destination later.
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p.withStallLimit())
@@ -60,16 +62,16 @@ func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*
 	}
 }
 
-// newerThan reports whether p ranks above the other restore point, according to [Head.Compare]. Both must have
-// been found for the same target.
+// newerThan reports whether p is a newer database state than the other restore point, as defined by
+// [Head.Compare]. Both points must come from a search for the same restore [Target].
 func (p *Point) newerThan(other *Point) bool {
 	return p.head(p.target).Compare(other.head(p.target)) > 0
 }
 
-// withStallLimit returns a copy of p whose download times out if it stalls, so that the caller can switch to
-// another archive destination. If there is no alternative, it returns p itself.
+// withStallLimit returns a copy of p with a timeout for stalled downloads, so that the caller can fall back to
+// p.spare, a restore point in another archive destination. Without a spare, it returns p itself.
 //
-// The timeout is longer if the other destination has older data, because switching would lose commits.
+// The timeout is longer if the spare has older data, because falling back would lose commits.
 func (p *Point) withStallLimit() *Point {
 	if p.spare == nil {
 		return p

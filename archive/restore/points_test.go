@@ -37,8 +37,8 @@ func TestRestorePoints(t *testing.T) {
 	}
 }
 
-// If a restore plan uses a segment at an unusually high compaction level, the shortened listing for the next
-// plan must include that level.
+// A restore plan's outline says which compaction levels to list when planning the next restore. If the plan
+// uses a segment at an unusually high level, the outline must include that level.
 func TestOutlineOfHighLevels(t *testing.T) {
 	f := &Folder{Objects: []Object{
 		{Segment: layout.Segment{Level: 5, Min: 2, Max: 9}},

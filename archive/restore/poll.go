@@ -10,19 +10,21 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A segment's file name contains its last TXID, so finding the next segment without a listing takes one guess
-// per possible length. The number of guesses is twice the longest of the last recentSegments segments, in
-// transactions, plus spareGuesses.
+// These constants set how many file names to try when guessing the name of the next segment. The name depends
+// on how many transactions the segment holds, so each guess assumes a different count:
+//
+//	longest = largest transaction count among the last recentSegments segments
+//	guesses = 2*longest + spareGuesses
 const (
 	recentSegments = 16
 	spareGuesses   = 32
 )
 
 // Poll returns the archive's newest state, like [Trail.Head]. It is cheaper for a busy archive on an SFTP
-// server, where it avoids directory listings, but it may then miss recent segments.
+// server, where it guesses file names instead of listing the directory. Guessing may miss recent segments.
 //
-// The result includes everything archived before the returned time. Normally that time is the start of the
-// call.
+// The result includes everything archived before the returned time. That time is the start of the call if the
+// directory was listed, and may be earlier otherwise.
 func (t *Trail) Poll(ctx context.Context) (head Head, complete time.Time, err error) {
 	began, before := time.Now(), t.tip
 	var last walstream.TXID
@@ -36,16 +38,17 @@ func (t *Trail) Poll(ctx context.Context) (head Head, complete time.Time, err er
 	return head, t.probe.Finish(began, t.tip.last.Max != last, t.tip != before), nil
 }
 
-// probeRequest builds a request that lets a store guess the file names of new segments instead of listing their
-// directory. The guesses start from the newest uncompacted segment in t, so t must have at least one.
+// probeRequest builds a request with likely file names for the next segment. A store can test whether those
+// files exist, which is cheaper than listing a large directory. The names follow on from the newest uncompacted
+// segment in t, so t must have at least one.
 func (t *tip) probeRequest() probe.Request {
 	folder, known := t.folder.Folder, t.folder.Objects
 	var longest walstream.TXID
 	for _, o := range known[max(0, len(known)-recentSegments):] {
 		longest = max(longest, o.Max-o.Min+1)
 	}
-	// Guess one file name for each number of transactions that the next segment might hold. The cap keeps the
-	// count from overflowing an int.
+	// A segment's file name contains its first and last TXID. The next segment's last TXID is unknown, so try
+	// one name for each likely value. The cap keeps the count from overflowing an int.
 	guesses := 2*min(longest, 1<<24) + spareGuesses
 	return probe.Request{
 		Prefix: folder.Level(layout.LevelRaw), Last: folder.Key(known[len(known)-1].Segment), Guesses: int(guesses),

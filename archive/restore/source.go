@@ -177,9 +177,9 @@ func (s *Source) replica(ctx context.Context) (*Folder, error) {
 	return f, nil
 }
 
-// The chain method reads one epoch's archive folder, as the starting point from which a restore walks back
-// through earlier epochs. Epoch 0 selects the newest folder that is not empty. A Litestream replica is read as
-// one folder.
+// Source.chain returns a [Chain] that holds just one epoch's archive folder. The caller adds earlier epochs'
+// folders if a restore needs them. Epoch 0 selects the newest folder that is not empty. A Litestream replica is
+// read as one folder.
 func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error) {
 	if s.database == "" {
 		f, err := s.replica(ctx)

@@ -22,11 +22,12 @@ type Range struct {
 // survey is the listing of all of a database's folders in the archive, one per epoch.
 type survey struct {
 	chain Chain
-	// The readable folders that the newest epoch does not build on, such as that of an epoch abandoned in a
-	// failover.
+	// The readable archive folders that were not reached by following parent links from the newest epoch. An
+	// example is the folder of an epoch that was abandoned in a failover.
 	others []*Folder
-	// The lost field is the error from reading an older epoch that the newest one builds on. It stays nil if
-	// that epoch was deleted entirely and is no longer needed.
+	// Each epoch's folder may link to a parent folder. The lost field is the error, if any, that stopped the
+	// walk along those links from the newest epoch. An entirely deleted parent is not an error if the newest
+	// state can be restored without it.
 	lost error
 	// errs holds the errors from reading epochs that the newest epoch does not build on.
 	errs []error
@@ -94,8 +95,8 @@ func (s *Source) followParents(ctx context.Context, all *survey) error {
 	return nil
 }
 
-// The has method reports whether the given epoch was already read, successfully or not, as the newest epoch or
-// one of its ancestors.
+// survey.has reports whether the walk from the newest archive folder through its parents has already visited
+// the given epoch's folder. A failed visit, recorded in v.lost, counts too.
 func (v *survey) has(epoch walstream.Epoch) bool {
 	last := v.chain.last().Manifest
 	return v.lost != nil && last.Parent == epoch ||
@@ -148,8 +149,8 @@ func (c Chain) gaps() []error {
 	return nil
 }
 
-// Holes returns the gaps between segments of the same compaction level, even if another level covers them. The
-// plan must come from a full listing of the archive.
+// Plan.Holes returns the gaps between segments of the same compaction level. A gap counts even if another level
+// has the missing transactions. p must have been built from a full listing of the archive.
 //
 // A gap that ends at a snapshot does not count. A primary that cannot upload some commits skips them by
 // uploading a snapshot.
@@ -161,11 +162,11 @@ func (p *Plan) Holes() (all []*Hole) {
 	return all
 }
 
-// The holes method finds lost segments by looking for gaps within each compaction level. Retention cannot cause
-// such gaps, because it deletes oldest first.
+// Folder.holes finds lost segments by looking for missing TXIDs between consecutive segments of each compaction
+// level. Expiry leaves no such gaps, because it deletes the oldest segments first.
 //
-// A gap that ends at a snapshot does not count. A primary that cannot upload some commits skips them by
-// uploading a snapshot.
+// A gap is legitimate if a snapshot exists at its last TXID. A primary that cannot upload some commits skips
+// them by uploading a snapshot.
 func (f *Folder) holes() (all []*Hole) {
 	bridged := map[walstream.TXID]bool{}
 	for _, o := range f.Objects {

@@ -20,31 +20,30 @@ import (
 // Commits are archived in batches called segments. A restore can stop only at the end of a segment or at a
 // snapshot. These are the restore points.
 //
-// A TXID must be a restore point. A TXID between two of them yields [ErrBetween]. A TXID beyond the end of the
-// archive yields [ErrTooLate].
+// A TXID must be a restore point. A time selects the latest restore point at or before it. If the next segment
+// may also hold commits from before that time, [Plan.Inexact] is set.
 //
-// A time normally selects the latest restore point at or before it. [Plan.Inexact] is set if that may omit
-// earlier commits. A time for which the archive has lost or skipped commits yields ErrBetween.
+// A target can fail with these errors:
+//   - [ErrBetween], for a TXID between two restore points, or a time within a gap in the archive.
+//   - [ErrTooLate], for a TXID beyond the end of the archive, or a future time after the last commit.
 //
-// A time after the last commit selects the newest state. If that time is in the future, it yields ErrTooLate
-// instead.
-//
-// To get the nearest earlier restore point instead of either error, set [Target.Before].
+// To get the nearest earlier restore point instead of these errors, set [Target.Before].
 type Target struct {
 	TXID walstream.TXID // Restore to the state just after this transaction.
 	Time time.Time      // Restore to the newest restore point committed at or before this time.
 	// Before selects the nearest earlier restore point if the archive lacks the exact target.
 	Before bool
-	// Epoch selects the timeline if the archive has several. The restore ignores later epochs, so it can reach
-	// commits that they abandoned. The default is the newest epoch.
+	// The Epoch field makes the restore ignore everything that was archived in later epochs. This gives access
+	// to commits that a later failover discarded. The default is the newest epoch.
 	Epoch walstream.Epoch
 }
 
-// boundaryAt returns the TXID of the newest restore point committed at or before t. It reads older epochs as
-// needed, and returns the chain extended with them.
+// boundaryAt returns the TXID of the newest restore point committed at or before t. It appends older archive
+// folders to the given [Chain] as needed, and returns the extended chain.
 //
-// In archives from earlier lsnode versions, commit times can jump backward after a clock correction. The search
-// starts at the newest objects, so that it prefers the corrected times.
+// In archives from earlier lsnode versions, commit times can jump backward after a clock correction, so a time
+// can occur twice. The search starts at the newest objects, so that it prefers the occurrence after the
+// correction.
 func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (walstream.TXID, Chain, error) {
 	for i := 0; ; i++ {
 		boundary, err := s.searchByTime(ctx, chain[i].ends(chain.limit(i)), t)
@@ -54,8 +53,9 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 		if chain.last().Manifest.Parent == 0 {
 			return 0, nil, s.timeTooEarly(ctx, chain, t)
 		}
-		// Continue the search in the preceding epoch. If that epoch is gone but a snapshot has replaced it, it
-		// has probably expired, so report the target time as too early.
+		// Continue the search in the preceding epoch's folder. If that folder is missing and a later snapshot
+		// makes it unnecessary, the folder has probably expired. In that case, report the target time as too
+		// early.
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) && chain.suffices(chain.newest(chain.limit(0))) {
 			return 0, nil, errors.Join(s.timeTooEarly(ctx, chain, t), err)
@@ -67,10 +67,10 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 	}
 }
 
-// checkNotPastEnd returns an error wrapping [ErrTooLate] if the target is beyond the end of the archive. It
-// accepts any time in the past, because the database may have been idle since its last commit.
+// checkNotPastEnd returns an error wrapping [ErrTooLate] if the target is beyond the end of the archive. A time
+// in the past never counts as beyond the end, because the database may have been idle since its last commit.
 //
-// The caller must already have read all epochs that the restore needs.
+// The function reads no further folders, so the chain must already hold all that the restore needs.
 func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) error {
 	end := chain.newest(math.MaxUint64)
 	if end == 0 || t.TXID <= end && !t.Time.After(time.Now()) {
@@ -82,8 +82,8 @@ func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) err
 	}
 	requested := fmt.Sprintf("transaction %d", t.TXID)
 	if t.TXID == 0 {
-		// The target time is in the future by this host's clock. If the archive has a commit at or after that
-		// time, the primary's clock is ahead, so accept the target.
+		// t.Time is in the future by this host's clock. Accept it anyway unless it is later than the archive's
+		// last commit, because the primary's clock may be ahead of ours.
 		if !t.Time.After(at) {
 			return nil
 		}

@@ -9,10 +9,12 @@ import (
 // missing.
 const testTries = 3
 
-// Test runs a test restore of the newest state. It reads every object that a restore would read, decodes every
-// page and verifies the checksums, but discards the output. It needs as much memory as [Write] and no disk
-// space. If a planned object is missing, retention may have just deleted it, so Test starts over, up to three
-// attempts in all. Errors are those of [Source.Plan] and [Write].
+// Source.Test runs a test restore of the newest state. It reads every object that a restore would read, decodes
+// every page and verifies the checksums, but discards the output. It needs as much memory as [Write] and no
+// disk space.
+//
+// Retention may delete an object during the test. If an object disappears, the test therefore starts over, up
+// to three attempts in all. Errors are those of [Source.Plan] and [Write].
 func (s *Source) Test(ctx context.Context, o Options) (Result, error) {
 	for try := 1; ; try++ {
 		plan, err := s.Plan(ctx, Target{})

@@ -13,11 +13,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// maxUnobserved is the longest pause between polls after which a cached listing of the archive is still
-// trusted. During a longer pause, new segments could be written, compacted and deleted unnoticed.
+// maxUnobserved is how long a cached archive listing with no uncompacted segments stays valid between polls.
+// After that, new segments may have been written, compacted and deleted unnoticed.
 //
-// A cache that holds an uncompacted segment is exempt. Segments are deleted oldest first, so that segment's
-// absence would reveal the deletions.
+// Other listings need no limit. Segments are deleted oldest first, so a poll detects such deletions by checking
+// that a cached segment still exists.
 const maxUnobserved = 2 * time.Minute
 
 // tip caches the end of a database's archive, so that a poll normally lists only the newest objects instead of
@@ -26,8 +26,8 @@ type tip struct {
 	// folder describes the archive folder of the newest epoch. To save memory, its object list is trimmed to
 	// the most recent uncompacted segments.
 	folder Folder
-	// snapshot is the newest epoch's latest object that holds the entire database. It is zero if that epoch has
-	// none.
+	// The snapshot field is the latest full copy of the database in the newest epoch's folder. It is zero if
+	// that folder has none.
 	snapshot Object
 	// last is the segment or snapshot that holds the newest archived transaction. It may belong to an earlier
 	// epoch than the newest one.
@@ -43,9 +43,9 @@ type tip struct {
 // that normally takes three small requests.
 func (t *Trail) Head(ctx context.Context) (Head, error) { return t.head(ctx, false) }
 
-// head polls the archive and returns the database's newest archived state. Listing a large directory is slow on
-// an SFTP server. If mayProbe is set, such a store may instead test likely file names to find new segments; see
-// [Trail.Poll].
+// Trail.head polls the archive and returns the database's newest archived state. If mayProbe is set, new
+// segments may be found by guessing their file names instead of listing their directory. That is faster on an
+// SFTP server; see [Trail.Poll].
 func (t *Trail) head(ctx context.Context, mayProbe bool) (Head, error) {
 	valid, err := t.refreshTip(ctx, mayProbe)
 	if err == nil && !valid {
@@ -112,8 +112,9 @@ func lastRawSteps(objects []Object) []Object {
 	return slices.Clone(objects[max(0, len(objects)-maxRawSteps):])
 }
 
-// readHead returns the database's state at the end of the given segment or snapshot. A Litestream replica has
-// no database checksums, so its state is identified by fingerprints of its files instead.
+// readHead returns a [Head] with the position and commit time at the end of the given segment or snapshot. A
+// Litestream backup records no database checksums. For such a backup, the Head holds fingerprints of the
+// backup's files instead.
 func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) {
 	h := Head{Manifest: t.folder.Manifest, Position: walstream.Position{Epoch: last.Folder.Manifest.Epoch, TXID: last.Max}}
 	if last.Folder.Litestream() {
@@ -193,9 +194,10 @@ func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err 
 	return true, nil
 }
 
-// hasNewSnapshotOrEpoch reports whether the archive has gained an epoch, or a snapshot beyond the given TXID.
-// For a Litestream replica, any new snapshot counts, because it may start a different history. Other new
-// snapshots are just recorded in t.
+// hasNewSnapshotOrEpoch reports whether the archive has gained an epoch, or a snapshot beyond the given TXID. A
+// new snapshot at or before that TXID is only recorded in t.
+//
+// In a Litestream replica, every new snapshot yields true, because it may start a different history.
 //
 // A single listing suffices, because the keys of snapshots and newer epochs sort after the current epoch's
 // segments.

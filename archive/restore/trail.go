@@ -25,8 +25,8 @@ var (
 	ErrBehind = errors.New("the archive is older than the replica")
 )
 
-// maxRawSteps is how many recent uncompacted segments are cached between polls of the archive. If a replica
-// needs older segments than these, its update is planned from a new listing of the archive.
+// maxRawSteps is how many of the newest uncompacted segments a [Trail] remembers between polls of the archive.
+// Updating a replica that is further behind requires listing the archive again.
 const maxRawSteps = 100
 
 // Trail polls one archive destination for the newest state of a database, and plans how to update a replica to
@@ -40,9 +40,9 @@ type Trail struct {
 	probe probe.Tail
 }
 
-// The avoided type is a set of archive objects that a failed download suggests may be damaged. Restore plans
-// leave them out. A successful download clears the set. Another replica update that finds damage replaces the
-// set.
+// The avoided type is a set of archive objects that may be damaged, and that restore plans leave out. If an
+// incremental download finds damage, the set is replaced by the objects of that download. A successful download
+// clears the set.
 type avoided struct {
 	keys map[string]bool
 	why  error
@@ -51,13 +51,13 @@ type avoided struct {
 // NewTrail returns a Trail for the database that s reads.
 func NewTrail(s *Source) *Trail { return &Trail{source: s} }
 
-// Next polls the archive and returns a plan that updates a replica from the given position. The results are
-// those of [Trail.Plan].
+// Trail.Next polls the archive and then calls [Trail.Plan] to plan a replica's update from the given position.
 //
-// The error wraps [ErrBehind] if the replica is ahead of the archive, unless the archive was written by
-// Litestream.
+// If the replica is ahead of an lsnode archive, the error wraps [ErrBehind]. If it is ahead of a Litestream
+// backup, the backup is assumed to have started over, and a full download is planned.
 //
-// Next does not check which cluster wrote the archive. For that, call [Trail.Head] and compare the clusters.
+// The method does not check which cluster wrote the archive. For that, call [Trail.Head] and compare the
+// clusters.
 func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	head, err := t.Head(ctx)
 	if err != nil {
@@ -69,13 +69,15 @@ func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, wh
 	return t.Plan(ctx, at)
 }
 
-// The Plan method returns a plan that updates a replica from the given position to the archive's newest known
-// state. The plan is nil if the replica is already there. Pass the zero position if there is no replica.
+// Trail.Plan lists what to download to bring a replica from the given position to the archive's newest known
+// state. The plan is nil if the replica is already there. Pass the zero position if there is no replica. The
+// archive must not be older than the replica.
 //
-// The caller must make sure that the archive is not older than the replica.
+// The plan normally covers only the missing transactions. It covers the entire database if that is smaller, or
+// if an incremental update is impossible. In the latter case, the result named why gives the reason; it is not
+// a failure.
 //
-// The plan normally downloads only the missing transactions, unless the entire database is smaller. If a full
-// download is unavoidable, the second result says why. Errors are those of [Source.Plan].
+// Failures are returned in err, as for [Source.Plan].
 func (t *Trail) Plan(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	if tip := t.tip; tip != nil && !at.IsZero() {
 		if tip.head.Is(at) {
@@ -109,11 +111,11 @@ func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options)
 	return r, err
 }
 
-// The next method returns the segments that bring a replica from the given position to the newest archived
-// state. If that is impossible, it returns the reason.
+// Chain.next returns the segments that bring a replica from the given position to the newest archived state. If
+// that is impossible, it returns the reason.
 //
-// The replica must differ from that state. An archive with no later transactions is therefore taken to be on
-// another timeline.
+// Call it only for a replica that differs from that state. If the archive has no later transactions to explain
+// the difference, the method reports that the two have diverged.
 func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	if at.IsZero() {
 		return nil, ErrNoCopy
@@ -144,8 +146,8 @@ func (c Chain) incrementalPlan(database string, at walstream.TXID, steps []Step)
 	return &Plan{Database: database, After: at, TXID: steps[len(steps)-1].Max, Newest: true, Steps: steps, chain: c}
 }
 
-// planFromChain is the slow path of [Trail.Plan]. It lists the archive again instead of relying on the last
-// poll, and reads older epochs only as needed.
+// planFromChain is the slow path of [Trail.Plan]: it plans a replica's update from a new listing of the
+// archive, not from the cached one. It reads older epochs only as needed.
 func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	chain, err := t.source.chain(ctx, 0)
 	if err != nil {
@@ -166,8 +168,9 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	}
 	steps, why := t.avoid.without(chain).next(at)
 	if ahead, _ := chain.next(at); len(ahead) > 0 && (errors.Is(why, ErrLeft) || errors.Is(why, ErrBegunAnew)) {
-		// The archive only seems to have diverged from the replica, because we are ignoring segments that may
-		// be damaged. Report the damage instead.
+		// The archive has newer segments, but they were left out above because they may be damaged. Without
+		// them, the archive wrongly appears to have diverged from the replica. Report the damage, not the
+		// divergence.
 		return nil, nil, t.avoid.why
 	}
 	if why == nil {

@@ -24,8 +24,8 @@ type objectWork struct {
 	pages uint32         // Number of index entries read so far for the current chunk.
 	sums  []ltxfile.Sums // checksums of each chunk, set by the worker that processes it
 	left  atomic.Int64   // number of unprocessed chunks
-	// done must be called once this segment or snapshot has been processed and verified. Only a limited number
-	// are open at a time, and the call lets the next one be opened.
+	// Call the done function after this archive object has been processed and verified. A restore limits how
+	// many objects it has open, and the call frees this object's slot.
 	done func()
 }
 

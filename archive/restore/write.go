@@ -124,8 +124,9 @@ func (e *execution) run(ctx context.Context) (Result, error) {
 	return e.result()
 }
 
-// claim visits the plan's objects from newest to oldest and assigns each page to the newest object that
-// contains it. It sends each object's chunks to the workers, which write the assigned pages.
+// execution.claim decides which archive object supplies each page of the restored database: the newest one that
+// contains the page. It visits the objects from newest to oldest, and sends them in chunks to the tasks
+// channel. Worker goroutines then write the chosen pages.
 func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 	prefetched := newPrefetcher(ctx, e.store, e.plan.Steps, e.options.Parallelism)
 	defer prefetched.stop()
@@ -184,7 +185,8 @@ func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) err
 // claimObject reads an object's page index and decides which pages to restore from it. It skips pages that a
 // newer object contains or that were later truncated.
 //
-// An object without pages is verified here, because it produces no tasks for the workers.
+// An object is normally verified after its pages have been processed. An object without pages is verified
+// immediately.
 func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*objectWork, error) {
 	work := &objectWork{opened: o, done: done}
 	size := e.newest.header.Commit

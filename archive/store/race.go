@@ -78,8 +78,9 @@ func CheckRace(ctx context.Context, s Store) error {
 	if s.Directory() {
 		return nil
 	}
-	// This cleanup must come first, because it sends a read. The response tells the S3 client whether the
-	// server is Google Cloud Storage, which needs different headers for conditional writes.
+	// Delete leftovers of earlier checks before sending any conditional write. Google Cloud Storage needs
+	// special headers for such writes. The cleanup starts with a read, and the S3 client can recognize Google
+	// from the response.
 	if err := sweepProbes(ctx, s); err != nil {
 		return fmt.Errorf("probe %s: %w", s.URL(), err)
 	}
@@ -107,7 +108,8 @@ func race(ctx context.Context, s Store, key string) error {
 	version := ""
 	for _, condition := range []string{"If-None-Match: *", "If-Match and one ETag"} {
 		versions, errs := replaceTwice(ctx, s, key, version)
-		// A race in which the store throttles both writes proves nothing, so repeat it once after a pause.
+		// The two concurrent writes test that the store accepts only one. If the store throttled both, nothing
+		// was tested, so try once more after a pause.
 		if busy := new(BusyError); errors.As(errs[0], &busy) && errors.As(errs[1], &busy) {
 			// Pause waits one to two seconds, long enough for a store that allows one write per second.
 			if err := Pause(ctx, 2*time.Second); err != nil {
@@ -129,8 +131,8 @@ func race(ctx context.Context, s Store, key string) error {
 				return err
 			}
 		}
-		// Neither write returned a version, for example because the winner's response was lost. Ask the store
-		// for the current version.
+		// Neither of the two concurrent writes returned the object's new version, for example because a
+		// response was lost. Ask the store for the version.
 		if version = versions[0] + versions[1]; version == "" {
 			o, err := s.Stat(ctx, key)
 			if err != nil {

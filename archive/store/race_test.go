@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// throttledStore refuses to replace an object for a second after the object was created. After that, it wrongly
-// accepts every replacement, whatever version the caller expects.
+// throttledStore is a store with broken conditional writes, whose rate limit hides the bug at first. For one
+// second after an object is created, Replace returns a BusyError. After that, Replace succeeds whatever version
+// the caller expects.
 type throttledStore struct {
 	store.Store
 	mu      sync.Mutex

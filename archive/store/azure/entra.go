@@ -103,8 +103,8 @@ type credential struct {
 
 // GetToken implements [azcore.TokenCredential].
 func (c credential) GetToken(ctx context.Context, o policy.TokenRequestOptions) (azcore.AccessToken, error) {
-	// Read the Kubernetes token file before the SDK does. The SDK keeps only the text of a read error, so the
-	// error could not be classified as ErrDenied.
+	// Read the Kubernetes token file first, so that a read error can be reported as ErrDenied. If the SDK hit
+	// that error, it would return only the text, which cannot be classified.
 	if c.file != "" {
 		if _, err := c.file.read(ctx); err != nil {
 			return azcore.AccessToken{}, fmt.Errorf("%w: %w", store.ErrDenied, err)

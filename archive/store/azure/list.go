@@ -16,8 +16,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// errUnsorted means that Azure returned a listing out of key order. Accounts with a hierarchical namespace can
-// do this, because they list "a/b" before "a-b". The keys within a database's directory do not trigger it.
+// errUnsorted means that Azure returned a listing out of key order. Accounts with a hierarchical namespace list
+// "a/b" before "a-b", although "-" sorts before "/". No such pair of names occurs within one database's
+// directory.
 var errUnsorted = errors.New("the service does not list blobs in name order; " +
 	"use a storage account without a hierarchical namespace (Data Lake)")
 
@@ -101,7 +102,8 @@ func (l listing) startKey(after string) string {
 // starts at key. If it does, later listings use the parameter. The key must exist and must not be the first
 // under the prefix.
 //
-// The test is skipped if it could also pass on a service that treats startFrom as relative to the prefix.
+// startFrom is sent as a full name, but a service might read it as relative to the prefix. The test is skipped
+// for a key that cannot tell these two behaviors apart.
 func (s *Store) probeStartFrom(ctx context.Context, l listing, key string) {
 	l.from, l.limit = l.startKey(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {

@@ -161,7 +161,8 @@ func TestEscape(t *testing.T) {
 	}
 }
 
-// Stat accepts a file written by Litestream, which has no metadata file, and creates no files of its own.
+// Files written by Litestream have no metadata file. Stat must accept them, and must not create any files in
+// the store.
 func TestForeign(t *testing.T) {
 	root := t.TempDir()
 	write(t, filepath.Join(root, "ltx/0/0000000000000001-0000000000000001.ltx"), "x")

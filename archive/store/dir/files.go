@@ -38,8 +38,8 @@ func sweep(root *os.Root) error {
 // writers in any process, until unlock is called or this process exits. The lock file is never removed.
 func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, err error) {
 	first, _, nested := strings.Cut(key, "/")
-	// Lock files are never removed, and store.Check uses a new object name each time. Give all those objects
-	// one lock file, so that lock files do not pile up.
+	// Each top-level object normally gets its own lock file, which is never removed. store.Check uses a new
+	// object name on every run, so its objects share one lock file to keep such files from piling up.
 	if !nested && strings.HasPrefix(first, "lsnode-check-") {
 		first = "lsnode-check"
 	}

@@ -34,15 +34,15 @@ type tails struct {
 	byWatch map[int]*tail   // the cached names of each directory, by its inotify watch descriptor
 }
 
-// tail caches the last part of one directory's sorted listing: the file names from a given starting name
-// onward.
+// The tail type caches the last file names of a large directory, so that polling for new files need not read
+// the whole directory. Names that sort before tail.from are generally omitted.
 type tail struct {
 	from  string
 	names map[string]bool
 }
 
-// The names method reads the entry names of the open directory f, from a cache if possible. It omits metadata
-// files and names that sort before the last argument.
+// tails.names returns the entry names of the open directory f, from a cache if possible. It omits names for
+// which files.Wanted(name, from) is false.
 func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 	if from != "" {
 		if names, ok, err := t.watched(f, dir, from); ok {
@@ -66,8 +66,9 @@ func (t *tails) markLarge(dir string) {
 	t.large[dir] = true
 }
 
-// The watched method returns a directory's entry names from a cache that inotify keeps current, filling the
-// cache if necessary. It returns false if the directory is not known to be large or cannot be watched.
+// tails.watched returns a directory's entry names from a cache that inotify keeps current, filling the cache if
+// necessary. Only large directories are worth caching. ok is false if dir has not been marked as large or
+// cannot be watched.
 func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,8 +97,8 @@ func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, 
 		}
 		return slices.DeleteFunc(slices.Collect(maps.Keys(c.names)), unwanted), true, nil
 	}
-	// Read the directory and cache its entry names. No concurrent change is lost, because inotify is already
-	// watching.
+	// Read the directory and cache its entry names. The inotify watch was added first, so any change during the
+	// read produces an event. A later call applies that event to the cache.
 	if names, _, err = scan(f, from); err == nil && len(names) < maxTailNames {
 		c := &tail{from: from, names: map[string]bool{}}
 		for _, name := range names {

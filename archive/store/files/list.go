@@ -21,9 +21,10 @@ func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), pre
 	return ListFrom(ctx, readAll, prefix, after, delimited, yield)
 }
 
-// Wanted reports whether a listing that starts at the second argument may need the named directory entry. An
-// entry that sorts slightly earlier can qualify, because it may be a subdirectory with later keys inside. Files
-// that hold an object's metadata never qualify.
+// Wanted(name, from) reports whether a directory entry may be needed for a listing that starts at a given name.
+//
+// It is true if name >= from. It is also true if the entry could be a subdirectory that holds such keys: "a" is
+// needed for a listing from "a-b", because "a/x" sorts after "a-b". Metadata files are never needed.
 func Wanted(name, from string) bool {
 	if name < from && (!strings.HasPrefix(from, name) || from[len(name):] > "/") {
 		return false
@@ -31,9 +32,9 @@ func Wanted(name, from string) bool {
 	return !strings.HasSuffix(name, metaSuffix)
 }
 
-// ListFrom is like [List], but makes it cheap to poll a large directory for new files. Its callback also
-// receives a starting name, or "" for the whole directory. The callback may omit the entries that [Wanted]
-// rejects.
+// ListFrom is like [List], but makes it cheap to poll a large directory for new files. It calls read(dir, from)
+// to get a directory's entries. The second argument is the first name of interest, or "" for all. The callback
+// may omit entries for which Wanted(name, from) is false.
 func ListFrom(ctx context.Context, read func(dir, from string) ([]fs.DirEntry, error), prefix, after string,
 	delimited bool, yield func(store.Object, error) bool) error {
 	l := lister{ctx: ctx, readDir: read, prefix: prefix, after: after, delimited: delimited, yield: yield}

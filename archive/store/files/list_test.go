@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// A listing must have no gap, even if files are created while it runs. List therefore reads the directory
-// twice. The second read may fill gaps, but must not add files beyond the end of the first.
+// If files are created in order during a directory read, the read can return file 3 but miss file 2. List
+// therefore reads twice, and must pick up file 2. It must ignore file 4, which is newer than the first read,
+// because the second read can miss files too.
 func TestListWhileObjectsCome(t *testing.T) {
 	reads := [][]string{{"1", "3"}, {"1", "2", "3", "4"}}
 	read := func(string) ([]fs.DirEntry, error) {
@@ -32,8 +33,8 @@ func TestListWhileObjectsCome(t *testing.T) {
 	}
 }
 
-// ListFrom lets its directory-reading callback filter the entries with files.Wanted. This optimization must not
-// drop any key from the listing, wherever the listing starts.
+// To save work, the callback that reads a directory for ListFrom may omit entries that files.Wanted rejects.
+// The listing must still contain every key after its starting point, wherever that is.
 func TestListFromOmitsOnlyUnneededEntries(t *testing.T) {
 	keys := []string{"a-b", "a.b/c", "a/a-b", "a/a/b", "a/a0", "a/b", "a0", "ab/c"}
 	tree := fstest.MapFS{}

@@ -40,8 +40,8 @@ func (k *credentialReloader) Retrieve(ctx context.Context) (aws.Credentials, err
 
 // renewEvery is the minimum interval between switches to new credentials.
 //
-// A rejected request is retried if reloading yields new credentials. With an IAM role, every reload can yield
-// new ones. Without this limit, a request that is simply forbidden would use up all its attempts.
+// A rejected request is retried whenever new credentials are available, and an IAM role can supply new ones
+// every time. The interval keeps a forbidden request from being retried over and over.
 const renewEvery = time.Minute
 
 func (k *credentialReloader) current() (aws.CredentialsProvider, int) {

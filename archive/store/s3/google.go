@@ -34,8 +34,8 @@ type google struct {
 // detectEndpoint recognizes Google Cloud Storage by a host name in googleapis.com. This matters because Google
 // uses its own headers for conditional writes.
 //
-// With a custom host name, only a response can identify Google. Callers must then do a read before their first
-// conditional write.
+// Behind a custom host name, Google is recognized only from its first response. Callers must therefore send a
+// read before their first conditional write.
 func (g *google) detectEndpoint(endpoint string) {
 	if u, err := url.Parse(endpoint); err == nil &&
 		(u.Hostname() == "googleapis.com" || strings.HasSuffix(u.Hostname(), ".googleapis.com")) {

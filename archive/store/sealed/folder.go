@@ -17,8 +17,8 @@ type folder struct {
 	manifest *header // The manifest's age header; nil if the directory is not encrypted.
 }
 
-// manifestOf returns the key of the manifest (epoch.json) in the epoch directory that contains key. It returns
-// "" if key is outside any epoch directory.
+// manifestOf maps an object's path to the path of its epoch's manifest, DATABASE/EPOCH/epoch.json. It returns
+// "" for an object outside any epoch directory.
 func manifestOf(key string) string {
 	parts := strings.SplitN(key, "/", 3)
 	if len(parts) < 3 {
@@ -31,8 +31,9 @@ func manifestOf(key string) string {
 	return layout.EpochFolder(database, epoch, false).Manifest()
 }
 
-// folderOf returns the encryption state of the epoch directory that contains key. It returns nil if there is no
-// such directory, or no intact manifest to judge by. Callers must then inspect the object itself.
+// folderOf returns how the named object's epoch directory is encrypted, which it learns from the directory's
+// manifest file. It returns nil if the object is in no such directory, or if the manifest is missing or
+// damaged. Callers must then inspect the object itself.
 func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	manifest := manifestOf(key)
 	if manifest == "" {
@@ -53,8 +54,8 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	}
 	var h *header
 	if o.raw != nil {
-		// Keep the encryption header even if it cannot be decrypted. Listings need only its length, which they
-		// subtract from object sizes. A later Get reports the decryption error.
+		// Cache the manifest's encryption header even if decrypting it fails. Listings need only the header's
+		// length, to compute plaintext sizes. A later Get reports the decryption error.
 		if h, err = s.unlock(o, manifest, nil); err != nil {
 			h = &header{raw: o.raw}
 		}
@@ -62,14 +63,17 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	return s.cacheFolder(manifest, h), nil
 }
 
-// cacheFolder caches and returns the encryption state of a directory, given the encryption header of its
-// manifest. A nil header means unencrypted, unless the directory is already known to be encrypted.
+// cacheFolder caches and returns the encryption state of a directory. h is the encryption header of the
+// directory's manifest, or nil if the manifest has none.
+//
+// A nil h never overwrites a cached header, because it then indicates a damaged manifest, not an unencrypted
+// directory.
 func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if cached := s.folders[manifest]; h == nil && cached != nil && cached.manifest != nil {
-		// We know that this directory is encrypted. A manifest that has lost its encryption header is just
-		// damaged, so keep treating the directory as encrypted.
+		// A manifest without an encryption header normally means that its directory is unencrypted. But this
+		// manifest had a header earlier, so it must be damaged. Keep treating the directory as encrypted.
 		return cached
 	}
 	f := &folder{manifest: h}
@@ -108,10 +112,12 @@ func (s *Store) fetchHeader(ctx context.Context, key string) (_ *object, attrs s
 }
 
 // unlock decrypts an object's encryption header. It returns nil if the object is not encrypted. The error wraps
-// [store.ErrSealed] if no configured key can decrypt it, and [store.ErrDamaged] if the header is corrupt.
+// [store.ErrSealed] if no configured key can decrypt the header, and [store.ErrDamaged] if the header is
+// corrupt.
 //
-// If f is not nil, it describes the object's directory. An object that is not encrypted like the rest of that
-// directory can then count as damaged too.
+// If f is not nil, it describes the object's directory, and two more cases yield ErrDamaged:
+//   - The directory is encrypted, but the object is not.
+//   - The configured keys decrypt the directory's manifest, but not the object.
 func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 	if o.raw == nil {
 		if f != nil && f.manifest != nil {
@@ -136,8 +142,9 @@ func (s *Store) Encrypted(ctx context.Context, manifest string) (bool, error) {
 	return f != nil && f.manifest != nil, err
 }
 
-// The Current method reports whether the given manifest file is encrypted for exactly the public keys that s
-// uses now. It returns false if the file is missing or cannot be decrypted.
+// Store.Current reports whether the given manifest file is up to date with the configuration: it must be
+// encrypted for exactly the configured public keys. The result is false if the file is missing or cannot be
+// decrypted.
 func (s *Store) Current(ctx context.Context, manifest string) (bool, error) {
 	f, err := s.folderOf(ctx, manifest)
 	if err != nil || f == nil || f.manifest == nil || f.manifest.fileKey == nil {

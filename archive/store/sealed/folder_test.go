@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sealed"
 )
 
-// Rewriting the manifest (epoch.json) of an epoch's directory keeps the directory readable, even if the writer
-// is configured with other encryption keys. The test covers a directory that was encrypted for older keys and
-// one that was never encrypted.
+// Readers need the encryption header of a directory's manifest (epoch.json) to read the other objects there.
+// Rewriting the manifest must keep those objects readable, even if the writer has different encryption keys.
+// The test covers an encrypted and an unencrypted directory.
 func TestManifestWrittenAnew(t *testing.T) {
 	recipient, file := newKey(t)
 	other, otherFile := newKey(t)
@@ -69,8 +69,8 @@ func TestKeyAddedLater(t *testing.T) {
 	}
 }
 
-// If an encrypted directory's manifest is truncated, its other objects must still be decrypted. Replacing the
-// manifest must encrypt it again.
+// If the manifest of an encrypted directory is truncated, the other objects there must remain readable. A
+// replacement for the damaged manifest must be stored encrypted.
 func TestTruncatedManifest(t *testing.T) {
 	for _, size := range []int{0, 40} {
 		keys, m := newKeys(t), store.NewMemory(nil)

@@ -56,8 +56,9 @@ func nameSum(name string) string {
 	return encode(sum[:])
 }
 
-// ownRecipient is a hook into the encryption library, disguised as a recipient. It adds lsnode's own entry to
-// the encryption header, and captures the object's symmetric key.
+// ownRecipient implements [age.Recipient], but encrypts nothing. It adds a header entry with a hash of the
+// object's name and a fingerprint of the real recipients. It also captures the symmetric key that age
+// generates, which this package needs to encrypt the content itself.
 type ownRecipient struct {
 	keys    *Keys
 	name    string

@@ -36,9 +36,9 @@ const maxIdentityFileSize = 1 << 20
 // them. It is safe for concurrent use.
 type Keys struct {
 	recipients []age.Recipient // Public keys to encrypt for; empty if the caller only decrypts.
-	// labels holds the properties that the encryption library reports for the public keys, such as
-	// "postquantum". The library rejects recipients with differing labels, so ownRecipient must report the same
-	// ones.
+	// The labels field holds the properties that the age library reports for the public keys, such as
+	// "postquantum". All recipients of a file must have the same labels, including the dummy recipient that
+	// this package adds (ownRecipient).
 	labels []string
 	names  string   // The recipients' public keys, sorted, deduplicated and joined by newlines.
 	files  []string // paths of the private key files
@@ -219,8 +219,9 @@ func (k *Keys) reloadIdentities() []age.Identity {
 	return k.identities
 }
 
-// tag returns a fingerprint of the set of recipients (public keys). The fingerprint also depends on fileKey, an
-// object's secret symmetric key. Only someone who can decrypt the object can therefore verify it.
+// Keys.tag returns a fingerprint of the configured public keys, which is stored in an object's header to detect
+// a later change of keys. The fingerprint also depends on fileKey, the object's secret symmetric key. Checking
+// a fingerprint thus requires the ability to decrypt the object.
 func (k *Keys) tag(fileKey []byte) string {
 	return encode(derive(fileKey, "lsnode recipients "+k.names))
 }

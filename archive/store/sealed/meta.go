@@ -11,14 +11,14 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// An object's metadata is encrypted as a whole and stored under one of these two names. The value is a nonce
-// followed by the encrypted JSON, in Base64.
+// These constants name the metadata entry that holds an object's encrypted metadata. The entry's value is a
+// nonce followed by the encrypted JSON, in Base64.
 //
-// Most objects use metaByFolder, which is encrypted with the secret of their directory's manifest file. That
-// secret is cached, so Stat need not read the object.
-//
-// metaByOwn is encrypted with the object's own secret. It is used for manifests, for objects that have no
-// manifest, and by Replace.
+// Every encrypted object has its own symmetric key. The entry's name says whose key encrypts the metadata:
+//   - metaByFolder: the key of the manifest file in the object's directory. This is the usual case. That key is
+//     cached, so Stat need not read the object.
+//   - metaByOwn: the object's own key. This applies to manifests, to objects without a manifest, and to objects
+//     written by [Store.Replace].
 //
 // The timestamp in the metadata is also stored in plaintext, because file system stores use it as the file's
 // modification time.
@@ -42,9 +42,11 @@ func sealMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.
 	return encryptMeta(meta, name, fileKey, folder)
 }
 
-// encryptMeta encrypts an object's metadata into a single entry, even if the metadata is empty. Any timestamp
-// is also kept in plaintext. The boolean says whether fileKey is shared by the whole directory or is the
-// object's own.
+// encryptMeta encrypts all of meta, even if it is empty, and returns a map with the ciphertext as one value.
+// The [store.MetaTime] entry, if present, is also copied in plaintext.
+//
+// The folder parameter is true if fileKey belongs to the directory's manifest, and false if it belongs to the
+// object.
 func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	text, err := json.Marshal(meta)
 	if err != nil {
@@ -63,8 +65,8 @@ func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (sto
 	return sealed, store.CheckMeta(sealed)
 }
 
-// openMeta decrypts an object's metadata. The other arguments must be the same as for [encryptMeta].
-// Unencrypted metadata is returned unchanged. Encrypted metadata yields nil if fileKey is nil.
+// openMeta reverses [encryptMeta], given the same name, fileKey and folder. Unencrypted metadata is returned
+// unchanged. If the metadata is encrypted but fileKey is nil, openMeta returns no metadata and no error.
 func openMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	value, ok := meta[metaKey(folder)]
 	if !ok {

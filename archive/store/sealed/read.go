@@ -76,8 +76,8 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		if r != nil {
 			return r, attrs, nil
 		}
-		// This attempt returned no data, so try again. If it returned attributes, the object was replaced, and
-		// its cached encryption header is stale.
+		// No reader was returned, so try again. attrs is set in this case only if getCached found that the
+		// object has been replaced. The cached encryption header o is then stale.
 		if attrs.Key != "" {
 			o = nil
 		}
@@ -99,8 +99,9 @@ func (s *Store) cacheObject(key string, o *object) {
 	s.objects[key] = o
 }
 
-// getUncached reads and caches an object's encryption header. Where it can, it reads the requested range in the
-// same request. If the returned reader is nil, the caller must fetch the range with getCached.
+// getUncached reads and caches an object's encryption header. The want parameter is the byte range that the
+// caller needs. If the object is encrypted and that range is near its start, one request fetches both, and
+// getUncached returns a reader for the range. Otherwise the reader is nil, and the caller must use getCached.
 func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 	want span) (_ io.ReadCloser, _ store.Object, _ *object, err error) {
 	chunkOffset := int64(maxHeader + nonceSize)
@@ -145,10 +146,10 @@ func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 	return body, plain, o, nil
 }
 
-// The open method decrypts an object's encryption header and prepares to decrypt its content.
+// Store.open decrypts an object's encryption header and prepares to decrypt its content.
 //
-// If f is not nil, it describes the object's directory, in which all headers must have the same length. Any
-// other length counts as damage.
+// If f is not nil, it describes the object's directory. All objects in a directory are encrypted for the same
+// recipients, so their headers have the same length. A header of another length counts as damage.
 func (s *Store) open(o *object, key string, f *folder) (err error) {
 	if o.header, err = s.unlock(o, key, f); err != nil {
 		return err
@@ -202,8 +203,9 @@ func (s *Store) getCached(ctx context.Context, key string, f *folder, o *object,
 	if err != nil {
 		return nil, plain, errors.Join(err, r.Close())
 	}
-	// If the range starts after the last chunk, read that chunk anyway. Only the last chunk is authenticated as
-	// final, so decrypting it proves that the object was not truncated.
+	// The range starts past the end of the object, unless the object was truncated. To rule that out, decrypt
+	// the last stored chunk anyway. The encryption marks the true final chunk, so decryption fails for a
+	// truncated object.
 	if last := chunksOf(plain.Size) - 1; want.first() > last {
 		if err := r.Close(); err != nil {
 			return nil, plain, err

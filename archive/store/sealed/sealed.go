@@ -72,8 +72,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 		return fail(err)
 	}
 	if err = s.Store.Put(ctx, key, b, meta); key == manifest {
-		// Cache the manifest's header only on success. After an error, the store may hold either this manifest
-		// or another writer's.
+		// Cache the manifest's encryption header h only if the upload succeeded. After an error, the store may
+		// hold either this manifest or another writer's.
 		if err == nil {
 			s.cacheFolder(manifest, h)
 		} else if s.cachedHeader(manifest) != h {
@@ -86,8 +86,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 // Replace implements [store.Store]. Encryption enlarges the content, so Replace accepts less than
 // [store.MaxReplace] bytes.
 //
-// An epoch.json file keeps its encryption header, or stays unencrypted. Readers rely on that header to read the
-// other objects in the same directory.
+// Replacing a directory's manifest (epoch.json) does not change how the manifest is encrypted, because readers
+// need its encryption header to read the directory's other objects. An unencrypted manifest stays unencrypted.
 func (s *Store) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckReplace(content), store.CheckMeta(meta)); err != nil {
 		return "", err
@@ -121,11 +121,11 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	if err != nil {
 		return fail(err)
 	}
-	// Send encrypted metadata even if meta is empty. Otherwise some object stores keep the old metadata, which
-	// the new key cannot decrypt.
+	// Replacing an object normally changes its encryption key. If no metadata is sent, some object stores keep
+	// the old metadata, which the new key cannot decrypt. So send encrypted metadata even if meta is empty.
 	//
-	// File system stores do not need this, because they remove the old metadata. They also write metadata and
-	// content separately, so a reader could see a mismatched pair.
+	// File system stores are exempt, because they remove the old metadata. Sending it there would add a risk:
+	// they write metadata and content separately, so a reader could see a mismatched pair.
 	seal := encryptMeta
 	if s.Directory() {
 		seal = sealMeta
@@ -168,9 +168,11 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 	return o, nil
 }
 
-// describe converts an object's stored size and metadata to their plaintext values. It uses the encryption
-// header cached for the whole directory, or the object's own header if f is nil. An unencrypted object is
-// returned unchanged.
+// The describe function converts an object's stored size and metadata to their plaintext values. An unencrypted
+// object is returned unchanged.
+//
+// The conversion needs an encryption header. If f is not nil, it supplies the header of the manifest in the
+// object's directory. Otherwise the object's own header is used.
 func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	h, inFolder := own, f != nil && o.Key != manifestOf(o.Key)
 	if f != nil {

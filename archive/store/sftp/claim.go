@@ -30,8 +30,8 @@ type claim struct {
 	store   *Store
 	session *session
 	id      string
-	// The parent of the directory that holds this writer's temporary files. Once the lock is acquired, this is
-	// the object's lock directory.
+	// The outer field is the path of the directory that contains dir. A writer locks an object by renaming this
+	// directory to the object's lock path, and then updates the field.
 	outer string
 	dir   string // directory that holds the staged files
 }
@@ -68,8 +68,8 @@ func (s *Store) newClaim(c *session, key string) (*claim, error) {
 	return k, nil
 }
 
-// The path method returns the path of a file in this writer's temporary directory. The directory disappears if
-// another writer breaks our lock.
+// claim.path returns the path of a file in this writer's temporary directory. That directory also serves as the
+// lock on the object, so another writer may delete it to break a stale lock.
 func (k *claim) path(name string) string { return path.Join(k.dir, name) }
 
 // claimOf returns the path of the directory that serves as the lock for key.
@@ -171,8 +171,8 @@ func (c *session) discard(dir string) {
 func (k *claim) abandon(c *session, key string) {
 	for _, outer := range []string{k.store.path(path.Join(newDir, k.id)), k.store.claimOf(key)} {
 		c.discard(path.Join(outer, k.id))
-		// Remove the parent directory if it is now empty. A directory that another writer uses as its lock is
-		// not empty, so it survives.
+		// Try to remove the parent directory, which may be the object's lock directory. If another writer now
+		// holds the lock, its files are in there, and the removal harmlessly fails.
 		_ = c.RemoveDirectory(outer)
 	}
 }

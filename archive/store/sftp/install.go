@@ -64,9 +64,10 @@ func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 	return in.sync()
 }
 
-// remove deletes a file, if it exists, but only while this writer holds the object's lock. It first moves the
-// file into the writer's staging directory. That directory is gone if the lock has been broken, so the move
-// then fails.
+// claim.remove deletes a file, if it exists, but only while this writer holds the object's lock.
+//
+// Other writers break a stale lock by deleting the holder's staging directory. The file is first moved into
+// that directory, so the move fails if the lock is lost.
 func (k *claim) remove(name, as string) error {
 	err := k.session.PosixRename(name, k.path(as))
 	if errors.Is(err, fs.ErrNotExist) {

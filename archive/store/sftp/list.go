@@ -11,9 +11,9 @@ import (
 )
 
 // List implements [store.Store]. SFTP cannot read part of a directory, so List normally reads each directory
-// completely. It has two shortcuts for large directories. If a directory is unchanged, List can reuse cached
-// entries; see [tails]. If the caller allows it through ctx, List can find new files by guessing their names;
-// see [Store.probeTail].
+// completely. It has two shortcuts for large directories:
+//   - If a directory is unchanged, List can reuse cached entries; see [tails].
+//   - If ctx carries likely names of new files, List can just test whether those exist; see [Store.probeTail].
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, s.options.Observer, func(yield func(store.Object, error) bool) error {
 		if found, ok, err := s.probeTail(ctx, prefix); err != nil {

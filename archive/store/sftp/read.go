@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// headSize is the maximum number of bytes that are read from the start of an object when it is opened. They
-	// fit in one SFTP packet and are hashed into the object's version.
+	// headSize is the maximum number of bytes that are read from the start of an object when it is opened. It
+	// fits in one SFTP packet. SFTP has no ETags, so a hash of these bytes is part of [store.Object.Version].
 	headSize = 32 << 10
 	// chunk is the maximum number of bytes that a reader fetches at a time, with pipelined SFTP requests.
 	chunk = 1 << 20
@@ -132,8 +132,10 @@ func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err 
 	return f, true, f.addMeta(after)
 }
 
-// confirmNoMeta checks again that an object exists and has no metadata file. A reader may have missed the
-// metadata because the object was created and deleted while being opened.
+// confirmNoMeta reports whether an object exists and has no metadata file.
+//
+// The caller has looked for the metadata file before and after opening the object, and found none. That is not
+// proof: another writer may have created and deleted the object between the two lookups.
 func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err

@@ -30,9 +30,9 @@ type Options struct {
 	// /etc/ssh/ssh_known_hosts are used.
 	KnownHosts string
 
-	// Attempts is the maximum number of attempts per operation. An operation is retried if the connection
-	// fails. A write locks its object, and is also retried if another writer breaks that lock as stale. The
-	// default is 6.
+	// Attempts is the maximum number of attempts per operation. The default is 6. An operation is retried if
+	// the connection fails. A write is also retried if it loses its lock on the object to another writer; see
+	// Patience.
 	Attempts int
 	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
 	MaxBackoff time.Duration
@@ -43,9 +43,11 @@ type Options struct {
 	// lock is removed. The default is 10 s.
 	Patience time.Duration
 
-	// Anchor is the key of an object that exists whenever the server's disk is mounted. An operation on another
-	// key checks for this object before it reports a missing file or creates the store's directory. If the
-	// object is missing, the operation returns [store.ErrNotMounted]. An empty Anchor disables the check.
+	// Anchor guards against mistaking an unmounted disk for an empty store. It is the key of an object that
+	// exists whenever the server's disk is mounted, or "" to disable the check.
+	//
+	// Operations on other keys look for this object before they report a missing file or create the store's
+	// directory. If the object is absent, they return [store.ErrNotMounted].
 	Anchor string
 
 	Observer store.Observer // may be nil

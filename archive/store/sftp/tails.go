@@ -16,22 +16,23 @@ const (
 	// maxTailAge limits how long a cached directory listing is reused. It covers changes that go unnoticed
 	// because a tool has reset the directory's modification time.
 	maxTailAge = time.Minute
-	// maxSkew is the tolerated difference between a writer's clock, which sets file times, and the server's
-	// clock, which sets directory times. If a file is newer than its directory by more than maxSkew, the
-	// directory's time is unreliable, and its listing is not cached.
+	// maxSkew is the tolerated difference between the clocks of a writer and the server.
+	//
+	// The listing cache relies on the server updating a directory's modification time. If a file is more than
+	// maxSkew newer than its directory, the server apparently does not, so the listing is not cached.
 	maxSkew = 10 * time.Second
 
 	maxTails       = 256  // maximum number of directories cached per store
 	maxTailEntries = 4096 // maximum number of entries cached per directory
 )
 
-// tails caches the last entries of large directories, where polls look for new files. Reading an unchanged
-// directory then takes one request instead of one per hundred files. The zero value is ready to use, and it is
-// safe for concurrent use.
+// The tails type caches the last entries of large directories, to speed up repeated checks for new files.
+// Reading an unchanged directory then takes one request instead of one per hundred files. The zero value is
+// ready to use, and it is safe for concurrent use.
 //
-// Changes are detected by the directory's modification time, which is coarse. A listing is therefore reused
-// only if that time had already been stable for timeStep when the listing began. The clocks of client and
-// server need not agree.
+// Changes are detected by the directory's modification time. That timestamp is coarse, so two changes in quick
+// succession can share it. A listing is therefore reused only if it began at least timeStep after the timestamp
+// was first seen. The clocks of client and server need not agree.
 type tails struct {
 	mu    sync.Mutex
 	byDir map[string]tail
@@ -57,8 +58,9 @@ type dirReader interface {
 	list(dir string) ([]fs.FileInfo, error)
 }
 
-// read returns the entries of dir that a listing may need. The from argument is the name at which the listing
-// starts; see [files.Wanted]. The result can come from the cache if the directory is large and has not changed.
+// tails.read returns the entries of dir for which files.Wanted(name, from) is true. These are roughly the names
+// from a starting point onward. The result can come from the cache if the directory is large and has not
+// changed.
 func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	t.mu.Lock()
 	last, large := t.byDir[dir]
