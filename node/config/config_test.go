@@ -158,8 +158,9 @@ func TestDefaultsCopy(t *testing.T) {
 	}
 }
 
-// A replica's file name is the database's name plus the extension of the primary's file. An unusual extension
-// is replaced by ".db". The file names of two different databases must not collide.
+// A replica's file name is the database's name plus the extension of the primary's file. An extension that is
+// not alphanumeric, such as ".db-old", becomes ".db". A database name that contains a dot always gets an
+// extension.
 func TestFileNames(t *testing.T) {
 	c := Config{DBDir: "/srv"}
 	for _, test := range []struct{ name, path, want string }{
@@ -167,8 +168,8 @@ func TestFileNames(t *testing.T) {
 		{"production", "/app/production.dat", "production.dat"},
 		{"production", "/app/production", "production"},
 		{"app", "/app/other.sqlite", "app.sqlite"}, // the database name differs from the file name, as with --db app=PATH
-		// The database "v1.app" gets the extension ".app" a second time. Without it, the replica could collide
-		// with that of a database named "v1".
+		// The extension ".app" is appended even though the database's name already ends with it. The file name
+		// "v1.app" would be ambiguous: it could also belong to a database "v1" with the extension ".app".
 		{"v1.app", "/app/v1.app", "v1.app.app"},
 		{"v1.app", "/app/x", "v1.app.db"},
 		{"t1--app", "/app/t1/app.sqlite3", "t1--app.sqlite3"},

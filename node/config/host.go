@@ -101,8 +101,8 @@ func checkArchiveFiles(url string) error {
 		return checkDirCreatable(l.Path)
 	}
 	for _, file := range []string{l.Key, l.KnownHosts} {
-		// Do not check an SSH file whose path is unset or starts with "~/". The node may run as a user with a
-		// different home directory.
+		// Check that the SSH key and the known_hosts file exist, but only if their paths are absolute. A path
+		// that starts with "~/" cannot be checked, because the node may run as a different user.
 		if !filepath.IsAbs(file) {
 			continue
 		}

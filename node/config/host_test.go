@@ -43,8 +43,8 @@ func TestOneFileTwice(t *testing.T) {
 	}
 }
 
-// Configuring one file under two database names is an error. It is only a warning if the data directory already
-// has state for both names.
+// Configuring one file under two database names is normally an error. A node that already replicates both names
+// gets a warning instead, so that it can still start.
 func TestOneFileTwiceAsBefore(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{DataDir: dir, DBDir: dir, Databases: []Database{{"main", filepath.Join(dir, "app.db")}}}

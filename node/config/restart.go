@@ -7,8 +7,11 @@ import (
 	"unicode"
 )
 
-// changeable lists the Config fields for which a change does not call for a restart. Each is applied by a
-// reload, irrelevant once the node is running, or not set by users.
+// The changeable slice names the Config fields that may change without a restart of the node. A field qualifies
+// for one of three reasons:
+//   - A configuration reload applies it.
+//   - It matters only at startup.
+//   - Users do not set it.
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
 	"Logger", "Version", "Reload", "Reread", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 

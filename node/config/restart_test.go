@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// NeedRestart reports a changed string, boolean, number or slice field of Config under its flag name. The
-// exceptions are the fields in the changeable list, which need no restart.
+// When a Config field changes, NeedRestart must return the name of the matching command-line flag. Fields that
+// need no restart, which the variable "changeable" lists, must not be reported. The test covers string,
+// boolean, number and slice fields.
 func TestFixed(t *testing.T) {
 	var have Config
 	for i := range reflect.TypeFor[Config]().NumField() {

@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A replica of a nested database has the same relative path as the original, and never lies outside DBDir.
+// With DBDirNested, a "--" in a database's name stands for a subdirectory of DBDir. For example, the replica of
+// "t1--app" is t1/app.db. No name may lead to a path outside DBDir.
 func TestTenantPaths(t *testing.T) {
 	cfg := Config{DBDir: "/srv", DBDirNested: true}
 	for name, want := range map[string]string{

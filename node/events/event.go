@@ -33,9 +33,11 @@ const (
 	Commit Type = "commit"
 	// Fence means that a local database was fenced (made read-only) or unfenced. Change says which.
 	Fence Type = "fence"
-	// Guard means that the guard, the node's watchdog process, fenced the databases (made them read-only),
-	// fenced them late, died, or was restarted. Late fencing is usually discovered only when the node
-	// restarts. The event's Time is then the time of the fencing.
+	// A Guard event concerns the guard, a process that fences the databases (makes them read-only) if the node
+	// crashes or hangs. The event says that the guard fenced them, died or was restarted.
+	//
+	// It can also report that the fencing was late, so another node may already have been primary. That is
+	// usually discovered only when the node restarts, but Event.Time is the time of the fencing.
 	Guard Type = "guard"
 	// Archive means that the archive's state changed, a snapshot was written, or a test restore succeeded or
 	// found damage.

@@ -318,8 +318,8 @@ func TestFileOfLaterVersion(t *testing.T) {
 	waitForContent(t, path, `"version":1`)
 }
 
-// After a temporary disk error, the log resumes writing its file. The file records which event IDs were used,
-// so a restart must not reuse any.
+// After a temporary disk error, the event log resumes writing its file. The file must then account for the
+// event IDs assigned in the meantime, so that a restart does not reuse them.
 func TestDiskRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{Path: filepath.Join(t.TempDir(), "events.jsonl"), Notable: 8}

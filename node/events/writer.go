@@ -14,8 +14,8 @@ type storage interface {
 	reserve(id uint64) error
 	// append adds an event without an fsync.
 	append(e Event) error
-	// rewrite durably replaces all stored events with the given ones. It also saves the upper bound on event
-	// IDs, even if an earlier attempt to save that bound failed.
+	// rewrite durably replaces all stored events with the given ones. It also saves the latest reservation of
+	// event IDs, even if the call to reserve that made it failed.
 	rewrite(events []Event) error
 	// length returns the number of stored lines, counting both events and bookkeeping lines.
 	length() int
@@ -50,8 +50,9 @@ func startWriter(s storage, retained func() []Event, maxLines int, logger *slog.
 	return w
 }
 
-// enqueue queues an event for writing. Commit events are not stored, so for them enqueue only updates the
-// newest event ID. The caller holds the log's lock, so events arrive in ID order.
+// enqueue queues an event for writing. The caller holds the log's lock, so events arrive in ID order.
+//
+// Commit events are not written. Their IDs are still tracked, so that a restart does not reuse them.
 func (w *writer) enqueue(e Event) {
 	if w == nil {
 		return
@@ -74,8 +75,9 @@ func (w *writer) drain() (events []Event, newest uint64, closed bool) {
 	return events, w.newest, w.closed
 }
 
-// retryIDs is the number of events between attempts to write again after a storage error. Event IDs are
-// reserved on disk in blocks, and several attempts must fit in before a block runs out.
+// retryIDs is the number of events after which a failed write to disk is retried. Event IDs are reserved on
+// disk in blocks, so that a restart does not reuse them. The value allows several retries before the reserved
+// IDs run out.
 const retryIDs = idBlock / 16
 
 // run writes events until the writer is closed. After a storage error it pauses writing, because losing events
@@ -92,8 +94,8 @@ func (w *writer) run() {
 				failed, triedAt = true, newest
 			}
 		} else if newest >= triedAt+retryIDs {
-			// Raise the upper bound on event IDs. Ignore a failure to save it, because the next call saves it
-			// too.
+			// Reserve more event IDs, so that a restart does not reuse any. Ignore an error, because the
+			// rewrite below also saves the reservation.
 			_ = w.storage.reserve(newest + idBlock/2)
 			if failed, triedAt = w.storage.rewrite(w.retained()) != nil, newest; !failed {
 				w.logger.Info("the event log is being written again")

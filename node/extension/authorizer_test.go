@@ -40,8 +40,9 @@ func setWriteVersion(t *testing.T, f *os.File, version byte) {
 	}
 }
 
-// A connection that was opened on a read-only replica can write once the replica becomes writable, even if the
-// application forbids PRAGMA statements. Those writes must not cause extra role queries to the node.
+// A connection that was opened on a read-only replica can write once the replica becomes writable. This must
+// work even if the application's SQLite authorizer denies all PRAGMA statements. The writes must also not make
+// the SQLite extension ask the node whether it is primary.
 func TestPragmasForbidden(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -68,11 +69,11 @@ func TestPragmasForbidden(t *testing.T) {
 	}
 }
 
-// When a commit does not reach a quorum, the error message says why. The message matters because go-sqlite3
-// reports only a generic error code.
+// When a commit does not reach a quorum, the error message must say why, because go-sqlite3 reports only a
+// generic error code.
 //
-// The SQLite extension raises that error through an SQL function. If the application forbids SQL functions, the
-// message must not become a misleading "not authorized".
+// To set that message, the SQLite extension calls an SQL function that fails on purpose. If the application
+// forbids SQL functions, the message must not become a misleading "not authorized".
 func TestUnconfirmedText(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)

@@ -84,8 +84,9 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 // batchOf returns a batch that applies the caller's pragmas and then runs the caller's statement. It rejects
 // text that is not valid UTF-8, which the JSON protocol would alter.
 //
-// Only the first pragma, foreign_keys, has to succeed. Older primaries do not support the rest, and writes must
-// keep working during a rolling upgrade.
+// The SQLite extension always sends foreign_keys as the first pragma, and the statement runs only if that
+// pragma succeeds. Later pragmas may fail, because older primaries do not support them and writes must keep
+// working during a rolling upgrade.
 func batchOf(text string, args []any) (*hrana.Batch, error) {
 	pragmas, sql := cutSettings(text)
 	if !utf8.ValidString(sql) {

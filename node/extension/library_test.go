@@ -154,8 +154,8 @@ func mustFail(t *testing.T, db *sql.Conn, why, statement string) {
 
 const both = "BEGIN; INSERT INTO a VALUES(1); INSERT INTO second.b VALUES(1); COMMIT"
 
-// A commit fails if the node briefly loses the primary role before the commit is known to be on a quorum. A
-// failover could have lost it.
+// The node briefly loses the primary role after a local commit, before a quorum has confirmed it. The
+// application must get an error, because a failover in that interval could have lost the commit.
 func TestCommitBeforeLapse(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -174,8 +174,8 @@ func TestCommitBeforeLapse(t *testing.T) {
 	run(t, db, "SELECT 1 WHERE 0", both)
 }
 
-// A write made with SQLite's backup API must reach a quorum like any other commit. The backup itself cannot
-// wait for that, so the connection's next statement does.
+// A write made with SQLite's backup API must reach a quorum like any other commit. The backup call cannot wait
+// for the quorum, so the connection's next statement waits instead.
 //
 // That statement must fail if a failover may have lost the write in the meantime.
 func TestBackupIntoDatabase(t *testing.T) {
@@ -262,8 +262,9 @@ func TestUntracedCommit(t *testing.T) {
 	commit("warning message\n")
 }
 
-// lsnode_sync() also waits for commits in attached databases to reach a quorum. If a failover may have lost
-// those commits, it fails, and keeps failing until the connection commits again.
+// The SQL function lsnode_sync() waits for a quorum to have the connection's commits, including those in
+// attached databases. If a failover may have lost them, the function fails, even when retried. A new commit
+// starts afresh, and lsnode_sync() then succeeds again.
 func TestSyncOfAttached(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -287,11 +288,14 @@ func TestSyncOfAttached(t *testing.T) {
 	}
 }
 
-// On the primary, lsnode.so switches a new database to WAL mode, so that even the first commit can wait for
-// replication. The switch preserves the page size, auto_vacuum and encoding settings.
+// The SQLite extension lsnode.so can wait for a commit to be replicated only in WAL mode. On the primary, it
+// therefore switches a new database to that mode. The switch preserves the page size, auto_vacuum and encoding
+// settings.
 //
-// There is no switch on a follower, or if the application has turned that waiting off. By default, there is
-// also no switch if no node serves the database.
+// The journal mode stays unchanged:
+//   - on a follower
+//   - after lsnode_commit_waits('no')
+//   - by default, if no node serves the database
 func TestNewDatabase(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -23,10 +23,10 @@ import (
 
 // Node is the part of the node that a [Server] uses. It must be safe for concurrent use.
 type Node interface {
-	// Status returns the node's status.
-	//
-	// The Archived method blocks until the archive has the database's commits. The Wait method blocks until
-	// local readers see the given position.
+	// These three methods give access to the node's progress:
+	//   - Status returns the node's status.
+	//   - Archived blocks until the archive has the database's commits.
+	//   - Wait blocks until local readers see the given position.
 	Status(ctx context.Context) api.Status
 	Archived(ctx context.Context, db string) error
 	Wait(ctx context.Context, db string, pos walstream.Position) error
@@ -34,11 +34,12 @@ type Node interface {
 	// bookmark that identifies the last of them. It retries transient failures until ctx is canceled. After an
 	// error, the commits may or may not survive.
 	//
-	// The last argument is the [dbfile.Clock] time at which the caller's earliest unconfirmed commit started.
-	// Confirm uses it to detect a failover that may have lost the commits.
+	// The begun parameter is a [dbfile.Clock] time from before the first of the caller's commits. Confirm fails
+	// if a failover after that time may have lost them.
 	Confirm(ctx context.Context, db string, begun int64) (bookmark string, err error)
-	// Committed returns a position that includes every commit that was visible on this node before the call. It
-	// fails if the database is unknown or, on the primary, if its latest commits cannot be read from the WAL.
+	// The Committed method returns a position at or after the newest commit that local readers could see before
+	// the call. It fails if the database is unknown. On the primary, it also fails if the latest commits cannot
+	// be read from the WAL.
 	Committed(ctx context.Context, db string) (walstream.Position, error)
 	// SQL runs a client's SQL request on the local replica or on the primary.
 	SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error)
@@ -57,8 +58,8 @@ const (
 	// descriptors for the transaction log. Any further connection gets an error for its first request and is
 	// then closed.
 	maxConnections = 2048
-	// ioTimeout limits how long a client may take to read a response or to send an SQL statement. A client that
-	// exceeds the connection limit also gets this long to send its request.
+	// ioTimeout limits how long a client may take to read a response or to send an SQL statement. It also
+	// applies to a connection beyond maxConnections, whose first request is read only to respond with an error.
 	ioTimeout = 10 * time.Second
 	// maxTimeout is the longest timeout that a request may specify.
 	maxTimeout = time.Hour

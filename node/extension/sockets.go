@@ -15,8 +15,8 @@ import (
 const (
 	// reconcileInterval is how often to check for databases that need a socket opened or removed.
 	reconcileInterval = time.Second
-	// permissionRounds is the number of Reconcile calls between two updates of a socket's permissions, which
-	// are copied from its database file. If the database file does not exist yet, every call tries the update.
+	// permissionRounds sets how often a socket's permissions are copied from its database file: once in this
+	// many calls to [Sockets.Reconcile]. While the database file does not exist, every call tries.
 	permissionRounds = 30
 )
 
@@ -45,9 +45,10 @@ func NewSockets(node Node, set *catalog.Set, log *slog.Logger) *Sockets {
 		failed: map[string]string{}}
 }
 
-// Run serves the sockets until ctx is canceled. It does not delete the socket files when it returns, because
-// the SQLite extension lsnode.so takes a missing socket to mean that the database is not replicated. With the
-// file in place, the extension reports an error for commits that the stopped node cannot confirm.
+// Run serves the sockets until ctx is canceled, and leaves the socket files in place.
+//
+// If a socket file were missing, the SQLite extension lsnode.so would assume that the database is not
+// replicated. By default, it would then report success for commits that have not reached a quorum.
 func (a *Sockets) Run(ctx context.Context) error {
 	defer a.all.Wait()
 	tick := time.NewTicker(reconcileInterval)

@@ -33,8 +33,9 @@ var _ rollout.Cluster = (*Deployer)(nil)
 // NewDeployer returns the Deployer of the node that a and p belong to.
 func NewDeployer(a *Supervisor, p *Proxies) *Deployer { return &Deployer{app: a, proxies: p} }
 
-// reply is the response to methodLock and methodCheck. A refusal is sent as a field rather than as an RPC
-// error, so that the user sees its text without RPC details.
+// A reply answers two RPCs of "lsnode restart-app": taking the cluster-wide restart lock, and checking that a
+// node can restart its application. If the node refuses, the reason is sent in Refusal. An RPC error would show
+// the user irrelevant details.
 type reply struct {
 	HasApplication bool   `json:"hasApplication,omitempty"`
 	Refusal        string `json:"refusal,omitempty"`
@@ -111,7 +112,9 @@ func (d *Deployer) Check(ctx context.Context, node string) (bool, error) {
 	return d.ask(ctx, node, methodCheck, struct{}{})
 }
 
-// ask calls methodLock or methodCheck on a node, and converts a refusal in the reply to an error.
+// The ask method sends one of two RPCs of "lsnode restart-app" to a node. methodLock operates the cluster-wide
+// restart lock, and methodCheck asks whether the node can restart its application. If the node refuses, its
+// reason is returned as an error.
 func (d *Deployer) ask(ctx context.Context, node, method string, req any) (hasApplication bool, err error) {
 	var r reply
 	switch err := d.app.Cluster.Call(ctx, node, method, req, &r); {

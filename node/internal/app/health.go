@@ -119,8 +119,8 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 		}
 	}()
 	check := healthCheckOf(*a.settings.Load())
-	// Probe the application only if something needs the result: "lsnode restart-app", --exec-supervise, or a
-	// configured health URL. Otherwise it must not get unsolicited requests.
+	// Run health checks only if something needs the result: "lsnode restart-app", --exec-supervise, or a
+	// configured health URL. This spares the application unsolicited HTTP requests.
 	for s.Trial || a.Config.ExecSupervise || check.url != "" && !check.anyResponse {
 		err := a.probe(ctx, check)
 		if ctx.Err() != nil {
@@ -138,11 +138,11 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 	}
 }
 
-// probe checks the application's health once. If there is no URL to check, probe waits for settleTime and then
+// probe checks the application's health once. If there is no URL to check, probe sleeps for settleTime and then
 // assumes that the application is healthy.
 //
-// A starting application may call "lsnode once" to run a database migration. If such a call overlaps the wait,
-// the application is probably not ready, so probe returns errInOnce.
+// The exception is an application that runs "lsnode once" during that sleep. It is probably still migrating its
+// database, so probe returns errInOnce.
 func (a *Supervisor) probe(ctx context.Context, check healthCheck) error {
 	if check.url != "" {
 		return check.probe(ctx)

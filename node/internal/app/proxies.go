@@ -39,8 +39,10 @@ const drainTimeout = 2 * time.Second
 // NewProxies returns the HTTP proxies that a node runs in front of its applications. They do not listen until
 // Open is called.
 //
-// The sync callback must make a database's commits durable on a quorum. The canWrite callback receives this
-// node's epoch as primary, and must report whether the local application is ready to write.
+// The sync callback must make a database's commits durable on a quorum.
+//
+// The canWrite callback must report whether the local application is ready to write. It receives the current
+// epoch, because the application may need a restart after each promotion.
 func NewProxies(r *role.Roles, sync func(context.Context, string) (api.Synced, error), canWrite func(uint64) bool) *Proxies {
 	return &Proxies{Roles: r, Sync: sync, CanWrite: canWrite}
 }
@@ -102,13 +104,14 @@ func (p *Proxies) StopWrites(ctx context.Context) {
 	p.drain(ctx)
 }
 
-// restartDrainTimeout limits how long a restart of the application waits for the requests in flight. The
-// proxies may hold new requests meanwhile, by default for up to 10 seconds ([proxy.Rules.Hold]). This timeout
-// must stay well below that limit.
+// restartDrainTimeout limits how long a restart of the application waits for HTTP requests in flight. New
+// requests queue in the node's proxy meanwhile, and time out after [proxy.Rules.Hold], by default 10 seconds.
+// The value must therefore stay well below that.
 const restartDrainTimeout = 5 * time.Second
 
-// Drain stops passing requests to the local application until resume is called, and waits up to
-// restartDrainTimeout for those in flight. Calling resume more than once has no further effect.
+// Drain stops passing requests to the local application until resume is called. It waits up to
+// restartDrainTimeout for the requests in flight, except for WebSockets and event streams. Calling resume more
+// than once has no further effect.
 func (p *Proxies) Drain(ctx context.Context) (resume func()) {
 	ctx, cancel := context.WithTimeout(ctx, restartDrainTimeout)
 	defer cancel()
@@ -157,8 +160,8 @@ func (r *router) View() proxy.View {
 		v.Primary = r.Roles.Primary()
 		return v
 	}
-	// Use this node's own ID. Roles.Primary would repeat the role check made above, including its test of the
-	// lease.
+	// The check above showed that this node is the primary. Use its ID directly, since Roles.Primary would only
+	// check the role and the lease a second time.
 	v.Primary = r.Cluster.Self()
 	term := r.Roles.Session()
 	if term != nil && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() && !r.stopping.Load() &&
@@ -212,8 +215,8 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 
 // Seen implements [proxy.Cluster].
 func (r *router) Seen() proxy.Marks {
-	// Report the newest commit that local readers can have seen in each database. A primary reports Unknown,
-	// because its readers can see a commit before lsnode does.
+	// Tell the proxy the newest commit that local readers can have seen in each database. On the primary, set
+	// Unknown: applications there commit directly to the file, and lsnode learns of each commit only afterward.
 	marks := proxy.Marks{At: map[string]walstream.Position{}, Unknown: r.Roles.Session() != nil}
 	for _, name := range r.names() {
 		if d := r.Databases.Known(name); d != nil {

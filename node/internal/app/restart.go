@@ -69,10 +69,11 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 // Restart rereads the configuration, restarts the local application with it, and waits until the application is
 // healthy. If the new process fails, it is retried in the background.
 //
-// The drain callback pauses incoming traffic. Restart resumes the traffic once the application is healthy or
-// the restart has failed.
+// Restart calls drain() to pause incoming HTTP traffic. It resumes the traffic once the application is healthy
+// or the restart has failed.
 //
-// Restart stops waiting when the timeout expires or the last callback returns an error.
+// While waiting, Restart polls interrupted(). It gives up if that function returns an error, or when the
+// timeout expires.
 func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) (resume func()),
 	interrupted func() error) rollout.Result {
 	if a.child == nil {
@@ -87,8 +88,8 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	pause := func() error {
 		switch {
 		case backoff.Sleep(ctx, restartPollInterval):
-			// Do not give up early while the old process is still exiting. Returning now would resume HTTP
-			// traffic to that process.
+			// Ignore interruptions while the old process is still exiting. An interruption makes Restart return
+			// and unpause HTTP traffic, which would then reach the exiting process.
 			if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
 				return nil
 			}
@@ -142,10 +143,11 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 // epoch returns the epoch in which this node is primary, or 0.
 func (a *Supervisor) epoch() uint64 { return lifeForTerm(a.Roles.Session()).Epoch }
 
-// BeginOnce notes that the application's startup has invoked "lsnode once", typically for a database migration.
-// The caller must call end() when that invocation is over.
+// BeginOnce notes that the application has invoked "lsnode once", typically for a database migration. The
+// caller must call end() when that invocation is over.
 //
-// Calling migrating() marks the migration as running on this host, which delays "lsnode restart-app".
+// An invocation may just wait for another host. If it runs the migration on this host, the caller must also
+// call migrating(), which delays "lsnode restart-app" until end().
 func (a *Supervisor) BeginOnce() (migrating, end func()) {
 	a.onceBegun.Add(1)
 	counted := int64(0)

@@ -31,8 +31,9 @@ var errDeposed = errors.New("this node is no longer primary")
 
 // keepsFailing reports whether a primary should give up its role because its application keeps failing.
 //
-// It makes an exception for a version that was deployed in the current epoch and has never worked. Other hosts
-// probably have the same broken version on disk, and a promotion could replace their working process with it.
+// It returns false for an application version that was deployed in the current epoch and has never worked. The
+// next primary probably has the same broken version on disk. A promotion can restart the application, and so
+// would break that host too.
 func keepsFailing(s child.State, epoch, deployEpoch uint64) bool {
 	return epoch != 0 && s.BackingOff && s.Failures >= maxFailures && (!s.Trial || deployEpoch != epoch)
 }

@@ -31,8 +31,9 @@ type Supervisor struct {
 	health atomic.Pointer[health]
 	// restarting is true while [Supervisor.Restart] is restarting the application.
 	restarting atomic.Bool
-	// deployEpoch is the epoch of the last "lsnode restart-app", or 0 if this node was not primary then. A
-	// primary does not step down over a version that was deployed in its own epoch and has never worked.
+	// deployEpoch is the epoch of the last "lsnode restart-app", or 0 if this node was not primary then.
+	// keepsFailing uses it to recognize a bad deploy of the application, which a change of primary would not
+	// fix.
 	deployEpoch atomic.Uint64
 
 	// onceBegun and onceEnded count how many of the application's "lsnode once" calls have started and
@@ -72,8 +73,10 @@ func (a *Supervisor) perTerm() bool {
 	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.Config.ExecRestart == config.RestartPromote)
 }
 
-// initialLife returns the parameters for the application's first start. If the node is already a writable
-// primary, the start counts as the restart for that promotion, so the application is not started twice.
+// initialLife returns the parameters for the application's first start.
+//
+// Some configurations restart the application whenever the node becomes primary. If the node is a writable
+// primary already, the result names the current epoch, which prevents an immediate restart.
 func (a *Supervisor) initialLife() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
 		return lifeForTerm(a.Roles.Session())
@@ -92,8 +95,10 @@ func lifeForTerm(t *role.Session) child.Life {
 }
 
 // CanWrite reports whether the local application is ready to write while this node is primary in the given
-// epoch. It is false only if the application needs a new process after each promotion, and that process is not
-// running or is being stopped.
+// epoch.
+//
+// An application can be configured to start or restart at each promotion. Such an application is ready only
+// while the process for this epoch is running. Any other application is always ready.
 func (a *Supervisor) CanWrite(epoch uint64) bool {
 	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
@@ -154,15 +159,17 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 	close(a.started)
 }
 
-// mayCreate reports whether the application may create databases, which requires that this node is primary.
-// With --bootstrap-expect of 2 or more, the primary must also have finished comparing the hosts' files and
-// enabled writes.
+// mayCreate reports whether the application may create databases. This node must be primary.
+//
+// Hosts that bootstrap together (--bootstrap-expect) first compare their existing database files, to choose the
+// initial content. In that case, the primary must also have finished the comparison and enabled writes.
 func (a *Supervisor) mayCreate() bool {
 	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened())
 }
 
-// awaitsComparison reports whether hosts that bootstrap together may still be comparing their database files.
-// It assumes so while any database has an empty transaction log.
+// awaitsComparison reports whether the cluster may still be choosing its initial data. Hosts that bootstrap
+// together compare their existing database files to make that choice. A database's transaction log stays empty
+// until its file is chosen.
 //
 // The application must not start yet, because its writes would make the files differ, or fail on a locked file.
 func (a *Supervisor) awaitsComparison() bool {
@@ -187,11 +194,12 @@ func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	return true
 }
 
-// The Primary method runs for one term of this node as primary, until ctx is done. If the application needs a
-// new process for each term, the method starts that process once the databases are writable.
+// The Primary method manages the application while this node is primary, and blocks until ctx is done. It
+// returns immediately unless the application is configured to start or restart at each promotion. That start
+// happens once the databases are writable.
 //
-// With --exec-on=primary, it also tells the application to stop at the end. It does not wait for the exit,
-// which would delay making the databases read-only.
+// With --exec-on=primary, the method tells the application to stop when ctx is done. It does not wait for the
+// exit, which would delay making the databases read-only.
 func (a *Supervisor) Primary(ctx context.Context) {
 	if !a.perTerm() {
 		return

@@ -17,8 +17,8 @@ func term(ctx context.Context, epoch walstream.Epoch) *role.Session {
 	return &role.Session{Ctx: ctx, Session: &database.Session{Epoch: epoch}}
 }
 
-// If the application is restarted at each promotion, it counts as ready for writes only in the epoch for which
-// it was started. Otherwise it always counts as ready.
+// An application can be configured to start or restart at each promotion. CanWrite must then be true only for
+// the epoch in which the running process was started. With any other configuration, CanWrite is always true.
 func TestWrites(t *testing.T) {
 	for _, c := range []struct {
 		on, restart string

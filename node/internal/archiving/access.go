@@ -7,16 +7,16 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// The access type records whether the primary could open an archive destination for writing. It determines the
-// destination's reported health while there is nothing to upload.
+// An access value records whether the primary could open an archive destination for writing. While there is
+// nothing to upload, the node reports that outcome as the destination's health.
 type access struct {
 	epoch uint64
 	err   error
 }
 
-// The verdict method reports an archive destination as "ok" or "failing", depending on whether it could be
-// opened for writing. The state is "unknown" if no attempt is recorded for the given epoch. The receiver may be
-// nil.
+// The verdict method reports an archive destination as "ok" or "failing", depending on whether the primary
+// could open it for writing. Only an attempt in the given epoch counts, because an older result may be stale.
+// Without such an attempt, or on a nil pointer, the state is "unknown".
 func (a *access) verdict(epoch uint64) verdict {
 	switch {
 	case a == nil || a.epoch != epoch:
@@ -30,7 +30,8 @@ func (a *access) verdict(epoch uint64) verdict {
 // storeForEpoch opens an archive destination for writing while this node is primary in the given epoch. On
 // success, it marks the destination as accessible in the node's status.
 //
-// It does not record failures. Only a later success would clear one, and not every caller retries.
+// It does not record a failure. Some callers never retry, so the status could keep showing the failure after
+// the destination has recovered.
 func (a *Archives) storeForEpoch(ctx context.Context, dest *destination, epoch uint64) (store.Store, error) {
 	st, err := dest.writableStore(ctx)
 	if err == nil {

@@ -15,11 +15,11 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
-	// EpochFloor is the epoch that separates a cluster restored from the archive from its predecessor. The
-	// archive stores this number to lock out the predecessor's nodes.
+	// EpochFloor is the highest epoch floor that this node knows. A restored cluster writes such a floor to the
+	// archive, and uses only epochs above it. Nodes of the old cluster see the floor and stop writing there.
 	//
-	// The node keeps the highest known value here, so that it can update archive destinations that were
-	// unreachable during the restore.
+	// The node keeps the value in order to write it to archive destinations that were unreachable during the
+	// restore.
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
@@ -51,8 +51,8 @@ func NewArchives(r *role.Roles, encryptionKeys *sealed.Keys) *Archives {
 // the archive by reading a database from it at the primary's request.
 func (a *Archives) Close() { a.testRestores.Close() }
 
-// ProofError returns why a token rotation's last attempt to update the archive failed, or "" if it did not
-// fail.
+// ProofError returns the error from the last attempt to update the archive's proof of ownership, or "" if there
+// was none. The proof is derived from the cluster token, so a token rotation must update it.
 func (a *Archives) ProofError() string {
 	if why := a.proofErr.Load(); why != nil {
 		return *why

@@ -59,8 +59,9 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 // The Origin method prepares the initial state of a new cluster by restoring its databases from the archive. It
 // also makes the cluster the archive's owner. Taking over another cluster's archive requires --adopt-archive.
 //
-// The call can be repeated after a crash at any point. The cluster token is saved first, because a retry needs
-// it to be recognized as the owner. A retry skips the databases that are already restored.
+// The call can be repeated after a crash at any point. Only the cluster token can prove ownership of the
+// archive, so the token is saved before the archive is claimed. A repeated call skips the databases that are
+// already restored.
 func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	if b.Config.Archive == "" {
 		return cluster.Origin{}, nil
@@ -105,10 +106,11 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	// The cluster is being restored from its own archive. Nodes from before the restore may still be running,
 	// so stop them from writing to the archive.
 	if ownership.Cluster != "" {
-		// Record in the archive that the restored cluster starts at a much higher epoch. Any surviving node of
-		// the old cluster sees that and stops writing there.
+		// Write a minimum epoch to the archive, far above the old cluster's epochs. Old nodes check that
+		// minimum and stop writing when they are below it.
 		//
-		// Also keep the value in memory, for archive destinations that are unreachable now.
+		// Also keep the minimum in memory, so that it can be written later to destinations that are unreachable
+		// now.
 		b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
 		if err := ownership.Renew(ctx, b.archives.EpochFloor.Load()); err != nil {
 			return cluster.Origin{}, err

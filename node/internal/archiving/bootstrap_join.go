@@ -69,8 +69,8 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, url string, own owner.
 	return nil
 }
 
-// Run bootstraps a cluster. If the archive's cluster is still running and --or-join is set, Run joins that
-// cluster instead.
+// Run bootstraps a cluster. The configured archive may turn out to belong to a cluster that is still running.
+// With --or-join, Run then joins that cluster instead.
 func (b *Bootstrap) Run(ctx context.Context) error {
 	err := b.createCluster(ctx)
 	if err == nil && b.Config.Token != "" && b.Config.Archive == "" && b.Config.Expect == 0 {

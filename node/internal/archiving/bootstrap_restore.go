@@ -54,8 +54,8 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A new database may not be archived yet. A two-host cluster may still have stored its commits in the
-	// archive voter, so take database names from there too.
+	// A two-host cluster may keep recent commits in a separate log next to the archive (package voterlog). A
+	// new database may exist only in that log, so take database names from there too.
 	held, err := voterlog.Databases(ctx, r.sources)
 	if err != nil {
 		return err
@@ -163,8 +163,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 			"epoch", newest)
 		return nil
 	}
-	// The database was removed from the archive. The archive voter, which stores recent commits separately,
-	// still has the last few. They are not enough for a restore, so skip the database.
+	// The database was removed from the archive, but a few of its commits remain in a separate log (package
+	// voterlog). Those commits are not enough for a restore, so skip the database.
 	if errors.Is(err, restore.ErrNoDatabase) {
 		r.bootstrap.Shared.Logger.Warn("the archive voter holds the last commits of a database that is not in the archive",
 			"database", name)
@@ -173,8 +173,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	// The restore may include recent commits that only the archive voter has. Their epoch can be higher than
-	// that of any archived commit.
+	// The restore point may include commits that were never archived, from a two-host cluster's separate log
+	// (package voterlog). Its epoch can therefore be higher than any epoch in the archive.
 	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {

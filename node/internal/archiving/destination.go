@@ -41,11 +41,12 @@ type destination struct {
 	epoch uint64
 }
 
-// writableStore returns the destination's store after checking that this cluster may write to it. It also tests
-// conditional writes, even for an existing archive, which may have been copied from another store.
+// writableStore returns the destination's store after checking that this cluster may write to it. It also
+// checks that the store supports conditional writes. An existing archive is no proof of that, because it may
+// have been copied from another store.
 //
-// A destination without an owner normally becomes this cluster's. But if this node has seen an archive there
-// before, its disk may just be unmounted, and writableStore fails.
+// If no cluster has claimed the destination, writableStore claims it. The exception is a destination where this
+// node has seen an archive before. That archive may be on an unmounted disk, so writableStore fails.
 func (s *destination) writableStore(ctx context.Context) (store.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,9 +93,9 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 		if err := s.writeMarker(s.store); err != nil {
 			return nil, err
 		}
-		// A directory on an unmounted disk looks like an empty archive. To tell the two apart, reopen the store
-		// with cluster.json as its anchor, a file that must always exist. If the file disappears, the store
-		// returns a "not mounted" error.
+		// If the archive's disk is unmounted later, the directory will look like an empty archive. To detect
+		// that, reopen the store with cluster.json as its anchor. That file exists by now, and the store
+		// returns a "not mounted" error if it disappears.
 		anchored, err := opener.Open(ctx, s.url, opener.Options{Observer: s.archives.CountRequest, Keys: s.archives.encryptionKeys,
 			Anchor: layout.ClusterKey})
 		if err != nil {
@@ -105,16 +106,17 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 	return s.store, nil
 }
 
-// markerPath returns the local file in which the node remembers that the first archive destination has held an
-// archive. The file lets the node notice if that archive vanishes.
+// markerPath returns the path of a local file that holds the URL of the first archive destination. The file
+// shows that this node has seen data there, so an empty destination is suspicious. Further destinations use
+// extraMarkerPath.
 //
 // The path must stay the same, because earlier lsnode versions read it.
 func (s *destination) markerPath() string {
 	return filepath.Join(s.archives.Config.DataDir, "archive", "known")
 }
 
-// extraMarkerPath returns the path of the marker file for an archive destination other than the first. A marker
-// file lets the node remember that the destination had an archive, and so notice if the archive vanishes.
+// extraMarkerPath returns the path of a local file that records that this node has seen an archive at url. The
+// first destination normally uses markerPath instead, for compatibility with earlier lsnode versions.
 func (s *destination) extraMarkerPath(url string) string {
 	return s.markerPath() + "-" + fanout.ID(url)
 }
@@ -154,8 +156,9 @@ func (s *destination) writeMarker(st store.Store) error {
 	if s.index > 0 {
 		return durable.Replace(s.extraMarkerPath(st.URL()), []byte(st.URL()))
 	}
-	// The destinations may have been reordered. Before overwriting the file, save the URL that it holds, so
-	// that the node still notices if the archive at that URL vanishes.
+	// If the destinations were reordered, the first destination's marker file still holds another destination's
+	// URL. Give that URL its own marker file before overwriting it, so that the node remembers having seen an
+	// archive there.
 	if before, err := os.ReadFile(s.markerPath()); err == nil && len(before) > 0 {
 		if err := durable.Replace(s.extraMarkerPath(string(before)), before); err != nil {
 			return err

@@ -1,10 +1,10 @@
 // Package archiving connects a node to the cluster's archive, which has one or more destinations.
 //
-//   - [Archives] opens the destinations. On the primary it creates the archivers and maintains each
-//     destination's owner record, which proves that the destination belongs to this cluster. On every node it
-//     finds restore points and reports the archive's status.
-//   - [Bootstrap] starts a one-node cluster, either empty or restored from the archive. It first checks that no
-//     member of the cluster that wrote the archive responds. The flag --adopt-archive skips that check.
+//   - [Archives] opens the destinations. On every node, it finds restore points and reports the archive's
+//     status. On the primary, it also creates the archivers, and records in each destination that this cluster
+//     owns it.
+//   - [Bootstrap] starts a one-node cluster, either empty or restored from the archive. If the archive comes
+//     from an earlier cluster, that cluster must be down. The flag --adopt-archive skips this check.
 //   - [Rollbacks] restores an earlier state of a database from the archive and writes it over the current state
 //     as one transaction.
 //

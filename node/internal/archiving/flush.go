@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// WithArchiver runs a callback with the primary's archiver, after making the named database's latest commits
-// available for archiving. The callback's context is canceled when this node stops being primary. op names the
-// operation in errors.
+// WithArchiver runs a callback with the primary's archiver. It first copies the named database's latest commits
+// from the WAL to the transaction log, which the archiver uploads. The callback's context is canceled when this
+// node stops being primary. op names the operation in errors.
 //
 // WithArchiver fails if this node is not the primary, has no archive, or cannot read the database's commits.
 func (a *Archives) WithArchiver(ctx context.Context, op, name string,
@@ -89,8 +89,8 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Ctx, max(finalFlushTimeout, left))
 	defer cancel()
-	// One archived copy matters most. Once a destination has the commits, wait for the other destinations only
-	// until this deadline, which may be earlier.
+	// The commits are safe once any one archive destination has them. The remaining destinations therefore get
+	// only finalFlushTimeout, even if the shutdown has more time left.
 	othersCtx, cancelOthers := context.WithTimeout(r.Ctx, finalFlushTimeout)
 	defer cancelOthers()
 	var (

@@ -12,8 +12,8 @@ import (
 // archive in a directory.
 const maxObserveInterval = time.Minute
 
-// ObserveDirectories polls each archive directory until it holds this cluster's archive, and notes that fact on
-// the local disk. It returns when all are noted or ctx is canceled.
+// ObserveDirectories waits for this cluster's archive to appear in each destination that is a directory. It
+// notes each appearance on the local disk, and returns when all are noted or ctx is canceled.
 //
 // If the archive's disk is later unmounted, the note keeps this node from starting a new archive in the empty
 // mount point. The note is local because a path can name a different disk on each host.
@@ -47,8 +47,8 @@ func (s *destination) observe(ctx context.Context) {
 	}
 }
 
-// markIfOwned notes on the local disk that the given store holds this cluster's archive, so that the node
-// notices if the archive vanishes. It fails if the store does not belong to this cluster.
+// markIfOwned notes on the local disk that st holds this cluster's archive. If st is later found empty, the
+// note tells the node that the archive has vanished. markIfOwned fails if st does not belong to this cluster.
 func (s *destination) markIfOwned(ctx context.Context, st store.Store) error {
 	if err := s.archives.checkOwned(ctx, st); err != nil {
 		return err

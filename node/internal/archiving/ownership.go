@@ -138,7 +138,8 @@ func (p *Ownership) URLs() string {
 // RestoreSources returns the archive destinations from which to restore databases. It omits those that have
 // stopped responding.
 //
-// If any destination has an owner, it also omits the ownerless ones, whose content is of unknown origin.
+// A destination normally records which cluster wrote it. A destination without that record has content of
+// unknown origin, so it is used only if no destination has the record.
 func (p *Ownership) RestoreSources() (all []restore.Place) {
 	for _, at := range p.readable {
 		if !p.isSilent(at) && (!at.unowned || len(p.Owned) == 0) {
@@ -149,11 +150,11 @@ func (p *Ownership) RestoreSources() (all []restore.Place) {
 	return all
 }
 
-// Claim makes the cluster the owner of the readable archive destinations and returns the cluster's ID. It skips
-// a destination that it cannot write to, as long as the cluster owns another one.
+// Claim records this cluster as the owner in each archive destination that FindOwnership could read. It returns
+// the cluster's ID. A failed write is tolerated as long as the cluster owns another destination.
 //
-// A cluster proves its ownership with its token. For a new cluster, Claim therefore first calls the callback,
-// which must save that token to disk.
+// A cluster proves its ownership with its token. For a new cluster, Claim therefore first calls save(), which
+// must write that token to disk.
 func (p *Ownership) Claim(ctx context.Context, save func() error) (id string, err error) {
 	id = p.Cluster
 	if id == "" {
@@ -175,8 +176,9 @@ func (p *Ownership) Claim(ctx context.Context, save func() error) (id string, er
 	})
 }
 
-// HighestEpoch returns the highest epoch recorded by the archive destinations that belong to this cluster, or 0
-// if none belongs to it.
+// HighestEpoch returns the highest epoch in the archive's cluster.json files. Each destination has one such
+// file, which also names the owning cluster. Only this cluster's files count, and the result is 0 if there are
+// none.
 func (p *Ownership) HighestEpoch() (epoch uint64) {
 	for _, at := range p.readable {
 		if p.owns(at) {
@@ -186,18 +188,19 @@ func (p *Ownership) HighestEpoch() (epoch uint64) {
 	return epoch
 }
 
-// Renew locks a restored cluster's former nodes out of the archive, by recording that valid epochs now start
-// above the given floor. It fails unless it updates at least one destination that the cluster owns.
+// Renew hands the archive over to a cluster that is being restored from it. It records a minimum epoch, floor,
+// which tells the old cluster's nodes to stop writing there. Renew fails unless it updates at least one
+// destination that the cluster owns.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	owned := slices.DeleteFunc(slices.Clone(p.readable), func(at readableDestination) bool { return !p.owns(at) })
 	return p.writeAll(owned, func(at readableDestination) error { return at.owner.Renew(ctx, at.store, floor) })
 }
 
-// writeAll calls the write function for each given destination that still responds. One success is normally
-// enough.
+// writeAll runs the write callback for each archive destination in dests that still responds. The callback
+// updates the destination's record of its owner. writeAll normally succeeds if at least one call does.
 //
-// A conflict with another writer is always an error. That writer may be bootstrapping too, and two clusters
-// must not start from one archive.
+// A conflict with another writer is always an error. That writer may be starting a cluster from the same
+// archive, and only one such cluster may start.
 func (p *Ownership) writeAll(dests []readableDestination, write func(readableDestination) error) error {
 	var errs []error
 	for _, at := range dests {

@@ -15,8 +15,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// FindOwnership waits for an unresponsive archive destination, which may hold the cluster's only backup. If it
-// finds the cluster's archive in another destination, it soon gives up and logs a warning.
+// At bootstrap, FindOwnership looks for the cluster's archive in each destination. It keeps waiting for an
+// unresponsive destination that may hold the only copy. If another destination has the archive, it waits only
+// briefly and logs a warning.
 func TestOwnershipSilentDestination(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key := []byte(strings.Repeat("k", 32))
@@ -87,8 +88,8 @@ func TestOwnershipDestinationHangsLater(t *testing.T) {
 	})
 }
 
-// Renew must fail if it cannot update the archive that the cluster already owns, even if a new, empty
-// destination is writable.
+// Ownership.Renew locks the old cluster out of the archive after a restore. It must fail if it cannot write to
+// the destination that holds the archive, even if a new, empty destination is writable.
 func TestRenewNeedsOneWrite(t *testing.T) {
 	key := []byte(strings.Repeat("k", 32))
 	stores := map[string]*store.Memory{"owned": store.NewMemory(nil), "new": store.NewMemory(nil)}

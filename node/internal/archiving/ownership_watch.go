@@ -13,8 +13,8 @@ import (
 // withResponsiveSources runs a callback that reads from the archive's destinations. If one of several stops
 // responding, that destination is dropped and the callback starts over.
 //
-// Responsiveness is tested with separate small requests, so that a slow download is not mistaken for an outage.
-// The slow destination may hold the newest commits.
+// A destination that is merely slow must not be dropped, because it may hold the newest commits. Responsiveness
+// is therefore tested with separate small requests, not by timing the download.
 func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context.Context, []restore.Place) error) error {
 	for {
 		sources := p.RestoreSources()
@@ -29,8 +29,8 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 		}()
 		err := read(attempt, sources)
 		cancel()
-		// If a destination stopped responding, start over even if the read reported success. The read was
-		// canceled, so its result may be incomplete.
+		// If a destination stopped responding, the goroutine above has canceled the callback. The callback's
+		// result may be incomplete even without an error, so run it again with the remaining destinations.
 		silent := <-watched
 		if len(silent) == 0 {
 			return err
@@ -46,7 +46,7 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 // awaitSilent polls the given archive destinations until some stop responding, and returns their URLs. It
 // returns nil when ctx is done.
 //
-// It gives up on a destination only if another one responds and belongs to this cluster.
+// A poll times out only if another destination has responded and holds this cluster's archive.
 func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (urls []string) {
 	for len(urls) == 0 && store.Pause(ctx, restore.NoticeAfter) == nil {
 		_, errs := restore.Query(ctx, restore.Search{Timeout: restore.ShortPatience}, sources,

@@ -58,12 +58,13 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 	}
 }
 
-// errSuperseded reports that this node is no longer primary, or that the token rotation has ended or
-// changed phase.
+// errSuperseded aborts an update of the archive's proof of ownership during a rotation of the cluster token.
+// The update is obsolete because the rotation has moved on, or because this node is no longer primary.
 var errSuperseded = errors.New("this node is no longer primary, or the token rotation has advanced")
 
-// renewProofsOnce updates the archive for a rotation of the cluster token, and then lets the rotation proceed.
-// It does nothing unless this node is primary and a rotation is waiting for the archive.
+// renewProofsOnce updates the archive's proofs of ownership, which are derived from the cluster token. It then
+// lets the token rotation proceed. It does nothing unless this node is primary and a rotation is waiting for
+// the archive.
 func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	r := a.Cluster.State().Rotation()
 	if r == nil || !r.WaitsForArchive() || a.Roles.Current() != cluster.RolePrimary {
@@ -87,7 +88,8 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 // renewProof updates one archive destination's ownership record, which identifies the cluster by its token.
 // Early in a token rotation it adds the new token, and at the end it removes the old one.
 //
-// It returns false and no error if this node is not ready for the update, or is no longer responsible for it.
+// It returns false and no error if this node lacks a required token, is no longer primary, or finds that the
+// rotation has moved on.
 func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string) (done bool, err error) {
 	var old, next []byte
 	for _, t := range a.Cluster.Tokens() {

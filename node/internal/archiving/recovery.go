@@ -22,8 +22,8 @@ func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.Archive
 	}
 	wg.Wait()
 	s := a.Cluster.State()
-	// Keep only the records that show a takeover by "lsnode recover" on another member of this cluster. Compare
-	// cluster IDs, because that member may have changed the token since.
+	// Keep only the owner records (cluster.json) that show a takeover by "lsnode recover" on another member.
+	// Recognize this cluster by its ID rather than by its token, which that member may have changed since.
 	owners = slices.DeleteFunc(owners, func(o owner.Owner) bool {
 		return o.Cluster != a.Cluster.ID() || o.Floor > s.Began() || !o.Supersedes(a.recovery(), s.Epoch)
 	})

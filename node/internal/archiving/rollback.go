@@ -35,9 +35,9 @@ const (
 	// rollbackHoldTimeout limits how long a rollback blocks writers while it records a restore point for
 	// undoing the rollback. It is short because an application's busy timeout may be only one second.
 	rollbackHoldTimeout = 500 * time.Millisecond
-	// rollbackAttempts is the maximum number of attempts at a rollback. Each attempt first records a restore
-	// point for undoing the rollback. If that step exceeds rollbackHoldTimeout, the attempt is abandoned to
-	// unblock writers, and then repeated.
+	// rollbackAttempts is the maximum number of attempts at a rollback. Each attempt blocks writers while it
+	// records a restore point for undoing the rollback. If that takes longer than rollbackHoldTimeout, the
+	// attempt is abandoned so that writers can continue.
 	rollbackAttempts = 5
 	// rollbackArchiveTimeout limits how long a completed rollback waits for the archive to receive the
 	// pre-rollback state.
@@ -62,8 +62,8 @@ type rollback struct {
 }
 
 // Run rolls the named database back to a restore point in the archive. It restores the earlier content to a
-// temporary file, compares it with the database while writers are blocked, and writes only the pages that
-// differ. If preview is true, Run only reports the restore point.
+// temporary file, and compares it with the database while writers are blocked. It then writes page 1 and the
+// pages that differ. If preview is true, Run only reports the restore point.
 func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview bool) (result api.RolledBack, err error) {
 	defer func() {
 		if err != nil {
@@ -94,8 +94,8 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	if err != nil {
 		return result, err
 	}
-	// Rebuild the result, because the rollback may have fallen back to a restore point from another archive
-	// destination.
+	// The response that was prepared before r.run may name the wrong restore point, because r.run can fall back
+	// to another archive destination. Build the response again.
 	result = r.describe(before.TXID)
 	result.TXID, result.Pages = (before.TXID + 1).String(), pages
 	synced, err := b.sync(ctx, name)
@@ -117,8 +117,8 @@ func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 	if x := r.point.Plan.Inexact; x != nil {
 		warnings = append(warnings, x.String())
 	}
-	// An unresponsive archive destination may have a restore point closer to the requested one. Warn about
-	// that, unless the exact transaction was found.
+	// Warn about each archive destination that did not respond, because it may have a better restore point than
+	// the one chosen. No warning is needed if the requested transaction itself was found.
 	if r.point.Position.TXID != r.target.TXID {
 		for _, why := range r.silent {
 			warnings = append(warnings, why+" and is skipped; it may have a closer restore point")
@@ -178,8 +178,9 @@ func (r *rollback) checkExact(p *restore.Point) error {
 	if !r.exact {
 		return nil
 	}
-	// The chosen archive destination has no later commits, but an unresponsive destination might. Some of those
-	// could precede the requested time, so the result may be inexact.
+	// The restore point is the newest in its archive destination, but another destination did not respond. That
+	// other destination may have more commits from before the requested time, so exactness cannot be
+	// guaranteed.
 	if len(r.silent) > 0 && !r.target.Time.IsZero() && p.Plan.Newest {
 		return fmt.Errorf("%w: %s ends with transaction %d, and %s; select a transaction with --txid, or omit --exact",
 			restore.ErrBetween, p.Store.URL(), p.Position.TXID, strings.Join(r.silent, "; "))

@@ -92,8 +92,8 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		return db, api.ArchiveFailing
 	case age > max(lagThreshold, 3*interval):
 		return db, api.ArchiveLagging
-	// Do not report the archive as healthy until this primary has found the database there. An earlier
-	// primary's uploads may have gone to a different store.
+	// Report "unknown" until this primary has seen the database in the archive itself. The recorded progress is
+	// no proof, because an earlier primary may have uploaded to a different store.
 	case !empty && !s.Found:
 		return db, api.ArchiveUnknown
 	}
@@ -125,9 +125,9 @@ func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.
 	return db, api.ArchiveOK
 }
 
-// CountEarlyDrops updates a metric when the transaction log drops commits early to stay within its size limit.
-// If an archive is configured, it counts only the commits that were not archived yet, and logs a warning about
-// them.
+// CountEarlyDrops counts, in a metric, the commits that the transaction log had to drop while they were still
+// needed. That happens when the log reaches its size limit. If an archive is configured, only unarchived
+// commits are counted, and a warning is logged.
 func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	if !d.Early {
 		return

@@ -12,7 +12,7 @@ import (
 )
 
 // A follower shows an archive destination's health as "unknown" unless the current primary has recently
-// reported on it. Destinations are matched by URL, except when each node has only one.
+// reported on the same URL. If both nodes have just one destination, the URLs need not match.
 func TestVerdictNeedsEvidence(t *testing.T) {
 	now, primary := time.Now(), state.Primary{Node: "n1", Epoch: 3}
 	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {

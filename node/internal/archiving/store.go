@@ -56,8 +56,9 @@ func (a *Archives) RestoreSources() (all []restore.Place) {
 	return all
 }
 
-// FindIn returns the best restore point of a database for target among the given destinations. Once one
-// destination has returned a point, it waits up to timeout for the others.
+// FindIn searches several archive destinations for a restore point of the named database. It returns the newest
+// point that satisfies target. Once one destination has returned a point, FindIn waits up to timeout for the
+// others.
 func (a *Archives) FindIn(ctx context.Context, sources []restore.Place, name string, target restore.Target,
 	timeout time.Duration) (*restore.Point, error) {
 	p, _, err := a.search(ctx, sources, name, target, timeout)
@@ -92,17 +93,16 @@ func (a *Archives) logUnusableDestination(name string, why error) {
 	a.Shared.Logger.Warn("cannot use an archive destination; using another one", "database", name, "reason", why)
 }
 
-// recovery describes the last "lsnode recover" that this node knows of. If the archive records a newer one,
-// another member has rebuilt the cluster without this node.
+// The recovery method describes the last "lsnode recover" that this node knows of. Callers compare the result
+// with the archive's record, to detect that another member has rebuilt the cluster without this node.
 func (a *Archives) recovery() owner.Recovery {
 	s := a.Cluster.State()
 	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}
 }
 
-// syncEpochFloor raises a destination's minimum epoch to the highest one that this node knows. Restoring a
-// cluster from its archive raises that minimum to lock out the nodes from before the restore. A destination
-// that was unreachable during the restore still has the old value. With only one destination, syncEpochFloor
-// does nothing.
+// syncEpochFloor makes the archive destinations agree on the epoch floor, which tells nodes from before a
+// restore to stop writing. A destination that was unreachable during the restore still has the old floor.
+// syncEpochFloor raises the floor in st to the highest one that this node has seen.
 func (a *Archives) syncEpochFloor(ctx context.Context, st store.Store) error {
 	if len(a.destinations) < 2 {
 		return nil

@@ -93,8 +93,8 @@ func setProofs(db *api.ArchiveDatabase, proven, tested archiver.Proof) {
 	if proven.TXID != 0 {
 		db.ProvenTXID, db.ProvenAt = proven.TXID.String(), proven.At.UTC().Format(time.RFC3339)
 	}
-	// The archiver clears the timestamp when it repairs damage that a test restore found. Do not report the
-	// archive as tested until a new test restore passes.
+	// A zero tested.At means that a test restore found damage, and the archiver has since repaired it. Do not
+	// report the archive as tested until a new test restore passes.
 	if tested.TXID != 0 && !tested.At.IsZero() {
 		db.TestedTXID, db.TestedAt = tested.TXID.String(), tested.At.UTC().Format(time.RFC3339)
 	}

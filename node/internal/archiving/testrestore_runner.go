@@ -94,7 +94,8 @@ func (r *TestRestoreRunner) Poll(ctx context.Context, q TestRestoreRequest) Test
 // startOrJoin starts a background restore for the request, unless a restore is already under way. It returns
 // the current restore, which may belong to another request.
 //
-// A restore is canceled unless its request is repeated within testRestoreIdleTimeout.
+// The primary polls for the result by repeating its request. If the polling stops for testRestoreIdleTimeout,
+// the restore is canceled.
 func (r *TestRestoreRunner) startOrJoin(q TestRestoreRequest) *testRestoreJob {
 	r.mu.Lock()
 	defer r.mu.Unlock()

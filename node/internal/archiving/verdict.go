@@ -71,16 +71,17 @@ func summarize(p api.ArchivePlace) verdict {
 	return v
 }
 
-// forDestination returns the health of one archive destination according to the primary's report, which may be
-// nil. The result is "unknown" if the report is outdated or does not cover that destination.
+// forDestination looks up one archive destination's health in v, the primary's report. The result is "unknown"
+// if v is nil, is outdated or does not cover that destination.
 //
-// The count argument is the number of destinations configured on this node.
+// Destinations are normally matched by URL. The count parameter is the number of destinations on this node. If
+// both nodes have just one, the URLs need not match.
 func (v *verdicts) forDestination(url string, count int, primary state.Primary, now time.Time) verdict {
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary; run lsnode status there")
 	}
-	// The same archive can have different URLs on different hosts. If this node and the primary are each
-	// configured with a single archive destination, assume that both mean the same one.
+	// If this node and the primary each have a single archive destination, assume that it is the same
+	// destination. Do not compare the URLs, which can differ between hosts.
 	if count == 1 && len(v.Places) == 1 {
 		return v.Places[0]
 	}

@@ -34,8 +34,8 @@ type Event struct {
 type Config struct {
 	Commands map[Kind]string // passed to /bin/sh -c; kinds without a command run nothing
 	Timeout  time.Duration   // a command is killed after this time; default 30 s
-	// Marker is the optional path of a file that records that a promote hook has not yet been undone by a
-	// demote hook. After a crash, the file makes the demote hook run at startup.
+	// Marker is the optional path of a file that exists from the promote hook until the matching demote hook.
+	// If the node crashes in between, it finds the file at startup and runs the demote hook.
 	Marker string
 	// Failed, if set, is called with the error of each failed command. It must not block.
 	Failed func(Kind, error)
@@ -125,8 +125,8 @@ func (r *Runner) next() (Event, bool) {
 
 // Run runs the queued hooks until ctx is done and the queue is empty.
 //
-// [Config.TimeLeft] limits how long hooks may delay a shutdown. A demote hook that this limit cuts off runs at
-// the next start, provided that [Config.Marker] is set.
+// During a shutdown, hooks are cut off when [Config.TimeLeft] expires. An unfinished demote hook runs again at
+// the next start, if [Config.Marker] names a file in which to remember it.
 func (r *Runner) Run(ctx context.Context) {
 	if r == nil {
 		return

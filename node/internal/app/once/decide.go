@@ -12,8 +12,8 @@ import (
 type view struct {
 	state *state.State
 	req   api.Once
-	// seen is the sequence number of the last attempt at the command that ended before this request arrived. If
-	// a later attempt fails, the request reports the failure instead of retrying.
+	// The seen field counts the attempts to run the user's command that were already over when this "lsnode
+	// once" request arrived. If a later attempt fails, the request reports the failure instead of retrying.
 	seen     uint64
 	writable bool   // True if this node is primary and its databases are writable.
 	primary  string // name of the primary; "" if unknown
@@ -27,8 +27,8 @@ const (
 	wait action = iota // Wait for a cluster change or the next poll, then decide again.
 	// begin runs the command given to "lsnode once" on this node's host.
 	begin
-	// beginIfUnchanged means to retry a failed or interrupted command, provided that the databases have not
-	// changed since it started.
+	// The beginIfUnchanged action retries the command given to "lsnode once" after a failed or interrupted
+	// attempt. It does so only if the databases have not changed since that attempt started.
 	beginIfUnchanged
 	done
 	fail

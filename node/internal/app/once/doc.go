@@ -3,10 +3,10 @@
 //
 // Each host calls "lsnode once", and [Run] chooses one of four actions for the request:
 //
-//	lsnode once ─▶ Run ─▶ decide ─┬▶ wait     no primary, another task, or running on another host
-//	 (each host)     ▲            ├▶ begin ─▶ bookmarks, state.BeginTask ─▶ the command, on the primary's host
-//	                 └─ changes ──┼▶ done ──▶ wait until the local replicas have its changes
-//	                              └▶ fail     it failed or was interrupted
+//	lsnode once ─▶ Run ─▶ decide ─┬▶ wait:  there is no primary, another task is running, or it is another host's turn
+//	 (each host)     ▲            ├▶ begin: record the database positions, then run the command on the primary's host
+//	                 └─ changes ──┼▶ done:  wait until the local replicas have the command's changes
+//	                              └▶ fail:  report that the command failed or was interrupted
 //
 // Each command is recorded as a task in the cluster state ([state.Task]), so any quorum knows what has run. An
 // attempt to run it belongs to one primary's term. When the term ends, the attempt counts as interrupted and
@@ -17,9 +17,10 @@
 // before it. Otherwise the command may have been applied in part, and only its author knows whether it is safe
 // to repeat. The requests on all hosts then fail and report the point to roll back to.
 //
-// Only the primary's host can run a migration. But restarting that host with a new release moves the primary
-// role to a host that does not have the new migration. The restarted node may therefore take the role back when
-// its application (--exec) calls "lsnode once". See mayReclaim for the conditions.
+// Only the primary's host can run a migration. If that host restarts for an upgrade, another node becomes
+// primary. The new primary may still have the old release, which lacks the migration. The upgraded node may
+// therefore take the role back when its application (--exec) calls "lsnode once". See mayReclaim for the
+// conditions.
 //
 // This package does not run the command. The caller does, on the host that made the request.
 package once

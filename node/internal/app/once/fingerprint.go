@@ -20,7 +20,8 @@ type fingerprint struct {
 }
 
 // fingerprintOf returns a value that identifies the content of a set of databases. The argument maps each
-// database's name to its bookmark (its position, as text).
+// database's name to a bookmark, a string that identifies a commit and includes a checksum of the database's
+// content.
 func fingerprintOf(bookmarks map[string]string) fingerprint {
 	if len(bookmarks) <= state.MaxTaskDatabases {
 		return fingerprint{bookmarks: bookmarks}
@@ -41,7 +42,8 @@ func fingerprintBefore(t state.Task) fingerprint {
 // contentOf returns the database checksum contained in a bookmark (a position, as text). Unlike the whole
 // bookmark, the checksum does not change when a new primary is elected.
 func contentOf(bookmark string) walstream.Checksum {
-	// The bookmark of a database that does not exist is empty. Parsing it fails, which yields a zero checksum.
+	// Ignore the error on purpose. A database that does not exist has an empty bookmark, which fails to parse,
+	// and zero serves as its checksum.
 	pos, _ := walstream.ParseBookmark(bookmark)
 	return pos.Checksum
 }

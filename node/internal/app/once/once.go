@@ -63,8 +63,8 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
 	if h.State().TaskRuns(first) {
-		// Another call is running the command right now. Do not treat that attempt as an old one: if it fails,
-		// this call must report the failure instead of retrying.
+		// A call may retry attempts numbered up to "seen", which ended before the call began. The latest
+		// attempt is still running, so exclude it. If it fails, this call must report the failure.
 		seen--
 	}
 	tick := time.NewTicker(pollInterval)
@@ -112,8 +112,9 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 // cluster has lost those changes.
 func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error, why string) error {
 	t, _ := h.State().Task(req.ID)
-	// If the positions after the user's command were not recorded, wait for the primary's current positions.
-	// That happens, for example, if there are too many databases.
+	// The local replicas must get the command's changes. t.After normally lists the positions to wait for, but
+	// it is empty if the databases exceed state.MaxTaskDatabases. In that case, catch up with the primary
+	// instead.
 	for len(t.After) == 0 {
 		err := h.CatchUp(ctx)
 		if err == nil {
@@ -147,8 +148,9 @@ func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.On
 	return report(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After})
 }
 
-// failedStep returns the message that tells the client that the command failed. It includes the point to
-// which the databases can be rolled back.
+// failedStep returns the message that tells an "lsnode once" client that its command, such as a migration,
+// failed. The message includes a restore point from before the command, so that the user can undo partial
+// changes.
 func failedStep(h Host, req api.Once, why string) api.OnceStep {
 	t, _ := h.State().Task(req.ID)
 	return withRollbackPoint(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
@@ -179,11 +181,12 @@ type attempt struct {
 	termDone <-chan struct{} // Closed when this node stops being primary.
 }
 
-// The try method tells the "lsnode once" process to run the user's command, and blocks until the command ends.
-// It returns false and no error if the command cannot start yet.
+// The try method tells the "lsnode once" client to run the user's command, and blocks until the command ends.
+// It returns true if the request has been handled, and false with no error if the caller should try again
+// later.
 //
-// With onlyIfUnchanged, it refuses to repeat a command if the databases have changed since the previous attempt
-// began. It then reports a failure to the client and returns true.
+// With onlyIfUnchanged, it reports a failure to the client if the databases have changed since the previous
+// attempt began. Repeating a partly applied command would be unsafe.
 func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (begun bool, err error) {
 	bookmarks, err := r.bookmarks(ctx, r.req.Databases)
 	if err != nil {
@@ -192,8 +195,9 @@ func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (be
 	before := fingerprintOf(bookmarks)
 	old, _ := r.h.State().Task(r.req.ID)
 	if onlyIfUnchanged && !fingerprintBefore(old).equal(before) {
-		// The previous attempt may have applied part of its changes, so repeating the command is unsafe. Make
-		// sure that the attempt is recorded as over, so that other hosts stop waiting for it.
+		// An earlier run of the user's command, such as a migration, may have been applied in part, so
+		// repeating it is unsafe. Record in the cluster state that the earlier run has ended, so that other
+		// hosts stop waiting for it.
 		if err := r.h.EndTask(ctx, state.EndTask{ID: old.ID, Attempt: old.Attempt, End: state.TaskCutOff}); err != nil {
 			return false, permanentError(ctx, err)
 		}
@@ -261,8 +265,8 @@ func (r *attempt) recordInterrupted(ctx context.Context, task state.Task) error 
 // archiveBefore archives the databases before a command such as a migration runs, so that the user can roll it
 // back. If that fails or there is no archive, it returns a warning.
 //
-// The boolean result says whether to offer a rollback. It is true even after a failure, because the upload may
-// still complete later.
+// The boolean result says whether to offer a rollback. It is false if there is no archive or no existing
+// database. A failed upload still yields true, because the upload may complete later.
 func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (note string, archived bool) {
 	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()

@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// EnvApplication is an environment variable that marks processes started through --exec. Only those processes
-// can trigger a switchover by calling "lsnode once"; a call from an operator's shell cannot.
+// EnvApplication is an environment variable that marks processes started through --exec. If such a process
+// calls "lsnode once", its node may ask to become primary in order to run the migration. A call from an
+// operator's shell never has that effect.
 const EnvApplication = "LSNODE_UNDER_EXEC"
 
 const (
@@ -24,27 +25,27 @@ const (
 	reclaimTimeout = 30 * time.Second
 )
 
-// Reclaimer lets a restarted node ask for the primary role that it gave up at shutdown. The node needs that
-// role if only its host has the application's newest migration.
+// Reclaimer lets a restarted node ask for the primary role that it gave up at shutdown. Database migrations run
+// only on the primary, and after an upgrade this host may be the only one with the new migration.
 type Reclaimer interface {
-	// Successor returns the epoch of the primary to which this node most recently handed its role at a
-	// shutdown. It returns 0 if no such handover is recorded, or if Reclaim has been called.
+	// Successor returns the epoch of the primary that took over when this node shut down. It returns 0 if no
+	// such handover is recorded, or if this node has already asked for the role back.
 	Successor() (epoch uint64)
 	// Eligible reports whether this node is a voter that accepts the primary role.
 	Eligible() bool
-	// Reclaim asks the cluster to make this node primary again. To avoid repeated switchovers, every call after
-	// the first fails.
+	// Reclaim asks the cluster to return the primary role to this node, which gave it up at shutdown. Each
+	// process may ask only once, to avoid repeated switchovers. Later calls fail.
 	Reclaim(ctx context.Context) error
 }
 
 // mayReclaim reports whether this node may take the primary role back in order to run a migration with "lsnode
 // once".
 //
-// Restarting the primary's host with a new release moves the primary role to a host that lacks the new
-// migration. Migrations run only on the primary, so the restarted node needs the role back.
+// Migrations run only on the primary. But a primary gives up its role when its host restarts for an upgrade,
+// and the next primary may lack the new migration.
 //
-// Release IDs have no order, so lsnode cannot tell a new release from an outdated one. Two conditions guard
-// against running an outdated migration:
+// Release IDs have no order, so lsnode cannot tell whether this host's release is outdated. It requires instead
+// that no newer migration can have run while this node was away:
 //   - This node handed the role directly to the current primary.
 //   - The cluster has not started any "lsnode once" command since that handover.
 func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) bool {
@@ -54,11 +55,12 @@ func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) b
 		!begunSince
 }
 
-// reclaimWatch times how long an "lsnode once" call has been waiting for the primary to run its command. After
-// reclaimDelay, a restarted former primary requests a switchover so that it can run the command itself.
+// reclaimWatch times how long an "lsnode once" call has waited for the primary to run a migration. The
+// primary's host may not have that migration at all. After reclaimDelay, a restarted former primary therefore
+// asks for its role back.
 type reclaimWatch struct {
-	// The since field is the time at which mayReclaim became true. It is zero while no switchover is being
-	// considered.
+	// The since field is the time at which this node became eligible to ask for the primary role back; see
+	// mayReclaim. It is zero while no such request is planned.
 	since time.Time
 }
 
@@ -109,8 +111,8 @@ func RecordHandover(dataDir, cluster string, successor uint64) error {
 	return durable.WriteJSON(handoverPath(dataDir), handoverRecord{Version: 1, Cluster: cluster, Successor: successor}, 0o600)
 }
 
-// ReadHandover returns the epoch that [RecordHandover] saved at shutdown, or 0 if there is none for this
-// cluster. A restarted node uses it to check that its successor is still primary.
+// ReadHandover returns the epoch of the primary that took over when this node shut down, as saved by
+// [RecordHandover]. It returns 0 if there is no such record for the given cluster.
 func ReadHandover(dataDir, cluster string) (successor uint64) {
 	var r handoverRecord
 	if err := durable.ReadJSON(handoverPath(dataDir), 1, &r); err != nil || r.Cluster != cluster {
@@ -119,6 +121,7 @@ func ReadHandover(dataDir, cluster string) (successor uint64) {
 	return r.Successor
 }
 
-// ForgetHandover deletes the file that [RecordHandover] wrote. A restarted node calls it before requesting a
-// switchover back to itself, so that another restart does not repeat the request.
+// ForgetHandover deletes the record that this node gave up the primary role at shutdown. The record entitles
+// the restarted node to ask for the role back. The node deletes it before asking, so that another restart does
+// not repeat the request.
 func ForgetHandover(dataDir string) error { return durable.Remove(handoverPath(dataDir)) }

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// The restarted type is a fake former primary that has just been restarted. It records its requests to become
-// primary again.
+// The restarted type is a fake node that was primary until it restarted. Such a node may ask for the role back
+// in order to run a migration. The fake records these requests.
 type restarted struct {
 	node
 	t          *testing.T

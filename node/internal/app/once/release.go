@@ -41,11 +41,11 @@ type Release struct {
 	ID string
 	// Files is the number of application files, such as migrations, that went into the release's checksum.
 	Files int
-	// Unhashed is the name of a script that the command mentions but that does not affect the release ID, or
-	// "". An example is m.sql in sh -c 'sqlite3 db <m.sql'.
+	// Unhashed names a script that was left out of the release's checksum although the user's command mentions
+	// it, or is "". An example is m.sql in sh -c 'sqlite3 db <m.sql'.
 	//
-	// Such files are left out because the command might write to them. That would change the ID and make the
-	// command run again.
+	// Such files are left out because the command might write to them. That would change the checksum and make
+	// the command run again.
 	Unhashed string
 }
 
@@ -58,11 +58,14 @@ func Digest(command []string) string {
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }
 
-// ReleaseOf computes a release ID by hashing the command, the files and directories that its arguments name,
-// the additional paths given, and the migration directories under dir. It ignores SQLite databases and their
-// journal files, and command arguments that name dir itself or "/".
+// ReleaseOf identifies a version of the application by hashing:
+//   - the command
+//   - the files and directories that the command's arguments name, except dir itself and "/"
+//   - the additional paths given
+//   - the migration directories under dir
 //
-// Each of these directories may be a symbolic link, and so may dir. Other links to directories are not followed.
+// SQLite databases and their journal files are ignored. A symbolic link to a directory is followed only if it
+// is dir or one of the paths listed above.
 func ReleaseOf(dir string, command, more []string) (Release, error) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
@@ -97,13 +100,13 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 // scriptName matches the path of a script inside shell or SQL text.
 var scriptName = regexp.MustCompile(`[\pL\pN_./-]+\.(sql|sh|py|rb|js|mjs|ts|php)\b`)
 
-// unhashed returns the name of an existing script that the command mentions but that the hasher has not read,
-// or "". An example is m.sql in sh -c 'sqlite3 db <m.sql'.
+// The unhashed method looks for a script that the command mentions but that is missing from the release's
+// checksum. It returns the script's name, or "". An example is m.sql in sh -c 'sqlite3 db <m.sql'.
 func (r *hasher) unhashed(dir string, command []string) string {
 	for _, name := range scriptName.FindAllString(strings.Join(command, " "), -1) {
 		path := resolvePath(dir, name)
-		// The file may have been hashed under its real path, so also look it up with directory symlinks
-		// resolved.
+		// The keys of r.visited, the set of hashed files, may have directory symlinks resolved. Look the file
+		// up under both forms of its path.
 		parent, _ := filepath.EvalSymlinks(filepath.Dir(path))
 		hashed := r.visited[path] || r.visited[filepath.Join(parent, filepath.Base(path))]
 		if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && !hashed {
@@ -150,8 +153,8 @@ func findMigrations(dir string) (found []string, err error) {
 			}
 		}
 		if err != nil || !d.IsDir() || path == dir {
-			// Only subdirectories are of interest. An unreadable entry is not an error, because no migration
-			// could be run from it either.
+			// Skip entries that cannot be a migration directory. Ignore read errors too, because the
+			// application could not run migrations from an unreadable directory.
 			return nil
 		}
 		switch name := d.Name(); {
@@ -174,11 +177,11 @@ type hasher struct {
 	visited map[string]bool // paths passed to addFile
 }
 
-// add hashes a file, or the files under a directory in lexical order. It skips hidden subdirectories and
-// skippedDirs.
+// The add method hashes a file, or the files under a directory in lexical order. It skips hidden subdirectories
+// and skippedDirs.
 //
-// The path may be an arbitrary word from the user's command line, so a path that cannot be looked up or listed
-// is ignored. An unreadable file or subdirectory is an error.
+// The path may be any word from the user's command line, so failing to find or list the path itself is not an
+// error. Failing to read a file's content or to list a subdirectory is an error.
 func (r *hasher) add(path string) error {
 	return filepath.WalkDir(path, func(file string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) || err != nil && file == path {

@@ -46,8 +46,9 @@ type Host struct {
 
 // Restart asks one host to restart its application.
 type Restart struct {
-	// Epoch is the epoch in which "lsnode restart-app" began. It lets the host notice a change of primary and
-	// stop waiting for its application.
+	// Epoch is the epoch in which "lsnode restart-app" began. The host that receives this request waits for its
+	// restarted application to become healthy. It gives up if a higher epoch shows that the primary has
+	// changed.
 	Epoch   uint64        `json:"epoch"`
 	Timeout time.Duration `json:"timeout"`
 }
@@ -69,8 +70,8 @@ type Cluster interface {
 	Primary() (id string, epoch uint64)
 	// Lock passes req to the [Lock] of the given node. It fails unless that node is primary in req.Epoch.
 	Lock(ctx context.Context, node string, req LockRequest) error
-	// Check reports whether a node has an application. It fails if the node is not able to restart the
-	// application now.
+	// Check prepares for a rolling restart by asking whether a node runs an application (--exec). It returns an
+	// error if the node could not restart its application now.
 	Check(ctx context.Context, node string) (hasApplication bool, err error)
 	// Restart blocks until the node has restarted its application, or has failed to.
 	Restart(ctx context.Context, node string, req Restart) (Result, error)
@@ -147,8 +148,8 @@ func selectHosts(all []Host, primary, only string) ([]Host, error) {
 	}), nil
 }
 
-// check returns the hosts that have an application, and those that are down. It skips witnesses. It fails if
-// a live host cannot be queried or cannot restart its application now.
+// The check method finds the hosts that have an application to restart, and the hosts that are down. It skips
+// witnesses, which only vote. It fails if a live host cannot be queried or cannot restart its application now.
 func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host, err error) {
 	for _, h := range hosts {
 		if h.Witness {

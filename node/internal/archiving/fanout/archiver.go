@@ -87,11 +87,11 @@ func (a *Archiver) Status(name string) (all []archiver.Status) {
 	return all
 }
 
-// PinRestorePoint asks every archive destination to make the transaction txid a restore point. It must be the
-// newest transaction in the log.
+// PinRestorePoint asks every archive destination to create a restore point at txid, which must be the newest
+// transaction in the log.
 //
-// A new request replaces an earlier request that has not been uploaded yet. To avoid losing the earlier restore
-// point, call [Archiver.Flush] first. That uploads it to at least one destination.
+// Each destination remembers only one pending restore point per database, so a new request replaces the
+// previous one. Call [Archiver.Flush] first to upload the previous restore point to at least one destination.
 func (a *Archiver) PinRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
 	for _, p := range a.destinations {
 		if err := p.Keep(ctx, name, txid); err != nil {
@@ -206,8 +206,8 @@ func (a *Archiver) awaitAll(ctx, othersCtx context.Context,
 // destination that is furthest behind. If any restore fails, it returns a zero result and all the errors.
 func (a *Archiver) Test(ctx context.Context, name string) (least archiver.Proof, err error) {
 	var errs []error
-	// Test every destination even after one fails, because a real restore would then depend on the remaining
-	// ones.
+	// Do not stop at the first failed test restore. If one destination is broken, it matters all the more
+	// whether the others work.
 	for i, p := range a.destinations {
 		proof, err := p.Test(ctx, name)
 		if err != nil {

@@ -20,11 +20,11 @@ func ID(url string) string {
 
 // progressRecord is one database's archive progress as stored in the replicated state.
 type progressRecord struct {
-	// Report says how far the database has been archived in the primary's first archive destination. Earlier
-	// lsnode versions read only this field.
+	// The embedded Report holds a database's upload progress for the first archive destination. The Others
+	// field covers the remaining destinations, but earlier lsnode versions ignore it.
 	archiver.Report
-	// Place is the ID of the primary's first archive destination. It is empty in records from earlier lsnode
-	// versions, which support only one destination.
+	// The Place field identifies the archive destination that the embedded Report describes. Earlier lsnode
+	// versions support only one destination and leave the field empty.
 	Place  string                     `json:"place,omitempty"`
 	Others map[string]archiver.Report `json:"others,omitempty"`
 }
@@ -41,8 +41,11 @@ func parse(raw json.RawMessage) (t progressRecord, err error) {
 	return t, nil
 }
 
-// reportFor returns the recorded upload progress of one archive destination, or the zero value. The list of all
-// configured destination IDs helps to match records that have no ID or a different one.
+// reportFor returns the recorded upload progress of the archive destination with the given ID, or the zero
+// value.
+//
+// The ids slice lists all configured destinations. Progress that an earlier lsnode version saved without an ID
+// is attributed to the first of them.
 func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 	other, known := t.Others[id]
 	switch {
@@ -50,18 +53,18 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 		return other
 	case t.Place == id, t.Place == "" && id == ids[0]:
 		return t.Report
-	// With only one archive destination configured and only one recorded, assume that they are the same. Its
-	// URL can differ between hosts.
+	// This node has a single archive destination, and the saved progress also covers just one. Assume that they
+	// are the same even if the IDs differ, because IDs come from URLs that can vary between hosts.
 	case len(ids) == 1 && len(t.Others) == 0:
 		return t.Report
 	}
 	return archiver.Report{}
 }
 
-// The Reports type stores in Raft how far each archive destination has been uploaded to. It is safe for
-// concurrent use.
+// The Reports type saves each archive destination's upload progress in Raft. It is safe for concurrent use.
 //
-// It caches its own writes, so a primary must create a fresh instance for each term.
+// It caches the progress, and would miss updates by other primaries. A node must therefore create a new
+// instance each time it becomes primary.
 type Reports struct {
 	ids []string // destination IDs in configuration order
 	// load reads a database's encoded archive progress from the replicated state, and save replaces it.
@@ -90,9 +93,9 @@ func (r *Reports) Get(db string, index int) (archiver.Report, error) {
 	return t.reportFor(r.ids, r.ids[index]), err
 }
 
-// Publish records in the replicated state how far a database has been archived in one archive destination,
-// selected by index. It keeps the entries of this node's other destinations, and drops the entries of
-// destinations that are not configured here.
+// Publish saves a database's upload progress for one archive destination, selected by index, in the replicated
+// state. The saved progress of the other destinations is preserved, but only for those in this node's
+// configuration.
 func (r *Reports) Publish(ctx context.Context, db string, index int, report archiver.Report) error {
 	last := r.slot(db)
 	var prev progressRecord
@@ -120,8 +123,8 @@ func (r *Reports) Publish(ctx context.Context, db string, index int, report arch
 	if err == nil {
 		err = r.save(ctx, db, raw)
 	}
-	// Release the lock by putting the updated record back. Keep the update even if saving failed, so that the
-	// next Publish for this database saves it.
+	// The channel "last" acts as this database's lock, so sending the record unlocks it. Send the updated
+	// record even if saving failed, so that the next Publish saves it.
 	last <- next
 	return err
 }
@@ -148,8 +151,8 @@ func (t progressRecord) encode() (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Only Report.Encode fills in the format version. Decode its output into t, so that json.Marshal below
-	// includes the version.
+	// The encoded record needs a format version, but only Report.Encode sets that field, and only in its
+	// output. Decode the output back into t.Report to copy the version over.
 	if err := json.Unmarshal(head, &t.Report); err != nil {
 		return nil, fmt.Errorf("encode archive report: %w", err)
 	}

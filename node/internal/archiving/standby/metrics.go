@@ -9,9 +9,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Metrics returns the handler for GET /metrics. A standby is a replica that follows the archive and is not a
-// cluster member. Alerts written for cluster nodes, such as one for a missing primary, do not apply to it. Its
-// replica metrics therefore have their own names, lsnode_copy_*.
+// Metrics returns the handler for GET /metrics on a standby, a replica that follows the archive without joining
+// the cluster.
+//
+// The replica's metrics are named lsnode_copy_*, unlike those of cluster nodes. This keeps a standby from
+// triggering alerts that are meant for a cluster, such as one for a missing primary.
 func (s *Standby) Metrics() http.Handler {
 	registry := prometheus.NewRegistry()
 	labels := prometheus.Labels{"database": s.database}

@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/metrics"
 )
 
-// A standby's status endpoints respond even before its replica exists. Requests that would change a cluster are
-// rejected.
+// A standby replicates from the archive without joining the cluster. Its status endpoints must respond even
+// before its replica exists. It must reject cluster operations such as sync, switchover and rollback.
 func TestAnswers(t *testing.T) {
 	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Places: []livecopy.Place{
 		{URL: "memory", Open: func(context.Context) (*restore.Source, error) {

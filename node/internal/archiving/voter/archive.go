@@ -47,9 +47,9 @@ func (v *Archive) Start(r *role.Roles, a *archiving.Archives) {
 	close(v.ready)
 }
 
-// rawStore returns the object store that acts as the cluster's third voter, and opens it on first use. That
-// store is the archive's first destination. It is opened without the archive's encryption, because the data
-// written for voting is already encrypted with a separate key.
+// rawStore returns the object store of the archive's first destination, and opens it on first use. A two-host
+// cluster uses that store as a tiebreaking voter, by saving votes and recent commits in it. Those objects have
+// their own encryption, so the store is opened without the archive's.
 func (v *Archive) rawStore(ctx context.Context) (store.Store, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -90,9 +90,11 @@ func (v *Archive) Open(ctx context.Context) (archivevoter.Store, error) {
 	return voterlog.Register{Store: st}, nil
 }
 
-// Ready returns nil if the archive can become a voter. This node must be primary, the archive must have every
-// database that is in this node's log, and the object store must support conditional writes. Ready implements
-// [cluster.Archive].
+// Ready implements [cluster.Archive]. It returns nil if the archive's object store can start to serve as the
+// tiebreaking voter of a two-host cluster. That requires the following:
+//   - This node is primary.
+//   - Every database that has commits is in the archive.
+//   - The store supports conditional writes.
 func (v *Archive) Ready() error {
 	if err := config.MayVote(v.Config.Archive); err != nil {
 		return err
@@ -127,8 +129,9 @@ func (v *Archive) Drop(ctx context.Context, id string) error {
 	return errors.Join(err, st.Delete(ctx, archivevoter.Key(id)))
 }
 
-// listVoterObjects lists the objects that the archive stores in its role as the voter with the given ID. The
-// voter's record, which is the main object with its state, is not included.
+// listVoterObjects lists the objects of the archive voter with the given ID. That voter is the tiebreaker of a
+// two-host cluster, and exists only as objects in st. The result omits the main object, which holds the voter's
+// state.
 func listVoterObjects(ctx context.Context, st store.Store, id string) (keys []string, err error) {
 	for o, err := range st.List(ctx, archivevoter.Folder(id), "", false) {
 		if err != nil {
