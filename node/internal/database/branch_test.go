@@ -16,8 +16,8 @@ func TestBranchPointIsKept(t *testing.T) {
 		name string
 		cut  walstream.TXID
 		want string
-		// Whether the test empties the transaction log. Undoing the lost commits then needs pages from another
-		// copy of the database.
+		// Whether the test empties the transaction log. The test undoes commits that a failover discarded,
+		// which requires the old pages. With an empty log, those must come from another copy of the database.
 		base bool
 	}{
 		{"logged and not captured", 3, "1 2", false},

@@ -31,8 +31,8 @@ func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, mov
 	return d
 }
 
-// syncOverlap is how long a sync may run before the next one starts alongside it. A sync waits until a quorum
-// has the commits on disk. Requests that arrive in the meantime share the next sync, and thus one round trip.
+// A sync waits until a quorum has a database's commits on disk. While one is running, new requests are batched
+// into the next sync to save round trips. syncOverlap is the delay after which that next sync may start anyway.
 const syncOverlap = time.Millisecond
 
 // ErrNoSource indicates that no other reachable node has any data for a database.

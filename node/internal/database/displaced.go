@@ -57,8 +57,8 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
-	// If the open files are damaged, the last commits cannot be read and passed to a successor. Step down
-	// immediately, without a switchover.
+	// A switchover would have to read the last commits through this node's open handles on the old database and
+	// WAL. If those files are damaged, that is impossible, so step down immediately.
 	if d.File.Check() != nil {
 		return r.refuse(reason)
 	}
@@ -76,7 +76,8 @@ const lostWALWait = 2 * time.Second
 // drainLostWAL tries to rescue the last commits after someone has deleted the -wal or -shm file, which this
 // process still has open. It appends them to the transaction log and then makes the database read-only.
 //
-// Commits that it cannot rescue are left for the later recovery to quarantine.
+// If it fails, [dbfile.Database.RestoreLostWAL] later tries to save the unlogged commits in the quarantine
+// directory.
 func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 	d := r.Database
 	d.Progress.SetState(api.StateRefused, errWALLost)
@@ -105,15 +106,15 @@ func (r *Primary) refuse(reason error) error {
 	return err
 }
 
-// handOver tries a switchover because this primary's database file has damaged pages. A node cannot repair its
-// file while it is primary.
+// handOver tries a switchover because the database file has damaged pages. A node can repair its file only
+// after it stops being primary.
 //
-// If the switchover succeeds or the local transaction log can repair the pages, handOver returns an error that
-// ends this node's term. Otherwise this node stays primary and tolerates the damage.
+// The result is an error, which ends this node's term, if a repair will be possible from the new primary or
+// from the local transaction log. Otherwise this node stays primary and tolerates the damage.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
-	// Replication stops when it detects damaged pages. Tell it to tolerate these, so that new commits still
-	// reach the followers.
+	// Reading commits from the WAL has stopped because wrong.Pages are damaged. Make the reader ignore that
+	// damage, so that new commits still reach the followers during the switchover.
 	if err := c.Ignore(ctx, wrong.Pages); err != nil {
 		return err
 	}
@@ -126,10 +127,10 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 	return nil
 }
 
-// stepDown tries to make another node primary, because this node's database file was deleted or replaced. The
-// old WAL is still open, so the successor can get the last commits.
+// stepDown tries a switchover because this node's database file was deleted or replaced. This node still has
+// the old WAL open, so it can read the last commits and send them to its successor.
 //
-// It gives up after a timeout, or if those commits may be corrupt. It then returns the given error with details
+// stepDown gives up after a timeout, or if those commits may be corrupt. It then returns err with details
 // added, and the caller must stop acting as primary.
 func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) error {
 	d, wait := r.Database, backoff.MinDelay
@@ -149,8 +150,9 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 			return errors.Join(err, ferr)
 		}
 		if time.Since(began) > cmp.Or(r.Session.HandOverWithin, handOverWithin) {
-			// No successor was found in time. Applications may still have the deleted database file open. Save
-			// its last commits and make it read-only, so that further writes fail instead of being lost.
+			// The database file was deleted or replaced, and no other node took over in time. Applications may
+			// still have the old file open. Append its last commits to the transaction log and make it
+			// read-only, so that further writes fail instead of being lost.
 			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {
 				d.Logger.Warn("an application may still be writing to the deleted database file", "database", d.Name,
 					"path", d.Path)

@@ -1,14 +1,15 @@
 // Package database replicates a single database, either as a follower or as the primary. The caller supplies
 // the location of the primary ([Upstream]) or this node's right to write ([Session]).
 //
-//	                Open ── Settle ──▶ fenced, at the end of the log
+//	                Open ── Settle ──▶ read-only, at the end of the log
 //	                                    │
 //	as follower ──── Follower.Run ◀─────┴─────▶ Primary.Run ──── as primary
-//	live messages, pulls, seeds, repairs        capture, log, publish
 //
-// Settle makes the file read-only (fenced) and brings it up to date with this node's transaction log. A
-// follower then receives or fetches the primary's transactions. A primary reads new commits from the WAL,
-// appends them to its log and publishes them.
+// The Settle method makes the file read-only and brings it up to date with this node's transaction log.
+//
+// A follower then applies the transactions that the primary publishes, and fetches any that it misses. It also
+// creates or repairs its replica when necessary. A primary reads new commits from the WAL, appends them to its
+// log and publishes them.
 //
 // Only one role drives a [Database] at a time, but snapshots for other nodes may be taken concurrently.
 // Operations that need only the local file and log are in package dbfile and are shared by both roles. The

@@ -52,8 +52,8 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 // TestBackupUnderAnApplicationWithoutItsWAL checks that a primary stops replicating once an operator copies a
 // backup over its database file. Later commits could mix pages of two databases.
 //
-// Here the WAL was deleted first, so the primary is already attempting a switchover. It must step down without
-// waiting for a successor.
+// The test first deletes the WAL. A primary reacts to that by looking for a successor. Once the backup is
+// copied, it must abandon the search and step down.
 func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

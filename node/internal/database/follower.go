@@ -39,8 +39,9 @@ const inboxSize = 256
 type Upstream struct {
 	Epoch walstream.Epoch
 	Line  state.Line
-	// The Now function returns the cluster's current timeline, which is its history of epochs. The result
-	// includes databases that were added during this term. If Now is nil, the Line field is used.
+	// The Now function returns the cluster's current timeline, which records where each epoch starts in each
+	// database. Unlike the Line field, it covers databases that were added during this term. If Now is nil,
+	// Line is used.
 	Now     func() state.Line
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
@@ -55,7 +56,8 @@ type Upstream struct {
 	// The Last function, if not nil, returns the primary's last position for a database, or false if that is
 	// unknown.
 	//
-	// The result may be stale, but any newer commit is pushed to this node, which subscribed before it asked.
+	// A stale result is harmless. This node subscribes to the primary's commits before it requests the
+	// position, so newer commits arrive through that subscription.
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
@@ -85,8 +87,9 @@ type Follower struct {
 	missed          chan struct{}
 	lastTip         atomic.Pointer[walstream.Position] // The position that the primary last announced; see ObserveTip.
 	repairRequested chan struct{}                      // signaled when a request is added to pendingRepairs
-	// Set once this follower has checked whether an unexpected file at the replica's path is an old version of
-	// the database. The check reads the whole file, so it is not repeated. Only [Follower.Run] uses this field.
+	// A follower may find an unknown file at its replica's path, and checks whether that is an old version of
+	// the database. This flag records that the check is done, because it is expensive. Only [Follower.Run] uses
+	// it.
 	lookedUp bool
 
 	repairMu       sync.Mutex
@@ -118,8 +121,8 @@ func (f *Follower) Nudge() { nudge.Send(f.missed) }
 // Run follows the primary until ctx is done. It reports errors and retries with backoff, while readers see the
 // last good state.
 //
-// It stops retrying once this node takes part in an election for a newer epoch, but still blocks until ctx is
-// done.
+// Once this node takes part in electing a new primary, it must reject the old primary's transactions. Run then
+// stops retrying and just waits until ctx is done.
 func (f *Follower) Run(ctx context.Context) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
@@ -137,7 +140,8 @@ func (f *Follower) Run(ctx context.Context) {
 			wait = backoff.MinDelay
 		}
 		if f.Database.Gate.Refuses(f.Upstream.Epoch) {
-			// This node has promised a higher epoch to a candidate, so it accepts nothing more from this primary.
+			// This node has taken part in electing a newer primary, so it must accept nothing more from this
+			// one.
 			<-ctx.Done()
 			return
 		}
@@ -167,9 +171,9 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	}
 	release()
 	if forceRepair {
-		// A repair was requested. Overwriting the file is safe, because Settle has already saved in the
-		// quarantine directory any commits that the cluster lacks. A file that cannot be repaired is renamed
-		// instead.
+		// Force the requested repair. Overwriting the file loses nothing, because the Settle call above has
+		// saved any unreplicated commits in the quarantine directory. If the file is unusable, rename it and
+		// download a new replica.
 		repair, err = true, f.Database.replaceUnopenable(ctx, err)
 	}
 	switch {
@@ -327,7 +331,8 @@ func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 // receive appends a transaction to the log and then applies it to the replica. The transaction must start where
 // the log ends. Pass its encoded form if that is available, and nil otherwise.
 //
-// It fails if this node has joined an election for an epoch newer than the given one.
+// The authority parameter is the current primary's epoch. receive fails if this node has since taken part in
+// electing a newer primary.
 func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn, record []byte) error {
 	var records [][]byte
 	if record != nil {

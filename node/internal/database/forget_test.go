@@ -26,11 +26,11 @@ func (s *testNode) holdOpen() (isOpen func() bool) {
 	}
 }
 
-// TestReplaceClosesPooledConnections checks that an unrelated database is still writable after lsnode renames
-// it to make room for a replica.
+// If another database occupies a replica's path, lsnode can rename it. If an application still has that file
+// open, lsnode leaves it read-only to prevent lost writes.
 //
-// A renamed file that is still in use stays read-only to prevent lost writes. lsnode's own connections must not
-// count as such use.
+// TestReplaceClosesPooledConnections checks that the renamed file is writable if only lsnode's own connections
+// had it open.
 func TestReplaceClosesPooledConnections(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// A handover stops writes during a switchover or shutdown. [handover.Drain] takes the databases' write locks,
-// and [handover.Fence] then makes the databases read-only.
+// A handover stops writes during a switchover or shutdown. [handover.Drain] takes the databases' write locks.
+// [handover.Fence] then makes the databases read-only, and each database takes ownership of its lock.
 //
-// Unless Fence succeeds, the caller must call [handover.Undo] to release the locks.
+// If Fence fails or is never called, the caller must release the locks with [handover.Undo].
 type handover struct {
 	mu   sync.Mutex
 	held map[*Database]*sqlitedb.WriteLock // guarded by mu
@@ -52,10 +52,11 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	return group.Wait()
 }
 
-// Fence durably makes read-only the databases that [handover.Drain] has locked. After an error, some may be
-// read-only while the others remain locked.
+// Fence makes the databases read-only, durably. [handover.Drain] must have locked them. After an error, some
+// may be read-only while the others remain locked.
 //
-// Pass true if another node has all their commits. Fence then records those commits as handed over.
+// Pass replicated=true if the next primary has all their commits. Fence records that fact, so that this node
+// can still confirm those commits to applications.
 func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)
@@ -63,8 +64,8 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	intactAt := make(map[*Database]int64, len(h.held))
 	for d, lock := range h.held {
 		group.Go(func() error {
-			// Check now that the open files have not been replaced on disk. The check needs them open, and they
-			// may be closed once the database is read-only.
+			// Check that the database's files have not been replaced on disk. Do it before FenceHeld makes the
+			// database read-only. After that, another goroutine may close the files, and the check would fail.
 			at := d.IntactAt()
 			err := d.FenceHeld(ctx, lock)
 			h.mu.Lock()
@@ -87,8 +88,9 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	return nil
 }
 
-// Undo makes the databases writable again after a canceled switchover. A database that is already read-only
-// stays so unless the callback confirms that this node is still primary.
+// Undo makes the databases writable again after a canceled switchover. If a database is only locked, Undo
+// releases the lock. If it was already made read-only, Undo first calls valid to confirm that this node is
+// still primary.
 //
 // After an error, a database may remain unwritable, so the node must step down.
 //

@@ -97,9 +97,9 @@ func TestHandoverFails(t *testing.T) {
 	}
 }
 
-// TestHandoverCoversOnlyCapturedCommits checks which commits count as having reached the next primary in a
-// switchover. Earlier commits count, and later ones do not. If the database file was replaced on disk, even
-// earlier commits must not count.
+// TestHandoverCoversOnlyCapturedCommits checks which commits are reported as having reached the next primary in
+// a switchover. Commits made before the database became read-only qualify, and later ones do not. If the
+// database file was replaced on disk, none qualify.
 func TestHandoverCoversOnlyCapturedCommits(t *testing.T) {
 	t.Parallel()
 	for _, replace := range []bool{false, true} {

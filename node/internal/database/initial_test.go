@@ -82,9 +82,11 @@ func TestFreezeInitial(t *testing.T) {
 	})
 }
 
-// Several hosts may already have a file for a new database, and the primary chooses one of them. A follower
-// must reuse an identical file, and rename a file that was rejected. If its file differs and was never
-// considered in its current state, it must report an error.
+// When a database is first replicated, the primary compares the hosts' existing files and chooses one. A
+// follower must then handle its own file as follows:
+//   - If it equals the chosen file, reuse it.
+//   - If it was compared and not chosen, rename it.
+//   - If it differs and was never compared, or was modified since, report an error.
 func TestFollowerWithInitialFile(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {

@@ -50,8 +50,8 @@ func TestPrimaryWithoutACopy(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// SyncReplica makes applied transactions durable in the replica. They must be durable there before they can be
-// removed from the log.
+// TestSyncCopy checks that SyncReplica advances a replica's durable position to the last applied transaction. A
+// transaction must be durable in the replica before it can be removed from the transaction log.
 func TestSyncCopy(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

@@ -26,24 +26,26 @@ type Session struct {
 	// commits.
 	AfterSwitchover bool
 	Publisher       *stream.Publisher
-	// Valid reports whether this node may still accept writes. That requires an unexpired lease. It also
-	// requires that the guard process has not made the databases read-only in this epoch.
+	// Valid reports whether this node may still accept writes, which requires an unexpired lease. The guard, a
+	// separate process, makes the databases read-only if lsnode hangs. If that has happened in this epoch,
+	// Valid returns false.
 	Valid func() bool
 	// HandingOver is set while a switchover or clean shutdown makes the databases read-only. It tells the
 	// goroutines that replicate them not to treat that as a failure.
 	HandingOver atomic.Bool
 	Register    func(ctx context.Context, db string) error // adds a new database to the cluster state
-	// Registered reports whether a database was ever added to the cluster state. Removed databases count, so
-	// that the primary does not add them again. If the field is nil, every database counts as registered.
+	// Registered reports whether a database was ever added to the cluster state. It also returns true for a
+	// removed database, so that the primary does not add it again. A nil function is treated as returning true.
 	Registered func(db string) bool
 	// OnWrite is called for each transaction that is captured from the WAL, except those found while the
 	// database is being opened.
 	OnWrite func()
 	Sole    func() bool // reports whether this node is the only voter, so that no other node can become primary
-	// The Newest function, if not nil, returns an error unless this node is known to have a database's latest
-	// data. After an error, the node must not accept writes to that database.
+	// The Newest function, if not nil, verifies that this node has a database's latest data. If it returns an
+	// error, the node must not accept writes to that database.
 	//
-	// The election does not guarantee this for a database that was added back to the cluster afterward.
+	// Winning the election is normally proof enough. It is not if a removed database rejoins the cluster after
+	// the election.
 	Newest func(ctx context.Context, db string) error
 	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
 	// can take over.
@@ -57,8 +59,8 @@ type Session struct {
 	// Fetch is called when this primary has no usable data for a database. It normally copies the database from
 	// another node.
 	//
-	// Only a primary can start replicating a new database. If another node has the new file, Fetch therefore
-	// tries a switchover to that node.
+	// If the database has never been replicated, its file may exist only on a follower. Fetch then tries a
+	// switchover to that follower, because only a primary can start replicating a database.
 	//
 	// The error wraps [ErrNoSource] if no reachable node has any data. After any other error, the caller should
 	// retry later.
@@ -142,9 +144,9 @@ func (r *Primary) Run(ctx context.Context) error {
 	return nil
 }
 
-// fencedBySwitchover reports whether a switchover explains why the primary has just found its database
-// read-only. The switchover may still be running, or may have failed and already made the database writable
-// again.
+// fencedBySwitchover is called after the primary has found its database read-only. It reports whether a
+// switchover was the cause. That is assumed if one is running, or if the database is writable again, as it is
+// after a failed switchover.
 func (r *Primary) fencedBySwitchover() bool {
 	if r.Session.HandingOver.Load() {
 		return true
@@ -182,8 +184,8 @@ func (r *Primary) notCreated(err error) bool {
 		r.Database.TXLog.Last(r.Database.Name).IsZero()
 }
 
-// runOnce makes the database writable and replicates its commits until the file must be reopened or the term
-// ends.
+// runOnce makes the database writable and replicates its commits. It returns when this node's term as primary
+// ends, or after an error that requires reopening the file, such as a deleted WAL.
 func (r *Primary) runOnce(ctx context.Context) (err error) {
 	var c *capture.Capture
 	release := r.Database.OpenLimiter.AcquireBriefly(ctx)
@@ -234,8 +236,9 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			// The file has damaged pages, but no other node can take over. Keep replicating new commits.
 			continue
 		}
-		// The lease has expired, but a renewal may still be on its way. If one arrives, continue reading the
-		// WAL. No commit is missed, because this node keeps its read lock.
+		// c.Run stopped reading the WAL because the lease expired. A renewal may still be on its way, so wait
+		// for it and then run c again. No commit is missed, because c's read lock keeps SQLite from overwriting
+		// the WAL.
 		if errors.Is(err, dbfile.ErrDeposed) && r.Session.awaitWritable(ctx) {
 			r.Database.Logger.Info("the lease was renewed just in time; capture continues", "database", r.Database.Name)
 			continue
@@ -253,10 +256,11 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 	}
 }
 
-// drainAndFence logs the last commits and makes the database read-only when this node stops being primary.
-// Elections compare transaction logs, so commits that are only in the WAL would not count.
+// drainAndFence runs when this node stops being primary. It copies the last commits from the WAL to the
+// transaction log, because elections compare only the logs. It then makes the database read-only. If that
+// fails, it is done later.
 //
-// It does nothing during a switchover or on the only voter. If it fails, the database is made read-only later.
+// It skips this work during a switchover, which does the same, and if no other node can be elected.
 func (r *Primary) drainAndFence(c *capture.Capture) {
 	if r.Session.HandingOver.Load() || r.Session.Sole() {
 		return
@@ -320,7 +324,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	}
 	if !written {
 		// A failover can lose a schema change that connections have already cached. Change the schema version,
-		// so that they reload the schema. A switchover or a cluster with one voter loses no commits.
+		// so that they reload the schema. Skip this after a switchover or with only one voter, because no
+		// commits were lost.
 		if !r.Session.AfterSwitchover && !r.Session.Sole() {
 			if last, err = d.RenewSchema(ctx, r.Session.Epoch, last, r.ship); err != nil {
 				return nil, err
@@ -338,8 +343,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		last.Place = place
 	}
 	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
-	// Durably record that applications may write to this file. If the file may hold unlogged commits, this must
-	// wait until Resume has checked its content.
+	// Durably record that applications may write to this file. For a file that may hold unlogged commits, that
+	// step was postponed until d.Resume had checked the file's content.
 	if err == nil && written {
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
@@ -392,8 +397,9 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
-	// This file has no rows and was made read-only to await another node's data. No reachable node has any, so
-	// make the file writable again. Call Fence first, because Unfence needs the write lock that Fence acquires.
+	// This empty database was made read-only while waiting for data from another node. No reachable node has
+	// any, so make it writable again with Unfence. Unfence needs the write lock, and the call to Fence is only
+	// there to acquire it.
 	if err := d.Replica.Fence(ctx); err != nil {
 		return err
 	}
@@ -420,8 +426,8 @@ func (r *Primary) findReplica(ctx context.Context) error {
 
 // openEpoch logs and publishes a record that marks the start of this primary's epoch.
 //
-// The last argument says whether the WAL may hold commits that are not logged yet. If it is false, replication
-// starts at the WAL's current end.
+// Pass written=true if the WAL may hold commits that are not logged yet. Replication then continues after the
+// last logged commit. Otherwise it starts at the WAL's current end.
 func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written bool) (walstream.Header, error) {
 	h := last
 	h.Kind, h.Time, h.Pre, h.Post.Epoch = walstream.KindEpoch, r.Database.Now(), last.Post, r.Session.Epoch
@@ -450,8 +456,9 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// ship appends a transaction to the log and then, unless the term has ended, publishes it. That order
-// ensures that anything a follower has received can also be pulled from this node.
+// ship appends a transaction to the log and then sends it to the followers. Logging comes first, so that a
+// follower can fetch from this node's log any transaction it has heard of. After the term has ended, ship only
+// logs.
 func (r *Primary) ship(txn *walstream.Txn) error {
 	if r.termEnded {
 		release, err := r.Database.Gate.Enter(r.Session.Epoch)

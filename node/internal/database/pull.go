@@ -14,9 +14,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// pull fetches all transactions up to the current end of the primary's log. If the primary is unreachable
-// or has truncated its log, pull tries the other nodes. If no log reaches back far enough, or the replica
-// has diverged, pull requests a repair and returns errRepairRequested.
+// pull fetches all transactions up to the current end of the primary's log. If that fails, pull tries the other
+// nodes, unless ctx is done or the replica has diverged.
+//
+// If the replica has diverged or no log reaches back far enough, pull requests a repair and returns
+// errRepairRequested.
 func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	after := f.Database.TXLog.Last(f.Database.Name)
 	err := f.pullFrom(ctx, f.Upstream.Primary, query)
@@ -32,8 +34,10 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	return err
 }
 
-// timeline returns the cluster's history of epochs, which determines the local commits that a follower may
-// keep. If t's primary has been replaced, it returns the history as of that primary's election.
+// timeline returns the cluster's history of epochs. A follower uses it to find local commits that a failover
+// has discarded.
+//
+// If a newer epoch than t.Epoch has started, timeline returns t.Line, the history as it was when t.Epoch began.
 func (t *Upstream) timeline() state.Line {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {
@@ -97,9 +101,9 @@ const followLinger = 20 * time.Millisecond
 // applies them. It fails if the other node sends a commit that is not on the given timeline, such as one lost
 // in a failover.
 //
-// The primary pushes small transactions over NATS, but large ones must be fetched. If query.Follow is set,
-// PullFrom keeps the connection open for a burst of large transactions. It returns at the first small
-// transaction or after a short pause.
+// The primary pushes small transactions over NATS, but large ones must be fetched. To avoid a request for each
+// large one, set query.Follow. PullFrom then keeps fetching until a transaction is small enough for NATS, or
+// none arrives for a short time.
 func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
@@ -119,8 +123,9 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	defer quiet.Stop()
 	buffer := new(pull.RecordBuffer)
 	for pulled, err := range client.Since(pullCtx, query) {
-		// The download has been idle for too long, so end it. A transaction that arrived at the last moment can
-		// be ignored, because the primary's announcement of it triggers another download.
+		// The download has been idle for too long, so end it. It is safe to drop a transaction that arrived
+		// just now. The primary also announces each transaction over NATS, which makes this node fetch it
+		// again.
 		if errors.Is(err, errQuiet) || !quiet.Stop() {
 			return nil
 		}

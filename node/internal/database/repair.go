@@ -85,14 +85,15 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 	return f.Database.RestoreFromArchive(ctx, f.Upstream.Epoch, p)
 }
 
-// checkSource checks that a copy of the database at the given position may replace the local replica. The copy
-// must not contain commits that a failover discarded. It must also have all of this node's valid commits.
+// checkSource checks that this node may replace its replica with another node's version of the database, which
+// is at the given position. That version must not contain commits that a failover discarded. It must contain
+// all of this node's other commits.
 func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it is at %s", errOffTimeline, at)
 	}
-	// Reject a copy that is behind this node's log. Using it would lose commits that this node has
-	// acknowledged.
+	// Reject the other node's version of the database if it is older than this node's last surviving commit.
+	// Using it would lose commits that this node has acknowledged.
 	own := d.LastOnTimeline(line)
 	if at.Compare(own) < 0 {
 		return fmt.Errorf("%w: it is at %s, and this node's log is at %s", errBehind, at, own)
@@ -119,15 +120,15 @@ func (d *Database) RestoreReplica(ctx context.Context, authority walstream.Epoch
 // and applies them as one transaction, so that readers are not interrupted. The transaction log then restarts
 // at the other node's position. If the page size differs, the replica is recreated instead.
 //
-// The stored checksums do not reflect damage to the file, so the caller may pass a report of damaged pages.
-// Those pages are always fetched. If the report is nil or incomplete, repair first recomputes all checksums
-// from the file.
+// The local checksums are cached, so they do not reveal damage on disk. The caller can list damaged pages in
+// found.Damaged, and repair always fetches those. If found is nil or [dbfile.Report.AllListed] is false, repair
+// first recomputes all checksums from the file.
 func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line,
 	found *dbfile.Report) error {
 	damaged := 0 // Number of damaged pages in the database's status, for the log message below.
 	if found == nil {
-		// The caller did not say which pages are damaged. Use a list that is marked as incomplete, so that all
-		// pages are checked.
+		// The caller passed no damage report. Create one that claims a damaged page without giving its number,
+		// so that the code below checks every page.
 		found = &dbfile.Report{Unlisted: 1}
 		damaged = d.Progress.Status(d.Name, d.Path, time.Now()).DamagedPages
 	}

@@ -193,8 +193,8 @@ open(p, 'r+b').write(b.replace(b'good', b'evil'))`, s.path)
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// While the node is down, the fence mark that makes its replica read-only is cleared, and an application
-// commits. After the restart, the node saves that commit in quarantine and repairs the replica.
+// While the node is down, the test clears the read-only flag in the replica's header and commits a row. After
+// the restart, the node must save the modified database in its quarantine directory and repair the replica.
 func TestUnmarkedCopyIsKept(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

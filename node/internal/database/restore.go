@@ -19,11 +19,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// RestoreFromArchive creates a read-only replica from a restore point in the archive, and restarts the log at
-// that position. The replica must not exist yet. An interrupted restore can resume without repeating its
-// downloads.
+// RestoreFromArchive creates a read-only replica from a restore point in the archive, and starts a new
+// transaction log at that position. The replica must not exist yet. An interrupted restore can resume without
+// repeating its downloads.
 //
-// It fails if this node has joined an election for an epoch newer than the given one.
+// The authority parameter is the current primary's epoch. The restore fails if this node has since taken part
+// in electing a newer primary.
 func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
 	spooled, err := spool.Open(p.Store, d.archiveSpoolPath())
 	if err != nil {
@@ -70,9 +71,9 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Fail if the epoch is outdated. Otherwise keep this node from responding to election candidates until
-		// the restore is complete. Do this after the slow download, so that an election is delayed only
-		// briefly.
+		// This node must not change its data after it has reported its position to an election candidate. Enter
+		// fails if that has happened, and otherwise delays such reports until the restore is complete. Call it
+		// after the slow download, to keep that delay short.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave
@@ -155,8 +156,8 @@ func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
 		return free, nil
 	}
 	if _, err := os.Stat(d.AppliedPath()); err != nil {
-		// lsnode writes a state file for each database that it restores. There is none here, so this database
-		// file is not the result of an earlier restore.
+		// A restore writes a state file at d.AppliedPath. That file is missing, so no earlier restore created
+		// the database at d.Path. Report the database as someone else's.
 		return Foreign, nil
 	}
 	if err := d.Open(ctx, false); err != nil {

@@ -108,8 +108,9 @@ func TestFileLosesPower(t *testing.T) {
 	}
 }
 
-// If the log cannot bring a file up to date, the node saves one unchanged copy in quarantine and marks the file
-// for repair.
+// The test replaces the database file with an unrelated one, which the transaction log cannot bring up to date.
+// The node must copy that file to its quarantine directory exactly once, without modifying it, and request a
+// repair.
 func TestLogDoesNotSuffice(t *testing.T) {
 	t.Parallel()
 	s := afterPowerLoss(t)

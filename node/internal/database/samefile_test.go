@@ -94,8 +94,8 @@ func recreateWithSameInode(t *testing.T, path string) {
 		f, err := os.CreateTemp(aside, "")
 		dbtest.Must(t, err)
 		dbtest.Must(t, f.Close())
-		// The inode number is not the wanted one. Move the file away instead of deleting it, so that the next
-		// attempt gets a different number.
+		// The new file did not get the original's inode number. Keep the file under another name, so that its
+		// number stays in use and the next attempt gets a different one.
 		dbtest.Must(t, os.Rename(path, f.Name()))
 	}
 	t.Skip("this file system gives no inode's number again")

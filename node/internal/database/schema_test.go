@@ -58,8 +58,8 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	}
 }
 
-// After a failover, lsnode makes a commit of its own to change the schema version. If a second failover loses
-// that commit, it must not be reported as lost data.
+// After a failover, lsnode commits a new schema version, so that connections reload their cached schema. That
+// commit holds no user data. If a second failover discards it, it must not be reported as lost.
 func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 	t.Parallel()
 	for _, commits := range []uint64{0, 2} {

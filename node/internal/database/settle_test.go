@@ -225,8 +225,8 @@ func (s *testNode) logWithoutApplying(primary *testNode) {
 	dbtest.Must(s.t, s.d.TXLog.Sync(s.t.Context()))
 }
 
-// A file that is behind its log catches up in one transaction, so that no reader sees an intermediate
-// state.
+// After a crash, a replica may lack several commits that are in the node's transaction log. It must apply them
+// as one transaction, so that no reader sees an intermediate state.
 func TestFileBehindItsLog(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -349,8 +349,8 @@ func TestForeignFileOfAnotherKind(t *testing.T) {
 	}
 }
 
-// A file that is not this cluster's replica is left alone by default. With --replace it is renamed together
-// with its WAL.
+// A follower may find an unrelated database at the path where its replica belongs. By default it must return an
+// error and leave the file alone. With --replace it must rename the file and its WAL to make room.
 func TestForeignFile(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -407,8 +407,8 @@ func TestReplaceSparesOwnCopies(t *testing.T) {
 	}
 }
 
-// A follower that has lost its data directory must not start a new cluster from its old replica. Otherwise two
-// primaries would accept writes to the same data.
+// If a follower's data directory is lost, its replica file can survive. A node that starts a new cluster must
+// refuse to use that file. Otherwise both clusters would accept writes to the same data.
 func TestFencedFileIsNotAdopted(t *testing.T) {
 	t.Parallel()
 	_, follower, _, stop := followed(t)
@@ -434,8 +434,8 @@ func TestFencedFileIsNotAdopted(t *testing.T) {
 	s.wantRecord("nothing")
 }
 
-// A former primary must save its unreplicated commits before a repair overwrites them. It must do so even if it
-// has lost its record that the database was writable.
+// A former primary must save its unreplicated commits before a repair overwrites them. A state file normally
+// tells the node that such commits may exist. They must be saved even if that file is missing.
 func TestForgottenWritesAreKept(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -465,8 +465,9 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4")
 }
 
-// A node may have to replicate an unknown number of commits as one transaction, because their WAL is gone. If a
-// failover loses that transaction, the reported number of lost commits must be marked as inexact.
+// If the WAL is deleted before lsnode reads it, lsnode replicates the changed pages as one transaction. It
+// cannot know how many commits that covers. If a failover discards the transaction, the quarantine entry's
+// commit count must be marked as inexact.
 func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
 	t.Parallel()
 	for _, uncounted := range []bool{false, true} {

@@ -80,8 +80,9 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 			if got := s.d.TXLog.Last("app"); got != last {
 				t.Errorf("the log stands at %s, not at %s", got, last)
 			}
-			// The node must save a copy of the file that overwrote its database. That is unnecessary for the
-			// file with only rows 1 and 2, which is just an earlier state of the database.
+			// The test overwrote the database with another file. The node must save that file in its quarantine
+			// directory. The exception is an older copy of the same database, with rows "1 2", which holds no
+			// new data.
 			if want != "1 2" {
 				if _, copied := s.quarantineEntry(); dbtest.Rows(t, copied) != want {
 					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)

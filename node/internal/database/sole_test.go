@@ -26,8 +26,8 @@ func soleWithWAL(t *testing.T) (s *testNode, app *dbtest.Application, stop func(
 	return s, app, stop
 }
 
-// If a sole voter's WAL is removed or emptied, the node restores the WAL's commits from its log. It does not
-// log a new transaction to do so.
+// If the WAL is removed or emptied in a cluster with one voter, the node must restore the missing commits from
+// lsnode's transaction log. The restore must not add a transaction to that log.
 func TestSoleVoterRestoresLostWAL(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]string{
@@ -40,8 +40,8 @@ func TestSoleVoterRestoresLostWAL(t *testing.T) {
 			s.spoil(script)
 			s.until("the loss", func() bool { return s.status().State == api.StateRefused })
 			s.until("capture", func() bool { return s.status().State == api.StatePrimary })
-			// The application's connection still uses the lost WAL. The checks below verify that closing it
-			// does not corrupt the recovered database.
+			// The application still has the WAL open that the test removed or emptied. Closing the
+			// application's connection must not corrupt the recovered database.
 			app.Quit()
 			if last := s.d.TXLog.Last("app"); last != before || s.status().Warning != "" {
 				t.Errorf("the log went from %s to %s: %+v", before, last, s.status())
@@ -54,8 +54,8 @@ func TestSoleVoterRestoresLostWAL(t *testing.T) {
 	}
 }
 
-// In a cluster with one voter, a database file that was replaced or reverted while lsnode was stopped is
-// replicated as it is. The status must warn about that, and name the command that undoes the change.
+// In a cluster with one voter, lsnode accepts a database file that was replaced or reverted while it was
+// stopped. The status must warn about that, and show the rollback command that restores the previous content.
 func TestSoleVoterWarnsOfAnotherFile(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ script, warning, rows string }{

@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// TestLastCommitsOfATermAreLogged checks what a primary does when it steps down after its lease has expired. It
-// must add its last commits to the transaction log, so that the next election counts them. If it has already
-// joined that election, its log must not change.
+// TestLastCommitsOfATermAreLogged checks a primary that steps down after its lease has expired. It must add its
+// last commits to the transaction log, so that the next election counts them. If it has already reported its
+// log position to a candidate, the log must not change.
 func TestLastCommitsOfATermAreLogged(t *testing.T) {
 	t.Parallel()
 	for _, promised := range []bool{false, true} {

@@ -18,9 +18,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// tamperings lists ways in which operators and applications interfere with a replica's files. Before a follower
-// repairs its replica, it may copy the altered file into the quarantine directory. Each case gives the rows
-// expected in that copy.
+// tamperings lists ways in which operators and applications interfere with a replica's files. In some cases the
+// follower must save the modified database in its quarantine directory before repairing it. The kept field
+// lists the rows expected in the saved database.
 var tamperings = []struct {
 	name string
 	do   func(t *testing.T, s *testNode)
@@ -412,8 +412,8 @@ func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	defer stop()
 	dbtest.SQLite(t, second.path, "INSERT INTO t VALUES(3)")
 	goal := second.reach(2)
-	// Add epoch 2 to the cluster's history. It has no starting position, because its primary did not have the
-	// database when it was elected.
+	// Add epoch 2 to the cluster's history. An entry normally records the primary's position in each database
+	// when it was elected. This entry has none, because node n2 did not have the database yet.
 	line.Terms = append(line.Terms, state.Term{Epoch: 2, Node: "n2"})
 	first.follow(second, 2, line, goal)
 	dbtest.WantRows(t, first.path, "1 2 3")
@@ -470,8 +470,8 @@ func TestPlaceIsHeldForTheCopy(t *testing.T) {
 	dbtest.CreateTable(t, alone.path)
 }
 
-// If the primary's file is removed and no other node can take over, the term ends with all commits logged,
-// and applications that have the file open get an error.
+// A primary whose database file is deleted must step down, even if no other node can take over. It must first
+// log all commits. Applications that still have the file open must get an error when they write.
 func TestRemovedFileIsClosed(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

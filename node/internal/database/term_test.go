@@ -43,8 +43,8 @@ func TestLapseEndsNoCapture(t *testing.T) {
 	s.reach(before + 2)
 }
 
-// The database stays writable for a moment after the primary's lease expires. If the lease is renewed and a
-// switchover follows, a commit from that moment must not be lost.
+// An application can commit just after the primary's lease expires, and the primary then cannot log that
+// commit. If the lease is renewed, a later switchover must still add the commit to the transaction log.
 func TestHandoverAfterLapse(t *testing.T) {
 	t.Parallel()
 	s, before, renew := lapse(t)

@@ -91,8 +91,8 @@ func (s *testNode) close() {
 // restart shuts the node down cleanly and opens it again.
 func (s *testNode) restart() { s.t.Helper(); s.close(); s.open() }
 
-// crash restarts the node as after SIGKILL: it discards the changes that a clean shutdown makes to the
-// state directory.
+// crash simulates a restart after SIGKILL. The test node can only shut down cleanly, so crash copies its state
+// directory before the shutdown and restores the copy afterward.
 func (s *testNode) crash() {
 	s.t.Helper()
 	before := filepath.Join(s.t.TempDir(), "state")
@@ -116,8 +116,8 @@ func (s *testNode) leadWhile(epoch walstream.Epoch, valid func() bool) (stop fun
 	return s.leadAs(&Session{Epoch: epoch, Valid: valid, AfterSwitchover: true})
 }
 
-// leadAs runs the node as primary with the given session, and waits until the database is writable. The session
-// needs only Epoch and Valid. By default no other node can become primary or supply a database.
+// leadAs runs the node as primary, and waits until the database is writable. Only term.Epoch and term.Valid are
+// required. If term's other callbacks are nil, the node behaves as the only node in its cluster.
 func (s *testNode) leadAs(term *Session) (stop func()) {
 	s.t.Helper()
 	cancel, ended := s.begin(term)
@@ -304,12 +304,12 @@ func (s *testNode) wantRecord(want string) {
 	}
 }
 
-// settle runs the recovery that a node performs on its database before it becomes a follower. Recovery makes
-// the database read-only and reconciles it with the transaction log and the given cluster history. settle
-// reports whether the database still needs a repair.
+// settle runs a node's recovery of its database, and reports whether the database still needs a repair.
+// Recovery makes the file read-only and brings it in line with the transaction log and the given history of
+// epochs.
 //
-// With candidate set, it runs the variant for a node that is about to become primary, and assumes that other
-// nodes have replicas.
+// It calls Settle, as a follower does. If candidate is true, it calls SettleCandidate, as a future primary
+// does.
 func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err error) {
 	s.t.Helper()
 	if candidate {

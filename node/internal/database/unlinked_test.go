@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestLoggedTailOfAReplacedFileIsKept deletes a former primary's database file while the node still has it
-// open. If the last commits have not reached a quorum, the node must copy the file into the quarantine
+// TestLoggedTailOfAReplacedFileIsKept deletes a former primary's database file. If the last commits have not
+// reached a quorum, the node must use its open file descriptor to copy the deleted file into the quarantine
 // directory.
 //
 // The transaction log alone cannot preserve those commits, because it is reset when the node downloads a new
@@ -37,8 +37,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 				return
 			}
 			entry, copied := s.quarantineEntry()
-			// The node cannot know how many of its last two commits reached another node. It reports 1 as an
-			// estimate, and marks the number as inexact.
+			// The node cannot know whether its last two commits reached another node. It therefore reports the
+			// minimum of one lost commit, and marks that count as inexact.
 			if entry.Commits() != 1 || entry.Exact || entry.Uncaptured != 0 || entry.From != s.at(2).String() {
 				t.Errorf("kept %+v", entry)
 			}
@@ -47,8 +47,9 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	}
 }
 
-// TestLostTailIsTold checks that a node reports lost commits if its database file is deleted before they are
-// replicated. It must not report a loss if it saved a copy of the file in time.
+// TestLostTailIsTold deletes a former primary's database file, which has unreplicated commits. If the node is
+// stopped at the time, it must log those commits as lost. If it still has the file open, it can save them in
+// quarantine and must report no loss.
 func TestLostTailIsTold(t *testing.T) {
 	t.Parallel()
 	for _, kept := range []bool{false, true} {

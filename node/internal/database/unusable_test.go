@@ -110,8 +110,8 @@ func TestFenceUnusableFilesAfterRestart(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3")
 }
 
-// If the WAL is emptied while its wal-index still lists frames, the primary ends its term instead of
-// retrying capture forever.
+// If the WAL is emptied while its wal-index still lists frames, the primary must step down instead of retrying
+// forever to read those frames.
 func TestPrimaryResignsWhenWALAndIndexDisagree(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

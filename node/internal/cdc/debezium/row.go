@@ -54,8 +54,8 @@ func AppendOrder(b []byte, txid uint64, total, inTable int) []byte {
 	return append(b, `}}`...)
 }
 
-// End closes the JSON object that [Source.AppendRow] leaves open. For an event that belongs to a transaction,
-// use [AppendOrder] instead.
+// End closes the JSON object that [Source.AppendRow] leaves open. Use it for events outside a transaction.
+// Within a transaction, [AppendOrder] adds the transaction's fields and closes the object.
 const End = `}`
 
 // append appends the "source" object without its closing brace.

@@ -41,9 +41,9 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	d.mu.Lock()
 	held := d.err
 	d.mu.Unlock()
-	// Delivery is paused because a table or column that the user wants hidden may have been renamed. Refuse to
-	// resend rows. A resend would skip the event that reports the rename, and could reveal the values under the
-	// new name.
+	// Delivery is paused because an excluded table or column may have been renamed, which could leak it under
+	// the new name. Refuse the backfill. It would skip the table's pending events, including the rename that
+	// keeps delivery paused.
 	if errors.Is(held, errExclusion) {
 		return fmt.Errorf("%w: %w", ErrBackfill, held)
 	}

@@ -31,8 +31,9 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	// blocked is true while sending is paused, because the next event might reveal data that the user wants
-	// hidden. Only the callback returned by eventHandler uses it.
+	// The flag is true from the time an event is withheld until an event is sent again. An event is withheld if
+	// it might reveal a table or column that the sink's options exclude. Only eventHandler's callback uses the
+	// flag.
 	blocked bool
 
 	mu      sync.Mutex
@@ -81,10 +82,10 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 	}
 }
 
-// follow sends change events, starting after the given offset.
+// The follow method sends change events to the receiver, starting after the given position in the change log.
 //
-// Message IDs depend on the offset, so follow first saves it in the cluster state. That lets the next primary
-// resend messages with the same IDs after a failover.
+// It first saves that position in the cluster state, because message IDs are derived from it. After a failover,
+// the next primary then resends messages with the same IDs.
 func (d *delivery) follow(ctx context.Context, at offset) error {
 	if err := d.persistOffset(ctx, at); err != nil {
 		return err
@@ -101,14 +102,14 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 // eventHandler returns a callback that sends change events to the receiver in batches. A batch never spans two
 // transactions, so changes that are resent after a failover form the same batches.
 //
-// After a failover, the next primary resumes from the last saved progress. While it copies whole tables to the
+// After a failover, the next primary resumes from the last saved progress. While whole tables are copied to the
 // receiver, the callback must therefore save its progress at three points:
-//   - Before the "begin" event, which makes the receiver discard its data. Otherwise the next primary might
-//     never replace that data.
-//   - Before each table's first row. Otherwise the next primary would skip the table's changes, such as the
-//     deletion of a row already sent.
-//   - Before the "complete" event, which ends the copying. Otherwise the next primary could resend later
-//     changes under new IDs, which defeats deduplication.
+//   - Before the "begin" event, which makes the receiver discard its data. The next primary must know that the
+//     data needs replacing.
+//   - Before each table's first row. Changes to a table are skipped until its copy starts, so the next primary
+//     must know that it has started.
+//   - Before the "complete" event, which ends the copying. Message IDs include the copy's progress, so the next
+//     primary must know that it has ended. Otherwise resent changes would get new IDs and escape deduplication.
 func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.Event) error {
 	var batch []message
 	size, keys := 0, keyGenerator{receiver: d.to.Name, database: d.database}
@@ -155,8 +156,9 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		// Sending succeeded, so clear the error in the status. While delivery is blocked, ignore heartbeats,
-		// which have no Type. Each retry sends a heartbeat, so the error would flicker.
+		// Clear the error in the status, because sending succeeded. The exception is a heartbeat, which has no
+		// Type, while d.blocked is set. Each retry gets a heartbeat before it fails on the blocked event again,
+		// so the error would flicker.
 		if e.Type != "" || !d.blocked {
 			d.blocked = false
 			d.recordResult(nil)
@@ -181,8 +183,8 @@ func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	want := at.String()
 	saved := func() bool { return d.sender.cfg.Node.Offset(Pair{d.to.Name, d.database}) == want }
 	for failed := 0; !saved(); failed++ {
-		// Back off after an error. A save can also succeed without storing this offset, so back off on later
-		// attempts too, to avoid a busy loop.
+		// Back off after an error. One save stores at most maxOffsetsPerSave offsets, so it can succeed without
+		// storing this one. If that happens on a retry, back off as well, to avoid a busy loop.
 		if err := d.sender.saveOffsetsUnless(ctx, saved); err != nil || failed > 0 && !saved() {
 			d.waitToRetry(ctx, failed, err)
 		}

@@ -20,10 +20,11 @@ const ifExists = "-if-exists"
 // For example, a hidden column may have been renamed.
 var errExclusion = errors.New("delivery is held to protect excluded values")
 
-// exclusion names a table or column that the user wants left out of the change stream. It comes from an
-// exclude-table or exclude-column option, but not from their -if-exists variants.
+// exclusion names a table or column that must be left out of the change stream. It comes from an exclude-table
+// or exclude-column option without the -if-exists suffix.
 //
-// Delivery pauses if nothing has that name, because a typo or a rename could leak the data.
+// If the name is mistyped or outdated, it excludes nothing and the data would leak. Delivery therefore pauses
+// if the name matches nothing.
 type exclusion struct {
 	table, column string // in lower case; column is empty for exclude-table
 }
@@ -56,13 +57,13 @@ func (x exclusion) checkSchema(tables map[string][]string) error {
 	return x.unmatched("no table has that column")
 }
 
-// checkEvent returns an error if e suggests that a column that the user wants hidden was renamed. Columns are
-// hidden by name, so the new name would leak the values.
+// checkEvent returns an error if e suggests that an excluded column was renamed. Columns are excluded by name,
+// so the values would leak under the new name.
 //
-// A dropped table is also suspect, because a table rename can appear as a drop and a create.
+// Dropping the column's table is also suspect, because a table rename can appear as a drop and a create.
 //
-// checkEvent uses only the event, because the current schema may be much newer. It ignores exclusions that
-// apply to all tables.
+// checkEvent uses only the event, because the current schema may be much newer. It checks only columns that are
+// excluded from one specific table.
 func checkEvent(required []exclusion, e changelog.Event) error {
 	drop := e.Type == changelog.Schema && debezium.IsDrop(e.Data)
 	if e.Type != changelog.Change && !drop || !slices.ContainsFunc(required, func(x exclusion) bool { return x.column != "" }) {
@@ -100,22 +101,22 @@ func hasColumn(row map[string]json.RawMessage, folded string) bool {
 	return false
 }
 
-// exclusionCheck detects events that might reveal a table or column that the sink's options exclude. It holds
-// the state for one call to [Node.Follow].
+// exclusionCheck protects the tables and columns that a sink's options exclude by name. It detects typos and
+// renames, which would let their data through. It holds the state for one call to [Node.Follow].
 type exclusionCheck struct {
 	*delivery
 	// Whether the last attempt to read the database's schema succeeded. If it failed, the next event triggers
 	// another attempt.
 	current bool
-	// The error from the last schema check, or nil. It keeps row changes from being sent if they might reveal
-	// data that the user wants hidden.
+	// The error from the last attempt to verify that the excluded table and column names exist, or nil. A wrong
+	// name would let excluded data through, so row changes are not sent while verification fails.
 	hold error
 }
 
-// check returns an error if sending e might reveal a table or column that the user wants hidden.
+// check returns an error if sending e might reveal a table or column that the sink's options exclude.
 //
-// For example, if the user mistypes the name of a table to hide, check rejects all row changes. It accepts
-// other events, so a database that has no tables yet causes no error.
+// For example, an excluded table name may be missing from the schema, which suggests a typo. check then rejects
+// row changes. It accepts other events, so that a database without any tables yet is not an error.
 func (c *exclusionCheck) check(e changelog.Event) error {
 	s := c.to.selection
 	if len(s.required) == 0 && len(s.tables) == 0 {
@@ -133,8 +134,9 @@ func (c *exclusionCheck) check(e changelog.Event) error {
 	return nil
 }
 
-// inspectSchema checks the sink's exclusions against the current schema. It sets c.hold if the schema cannot be
-// read. It also sets c.hold if it detects a name that matches nothing, because a typo could leak data.
+// inspectSchema verifies the names that the sink's options exclude from delivery. If it finds that a name
+// matches nothing, or cannot read the schema, it stores an error in c.hold. That error pauses row changes, so
+// that a typo cannot leak data.
 //
 // It also warns about requested tables that do not exist.
 func (c *exclusionCheck) inspectSchema() {

@@ -65,9 +65,9 @@ func TestMigrationHoldsDelivery(t *testing.T) {
 	}
 }
 
-// TestRenameDuringSnapshotHoldsDelivery checks that a column hidden from a webhook stays hidden if it is
-// renamed just before the table is first copied. The webhook's stream then has no rename event, but sending
-// must still stop.
+// TestRenameDuringSnapshotHoldsDelivery renames a column that is excluded from a webhook, just before its table
+// is first copied. Delivery must pause, or the column would leak under its new name. This must work although
+// the stream contains no rename event.
 func TestRenameDuringSnapshotHoldsDelivery(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, hiddenRows)
 	started, renamed := make(chan struct{}, 1), make(chan struct{})

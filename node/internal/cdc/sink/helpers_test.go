@@ -64,7 +64,8 @@ func (c *cluster) SaveOffsets(_ context.Context, offsets map[Pair]string) error 
 	return c.err
 }
 
-// setSaveError makes SaveOffsets fail with err, to simulate a dead node. A nil err lets it succeed again.
+// setSaveError makes SaveOffsets fail with err, as if the node could no longer write to the cluster state. A
+// nil err lets it succeed again.
 func (c *cluster) setSaveError(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,8 +182,9 @@ type webhookBody struct {
 func (s *shop) apply(id string, body []byte) {
 	if had, again := s.applied[id]; again {
 		s.repeated++
-		// A resent request must equal the original. If it has no commit time, its timestamp can differ, so
-		// compare only the data. Skip requests that copy existing rows, which may be batched differently.
+		// A resent request must equal the original, with two exceptions. If its events have no commit time, the
+		// request's timestamp can change, so compare only the "data" field. If it copies existing rows, they
+		// may be batched differently, so skip the comparison.
 		if strings.HasSuffix(id, "/begin") || strings.HasSuffix(id, "/complete") || bytes.Contains(body, []byte(`"ts_ms":-`)) {
 			had, body = had[bytes.Index(had, []byte(`"data"`)):], body[bytes.Index(body, []byte(`"data"`)):]
 		}

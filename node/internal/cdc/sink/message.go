@@ -47,13 +47,14 @@ type keyGenerator struct {
 	receiver, database string
 
 	last string // ID of the previous event
-	// Number of consecutive row events that have repeated the previous event ID. It is appended to the
-	// deduplication key, so that each row gets its own key.
+	// Number of row events so far that have the same ID as the event before them. It restarts at 0 with each
+	// new ID. [keyGenerator.next] appends it to the key, so that a receiver does not drop those rows as
+	// duplicates.
 	repeated int
 }
 
-// next returns the deduplication key for e. Rows that are resent on purpose get new keys, so that they are not
-// dropped as duplicates.
+// next returns the key by which a receiver recognizes e as a duplicate if it arrives twice. If a table is
+// deliberately copied to the receiver again, its rows get new keys.
 //
 // The key contains no dots, because webhook signatures use dots as separators.
 func (n *keyGenerator) next(e changelog.Event, at offset) string {

@@ -8,16 +8,15 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 )
 
-// offset records how far a database's row changes have been delivered to one receiver. It is stored in the
-// cluster state as
+// offset records how far a database's row changes have been delivered to one receiver. The cluster state stores
+// it as a string, in which each uppercase word stands for one of the struct's fields:
 //
 //	ID[/BEGINS[/TAG;EPOCH;SELECTION][/complete]]
 //
-// The uppercase parts are the fields id, begins, tag, tagEpoch and selection. The suffix is present if the
-// complete field is true.
+// EPOCH is the tagEpoch field. The suffix is present if the complete field is true.
 //
-// Older lsnode versions do not write the TAG;EPOCH;SELECTION part. If they read an offset that has it, they
-// take BEGINS as zero but still resume at the right event.
+// Older lsnode versions do not write the TAG;EPOCH;SELECTION part. If it is present, they misread the BEGINS
+// counter as zero, but still resume at the right event.
 type offset struct {
 	// id identifies the last change event that was acknowledged. Before the first event, "" means to send only
 	// new changes, and [changelog.Start] means to send all existing rows first.
@@ -29,12 +28,13 @@ type offset struct {
 	// delivered.
 	complete bool
 
-	// tag is a random part of each message ID. It keeps a receiver's IDs distinct from those of other
-	// receivers, and from the IDs it got before its offset was deleted. A repeated ID would be dropped as a
-	// duplicate. Older lsnode versions wrote no tag.
+	// tag is a random string that is included in message IDs, so that new messages are not dropped as
+	// duplicates. It distinguishes this subscription from others, including a deleted one with the same name.
+	// Older lsnode versions wrote no tag.
 	tag string
-	// tagEpoch is the first epoch whose message IDs include a random tag; 0 means all epochs. An older lsnode
-	// version may have sent earlier events without a tag, and resent events must keep their IDs.
+	// Message IDs include a random tag that makes them unique, but only for events whose epoch is at least
+	// tagEpoch. An older lsnode version may have sent earlier events without a tag, and a resent event must
+	// keep its ID.
 	tagEpoch uint64
 	// selection records the sink's table and column options, encoded by [selection.String]. Comparing it with
 	// the current options shows which tables the user has added since.
@@ -70,20 +70,20 @@ func parseOffset(s string) (p offset) {
 	return p
 }
 
-// untagged reports whether p has a position but no tag to make its message IDs unique. Such an offset
-// originates from an older lsnode version.
+// untagged reports whether p is delivery progress that originates from an older lsnode version. Such progress
+// has an event ID, but lacks the random tag that gives each receiver different message IDs.
 func (p offset) untagged() bool { return p.id != "" && p.tag == "" }
 
 func newTag() string { return strings.ToLower(rand.Text()[:8]) }
 
-// withBackfill returns a copy of p from which delivery also resends all rows of the given tables. If their
-// names are too long to store, it resends all tables.
+// withBackfill adds a request to resend the given tables to a delivery offset, and returns the new offset. The
+// table names become part of the offset. If they do not fit, the result resends all tables.
 func (p offset) withBackfill(tables []string) (_ offset, err error) {
 	if p.id, err = changelog.WithBackfill(p.id, tables...); err != nil {
 		return offset{}, err
 	}
-	// Increment the counter in the message IDs, so that the resent rows are not dropped as duplicates. Also
-	// cancel any pending "complete" event, because more rows now follow.
+	// Message IDs include p.begins, so increment it. Otherwise the receiver could drop the requested rows as
+	// duplicates. Clear p.complete too, because it would tell the receiver that all rows have arrived.
 	p.begins, p.tagEpoch, p.complete = p.begins+1, 0, false
 	if len(p.String()) > maxOffsetLen {
 		p.id = changelog.Start
@@ -94,21 +94,23 @@ func (p offset) withBackfill(tables []string) (_ offset, err error) {
 // resumeFacts holds the inputs that decide from which offset a database's changes are sent to a receiver.
 type resumeFacts struct {
 	saved offset // from the cluster state; zero if there is none
-	// startAtEnd is true if the receiver was just added for a database that already existed. The receiver then
-	// gets only new changes, unless it has the option from=start.
+	// startAtEnd is true if this is a newly configured sink, such as a webhook, and the database was already in
+	// the cluster. The sink then gets only new changes, unless it has the option from=start.
 	startAtEnd bool
-	// True if another receiver of this database's changes uses old-style message IDs. Those IDs do not name the
-	// receiver, so two receivers that use them get identical IDs.
+	// True if another receiver of this database's changes still uses the message ID format of older lsnode
+	// versions. That format is the same for all receivers, so this receiver must switch formats to avoid
+	// colliding IDs.
 	shared bool
 	epoch  uint64 // epoch in which this node is primary
 	// tag is a random string with which message IDs can be made unique.
 	tag string
 }
 
-// firstOffset decides where the delivery of row changes to r starts. Normally it continues from the saved
-// progress. Without saved progress, r gets all rows, unless it was just added and wants only new changes.
-//
-// With the option from=start, r also gets all rows of any table that was added to its subscription.
+// firstOffset returns the point from which row changes are sent to this receiver:
+//   - With saved progress, delivery continues from there. The option from=start also sends the existing rows of
+//     newly subscribed tables.
+//   - Without saved progress, all existing rows are sent first. A newly added receiver skips them, unless it
+//     has from=start.
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
 	at.selection = r.selection.String()
@@ -118,8 +120,9 @@ func (r *Receiver) firstOffset(f resumeFacts) offset {
 		}
 		return at
 	}
-	// Old-style message IDs collide if two receivers use them, so switch to unique IDs in that case. Otherwise
-	// keep the old style, so that the IDs still match if an older node becomes primary and resends events.
+	// Older lsnode versions give an event the same message ID for every receiver. If several receivers use that
+	// format, add a tag to make the IDs unique. Otherwise keep the format, so that an older version can take
+	// over as primary and resend events with matching IDs.
 	if at.untagged() && f.shared {
 		at.tag, at.tagEpoch = f.tag, f.epoch
 	}

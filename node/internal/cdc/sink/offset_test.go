@@ -46,8 +46,9 @@ func TestMissingOffset(t *testing.T) {
 // TestMessageIDs checks that two subscriptions get different message IDs for the same change. Otherwise a
 // webhook that serves both would drop one message as a duplicate.
 //
-// Older lsnode versions used identical IDs. After an upgrade, a change must keep its old ID if it may already
-// have been sent, or if there is only one subscription.
+// Older lsnode versions gave both the same ID. After an upgrade, that old format must remain in use for:
+//   - changes that may already have been sent
+//   - a database with only one subscription
 func TestMessageIDs(t *testing.T) {
 	for name, c := range map[string]struct {
 		receivers []string

@@ -24,8 +24,8 @@ type Receiver struct {
 	url       *url.URL
 	databases []string // database name patterns; empty means every database with a change log
 	selection selection
-	// start is set by the option from=start. A new receiver then gets the rows that already exist, not just
-	// later changes. It also gets the existing rows of each table that is later added to its options.
+	// True if the sink has the option from=start. A new sink then gets the database's existing rows before any
+	// changes. If the sink later subscribes to more tables, it gets their existing rows too.
 	start  bool
 	secret string // webhook signing secrets, or the path of a file that holds them
 	login  stream.Login

@@ -21,8 +21,9 @@ type selection struct {
 	excluded []string // excluded tables
 	columns  []string // excluded columns, each as returned by columnKey
 
-	// The excluded tables and columns whose names must exist in the schema. A missing name pauses sending,
-	// because a rename could leak the excluded data. [selection.String] omits this list.
+	// The excluded table and column names that must exist in the schema. If one is missing, it may have been
+	// renamed and would no longer be filtered out, so delivery of row changes pauses. [selection.String] omits
+	// this list.
 	required []exclusion
 }
 

@@ -36,7 +36,8 @@ func TestAddedSince(t *testing.T) {
 }
 
 // TestExclusion checks that a webhook never sees the values of excluded tables and columns, even if a column is
-// renamed. Once the exclusions are removed, the webhook must get the missing values without starting over.
+// renamed. Once the exclusions are removed, the webhook must get those values without being told to discard the
+// data that it already has.
 func TestExclusion(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO loose VALUES('hidden')")
 	receiver += "&from=start"

@@ -41,8 +41,9 @@ type Config struct {
 	Logger    *slog.Logger  // required
 	Wait      time.Duration // delay before the first retry; default 1s
 	Epoch     uint64        // epoch in which this node is primary
-	// StartAtEnd marks new subscriptions that may skip a database's existing rows and get only new changes. The
-	// option from=start overrides the mark. The Sender modifies the map.
+	// StartAtEnd holds the new subscriptions that get only future changes, not a database's existing rows. It
+	// has no effect on a receiver with the option from=start. The Sender deletes each entry when that
+	// subscription starts.
 	StartAtEnd map[Pair]bool
 }
 
@@ -131,8 +132,9 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 			ctx, stop := context.WithCancel(t.ctx)
 			d := &delivery{to: t, database: db, sender: s, stop: stop, done: ctx.Done(),
 				backfills: make(chan backfillRequest), offset: t.firstOffset(s.resumeFacts(pair))}
-			// A new subscription may skip the existing rows only once. If the database is removed and added
-			// again, all its rows must be sent.
+			// A StartAtEnd entry makes a new subscription skip the database's existing rows. Delete the entry
+			// now that it has been used. If the database is later removed and added again, all its rows must be
+			// sent.
 			delete(s.cfg.StartAtEnd, pair)
 			s.all[pair] = d
 			deliveries.Go(func() { d.run(ctx) })
@@ -192,8 +194,9 @@ func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error
 type Status struct {
 	Receiver string
 	URL      string // the receiver's address, without the parts that may be secret
-	// Offset is the ID of the last acknowledged change event, or empty if there is none. The special value
-	// [changelog.Start] means that all existing rows are due to be sent.
+	// Offset is the saved delivery progress, normally the ID of the last change event that the receiver
+	// acknowledged. It is [changelog.Start] if delivery is about to start with a copy of all rows, and "" if
+	// nothing is saved.
 	Offset  string
 	Err     error
 	Since   time.Time // when the failures started, if Err is set

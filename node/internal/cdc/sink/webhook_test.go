@@ -214,8 +214,8 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// TestClusterCannotKnow checks that a webhook gets no requests until the cluster state can be written.
-// Otherwise the next primary would not know where to resume.
+// TestClusterCannotKnow checks that a webhook gets no requests until its starting position is saved in the
+// cluster state. Otherwise the next primary would not know where to resume after a failover.
 func TestClusterCannotKnow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -22,13 +22,14 @@ func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
 }
 
-// NameFiles adds database file names, such as app.sqlite, to the cluster state where older lsnode versions left
-// them out. Without that information, other nodes would name their replica app.db. It handles only files that
-// were found in the watched directory.
+// NameFiles adds missing database file names, such as app.sqlite, to the cluster state. Older lsnode versions
+// did not record them, so other nodes would name their replica app.db. It covers only databases that were
+// discovered by scanning the database directory.
 //
 // It also warns if a local replica has the wrong file name. It runs until ctx is done.
 func (s *Set) NameFiles(ctx context.Context) error {
-	// tried maps a database to the node that was primary at the last attempt to publish its file name.
+	// This node asks each primary only once to add a database's file name to the cluster state. The "tried" map
+	// holds the last primary that was asked, by database name.
 	tried, warned := map[string]string{}, map[string]bool{}
 	for {
 		changed, started := s.Cluster.Changed(), time.Now()
@@ -47,8 +48,8 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			if s.Registry.File(name) != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
 				continue
 			}
-			// Try only once per primary. An older lsnode version does not store file names, so retries could go
-			// on forever.
+			// Ask each primary only once to record this database's file name. A primary that runs an older
+			// lsnode version never records it, so retries could go on forever.
 			tried[name] = primary
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
 				s.Shared.Logger.Warn("cannot publish a database's file name to the cluster", "database", name, "path", at,

@@ -289,8 +289,9 @@ func (r *Registry) Register(name, path string) error {
 	}
 	for i, known := range []map[string]string{r.remembered, r.flags, r.added, r.found} {
 		for other, at := range known {
-			// A database may be registered at a new path if its old path is only in r.remembered, the first map
-			// in the loop.
+			// A name or path that is already in use is normally rejected. The exception is the first map,
+			// r.remembered. It holds only paths that were used in the past, so it does not stop a database from
+			// moving to a new path.
 			moved := i == 0 && other == name
 			if (other == name) != (at == path) && !moved {
 				return fmt.Errorf("%w: database %s is at %s", api.ErrRefused, other, at)
@@ -304,8 +305,8 @@ func (r *Registry) Register(name, path string) error {
 	return nil
 }
 
-// Forget durably removes a database that was added at run time. It remembers where the database's file was. If
-// another node registers the database again, this node puts its replica in the same place.
+// Forget durably removes a database's registration, if it was added at run time. The file stays on disk, and
+// its path is retained. If another node registers the database again, this node puts its replica at that path.
 func (r *Registry) Forget(name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -347,8 +348,8 @@ func (r *Registry) Scan() error {
 	for name := range r.found {
 		r.gone[name] = true
 	}
-	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one wins. Put
-	// files whose path is in r.remembered first, so that they keep their names.
+	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one in the list
+	// wins. If this node has used one of them before, sort it first so that it keeps the name.
 	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
 	fresh, placed := false, maps.Clone(r.remembered)
 	for _, f := range files {
@@ -381,7 +382,8 @@ func (r *Registry) ScannedDirs() []string {
 	return r.folders
 }
 
-// rankLocked returns a sort key: 0 if r.remembered holds this file's path for its database, and 1 otherwise.
+// rankLocked returns a sort key for files that compete for one database name. It is 0 if this node has recorded
+// f's path for that database before, so that f wins. Otherwise it is 1.
 func (r *Registry) rankLocked(f foundFile) int {
 	if r.remembered[f.name] == f.path {
 		return 0

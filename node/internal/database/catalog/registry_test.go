@@ -125,9 +125,9 @@ func TestVacantNames(t *testing.T) {
 	vacant(false)
 }
 
-// The registry remembers across a restart that a database was removed from replication. Such a database is not
-// tied to its old path: after app.db is renamed to app.sqlite3, a directory scan accepts the new file as the
-// database "app".
+// The registry must remember across a restart that a database was removed from replication. The removal also
+// frees the database's name for another file. After app.db is renamed to app.sqlite3, a directory scan must
+// list the new file as "app".
 func TestLeftDatabases(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	r := registryAt(t, cfg)
@@ -271,8 +271,8 @@ func TestFilesAreCalledAlike(t *testing.T) {
 	}
 }
 
-// Suppose that app.db is unregistered and then renamed to app.sqlite. The registry must report that a file
-// exists for the database "app".
+// Both app.db and app.sqlite map to the database name "app". If app.db is unregistered and then renamed to
+// app.sqlite, the registry must not report the file for "app" as missing.
 func TestNameTakenOverIsNotVacant(t *testing.T) {
 	dir := t.TempDir()
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir})

@@ -31,8 +31,9 @@ func (s *Set) Status(now time.Time) (all []api.Database) {
 // are not expected to become writable, such as one whose file lsnode cannot replicate.
 func (s *Set) Writable() bool { return s.lastPending() == "" }
 
-// lastPending returns a database that the primary has yet to make writable, or "" if there is none. It searches
-// backward, because databases are opened roughly in name order.
+// lastPending returns a database that the primary has yet to make writable, or "" if there is none. Databases
+// are opened roughly in name order, so the last names are the most likely to be pending. The search therefore
+// starts there.
 func (s *Set) lastPending() string {
 	for _, name := range slices.Backward(s.Names()) {
 		if s.isPending(name) {

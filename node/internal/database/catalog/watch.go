@@ -23,9 +23,9 @@ const (
 		unix.IN_MOVED_FROM | unix.IN_ONLYDIR
 	// directoryPoll is the scan interval when inotify is unavailable.
 	directoryPoll = 2 * time.Second
-	// directoryRest is a factor that throttles scans, because applications with thousands of databases cause
-	// events constantly. After a scan, the watcher sleeps for directoryRest times the scan's duration, but at
-	// most directoryPoll.
+	// directoryRest throttles scans of the database directory. Each inotify event can trigger a scan, and
+	// thousands of databases cause such events constantly. The pause after a scan is min(directoryRest * scan
+	// duration, directoryPoll).
 	directoryRest = 20
 )
 

@@ -31,8 +31,9 @@ const inUse = time.Minute
 func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
 	var used, idle []string
 	for _, name := range names {
-		// A database counts as in use only if its last transaction came from an application. Only those
-		// transactions have both pages and a place in the WAL.
+		// A database counts as in use if an application wrote its last transaction recently. lsnode also logs
+		// records itself, for example to start an epoch. Those have a different Kind or no location in the WAL
+		// (Place).
 		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.Place{}) && now.Sub(h.Time) < inUse {
 			used = append(used, name)
 		} else {
@@ -42,10 +43,11 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	return append(used, idle...)
 }
 
-// KeepOnly stops the worker of each database that is not in names, which must be sorted. It then calls the
-// forget callback, and closes and removes the database with [Set.Drop].
+// KeepOnly stops replicating the databases that are not in names, which must be sorted. For each one, it stops
+// the goroutine in the workers map, calls the forget callback, and closes the database with [Set.Drop]. The
+// files stay on disk.
 //
-// It also drops databases that the cluster has unregistered, even if their replication never started.
+// It also closes any database that was removed from the cluster and has no such goroutine.
 func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*Worker, forget func(name string)) {
 	for name, w := range workers {
 		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
@@ -59,8 +61,8 @@ func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*
 	s.dropUnregistered(ctx, workers)
 }
 
-// dropUnregistered closes the databases that the cluster no longer replicates, skipping those that have a
-// running worker. For example, a database may have been unregistered while this node was down.
+// dropUnregistered closes the databases that the cluster no longer replicates, such as one that was removed
+// while this node was down. It skips the databases in the workers map, because a goroutine is still using them.
 func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) {
 	for _, name := range s.Cluster.State().Unregistered {
 		if workers[name] != nil || ctx.Err() != nil || s.Known(name) == nil &&
@@ -84,7 +86,8 @@ func (s *Set) Reregistered() []string {
 		func(name string) bool { return !s.Registry.Detached(name) })
 }
 
-// Reclaim lets this node resume replicating databases that were removed from the cluster and then added back.
+// Reclaim handles databases that were removed from the cluster and then added back. This node has marked them
+// as removed, which keeps it from replicating them. Reclaim clears those marks.
 //
 // The cluster state must be current. A stale state could still list a database that was removed.
 func (s *Set) Reclaim() {

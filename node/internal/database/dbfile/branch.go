@@ -13,12 +13,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branchPoint finds the pages that were changed by the commits being saved in the quarantine directory. It also
-// returns the old content of those pages, if the transaction log still has it. An operator can then compare the
-// database before and after the commits.
+// branchPoint supports an operator's review of unreplicated commits. It finds the pages that those commits
+// changed, and the pages' old content if the transaction log still has it.
 //
-// The caller passes the position before the commits, the log's newest position, and a snapshot that includes
-// the commits.
+// The commits start after position "from". Position "last" is the end of the transaction log. The snapshot is
+// the database with the commits applied.
 func (d *Database) branchPoint(ctx context.Context, from, last walstream.Position,
 	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
 	changed := map[uint32]bool{}
@@ -35,8 +34,9 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 			}
 		}
 	}
-	// Find the pages changed by commits that never reached the transaction log. That requires page checksums as
-	// of the end of the log. Without them, assume that any page may have changed.
+	// Add the pages changed by commits that never reached the transaction log. To find them, compare the
+	// snapshot with the page checksums in d.Table. If d.Table does not match the log's last commit, assume that
+	// any page may have changed.
 	known := d.Table.Checksum() == last.Checksum
 	if known {
 		found, err := d.scan(ctx, snapshot)
@@ -63,8 +63,9 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 	return b, nil
 }
 
-// omitUnchanged drops the pages whose content is the same in the snapshot. Pages that are listed as changed are
-// kept without a comparison.
+// omitUnchanged filters a sequence of old page images. It drops each page that still has the same content in
+// the snapshot parameter. A page whose number is in the "changed" map is known to have been written, so it is
+// always kept.
 func omitUnchanged(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.Snapshot) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, snapshot.PageSize())

@@ -111,8 +111,8 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 type CaptureOptions struct {
 	Epoch walstream.Epoch
 	Sink  capture.Sink
-	// Sole is true if no other node can become primary. This node then normally carries on even if another
-	// program has changed its database file.
+	// Sole is true if no other node can become primary. If another program changes the database file, this node
+	// then normally remains primary instead of stepping down.
 	Sole bool
 }
 
@@ -122,8 +122,10 @@ type CaptureOptions struct {
 // If the WAL does not continue from that record, Resume compares all pages and replicates the differences as
 // one transaction.
 //
-// If pages were changed outside SQLite, [reconcile.DecidePrimary] chooses the response. Resume then ignores
-// them as damage, replicates them, or returns [ErrDisplaced].
+// If pages were changed outside SQLite, [reconcile.DecidePrimary] chooses one of three responses:
+//   - Report the pages as damaged, and continue without replicating them.
+//   - Replicate the pages as a change.
+//   - Reject the file and return [ErrDisplaced].
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	if w.Sole {
 		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}

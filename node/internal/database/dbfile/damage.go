@@ -23,8 +23,8 @@ type Report struct {
 // Count returns the number of damaged pages.
 func (e *Report) Count() int { return len(e.Damaged) + e.Unlisted }
 
-// AllListed reports whether every damaged page is listed individually and lies within a database of the
-// given page count.
+// AllListed reports whether e.Damaged contains all damaged pages, and none of their page numbers exceeds the
+// given page count. A report with too many damaged pages only counts the rest, in e.Unlisted.
 func (e *Report) AllListed(pages uint32) bool {
 	for no := range e.Damaged {
 		if no > pages {

@@ -91,12 +91,12 @@ type Database struct {
 	// This mutex is held while a follower changes the database file, while the file is opened or closed, and
 	// while a snapshot starts.
 	content sync.Mutex
-	// opened is non-nil while the database is open, and is used to stop its background checkpoint goroutine.
-	// Guarded by Database.content.
+	// Handle for stopping the background checkpoint goroutine, or nil if the database is closed. Guarded by the
+	// mutex Database.content.
 	opened *opened
-	// frozen holds the write lock of an existing file that is not replicated yet, or is nil. The lock keeps the
-	// file unchanged while it is compared with other hosts' files or with the cluster's history. Guarded by the
-	// content mutex.
+	// The write lock on a database file that is not replicated yet, or nil. The lock keeps the file unchanged
+	// while it is compared with other hosts' files or with earlier states of the replicated database. Guarded
+	// by the mutex Database.content.
 	frozen *frozenFile
 	// capture reads new commits from the WAL on the primary. It is nil while no capture is running. Guarded by
 	// the content mutex.
@@ -112,11 +112,12 @@ type Database struct {
 
 	writable atomic.Bool               // Set while this process, as primary, lets applications write to the file.
 	OpenedAt atomic.Pointer[time.Time] // When this process last made the database writable; nil if it never has.
-	// ClosedAt is the last [Clock] time at which the database was known to be read-only before this node
-	// allowed writes, or 0. A canceled switchover does not update it.
+	// ClosedAt is a [Clock] time just before this node last made the read-only database writable, or 0.
+	// Application commits in the current writable period are later than this. A canceled switchover does not
+	// start a new period.
 	ClosedAt atomic.Int64
-	// handover describes the last switchover (planned change of primary) away from this node, or is nil.
-	// [Database.Unfence] clears it when it makes the read-only file writable again.
+	// Record of the last switchover in which this node passed the primary role to another node, or nil.
+	// [Database.Unfence] clears it when this node makes the database writable again.
 	handover atomic.Pointer[handoverRecord]
 
 	// unusable is non-nil while all clients are locked out because the WAL or wal-index is missing or damaged.
@@ -126,15 +127,15 @@ type Database struct {
 	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
 	// the file into a replica again, or the database is closed.
 	wasPrimary atomic.Bool
-	// replacement is set on a current or former primary whose database file was removed or replaced, or whose
-	// WAL is broken. While it is set, this node blocks writes to any new file at the path, because they would
-	// not be replicated.
+	// The replacement field manages the lock on any new file at the database's path. Writes to such a file must
+	// be blocked, because they would not be replicated. The field is set on a current or former primary once
+	// the database file is removed or replaced, or its WAL is broken.
 	//
 	// Only the goroutine that runs this database as follower or primary accesses the field.
 	replacement *replacement
-	// lostWAL is true if the cluster's only voter lost this database's WAL and may be missing commits. It
-	// triggers a warning, and is cleared when replication resumes. Only the primary's goroutine for this
-	// database accesses it.
+	// lostWAL is true if this node is the only voter and the database may lack commits because its WAL was
+	// deleted or damaged. It triggers a warning, and is cleared when replication resumes. Only the primary's
+	// goroutine for this database accesses it.
 	lostWAL bool
 
 	Parts
@@ -283,8 +284,9 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	d.updateMetricsLocked()
 	d.reportedStats.replica = apply.Stats{}
 	var err error
-	// If another program has copied a file over the replica, note that on disk. Otherwise the next start could
-	// mistake the file for a damaged replica, and overwrite someone's data without saving it.
+	// If another program has copied a file over the replica, record that fact on disk. Otherwise the next start
+	// could mistake the file for a damaged replica, and repair it without first copying its data to the
+	// quarantine directory.
 	if d.Replica.Overwritten() {
 		err = d.noteOverwritten(ctx)
 	}
@@ -309,13 +311,14 @@ func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied")
 // Fence makes the database read-only for applications, if its file exists. It waits for a write transaction in
 // progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
 //
-// If another program has replaced the file on a primary, Fence blocks writes to the new file too. The same
-// applies on a former primary until its file has become a replica. On other nodes, the new file is left for
-// [Database.Settle] to repair.
+// Another program may have put a new file at the database's path. On a follower, Fence leaves the new file for
+// [Database.Settle] to repair. On a primary, Fence blocks writes to it. A former primary counts as a primary
+// until its database has become a replica.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
-		// ErrRevoked means that all connections, including this node's own, were locked out by invalidating the
-		// wal-index. The next attempt recovers the files and reopens the database.
+		// If a database cannot be made read-only in the normal way, lsnode invalidates its wal-index to lock
+		// out all connections. This node's own connection then gets ErrRevoked. Retry, because the next attempt
+		// recovers the files and reopens the database.
 		if err = d.fenceOnce(ctx); !errors.Is(err, sqlitefile.ErrRevoked) {
 			break
 		}
@@ -325,10 +328,11 @@ func (d *Database) Fence(ctx context.Context) (err error) {
 
 func (d *Database) fenceOnce(ctx context.Context) error {
 	if d.writable.Load() && d.needsLockout() {
-		// The WAL or wal-index is unusable. Only lock writers out for now, because repairing the files is slow
-		// and the next primary is waiting. The next Fence, Settle or Close recovers the files.
+		// The WAL or wal-index is unusable. Repairing it is slow and the next primary is waiting, so just block
+		// writers now. A later call to d.Fence, d.Settle or d.Close does the repair.
 		//
-		// The database is not durably read-only yet, so the guard process must keep watching it.
+		// The block is not durable. Do not call d.Guard.Closed, so that the guard process still makes the file
+		// read-only if lsnode crashes.
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
@@ -353,8 +357,9 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 
 // openAndFence opens the database file and makes it read-only.
 //
-// If a replicated database is still writable, it may hold commits that the transaction log lacks. openAndFence
-// first notes that on disk. After a crash, the read-only file would otherwise pass for an unmodified replica.
+// A replicated database that is still writable may hold commits that the transaction log lacks. openAndFence
+// therefore first writes a "possibly modified" flag to disk. Without the flag, the read-only file would look
+// like an unmodified replica after a crash.
 func (d *Database) openAndFence(ctx context.Context) error {
 	logged := !d.TXLog.Last(d.Name).IsZero()
 	err := d.openReplica(ctx)
@@ -381,11 +386,12 @@ func (d *Database) openAndFence(ctx context.Context) error {
 	return d.fenceOpenFile(ctx)
 }
 
-// CloseDisplaced makes a primary's database read-only and closes it, after another program has overwritten the
-// file.
+// CloseDisplaced tries to make a primary's database read-only and close it, after another program has
+// overwritten the file.
 //
-// If the open files were removed or replaced, are unusable, or cannot be made read-only, it leaves them open
-// and returns nil. A later [Database.Fence] needs them to lock out applications that are still connected.
+// It returns nil without closing if the files were deleted or replaced, are damaged, or cannot be made
+// read-only. In those cases a later [Database.Fence] needs the open files to lock out applications that are
+// still connected.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
@@ -415,9 +421,9 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
-		// This node may have taken the write lock but failed to mark the file read-only, typically because the
-		// disk is full. It then keeps the lock to block writers. Tell the guard process that this is
-		// deliberate, or the guard would conclude that the node is hung and kill it.
+		// If the file could not be marked read-only, typically because the disk is full, this node may keep the
+		// write lock to block writers. A separate guard process kills a node that seems to hang while holding
+		// that lock. Tell the guard that the lock is deliberate.
 		if d.Replica.Fenced() && d.writable.Load() {
 			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
 		}
@@ -443,8 +449,8 @@ func (d *Database) openReplica(ctx context.Context) error {
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
 		(!d.TXLog.Last(d.Name).IsZero() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
-		// A replica must be in WAL mode. Converting this file is safe, because it either has no rows or already
-		// belongs to lsnode.
+		// A replica must be in WAL mode, so convert the file. That cannot affect an unrelated database: either
+		// the file has no rows, or this node already has a transaction log for it.
 		err = d.Open(ctx, true)
 	}
 	switch {
@@ -463,7 +469,8 @@ func (d *Database) openReplica(ctx context.Context) error {
 		// below, where such a file is either rejected or renamed.
 		err = nil
 	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
-		// The file is a corrupt replica or was put there by another program. No reader can use it.
+		// The file at the replica's path is not a readable database. It is either a corrupt replica or another
+		// program's file.
 		d.Logger.Warn("the file at the replica's path is not a database; renaming it and rebuilding the replica",
 			"database", d.Name, "error", err)
 		err, replace = nil, true
@@ -481,7 +488,8 @@ func (d *Database) openReplica(ctx context.Context) error {
 }
 
 // isForeign reports whether an error from [Database.Open] means that an unrelated file occupies the replica's
-// path. It returns false if this node has any record of the database.
+// path. If this node has a transaction log or state file for the database, the file is assumed to be the
+// replica, and isForeign returns false.
 func (d *Database) isForeign(refused error) bool {
 	if sqlitedb.Refused(refused) != sqlitedb.NotWAL && !unreadable(refused) {
 		return false
@@ -503,11 +511,11 @@ func (d *Database) newAsidePath() string {
 	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
-// AsidePath returns a database path next to which the caller can move an orphaned WAL.
+// AsidePath returns a path to which the caller can append "-wal" to move an orphaned WAL out of the way.
 //
-// If lsnode renames a database that a process has open, that process still creates its WAL under the old name.
-// AsidePath therefore prefers the most recently renamed database, unless that already has a -wal or -shm file.
-// Otherwise it returns an unused path.
+// After lsnode renames a database, a process that has it open still creates its WAL under the old name. An
+// orphaned WAL thus probably belongs to the most recently renamed database, so AsidePath returns that path. If
+// there is none, or it already has a -wal or -shm file, AsidePath returns an unused path.
 func (d *Database) AsidePath() string {
 	last := ""
 	beside, err := os.ReadDir(filepath.Dir(d.Path)) // ReadDir sorts by name, so a -wal comes after its database file.
