@@ -188,7 +188,7 @@ func (a *app) step(n int) error {
 }
 
 // commit runs the statements in one transaction, which also inserts a row into the table named log. If the
-// commit succeeds, the ID of that row is added to the application's report.
+// commit succeeds, it appends that row's ID to a.r.IDs, the list of commits that the test expects to find.
 func (a *app) commit(statements ...string) error {
 	tx, err := a.db.Begin()
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// TestFenced checks that capturing stops with ErrFenced when another process makes the database read-only. An
-// earlier insert that is found in the same poll is not shipped either.
+// TestFenced checks that Run stops with ErrFenced when another process makes the database read-only. The test
+// inserts a row just before that, so one poll finds both commits. Neither commit may be shipped.
 func TestFenced(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -59,8 +59,9 @@ func TestFenced(t *testing.T) {
 	w.finish([]int64{1, 2})
 }
 
-// lsnode makes a database writable by committing a change to page 1. That commit must not be counted as an
-// application's commit, even after a checkpoint. An application's own change to page 1 must be counted.
+// Uncaptured counts the application's unshipped commits. It must skip the commit to page 1 with which lsnode
+// makes a database writable, even after a checkpoint has overwritten the read-only version of that page. An
+// application's own change to page 1 must be counted.
 func TestLiftedMarkCopied(t *testing.T) {
 	for want := range 2 {
 		t.Run(fmt.Sprint(want), func(t *testing.T) { liftedMarkCopied(t, want) })

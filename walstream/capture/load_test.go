@@ -41,8 +41,8 @@ func TestLoadOutlastsCapture(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Uncaptured, which counts the commits that have not been shipped yet, does not fail while an application
-// repeatedly truncates the WAL.
+// The function capture.Uncaptured counts the commits that have not been shipped yet. It must not fail while an
+// application repeatedly truncates the WAL.
 func TestCountWhileTruncated(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -48,9 +48,9 @@ func commitSizes(t *testing.T, w *fixture, sizes ...uint32) {
 	}
 }
 
-// If the database grows by pages that have no new WAL frames, capture ships those pages as SQLite would read
-// them: from older frames, from the database file, or as zeros. In most of the cases, the database first
-// shrinks and then grows again while capture is stopped.
+// A commit can increase the database's page count without writing the added pages to the WAL. The Capture must
+// ship those pages as SQLite would read them: from older frames, from the database file, or as zeros. In most
+// test cases, the database shrinks and then grows again while the Capture is stopped.
 func TestShrinkAndGrow(t *testing.T) {
 	for _, c := range []struct {
 		name  string

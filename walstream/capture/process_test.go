@@ -147,8 +147,9 @@ func runCaptureProcess(path string) error {
 	return c.Run(ctx)
 }
 
-// No commit is lost if the capture process is killed at random moments while the application keeps writing and
-// restarting the WAL. Each new process catches up through either Resume or Rebase.
+// A subprocess runs a Capture and is killed at random moments, while an application keeps writing and
+// restarting the WAL. No commit may be lost. Each new subprocess catches up either from the WAL (Resume) or by
+// comparing all pages (Rebase).
 func TestKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -322,9 +323,9 @@ func TestRestoredOver(t *testing.T) {
 			}
 			w.run()
 			if c.name == "copied over, WAL left" {
-				// The WAL from before the restore was left in place, and SQLite reads its frames on top of the
-				// restored backup. The result can be an invalid database, so only check that capture catches
-				// up.
+				// This case copied a backup over the database but left the old WAL in place. SQLite combines
+				// the two, and the result can be an invalid database. Do not check the content; only wait until
+				// the WAL has been captured.
 				w.awaitCaptured()
 				return
 			}

@@ -464,8 +464,9 @@ func TestMixtureIsNotShipped(t *testing.T) {
 	}
 }
 
-// The test renames another file over the database, lets an application commit to the old WAL, and then removes
-// that WAL. The commits may be corrupt and must not be shipped.
+// The test renames another file over the database and lets an application commit to the old WAL. Those commits
+// may mix pages of both databases. They must not be shipped, even though the test then removes the old WAL,
+// which hides the mismatch.
 func TestMixtureIsNotShippedAfterWALIsRemoved(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()
@@ -489,7 +490,8 @@ func TestMixtureIsNotShippedAfterWALIsRemoved(t *testing.T) {
 }
 
 // Another file is renamed over the database. A client then commits to the old WAL, and deletes that WAL when it
-// exits. The commit may be corrupt and must not be shipped.
+// exits. The client saw the new file combined with the old WAL, so its commit may be corrupt and must not be
+// shipped.
 func TestMixtureIsNotShippedAfterClientCloses(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()
@@ -508,9 +510,9 @@ func TestMixtureIsNotShippedAfterClientCloses(t *testing.T) {
 	}
 }
 
-// The test commits, and then deletes the database and its WAL. The commit must still be shipped, even after a
-// new file appears at the path. This is safe because both old files were seen to be gone before the new file
-// appeared.
+// The test commits, deletes the database and its WAL, and then creates a new file at the same path. The commit
+// must still be shipped. The old WAL was gone before the new file appeared, so no client can have mixed pages
+// of the two databases.
 func TestCommitsOfRemovedFileAreShipped(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()

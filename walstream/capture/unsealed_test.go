@@ -108,8 +108,8 @@ func (w *fixture) requireUnsealed() {
 	}
 }
 
-// SQLite up to 3.49 can commit WAL frames without checksums. They must be repaired even if they are first read
-// while taking a snapshot, and not by a regular poll.
+// SQLite up to 3.49 can commit WAL frames without checksums. Normally a poll of the WAL finds such frames. In
+// this test Snapshot reads them first, and they must still be repaired.
 func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	t.Parallel()
 	// Effectively disable polling, so that the commit below is read by the snapshot code and not by a poll.
@@ -131,8 +131,8 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 	w.requireUnsealed()
 	kill()
-	// A SQLite bug has left some WAL frames without checksums. Closing must repair those frames, even though
-	// they have already been shipped.
+	// A SQLite bug has left some WAL frames without checksums, so crash recovery would discard their commit.
+	// Closing the Capture must add the checksums.
 	if err := w.c.Close(); err != nil {
 		t.Fatal(err)
 	}

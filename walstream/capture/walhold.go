@@ -11,12 +11,14 @@ import (
 const noLock = -1
 
 // walHold holds one of SQLite's WAL read locks, so that frames are not overwritten before they are captured. It
-// never releases one lock before it has the next. It is guarded by Capture.sem.
+// never releases one lock before it has the next. It is guarded by Capture.sem. The lock that it holds
+// determines what SQLite may do:
 //
-//	lock 1 to 4, mark unused   the WAL cannot restart; every frame can be checkpointed
-//	lock 0                     nothing can be checkpointed; the WAL may restart once
+//	read lock 1 to 4, with no read mark   the WAL cannot restart; every frame can be checkpointed
+//	read lock 0                           nothing can be checkpointed; the WAL may restart once
 //
-// Frames written after that restart are safe, because a second restart would need a checkpoint.
+// If the WAL restarts under read lock 0, its new frames cannot be overwritten. Another restart would first need
+// a checkpoint, which that lock blocks.
 type walHold struct {
 	db   *sqlitedb.DB
 	held int // index of the read lock, or noLock
@@ -24,8 +26,9 @@ type walHold struct {
 	// mark.
 	markInUse bool
 
-	// file is the database file's change time and size, as last observed while checkpoints were blocked. If
-	// they change before checkpoints are unblocked, a program has bypassed SQLite.
+	// file holds the database file's change time and size, as last observed while our read lock blocked
+	// checkpoints. As long as checkpoints stay blocked, a different time or size means that a program has
+	// bypassed SQLite.
 	file sqlitedb.Stamp
 }
 
@@ -35,10 +38,11 @@ func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock
 // checkpoints.
 func (h *walHold) mayRestart() bool { return h.held == 0 }
 
-// isBest reports whether h can keep its current WAL read lock. The argument says whether the WAL is fully
-// checkpointed.
+// isBest reports whether h already holds the right WAL read lock. The copied argument says whether the WAL is
+// fully checkpointed.
 //
-// If it is, the lock should allow a WAL restart. Otherwise it should allow a complete checkpoint.
+// For a fully checkpointed WAL, the right lock allows a restart. For any other WAL, the right lock allows a
+// complete checkpoint.
 func (h *walHold) isBest(copied bool) bool {
 	return h.held != noLock && !h.markInUse && h.mayRestart() == copied
 }
@@ -53,9 +57,9 @@ func (h *walHold) preventRestart() (bool, error) {
 	next, err := h.tryLock(func(i int) bool { _, used := h.db.Index().ReadMark(i); return !used })
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
-		// Every available read lock would limit checkpoints, so take the highest-numbered one for now. A
-		// checkpoint resets the free lower locks before it waits for ours. That gives us a lock to move to,
-		// which unblocks the checkpoint.
+		// Every available read lock has a read mark, which limits checkpoints. Take the highest-numbered lock
+		// for now. A checkpoint handles the locks in ascending order, and resets the marks of free ones before
+		// it waits for ours. A later call can then switch to a reset lock, which lets the checkpoint continue.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}
@@ -91,11 +95,11 @@ func (h *walHold) tryLock(wanted func(int) bool) (int, error) {
 	return noLock, nil
 }
 
-// allowRestart trades the current read lock for WAL read lock 0, which lets the WAL restart. It reports whether
-// it succeeded.
+// allowRestart switches from the current read lock to SQLite's read lock 0, the only read lock that lets the
+// WAL restart. It reports whether it succeeded.
 //
-// The argument is the wal-index header of the last captured commit. The switch requires a fully checkpointed
-// WAL that still ends at that commit.
+// The caller passes the wal-index header as of the last commit that it has read. allowRestart fails if the WAL
+// has newer commits or is not fully checkpointed.
 func (h *walHold) allowRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.mayRestart() {
 		return true, nil
@@ -104,8 +108,8 @@ func (h *walHold) allowRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.held == noLock || index.Backfill() != at.MaxFrame {
 		return false, nil
 	}
-	// A checkpoint holds WAL read lock 0 exclusively while it copies frames. It may not have released the lock
-	// yet, so this attempt can fail.
+	// Acquiring read lock 0 can fail here. The checkpoint that just copied the last frame held that lock
+	// exclusively, and may not have released it yet.
 	ok, err := sqlitefile.TryLock(h.db.Shm(), sqlitefile.LockRead(0), 1, false)
 	if !ok || err != nil {
 		return false, err

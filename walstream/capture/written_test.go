@@ -16,7 +16,8 @@ import (
 // TestOlderCopyPutBack overwrites the database file with an older copy, and then commits. The overwrite must be
 // detected, and the commit must not be shipped.
 //
-// If the caller then chooses to tolerate the damage, the commit is shipped, unless it changed a damaged page.
+// The test then accepts the damaged pages with Ignore. After that, the commit must be shipped if and only if it
+// changed none of those pages.
 func TestOlderCopyPutBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -103,8 +104,8 @@ func TestWrittenOverInUse(t *testing.T) {
 	}
 }
 
-// After cp overwrites the database file with an older copy, every attempt to ship a new commit must fail. The
-// error must say whether that commit changed an overwritten page.
+// After cp overwrites the database file with an older copy, every attempt to ship a new commit must fail. Only
+// some pages differ in the older copy, and the error must say whether the commit changed one of them.
 func TestOlderPageIsBuiltOn(t *testing.T) {
 	for _, commit := range []string{"insert into log values(3)", "insert into t(v) values('later')"} {
 		w := newFixture(t, newDatabase(t))
@@ -141,9 +142,11 @@ func TestOlderPageIsBuiltOn(t *testing.T) {
 	}
 }
 
-// Flush fails if a commit modifies a page that was overwritten with an older version outside SQLite. Here the
-// overwrite directly follows a checkpoint. The checkpoint also wrote to the file, so the file's new timestamps
-// do not reveal the overwrite.
+// The test overwrites the database file with an older copy, and then commits a change to one of the outdated
+// pages. Flush must fail.
+//
+// The overwrite directly follows a checkpoint. Both change the file's timestamps, so the timestamps alone do
+// not reveal the overwrite.
 func TestOlderPageAfterCheckpoint(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")

@@ -45,8 +45,9 @@ func countWriteWatches(t *testing.T, w *Watcher) (n int) {
 	return n
 }
 
-// An armed watch sends one notification, however many writes follow. Further writes make it unsubscribe from
-// inotify's write events. Renaming the file still sends a notification.
+// Arm requests one notification, which the next write to a watched file triggers. If writes continue without
+// another Arm call, the Watcher stops receiving inotify write events for that file. Renaming the file still
+// sends a notification.
 func TestWatcherToldOnce(t *testing.T) {
 	w, err := NewWatcher()
 	if err != nil {

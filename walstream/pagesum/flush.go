@@ -58,8 +58,8 @@ func (t *Table) flush(at func() walstream.Position, synced func(walstream.Positi
 	return nil
 }
 
-// collectDirty copies the blocks of checksums that changed since the last flush, and marks them clean. Its
-// argument is a callback that returns the position to store with them. The callback runs with t.mu held.
+// collectDirty copies the blocks of checksums that changed since the last flush, and marks them clean. It
+// labels the copy with the database position that the callback returns. The callback runs with t.mu held.
 func (t *Table) collectDirty(at func() walstream.Position) flushBatch {
 	t.mu.Lock()
 	defer t.mu.Unlock()

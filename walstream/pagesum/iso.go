@@ -41,8 +41,8 @@ const (
 
 // fold mixes the next 64 words of input, b, into the running CRC state s. [ISO] explains the method.
 func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
-	// The CRC algorithm XORs word i into words i+60, i+61, i+63 and i+64. Start with the targets that lie
-	// within s itself.
+	// s holds the previous 64 words of data. Each word s[i] must be XORed into the words that follow it at
+	// distances 60, 61, 63 and 64. Most of those words are in b. First handle the ones that are still in s.
 	s[60] ^= s[0]
 	s[61] ^= s[0] ^ s[1]
 	s[62] ^= s[1] ^ s[2]
@@ -63,11 +63,11 @@ func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
 	s[63] = binary.LittleEndian.Uint64(b[504:]) ^ a3
 }
 
-// remainder reduces the final 64 words of state to the 64-bit CRC. It shrinks them to 8 words, then 2, then 1,
-// by the method that [ISO] explains.
+// remainder computes the 64-bit CRC of the 64 words in s. It shrinks them to 8 words, then 2, then 1, by the
+// method that [ISO] explains.
 //
-// The bit order is reversed, so multiplying by x is a right shift. The bits shifted out belong to the preceding
-// word.
+// This CRC stores polynomials in reversed bit order, so multiplying by x is a right shift. Bits that overflow
+// from s[k] carry into s[k-1], which the left shifts implement.
 func remainder(s *[foldWords]uint64) uint64 {
 	for i := range foldWords - 8 {
 		v := s[i]

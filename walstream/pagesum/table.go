@@ -23,8 +23,8 @@ var ErrPageSize = errors.New("table has a different page size")
 type Table struct {
 	pageSize uint32
 	flushing sync.Mutex // serializes flushes; acquired before mu
-	// file stores the checksums on disk, or is nil for an in-memory table. Flushes hold the flushing mutex
-	// while they use it.
+	// file is the table's on-disk storage, or nil for an in-memory table. A flush holds t.flushing while it
+	// writes to the file.
 	file *file
 
 	mu struct {

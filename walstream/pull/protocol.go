@@ -11,8 +11,20 @@ import (
 )
 
 // frameType identifies a frame of the pull protocol. The protocol runs over a dedicated connection. After a
-// hello that negotiates the version, the client makes one of three requests. In the diagram, each message
-// starts with its frame type:
+// hello that negotiates the version, the client makes one of three requests:
+//
+//   - "heads" asks for the log positions of each database.
+//   - "since" asks for the transactions after a position. With its follow option, the server keeps sending new
+//     transactions as they arrive.
+//   - "repair" asks for the pages in which the client's replica differs from the server's database. It includes
+//     the number of earlier attempts that timed out.
+//
+// A repair compares ranges of consecutive pages, in several rounds. In each round, the client sends a hash of
+// each range, and the server replies with the ranges that differ. The client sends the page checksums of those
+// ranges in a "sums" frame. The server sends the differing pages, and ends the round with a "settled" frame.
+// The ranges of one round are called a window.
+//
+// In the diagram, each message starts with its frame type:
 //
 //	client                              server
 //	hello "lsnode pull", versions   ─▶
@@ -24,23 +36,13 @@ import (
 //	                                ◀─  record …, end (when following, also ping …)
 //	pong                            ─▶
 //
-//	repair database, expired        ─▶
+//	repair database, timeout count  ─▶
 //	                                ◀─  snapshot position and size
 //	compare hashes of ranges        ─▶                    ┐
 //	                                ◀─  differ            │ repeated for each
 //	sums of ranges that differ      ─▶                    │ window of ranges
 //	                                ◀─  pages …, settled  ┘
 //	                                ◀─  end
-//
-// A "heads" request asks for the log positions of each database.
-//
-// A "since" request asks for the transactions after a position. With its follow option, the server keeps
-// sending new transactions as they arrive.
-//
-// A "repair" request asks for the pages in which the client's replica differs from the server's database.
-// Consecutive pages form a range, and the ranges compared in one round form a window. The client sends a hash
-// of each range, and the server replies with the ranges that differ. The client sends the page checksums of
-// those ranges. The server sends the differing pages, and ends the window with a "settled" frame.
 //
 // The server may send an error frame in place of any other, and then closes the connection. After a "since"
 // request without the follow option has ended, the client may send another hello and request. Older servers

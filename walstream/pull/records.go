@@ -19,8 +19,9 @@ type RecordBuffer struct {
 	spare [][]byte
 }
 
-// While returns an iterator that yields the given records and also copies them into the buffer, as far as they
-// fit. The buffer's previous content is discarded.
+// While wraps the records iterator, so that the buffer keeps a copy of each record that is read. The buffer's
+// previous content is discarded. Records beyond the buffer's size limit are still yielded, but are not copied,
+// and k.All becomes false.
 func (k *RecordBuffer) While(records iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
 	k.spare, k.records, k.All = append(k.spare, k.records...), k.records[:0], true
 	return func(yield func([]byte, error) bool) {

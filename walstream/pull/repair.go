@@ -199,8 +199,8 @@ func (a *repairReceiver) window(first uint32, n int) error {
 	return a.receivePages(rangeLast(first+uint32(n)-1, a.header.PageCount))
 }
 
-// receivePages receives pages from the server and stores them in the on-disk spool. It stops when the server
-// has sent all differing pages of the ranges just compared. It rejects page numbers above upTo.
+// receivePages receives one round of the pages that the replica needs, and stores them on disk in the [Spool].
+// It stops at the server's "settled" frame. It rejects page numbers above upTo.
 //
 // Even after an error, it writes out the pages received so far, so that a retry need not fetch them again.
 func (a *repairReceiver) receivePages(upTo uint32) (err error) {

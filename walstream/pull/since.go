@@ -14,8 +14,10 @@ type Since struct {
 	Database string
 	// After is the caller's current position. Zero means the beginning.
 	After walstream.Position
-	// Until is the position to stop at, compared by epoch and TXID. A logged transaction can span several
-	// TXIDs; if Until lies within such a transaction, the whole transaction is included. Zero means no limit.
+	// Until specifies the position at which to stop, compared by epoch and TXID. Zero means no limit.
+	//
+	// One logged transaction can combine several commits, each with its own TXID. If the position lies inside
+	// such a transaction, the whole transaction is included.
 	Until walstream.Position
 	// Follow keeps the request open to stream new transactions as they are logged. Otherwise only existing
 	// transactions are sent.

@@ -184,8 +184,8 @@ func truncateIfNonEmpty(f *os.File) error {
 	return f.Truncate(0)
 }
 
-// load reads the file of page checksums and verifies the stored pages against it. It skips the holes of that
-// sparse file, so its cost is proportional to the data present.
+// load verifies the pages that an earlier download left in the spool directory, using the checksums in the
+// "sums" file. That file is sparse, and load skips its holes, so the cost is proportional to the data present.
 func (s *Spool) load() error {
 	buf := make([]byte, blockPages*8)
 	page := make([]byte, s.pageSize)
@@ -246,8 +246,8 @@ func (s *Spool) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush writes the buffered pages to disk. If it fails, those pages count as never received, because a partial
-// write may have destroyed their earlier copies too.
+// flush writes the buffered pages to disk. If it fails, those pages count as never received. That holds even if
+// the spool had older versions of them, because a partial write may have damaged those versions.
 func (s *Spool) flush() error {
 	if len(s.run) == 0 {
 		return nil

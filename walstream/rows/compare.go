@@ -53,8 +53,8 @@ func (c *comparison) diffTrees(before, after uint32) error {
 	left := [2]int64{int64(c.before.count), int64(c.after.count)}
 	for h := max(ho, hn); ; h-- {
 		level := c.canPrune && h <= min(ho, hn)
-		// These slices mark the subtrees and cells at this level that occur in both the old and the new b-tree.
-		// inOld runs parallel to the old tree's list, and inNew to the new tree's list.
+		// inOld[i] is true if the subtree or cell olds[i] occurs in both the old and the new b-tree. inNew says
+		// the same about news.
 		var inOld, inNew []bool
 		if level {
 			olds, news, inOld, inNew = c.align(olds, news)
@@ -144,11 +144,12 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 	return a, b, inOld, inNew
 }
 
-// expand takes one level of a b-tree and returns the level below. It also queues updates to the cache of page
-// parents. isNew is true for the new version of the tree.
+// expand takes the subtrees and cells at one level of a b-tree, and returns those at the level below. It also
+// queues updates to c.owners, which maps each page to its parent. isNew is true for the new version of the
+// tree.
 //
-// The boolean slice marks the items that occur in both the old and the new tree. If such an item is a page that
-// was not written, expand keeps only those of its children and cells that lead to written pages.
+// both[i] is true if all[i] occurs in the old and the new tree. If the commits being compared did not write
+// such a shared page, expand keeps only its children and cells that lead to written pages.
 func (c *comparison) expand(s *dbState, all []item, both []bool, isNew bool, left *int64) ([]item, error) {
 	var out []item
 	for i, it := range all {

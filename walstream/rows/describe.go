@@ -203,8 +203,9 @@ func (db scratch) readIndexLayout(t *Table, stored map[int64]int) error {
 var typeOfAffinity = map[byte]string{affBlob: "BLOB", affText: "TEXT", affNumeric: "NUMERIC",
 	affInteger: "INTEGER", affReal: "REAL"}
 
-// readDefaults finds the value that each column has in rows older than the column, and stores it as the
-// column's Default. It asks SQLite, by adding a similar column to a one-row table.
+// readDefaults sets each column's Default: the value that SQLite returns for rows that were stored before the
+// column was added. To find that value, it adds a column with the same default to a one-row scratch table, and
+// reads the row.
 //
 // The value can differ from what an INSERT stores, because SQLite evaluates only literals, signs and casts for
 // old rows.

@@ -131,12 +131,11 @@ func (c *comparison) join(olds, news []item) error {
 	return nil
 }
 
-// allWritten reports whether the commits wrote every one of the given leaf pages, as a VACUUM does. It returns
-// false for an empty list.
+// allWritten reports whether all the given leaf pages were written between the old and the new database state,
+// as after a VACUUM. It returns false for an empty list.
 //
-// All nodes must get the same answer, so that they emit the same events. allWritten therefore uses c.written,
-// the exact set of written pages. It must not use c.marks, which depends on a cache and can differ between
-// nodes.
+// The answer affects the row change events, which must be the same on all nodes. allWritten therefore uses the
+// exact set c.written. The larger set c.marks adds ancestor pages from a cache, and can differ between nodes.
 func (c *comparison) allWritten(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }

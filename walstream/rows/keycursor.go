@@ -16,15 +16,15 @@ import (
 type Cursor string
 
 // A [Cursor] marks the row after which a table scan continues. For a WITHOUT ROWID table, it starts with a
-// checksum of the sort order, followed by the byte keyCursor or hashCursor.
+// checksum of the sort order. The next byte selects one of two formats.
 //
-// A key cursor holds the row's key, so it works even after the row is deleted. The key must be short, and its
-// text must use the BINARY collation. This package cannot compare text under other collations, which
-// applications can redefine.
+// In the keyCursor format, the Cursor holds the row's key, so it works even after the row is deleted. The key
+// must be short, and its text must use the BINARY collation. This package cannot compare text under other
+// collations, which applications can redefine.
 //
-// A hash cursor is used otherwise. It holds a hash of the key and the row's last known location, where the
-// search for the row begins. It can also name an earlier row, at which the scan resumes if the first choice was
-// deleted.
+// For all other keys, the hashCursor format holds a hash of the key and the row's last known location. The
+// search for the row begins at that location. The Cursor may also hold the hash of a preceding row, as a
+// fallback in case the marked row is deleted.
 const (
 	keyCursor  = 'k'
 	hashCursor = 'h'
@@ -33,8 +33,10 @@ const (
 	maxCursorKey = 96
 )
 
-// keyHash is a truncated SHA-256 hash of a row's key. A Cursor stores the hash if the key itself is too long
-// or has text with a collation other than BINARY. The zero value stands for no key.
+// keyHash is a truncated SHA-256 hash of a row's key. The zero value stands for no key.
+//
+// A [Cursor], which marks where a table scan continues, uses the hash if the key is too long. It also does so
+// for text with a collation other than BINARY, which this package cannot compare.
 type keyHash [12]byte
 
 // keyOrder is the sort order of one key field of a WITHOUT ROWID table.

@@ -60,8 +60,9 @@ type keyScan struct {
 	pages   int64 // pages that the traversal may still visit; guards against cycles
 }
 
-// resume finds the b-tree position at which a table scan continues after a cursor. If the cursor holds only a
-// hash of its row's key and that row is gone, resume tries an earlier row that the cursor also names.
+// resume finds the b-tree position at which a table scan continues. The [Cursor] identifies the last row read,
+// by its key or by a hash of the key. A deleted row cannot be found by hash, so the Cursor may name a preceding
+// row as a fallback.
 //
 // If resume finds no position, it returns nil and the scan starts at the first row.
 func (r *keyScan) resume(after Cursor) ([]int, error) {
@@ -191,8 +192,9 @@ func (r *keyScan) cursor(record []byte) (Cursor, error) {
 	return Cursor(appendHashCursor(slices.Clip(r.checksum), hashKey(key), earlier, r.path)), err
 }
 
-// precedingSeparator returns the key hash of a nearby earlier row, taken from an interior b-tree page, or zero
-// if there is none. A scan can resume after that row if the current row is deleted.
+// precedingSeparator picks a fallback row, after which a scan can resume if the current row is deleted. The
+// fallback is the nearest preceding row in an ancestor b-tree page. The result is the hash of that row's key,
+// or zero if there is no such row.
 func (r *keyScan) precedingSeparator() (keyHash, error) {
 	for depth, i := range slices.Backward(r.path) {
 		if i == 0 || r.parents[depth].leaf() {

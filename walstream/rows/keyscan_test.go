@@ -31,14 +31,15 @@ func (w *fixture) readByKey(after Cursor, limit int) (ids []int64, cursors []Cur
 // TestReadByKey reads a WITHOUT ROWID table in chunks while rows are inserted and deleted. No row may be
 // missed.
 //
-// Rows may be read twice only for some kinds of key, and only if a chunk's last row is deleted.
+// With long keys or a collation other than BINARY, the scan remembers only a hash of a chunk's last row. If
+// that row is deleted, the scan resumes earlier and may repeat rows. No other case may repeat a row.
 func TestReadByKey(t *testing.T) {
 	const mixed = "CASE i%5 WHEN 0 THEN i*7919%3001-1500 WHEN 1 THEN i*7919%3001-1500.5 WHEN 2 THEN char(i*7919%3001+65) " +
 		"WHEN 3 THEN CAST(i*7919 AS BLOB) ELSE 9007199254740992+i END"
 	for _, tt := range []struct {
 		columns, key, encoding string
-		// This field is true if no row may be read twice, even when the last row of a chunk is deleted before
-		// the next chunk.
+		// The test reads the table in chunks. If this field is true, the scan must never repeat a row, even if
+		// the test deletes the row at which a chunk ended.
 		seeks bool
 	}{
 		{"k, id, PRIMARY KEY(k)", mixed, "UTF-8", true},

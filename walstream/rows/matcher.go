@@ -5,13 +5,15 @@ import (
 	"encoding/binary"
 )
 
-// matcher pairs the old and new versions of rows by key, in bounded memory. The caller identifies each
-// version by a nonzero number of its choice, called a reference.
+// matcher pairs the old and new versions of rows by key. It spills to temporary files to bound its memory use.
+// The caller identifies each version by a nonzero number of its choice, called a reference.
 //
 // The matcher sorts twice. The first sort, by a 192-bit hash of the key, makes the two versions of a row
-// adjacent without any knowledge of collations. The second sort orders the pairs by when their versions
-// were added; see pairOrder. That order determines the IDs of the published events, so it must be the same
-// with and without temporary files, and must not change between releases.
+// adjacent without any knowledge of collations. The second sort restores the input order, as pairOrder
+// specifies.
+//
+// The output order determines the event IDs that consumers of row changes see. It must not depend on whether
+// the matcher spilled, and must not change between releases.
 type matcher struct {
 	// byKey sorts rows by a hash of their key, which brings the old and new version of each row together.
 	byKey sorter
@@ -44,14 +46,17 @@ func (m *matcher) add(key string, isNew bool, ref uint64) error {
 	return m.byKey.add(tuple{word(sum[:]), word(sum[8:]), word(sum[16:]), sequence, ref})
 }
 
-// pairs calls the callback once per row, with the references that the caller passed to add for the row's old
-// and new versions. A reference is 0 if that version does not exist.
+// pairs calls the callback once per row, with the numbers that identify the row's old and new versions. The
+// caller chose those numbers in [matcher.add]. A number is 0 if that version does not exist.
 //
 // Deleted rows come first, in input order. The order argument determines how the remaining rows are sorted.
 func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error {
 	const sequence, ref = 3, 4
-	// Sort the changed rows into output order. Each entry is {0 if deleted or else 1, sort key, reference to
-	// the old row, reference to the new row}.
+	// Sort the changed rows for the callback: deleted rows first, and then by sequence number. Each tuple
+	// holds:
+	//   - 0 for a deleted row, 1 for any other
+	//   - the sequence number
+	//   - the caller's references to the old and the new version of the row
 	ordered := sorter{runs: spill{dir: m.byKey.runs.dir}}
 	defer ordered.reset()
 	// The input is sorted by key, so a row's new version directly follows its old version. This variable holds
@@ -69,8 +74,8 @@ func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error
 		if isNew && old[ref] != 0 && [3]uint64(old[:]) == [3]uint64(t[:]) {
 			pair := tuple{1, t[sequence], old[ref], t[ref]}
 			if order == updatesFirst {
-				// Sort an updated row by its old version. Old versions sort before all new ones, so updates
-				// come before inserts.
+				// Use the sequence number of the row's old version as the sort key. New versions have the
+				// newVersion bit set in their numbers, so updates then sort before inserts.
 				pair[1] = old[sequence]
 			}
 			old = tuple{}

@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// Names reports which tables a series of commits touched. It is a lightweight alternative to [Tracker] that
-// needs no old pages and decodes no table rows. It is not safe for concurrent use.
+// A Names value determines which tables a series of commits touched. It is a lightweight alternative to
+// [Tracker] that needs no old pages and decodes no table rows. It is not safe for concurrent use.
 //
 // A successful result includes every changed table except SQLite's internal tables. It may also include a table
-// whose rows only moved or whose index changed.
+// with unchanged content, if its rows moved to other pages or its index changed.
 //
-// Names records which page points to each page. It follows these links from each written page up to a b-tree
-// root, and looks that root up in the schema.
+// It stores the parent of each page. It follows these links from each written page up to a b-tree root, and
+// looks that root up in the schema.
 type Names struct {
 	pageSize int
 	// owners holds, for each page number, the page that points to it. Entries may be stale, so each is verified
@@ -65,8 +65,8 @@ func (n *Names) open(p Pages) (*dbState, error) {
 
 // Read scans the whole database to learn which table each page belongs to. Call it after an [ErrUnread] error.
 //
-// The scan may miss concurrent changes. Report any pages written during the scan in the next call to
-// [Names.Next].
+// The scan may miss pages that are written while it runs. The caller must list those pages as changed when it
+// next calls [Names.Next].
 func (n *Names) Read(p Pages) error {
 	s, err := n.open(p)
 	if err != nil || s.count == 0 {
@@ -154,8 +154,8 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	}
 	maps.DeleteFunc(touched, func(name string, _ bool) bool { return strings.HasPrefix(Fold(name), "sqlite_") })
 	if len(unknown) > 0 {
-		// Some pages could not be traced to a table, so the caller will retry. Restore the old schema, so that
-		// the retry reports the schema changes again.
+		// Some pages could not be traced to a table, so the caller will retry. Restore the previous copy of the
+		// schema. The retry compares against that copy to find tables that were created, altered or dropped.
 		n.objects = was
 		err = fmt.Errorf("%w: page %d", ErrUnread, unknown[0])
 	}

@@ -79,10 +79,10 @@ func (db *DB) AllowCheckpoints() error {
 	return sqlitefile.Unlock(db.ckpt.shm, sqlitefile.LockCheckpoint, 1)
 }
 
-// AdmitReaders lets clients read the database even if they cannot write to its -shm file. It sets a read mark
-// in the wal-index on their behalf.
+// AdmitReaders lets clients read the database even if they cannot write to its -shm file. Such clients need a
+// read mark in the wal-index but cannot set one, so AdmitReaders sets it for them.
 //
-// It does nothing during one of this DB's checkpoints, which do the same.
+// It does nothing while this DB is running a checkpoint, because the checkpoint sets the mark.
 func (db *DB) AdmitReaders() error {
 	if !db.ckpt.TryLock() {
 		return nil

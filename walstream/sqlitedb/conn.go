@@ -22,8 +22,8 @@ type Conn struct {
 	walOpen bool                // SQLite has opened the WAL, which it does on the first read
 }
 
-// StandStill stops the DB from opening SQLite connections. Snapshots then read the open files directly, which
-// works even after a rename or unlink.
+// StandStill stops the DB from opening new SQLite connections. Snapshots then read the database and WAL through
+// the descriptors that the DB already holds, which works even after a rename or unlink.
 //
 // To keep those files from changing, the caller must hold the write lock until it closes the DB.
 func (db *DB) StandStill() { db.noConnect.Store(true) }

@@ -52,11 +52,11 @@ type DB struct {
 	writeSem    chan struct{}
 	ckpt        checkpoints
 	syncFailure syncFailure
-	// mixed is set permanently once [DB.Mixed] finds that another file has replaced the database while the old
-	// WAL may still have been in place. Clients may then have combined the new file with the old WAL.
+	// mixed is true if clients may have combined the old WAL with a new file that replaced the database.
+	// [DB.Mixed] sets it, and it is never cleared.
 	mixed atomic.Bool
-	// walGone is set permanently once both the database file and its WAL are seen to be gone. No client can
-	// then combine that WAL with a new database file.
+	// walGone is set permanently once [DB.Mixed] sees that both the database file and its WAL are gone. A file
+	// that appears at the path later cannot be combined with the old WAL, so Mixed stops checking.
 	walGone   atomic.Bool
 	noConnect atomic.Bool // set by StandStill: open no more SQLite connections
 

@@ -189,8 +189,8 @@ func TestClosedConnects(t *testing.T) {
 	}
 }
 
-// A DB protects the WAL from deletion without keeping an SQLite connection open, and opens one only on
-// demand.
+// SQLite's last client normally deletes the WAL when it closes. An open sqlitedb.DB must prevent that without
+// keeping a SQLite connection of its own. It opens a connection only on demand.
 func TestNoConnectionIsNeeded(t *testing.T) {
 	path := newDatabase(t)
 	db, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{})
@@ -256,8 +256,8 @@ func TestHoldCheckpoints(t *testing.T) {
 	}
 }
 
-// With Options.Shared, a reopened DB reuses the previous file descriptors. It must still find its -wal and -shm
-// files if the database was renamed in between.
+// With Options.Shared, a reopened DB reuses the previous file descriptors. If the database and its -wal and
+// -shm files were renamed in between, the DB must look for them under their new names.
 func TestReusedDescriptorsAreCheckedByPath(t *testing.T) {
 	for _, renamed := range []bool{false, true} {
 		path := newDatabase(t)

@@ -178,7 +178,8 @@ func (f *Frozen) Mark() (byte, error) {
 
 // SetMark durably sets the write version, byte 18 of page 1, which makes the database read-only or writable.
 //
-// In WAL mode this takes a commit, which releases the write lock.
+// In WAL mode, SetMark commits a transaction to change the page. After that commit, f no longer holds the write
+// lock.
 func (f *Frozen) SetMark(ctx context.Context, mark byte) error {
 	if f.WAL() {
 		if err := f.commitMark(ctx, mark); err != nil {

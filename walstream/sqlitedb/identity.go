@@ -64,11 +64,13 @@ func (db *DB) Replaced() (bool, error) {
 // Mixed reports whether another file has replaced the database, so that clients may have combined the new file
 // with the old WAL. Once true, it stays true.
 //
-// A missing WAL does not prove that the replacement was harmless, because a client deletes the WAL when it
-// closes. A replacement is considered harmless only if an earlier call saw both old files gone.
+// A missing WAL is not enough to rule that out, because a client may have used the WAL and deleted it on close.
+// The WAL must have been gone before the new file appeared. Mixed knows that only if an earlier call found both
+// the database file and the WAL gone.
 func (db *DB) Mixed() bool {
 	if !db.mixed.Load() && !db.walGone.Load() && !db.AtPath() {
-		// The order matters: the WAL must be seen to be gone while no new database file exists yet.
+		// Check the WAL first and the database file second. If both are missing in that order, the old WAL was
+		// gone before any new database file appeared, so no client can combine the two.
 		walThere, walErr := sameFile(db.walPath(), db.wal)
 		same, err := sameFile(db.path, db.main)
 		switch {
@@ -119,8 +121,9 @@ func (db *DB) RemoveStaleWAL() error {
 	if same, err := sameFile(db.path, db.main); same || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// Record whether a new database file appears before the WAL is gone. If none does, the commits in the old
-	// WAL can still be trusted.
+	// Clients could combine the old WAL with a new database file at the path, and commit corrupt data. Call
+	// Mixed before and after removing the WAL, so that it records whether both existed at once. If not, the old
+	// WAL's commits can still be trusted.
 	db.Mixed()
 	defer db.Mixed()
 	err := removeOpen(db.shmPath(), db.shm)

@@ -158,8 +158,8 @@ func (l *Lockout) Mark() error {
 	return nil
 }
 
-// convertMarked rewrites the database header in page 1, so that it declares WAL mode and makes the database
-// read-only.
+// convertMarked switches the database to WAL mode and marks it as read-only. It does both by editing the header
+// in page 1 directly.
 func (l *Lockout) convertMarked(pageSize uint32) error {
 	page1 := make([]byte, pageSize)
 	if _, err := l.files.main.ReadAt(page1, 0); err == io.EOF {
@@ -174,8 +174,9 @@ func (l *Lockout) convertMarked(pageSize uint32) error {
 	return err
 }
 
-// RemoveIndex deletes the -shm file, so that new connections can use the database again. Existing connections
-// stay locked out.
+// RemoveIndex deletes the -shm file, which the Lockout made unusable to keep SQLite clients out. New
+// connections create a fresh -shm file and can use the database again. Existing connections keep the unusable
+// one and stay locked out.
 func (l *Lockout) RemoveIndex() error { return removeOpen(l.files.shmPath(), l.files.shm) }
 
 // Close releases all locks and closes the files. The caller must first close its own SQLite connections to the

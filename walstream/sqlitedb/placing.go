@@ -21,9 +21,9 @@ type Placing struct {
 	began, lastChange time.Time
 }
 
-// NewPlacing starts watching files that another process is replacing, to detect when that process has finished.
-// Pass at most two files: the database and its WAL. After timeout, [Placing.Ended] returns true even if the
-// files keep changing.
+// NewPlacing starts watching a database's files while another process replaces them, for example with a backup.
+// Pass at most two files: the database and its WAL. [Placing.Ended] returns true once the files have stopped
+// changing, or when the timeout expires.
 func NewPlacing(timeout time.Duration, files ...string) *Placing {
 	now := time.Now()
 	return &Placing{files: files, timeout: timeout, last: statFiles(files), began: now, lastChange: now}
@@ -59,11 +59,12 @@ func statFiles(files []string) (now [2]fileVersion) {
 	return now
 }
 
-// Still returns true if none of the files was modified recently; [PlacedFor] sets the period. Empty and missing
-// files are ignored.
+// Still checks whether the files are at rest: it returns true if none of them was modified recently. The
+// [PlacedFor] constant defines "recently". Empty and missing files are ignored.
 func Still(files ...string) bool {
 	for _, path := range files {
-		// An empty or missing file gets a change time of zero, so it never counts as recently written.
+		// statFiles returns a zero change time for an empty or missing file, so the check below ignores such a
+		// file.
 		changed := statFiles([]string{path})[0].changed
 		if since := time.Since(time.Unix(changed.Unix())); since >= 0 && since < PlacedFor {
 			return false

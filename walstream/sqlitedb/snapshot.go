@@ -67,9 +67,11 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 // RecentSnapshot opens a snapshot of the newest or a very recent commit without blocking writers. It is
 // intended for reading a few pages.
 //
-// It starts a read transaction before it picks the commit. That transaction blocks either WAL restarts or
-// checkpoints, so the commit's pages stay available without the write lock. If checkpoints are blocked, a
-// restart can discard only frames that are already in the database file.
+// It starts a read transaction before it picks the commit. The transaction keeps the commit's pages available
+// in one of two ways:
+//
+//   - It blocks WAL restarts, so no frame is overwritten.
+//   - It blocks checkpoints. The WAL can then restart only if all its frames are already in the database file.
 //
 // The wal-index header and the count of checkpointed frames must belong together, so RecentSnapshot retries if
 // the header changes while it reads them.

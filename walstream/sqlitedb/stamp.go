@@ -30,9 +30,9 @@ func (db *DB) Written() (Written, error) {
 // change time and size, so a chmod counts as a modification. It returns false while this DB is checkpointing.
 func (db *DB) Touched() (bool, error) { return db.touched(true) }
 
-// StillTouched reports whether anything other than this DB has modified the database file. It does not reset
-// that condition, so repeated calls keep returning true until [DB.Touched] resets it. It returns false while
-// this DB is checkpointing.
+// StillTouched reports whether anything other than this DB has modified the database file since the last call
+// to [DB.Touched], or since Open. Unlike Touched, it does not reset that condition. It returns false while this
+// DB is checkpointing.
 func (db *DB) StillTouched() (bool, error) { return db.touched(false) }
 
 func (db *DB) touched(consume bool) (bool, error) {

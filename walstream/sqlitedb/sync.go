@@ -15,8 +15,9 @@ import (
 // not write them, so a later fsync would succeed although data is missing.
 type syncFailure struct {
 	sync.Mutex
-	// err is the error of the last failed fsync, or nil if no failure is outstanding. [DB.Sync] clears a
-	// failure on the WAL once the WAL has restarted and has a new commit.
+	// err is the error of the last failed fsync, or nil if no failure is outstanding. If the fsync was for the
+	// WAL, the error lasts until that WAL is overwritten. The first commit after a WAL restart does so, and
+	// [DB.Sync] then clears err.
 	err  error
 	main bool // an fsync of the main database file failed; this failure never clears
 	// salt is the WAL's salt at the time when the fsync failed, or zero if it is not known yet. A different
@@ -26,9 +27,9 @@ type syncFailure struct {
 
 // Sync makes all commits durable in the database's own files.
 //
-// A failed fsync may have lost data, so the DB remembers it. After a failure on the WAL, Sync fails until the
-// WAL has restarted and has a new commit. After a failure on the database file, Sync fails for the life of the
-// DB.
+// A failed fsync may have lost data, so the DB remembers it. If the fsync was for the database file, Sync fails
+// for the life of the DB. If it was for the WAL, Sync fails until that WAL is overwritten, which happens with
+// the first commit after a WAL restart.
 func (db *DB) Sync(ctx context.Context) error {
 	db.syncFailure.Lock()
 	defer db.syncFailure.Unlock()
@@ -75,8 +76,9 @@ func (db *DB) checkSyncFailureLocked(ctx context.Context) error {
 	if last.salt == (sqlitefile.Salt{}) {
 		last.salt = h.Salt
 	}
-	// A failed fsync may have left the WAL incomplete on disk. Keep failing until that WAL is overwritten,
-	// which happens with the first commit after a WAL restart.
+	// The failed fsync may have left the WAL incomplete on disk, so return an error until that WAL is
+	// overwritten. That requires a WAL restart, which changes the salt, and then a commit, which makes MaxFrame
+	// nonzero.
 	if h.Salt == last.salt || h.MaxFrame == 0 {
 		return fmt.Errorf("an earlier sync of the WAL failed (%w), and the affected frames are not rewritten; "+
 			"the error clears with the first commit after a full checkpoint (PRAGMA wal_checkpoint(RESTART))", last.err)

@@ -127,8 +127,9 @@ func (c *checkpointer) safeFrame() (uint32, error) {
 	safe := c.header.MaxFrame
 	for i := 1; i < ReadLocks; i++ {
 		mark, used := c.Index.ReadMark(i)
-		// Leave a read mark alone if it does not limit the checkpoint. Mark 1 must be given a value, though,
-		// because clients with read-only access to the -shm file depend on it.
+		// Skip a read mark that does not limit the checkpoint, except for mark 1 if it is unused. Clients with
+		// read-only access to the -shm file need a mark but cannot set one, so the code below sets mark 1 for
+		// them.
 		if mark >= safe && (used || i > 1) {
 			continue
 		}
@@ -192,7 +193,8 @@ func (c *checkpointer) run() error {
 // pagesToCopy returns the pages to checkpoint, in ascending order. These are the database's pages whose newest
 // WAL frame is in the range (c.from, c.to].
 //
-// A page with a frame after c.to can be skipped, because new readers get the page from that frame.
+// A page that also has a frame after c.to is left for a later checkpoint. That frame is not checkpointed yet,
+// so SQLite still looks the page up in the WAL.
 func (c *checkpointer) pagesToCopy() ([]pageFrame, error) {
 	// Limit the initial capacity, because a damaged header can claim billions of frames.
 	pages := make([]pageFrame, 0, min(c.header.MaxFrame-c.from, 1<<16))

@@ -7,8 +7,10 @@ import (
 	"fmt"
 )
 
-// Cover repairs pages that another process has overwritten in the database file, using intact copies from the
-// WAL. It adds those copies to the open transaction and returns their number. The first checkpoint after the
+// Cover repairs pages that another process has overwritten in the database file, and returns their number.
+//
+// The WAL may hold intact copies of those pages in frames that are already checkpointed. SQLite does not copy
+// such frames again, so Cover rewrites the pages in w's current transaction. The first checkpoint after the
 // commit then corrects the file.
 //
 // Call it before the WAL restarts, which discards the copies.

@@ -101,10 +101,11 @@ func SetMark(page1 []byte, mark byte) {
 	}
 }
 
-// WriteMark makes an unused database file read-only or writable, by setting the write version in page 1.
+// WriteMark makes a database file read-only or writable, by setting the write version in page 1. No SQLite
+// connection may be using the file.
 //
-// SQLite's cksumvfs extension stores a checksum in each page. WriteMark updates that checksum only if w is also
-// an io.ReaderAt.
+// SQLite's cksumvfs extension stores a checksum in each page. If w is also an io.ReaderAt, WriteMark updates
+// that checksum. Otherwise it writes just the one byte, and any such checksum becomes stale.
 func WriteMark(w io.WriterAt, mark byte) error {
 	r, ok := w.(io.ReaderAt)
 	if !ok {

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errIndexDamaged reports an inconsistent wal-index, such as a missing block or a hash table with no free
-// slot. It corresponds to SQLITE_CORRUPT.
+// errIndexDamaged reports an inconsistent wal-index, such as a missing block or a hash table with more occupied
+// slots than frames. It corresponds to SQLITE_CORRUPT.
 var errIndexDamaged = errors.New("wal-index is damaged")
 
 // The methods in this file modify the wal-index. Unless a method names another lock, the caller holds the write
@@ -161,7 +161,8 @@ func (x *Index) cleanup(maxFrame uint32) (err error) {
 	return nil
 }
 
-// clearBlock removes the page numbers and hash slots of block n, keeping those of its first idx frames.
+// clearBlock erases entries from b, which is block number n of the wal-index. A block holds a page number and a
+// hash slot for each of its WAL frames. Only the entries of the first idx frames remain.
 func clearBlock(b *block, n int, idx uint32) {
 	for slot := range uint32(blockSlots) {
 		if uint32(loadSlot(b, slot)) > idx {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// If an OS memory page holds two wal-index blocks, the -shm file grows by two blocks at a time. A process
-// with smaller OS pages reads the same content.
+// If an OS memory page holds two wal-index blocks, the -shm file grows by two blocks at a time. Lookups in that
+// file must give the same results whether it is mapped with large or small OS pages.
 func TestIndexWithLargePages(t *testing.T) {
 	shm, err := os.Create(filepath.Join(t.TempDir(), "app.db-shm"))
 	if err != nil {

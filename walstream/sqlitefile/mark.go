@@ -45,8 +45,8 @@ func FileMark(f Files) (byte, error) {
 // MarkFile sets the write version, byte 18 of page 1, directly in the database file, and syncs the file. The
 // caller holds the checkpoint lock.
 //
-// Open connections are not notified, so the write must not change what they see. Either they read page 1 from
-// the WAL anyway, or they already see the new value.
+// Open connections are not notified, so the caller must ensure that the write does not change what they see.
+// That holds if the WAL has a copy of page 1, which takes precedence, or if the file already has the new value.
 func MarkFile(f Files, mark byte) error {
 	page1 := make([]byte, f.PageSize)
 	_, err := f.Main.ReadAt(page1, 0)
@@ -65,10 +65,10 @@ func MarkFile(f Files, mark byte) error {
 }
 
 // Stray reports whether the WAL is left over from a replica that was overwritten by another database. The sign
-// is a WAL that says read-only next to a database file that says writable.
+// is that page 1 has the read-only flag in the WAL, but not in the database file.
 //
-// If the file's page 1 otherwise equals a copy in the WAL, the two files belong together and Stray returns
-// false.
+// Stray returns false if the WAL has a version of page 1 that equals the file's, ignoring the flag. The two
+// files then belong together.
 func Stray(f Files) (bool, error) {
 	h, ok := f.Index.Header()
 	if !ok {

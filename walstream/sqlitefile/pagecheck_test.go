@@ -51,8 +51,8 @@ func TestMarkKeepsChecksumOfPage(t *testing.T) {
 	if !bytes.Equal(marked, page) {
 		t.Error("without its mark page 1 is another one than before")
 	}
-	// Corrupt the checksum at the end of the page. Those bytes could now be any other data, and must be left
-	// alone.
+	// Corrupt the checksum at the end of the page. SetMark can then no longer recognize those bytes as a
+	// checksum. They might be unrelated data, so SetMark must not change them.
 	page[4090]++
 	marked = bytes.Clone(page)
 	sqlitefile.SetMark(marked, sqlitefile.MarkFenced)

@@ -53,9 +53,9 @@ func (w *Writer) reseal() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// Publish the new checksum in the wal-index header first, and repair the earliest frame last. If the
-	// process dies midway, that frame still lacks its checksum, so the next attempt finds it and redoes all the
-	// work.
+	// A SQLite bug left these frames without checksums. Publish the final checksum in the wal-index header
+	// first, and then repair the frames from last to first. If the process dies midway, the first frame is
+	// still unrepaired, so the next attempt finds it and redoes all the work.
 	h := w.hdr
 	h.Cksum = sealed[len(sealed)-1]
 	if err := w.f.Index.publish(h); err != nil {

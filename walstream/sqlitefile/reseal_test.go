@@ -79,8 +79,8 @@ func TestReseal(t *testing.T) {
 		if err := w.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// Acquire repairs the WAL only if its last frame is bad. A later, valid commit hides the problem, so
-		// that case needs an explicit repair.
+		// Taking the write lock with Acquire also fills in missing frame checksums, but only if the WAL's last
+		// frame is bad. After a later commit the last frame is valid, so call Reseal explicitly.
 		if later != "" {
 			if err := sqlitefile.Reseal(files); err != nil {
 				t.Fatal(err)

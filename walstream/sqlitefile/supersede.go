@@ -23,7 +23,8 @@ const (
 )
 
 // RenewSchema changes the schema cookie in a copy of page 1, so that SQLite connections reload their cached
-// schema. It also marks the copy as writable, which is the form in which page 1 is replicated.
+// schema. It also clears the database's read-only flag in that copy, because page 1 is replicated without the
+// flag.
 func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
 	editPage1(page1, func() {

@@ -165,8 +165,9 @@ func TestWriterAbort(t *testing.T) {
 	checkWAL(t, f)
 }
 
-// copyTo copies the database and WAL without the wal-index, as they would be found after a power loss. It
-// reads through the open descriptors so that SQLite's locks are not released.
+// copyTo copies the database and WAL without the wal-index, as they would be found after a power loss. It reads
+// through the descriptors that are already open. Opening and closing another descriptor would release this
+// process's POSIX locks on the file.
 func (f *files) copyTo(t *testing.T, path string) {
 	t.Helper()
 	for file, name := range map[*os.File]string{f.main: path, f.wal: path + "-wal"} {
@@ -349,8 +350,8 @@ func TestWriterTornRestart(t *testing.T) {
 func TestCurrentMark(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)
-	// The writer cycles through this many write versions, so that each value read reveals which commit it came
-	// from.
+	// The test uses the write version byte as a commit counter, modulo this constant. Each value that the
+	// reader sees thus reveals which commit it came from.
 	const marks = 200
 	// This value is written only to page 2, so reading it means that the wrong page was read.
 	const other = 255
@@ -383,8 +384,9 @@ func TestCurrentMark(t *testing.T) {
 	for n := int64(1); len(failed) == 0 && (n <= marks || overlapped.Load() < 10); n++ {
 		begun.Store(n)
 		sqlitefile.SetMark(page, markOf(n))
-		// Alternate between two WAL layouts, with and without page 2. A reader that uses a frame number from
-		// before a restart then gets the wrong page.
+		// The loop restarts the WAL every ten commits. Write page 2 only in every other such cycle, so that
+		// page 1 moves to different frames. If CurrentMark wrongly uses a frame number from before a restart,
+		// it may read page 2, which the test detects.
 		if n/10%2 == 1 {
 			if err := w.Page(2, second); err != nil {
 				t.Fatal(err)

@@ -209,11 +209,11 @@ func (o *externalConn) connect(ctx context.Context, lost chan struct{}) (*nats.C
 	)
 }
 
-// watch monitors a NATS connection for changes in permissions and in the message size limit. It returns true
-// once the connection is lost or ctx is done.
+// watch monitors a NATS connection for changes in permissions and in the server's message size limit. It
+// returns true once the connection is lost or ctx is done.
 //
-// While the size limit is too small, it eventually returns false. The caller should then reconnect to learn the
-// current limit.
+// If the limit is below MaxMessage, watch returns false after a few polls. The caller should then reconnect,
+// because a new connection reveals whether the limit has been raised.
 func (o *externalConn) watch(ctx context.Context, nc *nats.Conn, lost <-chan struct{}) (gone bool) {
 	ticker := time.NewTicker(o.cfg.pollInterval)
 	defer ticker.Stop()

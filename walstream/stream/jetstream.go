@@ -63,8 +63,8 @@ func (k *Keeper) connect() (jetstream.JetStream, error) {
 	return k.js, nil
 }
 
-// Most returns the size limit in bytes for the data of one message, after allowing for headers. It connects to
-// the NATS server if necessary.
+// Most returns the maximum number of data bytes in one message: the NATS server's payload limit, less a reserve
+// for headers. It connects to the server if necessary.
 func (k *Keeper) Most() (int, error) {
 	js, err := k.connect()
 	if err != nil {

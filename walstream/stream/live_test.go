@@ -374,8 +374,8 @@ func BenchmarkLive(b *testing.B) {
 	b.ReportMetric(float64(both[len(both)*99/100].Microseconds()), "µs-p99-both")
 }
 
-// Standing publishes a message that only reports a database's position and carries no transaction. Tests use it
-// when they need a small message.
+// Standing is a test helper that publishes a small message. The message only reports a database's position and
+// carries no transaction.
 func (p *Publisher) Standing(db string, at walstream.Position) error {
 	h := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now(), Post: at}
 	return p.send(h, encodeNotice(nil, Standing, h))

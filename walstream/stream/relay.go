@@ -67,12 +67,13 @@ func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) er
 	}
 }
 
-// framer finds the message boundaries in the output of a NATS server, so that relay can forward whole
-// messages. The server writes one message in several pieces, and forwarding each separately would cost a
-// TLS record and a packet, and wake the follower needlessly.
+// framer finds the message boundaries in the output of the embedded NATS server. The [relay] function copies
+// that output to a follower's connection, and uses a framer to send whole messages. The server writes one
+// message in several pieces. Sending each piece separately would cost a TLS record and a packet, and wake the
+// follower needlessly.
 //
-// The NATS protocol consists of lines. A MSG line ends with a length, and is followed by that many bytes
-// and CRLF.
+// The NATS protocol consists of lines. A MSG line ends with a length, and is followed by that many bytes and
+// CRLF.
 type framer struct {
 	line []byte // the bytes read so far of an unfinished protocol line
 	body int    // bytes still to come of the current message's payload and its final CRLF

@@ -70,8 +70,9 @@ func (t *Troubles) Silent() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for op := range t.all {
-		// A max_payload that is too small does not stop delivery. For a transaction that exceeds it, the
-		// primary sends a short notice, and followers pull the transaction.
+		// Ignore opPublishLarge, which means that the NATS server's max_payload is too small. Delivery still
+		// works: for an oversized transaction, the primary sends a short notice, and followers pull the
+		// transaction.
 		if op != opPublishLarge {
 			return true
 		}

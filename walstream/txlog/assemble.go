@@ -42,9 +42,10 @@ type assembler struct {
 }
 
 // next returns the database's next complete transaction, or io.EOF at the end of the scan. It skips
-// transactions that were later discarded.
+// transactions that [Log.Void] has discarded.
 //
-// The result can also be a base record, which has no pages and only sets a new starting position.
+// The result can also be a record written by [Log.Base]. Such a record has no pages, and sets the position at
+// which the database's log starts over.
 func (a *assembler) next() (*storedTxn, error) {
 	a.parts = nil
 	for {

@@ -233,8 +233,8 @@ func (c *crasher) trim(t *testing.T) {
 		p.maxBase = d.To
 		h.push(p)
 	}
-	// After a crash, accept that the trimmed transactions are missing, whichever earlier state the database is
-	// found in.
+	// A crash may return a database to any state in h.states. Allow the trimmed transactions to be missing in
+	// each of those states.
 	for _, h := range c.dbs {
 		for i := range h.states {
 			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.current().maxBase)
@@ -254,10 +254,11 @@ func (c *crasher) sync(t *testing.T) {
 	c.forgetOldStates()
 }
 
-// forgetOldStates is called after a sync. From then on, the test no longer accepts an older state of any
-// database after a crash.
+// forgetOldStates is called after a sync. It makes each database's current state the oldest one that the test
+// accepts after a crash.
 //
-// A sync that comes after the simulated crash does not count.
+// A simulated crash only takes a copy of the disk, and the log keeps running. A sync after that moment does not
+// affect the copy, so forgetOldStates then does nothing.
 func (c *crasher) forgetOldStates() {
 	if c.crashed() != nil {
 		return

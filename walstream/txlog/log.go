@@ -154,8 +154,8 @@ func (l *Log) Last(db string) walstream.Position {
 	return h.Post
 }
 
-// LastHeader returns the header of the last entry in the log of db, whether that is a transaction, an epoch
-// change or a restart by [Log.Base]. It returns false if there is none.
+// LastHeader returns the header of the last entry in the log of db, or false if there is none. The entry can be
+// a transaction, an epoch change, or a new starting position set by [Log.Base].
 func (l *Log) LastHeader(db string) (walstream.Header, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

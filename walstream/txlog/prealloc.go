@@ -18,14 +18,15 @@ const (
 // new file size or block allocation to persist, which halves its duration on a shared disk. Bulk appends skip
 // preallocation because it would write every byte twice. The zeros field is guarded by Log.write.
 type preallocator struct {
-	// small enables the preallocation of log space, which benefits only small appends. It is set after an fsync
-	// that covered little data, all in one segment file.
+	// small is true if recent appends were small enough to benefit from preallocated log space. Each fsync
+	// updates it: the synced range must be shorter than smallSyncLimit and lie within one segment file.
 	small atomic.Bool
 	zeros []byte
 }
 
-// synced notes that an fsync covered the range [from, to) of the log. Preallocating file space pays off only
-// for small fsyncs, so the size of this range turns it on or off.
+// synced records that an fsync covered the range [from, to) of the log. It enables the preallocation of file
+// space if that range is small, and disables preallocation otherwise. For bulk appends, preallocating would
+// write every byte twice.
 func (r *preallocator) synced(from, to format.Location) {
 	r.small.Store(from.Seg == to.Seg && to.Off-from.Off < smallSyncLimit)
 }

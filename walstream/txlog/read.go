@@ -192,11 +192,11 @@ func (v *view) changed() bool {
 }
 
 // walk calls visit for each transaction of db after the given position, until visit returns false. If an error
-// occurs, it calls visit with the error and stops.
+// occurs, it calls visit with the error and stops. If transient is set, buffers are reused and the arguments of
+// visit are valid only during the call.
 //
-// [Log.Void] or [Log.Base] may discard transactions of db meanwhile. walk then looks up the last visited
-// position again and continues from there. If transient is set, buffers are reused and the arguments of visit
-// are valid only during the call.
+// [Log.Void] or [Log.Base] may discard transactions of db meanwhile. walk continues if the last visited
+// position is still in the log, and reports an error otherwise.
 func (l *Log) walk(db string, after walstream.Position, transient bool, visit func(*storedTxn, []*segment, error) bool) {
 	for {
 		v, err := l.viewAfter(db, after)

@@ -142,10 +142,10 @@ func (r *recovery) loadSegment(i int) error {
 	return nil
 }
 
-// loadRoster reads the list at the start of a segment file that gives each database's position at that point.
-// It returns the offset after the list.
+// loadRoster reads a segment file's roster and returns the offset after it. The roster lists each database's
+// position at the start of the segment.
 //
-// The list in the oldest segment determines where each database's log begins.
+// The roster of the oldest segment determines where each database's log begins.
 func (r *recovery) loadRoster(f *segmentFile) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{f.size}, at: format.Location{Seg: f.no, Off: format.HeadSize}}
 	headers, err := readRoster(s, f.head.Rosters)
@@ -292,8 +292,9 @@ func (r *recovery) indexRecord(seg *segment, f frame, record *walstream.Record) 
 	case record.First:
 		p = format.Partial{Start: f.at}
 	case !known && f.at.Seg == r.files[0].no:
-		// This transaction may have begun in a deleted segment, so its pages are lost. Track its remaining
-		// records anyway, because the last one gives the database's position.
+		// The oldest segment lacks this transaction's first record, presumably because that record was in a
+		// deleted segment. The transaction cannot be read. Track its other records anyway, because the last one
+		// gives the database's position.
 		p = format.Partial{Parts: uint32(record.Part)}
 	case !known || int(p.Parts) != record.Part:
 		delete(r.partial, name)

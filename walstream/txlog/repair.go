@@ -57,11 +57,11 @@ func (f *segmentFile) zeroFrom(from int64) (bool, error) {
 // dropFrom removes the i-th and all later segments, because the valid log ends at the given location. It
 // returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
-	// Determine whether the bad data had been synced. If so, it is real corruption and not a write that a crash
-	// cut short.
+	// Set beyond if the bad data had been synced. It is then real corruption, and not a write that a crash cut
+	// short.
 	//
-	// The log is synced before old segments are deleted. After any such deletion, the start of the oldest
-	// remaining file is therefore known to be synced.
+	// One case needs no search: the damage is at the start of the oldest file, and that file is not segment 1.
+	// Earlier segments were then deleted, and the log is synced before any deletion.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)
 	for j := max(0, i-1); j < len(r.files) && !beyond; j++ {
@@ -102,12 +102,12 @@ func (r *recovery) remove(i int) error {
 	return nil
 }
 
-// durableBeyond searches a segment file for proof that the log had been synced past the given location. Damage
-// at that location is then real corruption, not an interrupted write.
+// durableBeyond reports whether the segment file f proves that the log had been synced past a damaged location.
+// If so, the damage is real corruption, not an interrupted write. There are two kinds of proof:
 //
-// A mark frame records how far the log was durable, so one proof is a mark frame that names a later location.
-// The search for mark frames starts at the given file offset. The other proof is the footer of a later segment,
-// because a footer is written only after all preceding data is durable.
+//   - f is a later segment and has a footer. A footer is written only after all preceding data is durable.
+//   - f has a mark frame, which records how far the log was durable, and the mark lies past the damage. Only
+//     f's content after the given byte offset is searched.
 func (r *recovery) durableBeyond(f *segmentFile, from int64, at format.Location) (bool, error) {
 	const chunk = 1 << 20
 	if f.no > at.Seg && f.size >= format.HeadSize+format.FooterTail {

@@ -110,7 +110,8 @@ func (l *Log) syncRound() {
 }
 
 // markDurableLocked is called after a successful fsync. It advances the durable position of each database that
-// the fsync covered. It also passes the names of the changed databases to every subscriber (see [Tail]).
+// the fsync covered. It also queues the names of databases with new log entries for each [Tail], which reports
+// them to a reader of the log.
 func (l *Log) markDurableLocked() {
 	l.mu.index.Moves++
 	for name := range l.mu.dirty {
@@ -132,8 +133,8 @@ func (l *Log) markDurableLocked() {
 // syncFiles syncs each full segment and writes its footer, oldest first. If tail is set, it also syncs the
 // newest segment. The caller holds l.files.
 //
-// The directory is synced before any footer is written. Crash recovery assumes that no file before a footer can
-// be missing.
+// The directory is synced before any footer is written. If a segment has a footer, crash recovery assumes that
+// the crash lost no earlier segment file.
 func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	last := segs[len(segs)-1]
 	if !last.nameDurable {

@@ -56,8 +56,8 @@ func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	}
 }
 
-// drain returns and clears the names of the changed databases that [Tail.Next] has yet to report. The boolean
-// result is true if the whole log is durable.
+// drain empties t's queue of changed databases and returns their sorted names. It also reports whether the
+// whole log is durable, so that [Tail.Next] knows whether a sync could reveal more changes.
 func (t *Tail) drain() (names []string, synced bool) {
 	t.log.mu.Lock()
 	defer t.log.mu.Unlock()

@@ -20,15 +20,16 @@ type Dropped struct {
 	Early bool
 }
 
-// Trim deletes whole segment files, oldest first. For each database, the keep callback returns the position
-// after which transactions must be retained; zero retains them all. Trim stops at the first segment that holds
-// such a transaction. The callback runs with no locks held.
+// Trim deletes whole segment files, oldest first, until it reaches a segment with a transaction that is still
+// needed.
 //
-// If maxBytes is positive, Trim ignores the callback's limits while the log is larger than maxBytes; see
-// [Dropped.Early].
+// The keep callback returns a position for each database, and the transactions after that position are needed.
+// A zero position keeps them all. The callback runs with no locks held.
 //
-// Trim never deletes the newest segment, or a segment that holds part of a transaction still being written. A
-// database retains its last position even if none of its transactions remain.
+// If maxBytes is positive and the log is larger, Trim deletes even needed transactions; see [Dropped.Early].
+//
+// Trim never deletes the newest segment, or a segment that holds part of a transaction still being written. The
+// log remembers each database's latest position even if all its transactions are deleted.
 func (l *Log) Trim(keep func(db string) walstream.Position, maxBytes int64) ([]Dropped, error) {
 	dropped := map[string]*Dropped{}
 	var err error
@@ -56,8 +57,8 @@ func (l *Log) Exceeds(maxBytes int64) bool {
 	return size > maxBytes
 }
 
-// Grown returns roughly how many bytes have been logged since db moved past the given position, including other
-// databases' data.
+// Grown returns roughly how many bytes the log has grown since db moved past the given position. All databases
+// share the log, so the count includes their data too.
 //
 // It returns 0 if db has not moved, and math.MaxInt64 if the position is older than the log.
 func (l *Log) Grown(db string, since walstream.Position) (bytes int64) {
@@ -97,8 +98,9 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 	if !early && !l.canDropBefore(next.no, roster, kept) {
 		return false, nil
 	}
-	// Each segment starts with a roster, which lists the databases' positions. Once the oldest segment is
-	// deleted, recovery depends on the roster of the second segment, so make that roster durable first.
+	// Each segment begins with a roster, which lists the databases' positions at the start of that segment.
+	// Once the oldest segment is deleted, recovery depends on the next segment's roster. That segment may be
+	// new and not yet on disk, so sync first.
 	if err := l.Sync(context.Background()); err != nil {
 		return false, err
 	}

@@ -63,8 +63,10 @@ func (l *Log) writeAt(s *segment, b []byte, end int64) error {
 }
 
 // writeMark appends a mark frame, which records how far the log is durable. It does nothing if the last mark
-// frame is up to date. The frame speeds up the next Open, which need not rewrite the durable part. The caller
-// holds l.write.
+// frame is up to date. The caller holds l.write.
+//
+// The mark speeds up the next Open. Open rewrites and syncs all data that is not known to be durable, in case
+// an earlier writeback failed.
 func (l *Log) writeMark() error {
 	l.mu.Lock()
 	err, tail, durable := l.mu.failed, l.tailLocked(), l.mu.durable

@@ -31,7 +31,8 @@ const (
 	// The database's position thus stays known after older segments are deleted.
 	KindRoster = 3
 
-	// MarkSize is the length in bytes of a [KindMark] frame, which records how far the log is durable.
+	// MarkSize is the encoded length in bytes of a [KindMark] frame. Such a frame is a metadata entry in the
+	// transaction log that records how much of that log is on disk.
 	MarkSize = controlHeader + 16
 )
 
@@ -140,8 +141,8 @@ func parseLocation(b []byte) Location {
 type Void struct {
 	Database string
 	From     Location // location of the first discarded record
-	// Last is the header of the log entry to which the database is rewound. Its Kind is 0 if there is no such
-	// entry.
+	// Last is the header of the database's newest log entry that is not discarded. Its Kind is 0 if no entry
+	// remains or the header is unknown.
 	Last   walstream.Header
 	Forget bool // discard the database's entire log
 }

@@ -46,13 +46,13 @@ type Interval struct {
 	Last walstream.Header
 }
 
-// Span lists where some of one database's transactions start, for seeking within a segment. A transaction that
-// extends over several segments belongs to the one in which it ends.
+// Span is a sparse index of one database's transactions in one segment, used for seeking. A transaction that
+// extends over several segments is indexed in the last of them.
 type Span struct {
-	// Anchors holds the log locations of a sample of the database's transactions, for seeking. The sample
-	// starts with the first transaction that ends in this segment.
+	// Anchors holds the start locations of a sample of the database's transactions, for seeking. The sample
+	// always includes the first transaction that this segment completes.
 	//
-	// If that transaction began in an earlier segment, the next field holds its header.
+	// That transaction may have begun in an earlier segment. If so, the Straddle field holds its header.
 	Anchors  []Anchor
 	Straddle walstream.Header
 }
@@ -69,14 +69,14 @@ type Entry struct {
 	// Exists is false if the log has no history for the database, for example because its first transaction is
 	// still being written.
 	Exists bool
-	// Base and Last are the two ends of the database's log. Base gives the position just before the oldest
-	// retained transaction. Last is the header of the newest transaction.
+	// Base and Last delimit this database's transactions in the log. Base.Post is the position just before the
+	// oldest retained transaction. Last is the header of the newest transaction.
 	Base, Last walstream.Header
 	// BaseAt and End are the locations at which the database's part of the log starts and ends.
 	BaseAt, End Location
 	Span        Span
-	// Voids holds the ranges of the log in which this database's records must be ignored. Each comes from a
-	// rewind of the log while this segment was being written.
+	// Voids lists ranges of the log in which this database's records must be ignored. Each range comes from a
+	// [KindVoid] frame in this segment, which discarded the database's newest transactions.
 	Voids []Interval
 	Open  Partial // transaction that continues in the next segment, or zero
 }

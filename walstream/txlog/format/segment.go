@@ -27,9 +27,14 @@ func (a Location) Compare(b Location) int {
 // Before reports whether a precedes b in the log.
 func (a Location) Before(b Location) bool { return a.Compare(b) < 0 }
 
-// A segment file starts with a header and with roster frames, which list each database's position at the start
-// of the segment. Transaction records follow, mixed with other metadata frames. A full segment ends in an
-// index, the footer (see [AppendFooter]). All integers are big-endian and all CRCs are CRC-32C. The header is:
+// A segment file has these parts, in order:
+//
+//   - a header
+//   - one roster frame per database, which gives that database's position at the start of the segment
+//   - transaction records, mixed with frames that hold the log's own metadata
+//   - in a full segment, an index called the footer (see [AppendFooter])
+//
+// All integers are big-endian and all CRCs are CRC-32C. The header is:
 //
 //	0           8        12       16         24               32        36
 //	┌───────────┬────────┬────────┬──────────┬────────────────┬─────────┐
@@ -37,9 +42,9 @@ func (a Location) Before(b Location) bool { return a.Compare(b) < 0 }
 //	│           │        │        │          │ of the previous│ 0–31    │
 //	└───────────┴────────┴────────┴──────────┴────────────────┴─────────┘
 //
-// Crash recovery uses two of these fields. The number of roster frames shows whether this segment was created
-// completely. The offset at which the previous segment's records end shows whether damage in that segment has
-// hit records or just the footer.
+// Crash recovery uses two of these fields. If the file has fewer roster frames than the "rosters" field says,
+// the segment was not created completely. The offset at which the previous segment's records end shows whether
+// damage in that segment has hit records or just the footer.
 const (
 	segmentMagic   = "LSNODLOG"
 	segmentVersion = 1

@@ -7,9 +7,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Entries returns the contents of the footer that indexes segment seg, sorted by database name. It has one
-// entry for each database in touched or open. The touched argument lists the databases that changed in the
-// segment. The open argument holds the incomplete transactions that continue in the next segment.
+// Entries returns the contents of the footer that indexes segment seg, sorted by database name. There is one
+// entry for each database in either map:
+//
+//   - touched: the databases that changed in the segment
+//   - open: the databases with an incomplete transaction that continues in the next segment
 func (x *Index) Entries(seg uint64, touched map[string]struct{}, open map[string]format.Partial) []format.Entry {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(touched)), maps.Keys(open))
 	slices.Sort(names)

@@ -14,8 +14,9 @@ import (
 // segment. It limits how far a reader scans to reach a transaction.
 const anchorEvery = 128 << 10
 
-// recentAnchors is how many of a database's latest transactions are kept individually indexed in
-// State.recent. That list grows to twice this length before its older half is dropped.
+// recentAnchors is how many of a database's latest transactions have their log location stored in State.recent.
+// Only a sample of older transactions is indexed. The list grows to twice this length before its older half is
+// dropped.
 const recentAnchors = 64
 
 // Index locates the transactions of each database. It lives in memory and is guarded by the log's lock. When
@@ -33,8 +34,9 @@ type Index struct {
 // State is the index's record of one database. Other packages must treat its fields as read-only.
 type State struct {
 	Name string
-	// Base describes the start of the database's log, which is the position Base.Post. If Base.Kind is 0, the
-	// rest of the header is unknown.
+	// Base is the header of the entry just before the database's oldest retained transaction. The log thus
+	// starts at that entry's end position, Base.Post. If Base.Kind is 0, the header's other details are
+	// unknown.
 	Base   walstream.Header
 	BaseAt format.Location // the database's records before this location are ignored
 	// Last is the header of the database's newest log entry. Last.Kind is 0 if there is none.
@@ -184,9 +186,8 @@ func (x *Index) prune(name string, from format.Location) {
 }
 
 // DropBefore removes all segments before seg from the index. Each database's log then starts after its last
-// deleted transaction.
-//
-// The map gives the header of each database's last transaction before seg.
+// deleted transaction. The roster argument supplies those new starting points: it maps each database to the
+// header of its last transaction before seg.
 func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	for no := range x.spans {
 		if no < seg {
@@ -206,10 +207,11 @@ func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	}
 }
 
-// BaseAfterDrop predicts which of a database's transactions would be the newest to become unreadable if all
-// segments before seg were deleted. It also returns the segment in which the remaining log would start.
+// BaseAfterDrop predicts where a database's log would start if all segments before seg were deleted. It returns
+// the header of the newest transaction that would be lost, and the number of the segment in which the remaining
+// log would start.
 //
-// The map gives the header of each database's last transaction before seg.
+// The roster argument maps each database to the header of its last transaction before seg.
 func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream.Header) (walstream.Header, uint64) {
 	edge := format.Location{Seg: seg}
 	for no, spans := range x.spans {
@@ -217,8 +219,8 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 			return sp.Straddle, no
 		}
 	}
-	// The database's last transaction before seg may since have been discarded by a rewind of the log. If so,
-	// use the transaction to which the log was rewound.
+	// The roster names the database's last transaction at the time when seg was created. A later [Index.Void]
+	// may have discarded that transaction. If so, use the newest transaction that the Void call kept.
 	var over *format.Interval
 	for i, v := range st.Voids {
 		if v.From.Before(edge) && !v.To.Before(edge) && (over == nil || v.From.Before(over.From)) {
@@ -245,8 +247,8 @@ func (x *Index) cutStraddle(name string, seg uint64) {
 	}
 }
 
-// Orphan records a transaction that cannot be read because its beginning was in a deleted segment. The
-// database's log then starts after that transaction.
+// Orphan tells the index about a transaction that cannot be read because its beginning was in a deleted
+// segment. The database's log then starts after that transaction.
 func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -256,10 +258,11 @@ func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st.Base, st.Last, st.End, st.BaseAt = *h, *h, end, format.Location{Seg: end.Seg}
 }
 
-// Anchor returns a log location from which a forward scan reaches the transaction that starts at pos. It
-// returns false if it knows none.
+// Anchor returns a place in the log's files from which to scan forward for the named database. The scan reaches
+// the first transaction after the database position pos. The boolean result is false if the index knows no such
+// place.
 //
-// With strict set, the scan starts earlier, so that it also covers the transaction that ends at pos.
+// If strict is set, the scan also covers the transaction that ends at pos.
 func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format.Location, bool) {
 	limit := 1
 	if strict {
@@ -281,8 +284,9 @@ func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format
 	return best, best != format.Location{}
 }
 
-// anchorBefore searches sorted anchors for the last one before pos, and returns its location. If limit is 1
-// instead of 0, an anchor exactly at pos also qualifies.
+// anchorBefore returns the log location of the last anchor before pos. Each anchor maps a transaction's
+// starting position to its location, and the slice is sorted by position. The limit argument selects the
+// comparison: 0 means Pre < pos, and 1 means Pre <= pos.
 func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (format.Location, bool) {
 	i := sort.Search(len(anchors), func(i int) bool { return anchors[i].Pre.Compare(pos) >= limit })
 	if i == 0 {
