@@ -131,7 +131,7 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 // archivedRecords returns the paths of files that list commits known to be in the archive.
 //
 // It first copies each test writer's list of commits, because the lists may still grow. It then waits until the
-// archive has caught up, and so has every copied commit. The result also includes the earlier lists in a.base.
+// archive has every commit in those copies. The result also includes the earlier lists in a.base.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)

@@ -140,9 +140,9 @@ func (e *Error) Error() string { return e.Message }
 // number or string.
 type Index string
 
-// The SQL process does not know transaction IDs, so it writes this placeholder into the JSON response for the
-// node to replace. The placeholder cannot match user data, because quotation marks inside JSON strings are
-// escaped.
+// The SQL worker process does not know transaction IDs, so it writes this placeholder into the JSON response
+// for the node to replace. The placeholder cannot match user data, because quotation marks inside JSON strings
+// are escaped.
 const unset = `"replication_index":"@"`
 
 // The Unset constant is a placeholder for the transaction ID in an SQL result. SQL runs in a separate worker
