@@ -188,8 +188,8 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 	}
 }
 
-// A primary can upload recent commits before they are archived. If there is a gap between the last archived
-// commit and those commits, a restore must ignore them and report a warning.
+// A primary can upload recent commits to the archive voter before they are archived. If there is a gap between
+// the last archived commit and those commits, a restore must ignore them and report a warning.
 func TestDiscontinuousTail(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.world.Run("raw 4-6")

@@ -24,8 +24,8 @@ const (
 	// snapshotPartSize is the approximate size, before compression, of the pieces in which a database snapshot
 	// is uploaded.
 	snapshotPartSize = 8 << 20
-	// maxSnapshotParts limits the total number of stored chunks across all databases. A snapshot upload fails
-	// with [ErrTooLarge] if its chunks would bring the total to this limit.
+	// maxSnapshotParts limits the number of chunks in a database snapshot. Chunks that are already prepared for
+	// other databases count toward the limit. A snapshot that needs more fails with [ErrTooLarge].
 	maxSnapshotParts = 500
 	// snapshotConcurrency limits how many databases are uploaded concurrently, and also the concurrent uploads
 	// per database. The limits bound memory use.

@@ -116,8 +116,8 @@ func TestHoldsFullDatabase(t *testing.T) {
 	l.checkRestore(16, restore.Target{})
 }
 
-// A restore must work even if the regular archive has no files for the database. It then uses only the snapshot
-// and commits that the primary uploaded to reach a quorum.
+// A restore must work even if the archive has no files for the database. It then uses only the snapshot and
+// commits that the primary uploaded to the archive voter to reach a quorum.
 func TestRestoresUnarchived(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {

@@ -172,8 +172,9 @@ func TestHoldsLog(t *testing.T) {
 	}
 }
 
-// A primary lists the commits that it has uploaded to reach a quorum. The next primary must keep that list.
-// When the list grows too long, it must drop commits that have since been archived.
+// The archive voter has a list of the commits that a primary has uploaded to reach a quorum. The next primary
+// must keep that list. When the list grows too long, that primary must drop commits that have since been
+// archived.
 func TestTailNeverShrinks(t *testing.T) {
 	b := newFixture(t)
 	for range 3 {

@@ -44,13 +44,14 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	return event, nil
 }
 
-// routeRename returns the event to send to a client when a table is renamed, or nil to send nothing. It returns
-// errRestart if the client must start over with all tables.
+// routeRename returns the event to send to a client when a table is renamed, or nil to send nothing.
 //
-// The client gets the rename event if it subscribes to both names and has finished copying the table.
-// Otherwise:
+// A client that subscribes to both names and has all the table's rows gets the rename event. Otherwise:
 //   - If it subscribes to the old name, it gets a drop event for that name.
 //   - If it subscribes to the new name, it gets all rows under that name.
+//
+// routeRename returns errRestart instead if the client must start over with all tables. That happens, for
+// example, if one of the client's tables is renamed during a full snapshot.
 func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	p, wanted, wants := r.id.scan, r.filter.Wants(was), r.filter.Wants(table)
 	switch {

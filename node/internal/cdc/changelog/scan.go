@@ -32,8 +32,8 @@ type scanPos struct {
 // all tables are resent.
 const maxQueueBytes = 160
 
-// The pending method reports whether the table is still waiting to be copied to the client. The client needs no
-// change events for such a table, because the copy will be up to date. p may be nil.
+// The pending method reports whether a snapshot has yet to start sending the table's rows to the client. The
+// client needs no change events for such a table, because those rows will be up to date. p may be nil.
 func (p *scanPos) pending(table string) bool {
 	if p == nil {
 		return false

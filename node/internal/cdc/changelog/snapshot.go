@@ -28,8 +28,8 @@ type snapshotChunk struct {
 	events []snapshotEvent
 }
 
-// snapshotEvent is one row or table definition that is sent while a database's content is copied to a client.
-// The scan field records the progress of the copy after this event.
+// snapshotEvent is one row or table definition in a snapshot, which sends a database's existing rows to a
+// client. The scan field records the snapshot's progress after this event.
 type snapshotEvent struct {
 	kind string
 	data []byte
