@@ -52,8 +52,8 @@ type Database struct {
 	// Guarded by a.mu:
 	plan      *planner
 	forgotten bool // the database was removed by Forget
-	// The seen field is the time of the first [Database.Touch] call since the latest upload began, or zero if
-	// there was none. The next upload is scheduled from this time.
+	// The seen field is the time of the first commit notification since the latest upload began, or zero if
+	// there was none. If that upload succeeds, the next one is scheduled from this time.
 	seen time.Time
 	// The written field is a copy of the logged field, taken at the start of the last successful upload.
 	// Roughly (logged - written) bytes remain to be archived.

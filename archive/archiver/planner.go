@@ -391,10 +391,11 @@ func (s *planner) report() Report {
 // reported records that the progress report r was stored in the Raft state.
 func (s *planner) reported(r Report, now time.Time) { s.lastReport, s.reportedAt = r, now }
 
-// planner.swept records the result of a search for expired archive objects. It queues the ranges for deletion,
-// up to maxDeletes, and schedules another search.
+// The swept method records the result of a search for expired archive objects. It queues the ranges for
+// deletion, until the queue has maxDeletes entries.
 //
-// The next parameter is the time at which more objects will expire, or zero if none will.
+// The next parameter is the time at which more objects will expire. If it is not zero, another search is
+// scheduled.
 func (s *planner) swept(ranges []Range, next, now time.Time) {
 	if len(s.deletes) == 0 {
 		s.removeAt = now.Add(s.policy.Grace)
@@ -451,8 +452,8 @@ func (s *planner) removed(ranges []Range, next time.Time) {
 // expired objects until retryDenied has elapsed. Other jobs are unaffected.
 func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
 
-// planner.failed records the failure of job j. It delays further jobs of the same kind (uploads or maintenance)
-// with exponential backoff.
+// The failed method records the failure of job j. It delays further jobs in the same lane with exponential
+// backoff. The lane is either uploads or maintenance.
 //
 // A maintenance failure may mean that the archive is damaged. It therefore triggers a check of the archive,
 // unless a repair is already scheduled.

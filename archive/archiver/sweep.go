@@ -18,9 +18,9 @@ import (
 type epochFolder struct {
 	layout.Epoch
 	levels [layout.LevelSnapshot + 1][]layout.Listed // the objects of each level, in order
-	// The limit field is the highest TXID in this folder that counts as part of the database's current history.
-	// A later primary may have branched off at that TXID. The limit is 0 if none of the folder is part of that
-	// history.
+	// The limit field is the TXID up to which this folder is on the current timeline, the history that leads to
+	// the newest archived state. A later primary may have branched off at that TXID. The limit is 0 if none of
+	// the folder is on that timeline.
 	limit walstream.TXID
 }
 
@@ -87,8 +87,8 @@ func setChainLimits(folders []*epochFolder) {
 //   - Of the snapshots older than the retention period, the newest is kept. The segments and snapshots that
 //     precede it expire.
 //   - A segment that was merged into a larger one expires sooner; see Policy.Detail.
-//   - A folder outside the database's current history expires once all its objects are older than the retention
-//     period.
+//   - A folder that is not on the database's current timeline expires once all its objects are older than the
+//     retention period.
 func sweepable(p Policy, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
 	w := &sweep{policy: p, now: now}
 	based := false
@@ -173,9 +173,9 @@ func (w *sweep) merged(f *epochFolder) {
 	}
 }
 
-// epochFolder.covering finds a merged segment that contains all transactions of the given segment. It searches
-// the compaction levels above the given level, lowest first. It ignores snapshots, and segments that extend
-// past f.limit, where this folder's valid history ends.
+// The covering method finds a merged segment that contains all transactions of the given segment. It searches
+// the compaction levels above the given level, lowest first. It ignores snapshots. It also ignores segments
+// that extend past f.limit, because their last transactions are on an abandoned timeline.
 func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment, bool) {
 	for _, higher := range f.levels[l+1 : layout.LevelSnapshot] {
 		i, found := slices.BinarySearchFunc(higher, o.Min, func(h layout.Listed, txid walstream.TXID) int {

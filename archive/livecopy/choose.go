@@ -105,8 +105,9 @@ func candidates(answers []answer, replica restore.Head) (usable []int) {
 // assessment says how fresh the replica is and which archive destinations have problems, based on the latest
 // poll of each destination.
 type assessment struct {
-	// The errs field holds an error or nil for each archive store. Lagging behind the replica is not an error
-	// if some other store is at the replica's position.
+	// The errs field holds an error or nil for each archive destination. A destination that merely lags behind
+	// the replica gets no error if another destination is at the replica's position. A destination on an
+	// abandoned timeline still gets an error.
 	errs     []error
 	complete bool // the latest poll of every destination succeeded
 	// The replica has every commit that was archived before this time. The time is zero if unknown.
