@@ -90,8 +90,9 @@ func (s *partitionedStore) Replace(ctx context.Context, key, version string, con
 	return version, err
 }
 
-// While its follower is down, the primary of a two-host cluster saves commits in the archive instead. The hold
-// method triggers such a write, and reports whether the archive then has the commit at pos.
+// While its follower is down, the primary of a two-host cluster saves commits in the archive voter's record, an
+// object in the archive. The hold method triggers such a write, and reports whether the record then has the
+// commit at pos.
 func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool {
 	urgent, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -102,8 +103,8 @@ func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool 
 	return err == nil && held[db].End().Compare(pos) >= 0
 }
 
-// fetchHeld replaces this node's log of db with the copy that an earlier primary saved in the archive. A node
-// calls it while becoming primary.
+// fetchHeld replaces this node's log of db with the copy that an earlier primary saved in the archive voter's
+// record, an object in the archive. A node calls it while becoming primary.
 func (m *memData) fetchHeld(db string) error {
 	var log []state.Position
 	if err := json.Unmarshal(m.c.Held()[db].Parts[0].Data, &log); err != nil {
@@ -171,7 +172,7 @@ func removed(err error) bool { return err == nil || errors.Is(err, cluster.ErrUn
 // two hosts:
 //   - When a third host joins, the archive loses its vote.
 //   - When that host is removed, the archive votes again.
-//   - If the voter's state is deleted from the archive, new state is created.
+//   - If the archive voter's record is deleted from the store, a new record is created.
 //   - When the second host is removed, a sole voter remains.
 func TestArchiveMakesRoom(t *testing.T) {
 	t.Parallel()
@@ -202,8 +203,8 @@ func TestArchiveMakesRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := w.primary()
-	// The test has just deleted the tie-breaking voter's state from the archive. Kill the follower, so that the
-	// primary needs that voter for a quorum and notices the deletion.
+	// The test has just deleted the record in which the archive voter stores its state. Kill the follower, so
+	// that the primary needs the archive's vote for a quorum and notices the deletion.
 	w.others(p)[0].kill()
 	for _, n := range w.nodes {
 		if n.c == nil && n != third {

@@ -149,7 +149,7 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 	c.Serve()
 	if c.Fresh() {
 		// This node does not belong to a cluster yet. Enable voting immediately, and skip the check below for
-		// another member that uses this node's ID.
+		// another process that uses this node's ID.
 		c.joining.TakePart()
 		return nil
 	}

@@ -45,8 +45,9 @@ func (c *Cluster) SetArchive(ctx context.Context, database string, progress json
 	return c.Propose(ctx, state.Command{Archive: &state.Archive{Database: database, Progress: progress}})
 }
 
-// RecordOpened adds two times to a failover record: when the new primary opened its databases for writes,
-// and when it first wrote. The change is committed on return.
+// RecordOpened adds timestamps to a failover record: when the new primary opened its databases for writes, and
+// when it first wrote. A zero time leaves the recorded one unchanged. RecordOpened returns once Raft has
+// committed the change.
 func (c *Cluster) RecordOpened(ctx context.Context, o state.Opened) error {
 	o.Opened, o.Wrote = state.Wall(o.Opened), state.Wall(o.Wrote)
 	return c.Propose(ctx, state.Command{Opened: &o})

@@ -129,8 +129,8 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is the error from [Data.Advance] when a candidate for primary cannot get missing commits from the
-// node that has them, the source.
+// SourceError is the error from [Data.Advance] when another node, the source, refuses to send commits that a
+// candidate for primary lacks.
 //
 // During an election, the source may not have opened its databases yet, and then it cannot send commits. The
 // cluster therefore tries to make the source primary instead.

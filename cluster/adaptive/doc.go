@@ -10,6 +10,6 @@
 // reading a change of level, so the level stays the same while any member runs one. If a voter was started with
 // a fixed --timing value, that value decides the level.
 //
-// Package lease holds the rules for choosing a level. Safety does not depend on this package. A node that
-// misses a change merely keeps using the old lease duration.
+// Package lease holds the rules for choosing a level. Safety does not depend on this package. At worst, a node
+// that misses a change grants or requests a lease of a different duration.
 package adaptive
