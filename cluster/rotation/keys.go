@@ -57,8 +57,8 @@ type Keys struct {
 	config Config
 	logger *slog.Logger
 	keys   *secure.Keyring // set by Load
-	// This field caches the node's saved progress in a token rotation: the last completed rotation step, and
-	// the tokens that peers may authenticate with. After Load, only Run's goroutine uses it.
+	// The held field caches the node's saved progress in a token rotation: the last step that the node applied,
+	// and the tokens that peers may authenticate with. After Load, only Run's goroutine uses it.
 	held secure.Held
 	// This field is true if Load copied the configured token into a new node's data directory. That token might
 	// be wrong, so the copy should be deleted if the cluster rejects it.

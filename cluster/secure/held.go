@@ -25,7 +25,7 @@ const (
 // which it used before. The token that the node currently uses is stored separately, in [TokenFile]. The zero
 // value means that there has been no rotation.
 type Held struct {
-	// Serial is the number of the last token rotation step that the node completed. It lets the node ignore
+	// Serial is the number of the last token rotation step that the node applied. It lets the node ignore
 	// earlier steps when the Raft log is replayed after a restart.
 	Serial uint64
 	// Accept lists the tokens with which peers may authenticate during a rotation. It may include the token in
@@ -99,8 +99,8 @@ func (h Held) withFormer(old, next Token) Held {
 // the token "old" with the token "use", if they differ. The accept slice lists other tokens that peers may
 // present.
 //
-// The step's serial number is saved last. If the node crashes midway, it accepts both tokens and repeats the
-// step.
+// The step's serial number is saved last. If the node crashes while replacing its token, it accepts both tokens
+// and repeats the step.
 func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64) (Held, error) {
 	if !old.Equal(use) {
 		both := h.withFormer(old, use)

@@ -38,8 +38,8 @@ func (s set) only() (i int) {
 }
 
 // shipsTo decides whether the primary sends its log to the given node this time. One simulated node represents
-// the archive, and is skipped half the time. A real primary uses the archive's vote for commits only while the
-// follower is unreachable or slow.
+// the archive, and is skipped half the time. A real primary uses the archive's vote for commits only when
+// needed, for example while the follower is unreachable or slow.
 func (n *node) shipsTo(to int) bool { return !n.w.archiveNode.has(to) || n.w.chance(0.5) }
 
 // One simulated node represents the tie-breaking voter that two-host clusters keep in the archive. enrol erases
@@ -56,7 +56,7 @@ func (w *world) enrol(voters set, node int, epoch uint64) {
 }
 
 // The replace method sometimes erases a host that was just removed from the voters, to simulate new hardware.
-// Only the two-host simulations, which use the archive as a tie-breaking voter, model this event.
+// It does so only in simulations that can use the archive as a tie-breaking voter.
 func (w *world) replace(before set, node int) {
 	if n := w.nodes[node]; w.archiveNode != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
 		w.counts.replaced++

@@ -54,8 +54,8 @@ type levelRules struct {
 	// have expired.
 	lowerStarting bool
 	// guardMargin injects a bug into the guard, the process that stops writers shortly after a lease expires.
-	// The guard's delay should depend on the expiring lease. With the bug, it depends on the node's current
-	// lease setting, and can be too long.
+	// The guard's delay should depend on the duration of the expiring lease. With the bug, it depends on the
+	// node's current timing level, and can be too long.
 	guardMargin bool
 	// archiveFollows injects a bug into two-host clusters, where the primary can store its lease in the
 	// archive. That lease should have a fixed duration. With the bug, each host uses its own adaptive duration,

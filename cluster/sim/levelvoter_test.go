@@ -51,9 +51,9 @@ type levelNode struct {
 // granted.
 type levelRecord struct {
 	lease time.Duration
-	// This field is true if the lease duration in this record exceeds the node's configured one. It models a
-	// newer file format, which older binaries refuse to load. They would otherwise vote before the longer
-	// leases expire.
+	// The raised flag is true if this record's lease duration exceeded the node's configured one when the
+	// record was written. It models a newer file format, which older binaries refuse to load. They would
+	// otherwise vote before the longer leases expire.
 	raised bool
 }
 
