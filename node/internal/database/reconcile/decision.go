@@ -128,8 +128,9 @@ func Decide(o Observation) Action {
 	case !o.Fenced:
 		return Fence
 	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead || relation == Damaged && o.OnlyReplica && !o.LogSuffices):
-		// This node is about to become primary, so its database file needs neither quarantine nor repair. If
-		// the file has commits that were never replicated, the node replicates them once it is primary.
+		// This node is about to become primary, so leave its database file as it is. If the file has commits
+		// that were never replicated, the node replicates them once it is primary. A damaged file is accepted
+		// only if there is no source to repair it from.
 		return Proceed
 	case o.MaybeDirty && (relation == Equal && !o.DivergedTail || relation == Behind):
 		return MarkClean
@@ -137,7 +138,7 @@ func Decide(o Observation) Action {
 		return Quarantine
 	case relation != Equal && o.LogSuffices:
 		// Bring the file up to date from the local log. Apply even the commits that a failover has discarded. A
-		// later step saves a copy of the file for the operator, and that copy should contain them.
+		// later step saves a copy of the file in quarantine, and that copy should contain them.
 		return Repair
 	case o.DivergedTail:
 		return Quarantine
@@ -147,8 +148,8 @@ func Decide(o Observation) Action {
 	return Proceed
 }
 
-// DecidePrimary returns the action that a primary takes on its file. sole is true if no other node can
-// become primary.
+// DecidePrimary returns the action that a primary takes on its database file. Set "sole" if this node is the
+// cluster's only voter, so that no other node can take over.
 func DecidePrimary(o Observation, sole bool) Action {
 	relation := Classify(o)
 	switch {

@@ -51,8 +51,8 @@ type walFile struct {
 	// different database. The simulated node cannot see this field.
 	of int
 
-	// The disagrees flag is set if the wal-index lists frames that the WAL lacks. No commit can succeed on such
-	// a WAL, not even lsnode's commit that marks the database read-only.
+	// The disagrees flag is set if the wal-index lists frames that the WAL lacks. The simulated lsnode then
+	// cannot make the commit that marks the database read-only.
 	disagrees bool
 	revoked   bool // lsnode made the wal-index unusable, to lock all connections out
 	// fenced is set once lsnode believes that it has stopped all writes by invalidating the wal-index. If an

@@ -60,8 +60,9 @@ type Observation struct {
 	// WALContinues is set if the WAL is still the one from which the last logged commit was read. Its salts and
 	// checksums prove this.
 	WALContinues bool
-	// CapturedIntact is set if the database file's pages match their checksums from the last logged commit.
-	// Pages that newer commits have changed are exempt. The check may cover only a sample.
+	// CapturedIntact is set unless a page of the database file was found to differ from its checksum as of the
+	// last logged commit. Pages that newer commits have changed are exempt. The check may cover only a sample,
+	// and is skipped if the checksums are lost.
 	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
 	// CountersPlausible is set if the file's change counter and schema cookie could follow from those of the

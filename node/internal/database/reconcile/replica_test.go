@@ -70,8 +70,8 @@ func (w *world) fetch(n *node) {
 func (w *world) repair(n *node, o Observation, c content) {
 	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.open.file].foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)]) {
 		for s := w.byContent[c]; s != w.byContent[w.end(n)]; s = w.states[s].parent {
-			// A power loss cut these commits from the local log but left them in the replica. The repair resets
-			// the file to the end of the log, so do not count overwriting them as data loss.
+			// A power loss cut these commits from the local log but left them in the replica. The repair may
+			// overwrite them, so do not count that as data loss.
 			w.states[s].excused = true
 		}
 	}

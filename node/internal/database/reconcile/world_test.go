@@ -133,8 +133,8 @@ func (w *world) begin() {
 	}
 }
 
-// turnOf gives node n one turn in the simulation. It starts an election if one is needed, lets n perform one
-// action, and checks the invariants. The turn is skipped if n is stopped or stores no database (a witness).
+// turnOf gives node n one turn in the simulation. It first starts an election if one is needed. It then lets n
+// perform one action and checks the invariants, unless n is stopped or is a witness.
 func (w *world) turnOf(n *node) {
 	w.elect()
 	if !n.up || n.witness {

@@ -309,9 +309,8 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 	return scanRow(rows, len(t.columns))
 }
 
-// compareRow checks whether the commits lost in a failover changed a row. If so, it decides how to reapply that
-// change to the current database. The "kept" argument is the row with those commits, and "was" is the row
-// without them. A missing row is nil.
+// compareRow compares a row in the quarantined copy ("kept") with its baseline version ("was"). If they differ,
+// it decides how to apply that change to the current database. A missing row is nil.
 func (t *tableDiff) compareRow(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil

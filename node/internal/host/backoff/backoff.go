@@ -13,9 +13,9 @@ func Wait(ctx context.Context, wait time.Duration) time.Duration {
 	return min(2*wait, MaxDelay)
 }
 
-// Throttle slows down a polling loop, so that it spends about 10% of its time polling and each poll picks up
-// many changes. Pass the duration of the last poll. Throttle sleeps for min(9*took, [MaxThrottle]), or until
-// ctx is canceled.
+// Throttle slows down a polling loop, so that each poll picks up many changes. Pass the duration of the last
+// poll. Throttle sleeps for min(9*took, [MaxThrottle]), or until ctx is canceled. A loop with short polls thus
+// spends about 10% of its time polling.
 func Throttle(ctx context.Context, took time.Duration) {
 	Wait(ctx, min(9*took, MaxThrottle))
 }

@@ -116,8 +116,8 @@ func (s *Group[T]) finish(current *run[T]) {
 // gather delays a batch so that the previous batch's callers can call Do again and join it. The delay ends once
 // the batch has previous.demand callers.
 //
-// The delay never exceeds maxGather or the previous batch's duration. Waiting any longer would cost more than
-// running another batch for the latecomers.
+// The delay never exceeds maxGather. It is also no longer than the previous batch took, because that is about
+// how long a latecomer would wait for the next batch.
 //
 // If the delay attracts too few calls, later batches skip it, with exponential backoff.
 func (s *Group[T]) gather(current, previous *run[T]) {

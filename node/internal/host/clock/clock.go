@@ -87,8 +87,8 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 // The agreed function picks one of the given times by vote. Each time votes for all times within maxSkew of it,
 // and a tie goes to the earlier argument.
 //
-// "previous" is the last result, advanced to the present. It comes from this host, like the wall clock, so the
-// two count as one vote if they agree.
+// "previous" is the last result, advanced to the present. It comes from this host, like the wall clock. So if
+// the two agree, only the wall clock takes part in the vote.
 func agreed(previous, wall time.Time, others []time.Time) time.Time {
 	all := append([]time.Time{previous, wall}, others...)
 	// Both previous and wall come from this host. If they agree, count them as one clock.
