@@ -180,8 +180,8 @@ type pollResult struct {
 	idle bool
 	// captured is true if the poll found new frames or a restarted WAL.
 	captured bool
-	// behind is true if this poll of the WAL left work unfinished, so the next poll should come soon. Either a
-	// read lock was unavailable, or the wal-index was inconsistent.
+	// behind is true if this poll could not settle on the right WAL read lock, so the next poll should come
+	// soon. For example, the lock was unavailable, or the wal-index changed during the poll or needed recovery.
 	behind bool
 	// restartBlocked is true if the whole WAL is checkpointed, but capture's read lock still keeps SQLite from
 	// restarting the WAL.
@@ -234,8 +234,8 @@ func (c *Capture) tryResealLocked() error {
 func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
 	// If the WAL has just restarted, the checkpointed frame count above may belong to the new WAL. Do not
-	// switch read locks in that case. A restart changes the salt first and resets the count second, so check
-	// the salt after reading the count.
+	// switch read locks in that case. SQLite changes the salt first and resets the count second, so check the
+	// salt after reading the count.
 	if now, ok := c.db.Index().Header(); !ok || now.Salt != h.Salt {
 		return true, nil
 	}

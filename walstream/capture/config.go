@@ -54,8 +54,9 @@ type Config struct {
 	// less often (see RestAfter). The default is 1 s.
 	Poll time.Duration
 	// RestAfter is how long the database must be inactive before capture treats it as idle. Capture then frees
-	// its buffers and the descriptor used for checkpoints, and lengthens the poll interval to 60 times Poll.
-	// The next commit takes a few tenths of a millisecond longer to capture. The default is 5 s.
+	// its buffers and, if possible, the file descriptor used for checkpoints. It also lengthens the poll
+	// interval to 60 times Poll. The next commit takes a few tenths of a millisecond longer to capture. The
+	// default is 5 s.
 	RestAfter time.Duration
 	// MemoryBytes limits the page images that are buffered in memory. The pages of a larger transaction are
 	// read from the WAL during iteration. The default is 4 MiB.
@@ -105,9 +106,9 @@ var (
 	// ErrDiscontinuous means that commits may have been missed: capture cannot prove that the WAL continues
 	// from the last captured frame. This package reports it as a [*Discontinuity].
 	ErrDiscontinuous = errors.New("the WAL does not continue from the captured position")
-	// ErrFenced means that the database is fenced: its header in page 1 marks it as read-only. A primary never
-	// sets that mark while its Capture is running. Either the mark was already there, or another process set
-	// it.
+	// ErrFenced means that the database is fenced: its header in page 1 marks it as read-only. The mark may
+	// have been there before the Capture started. It may also have been set since, by another process or by
+	// this node during a switchover.
 	ErrFenced = errors.New("the database was fenced by another process")
 	// ErrPageSize means that the database's page size differs from the captured one. Its replication must be
 	// reinitialized.

@@ -343,8 +343,8 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether another connection is running a checkpoint. In two cases it returns false without
-// making the system call:
+// copying reports whether a checkpoint is running. In two cases it returns false without checking, which saves
+// a system call:
 //
 //   - The matters argument is false, because the answer would not affect the caller this time.
 //   - This Capture holds the checkpoint lock to suppress the application's checkpoints. Its own checkpoints
