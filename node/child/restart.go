@@ -87,8 +87,9 @@ func (c *Child) Restart(program Program) (restarting bool) {
 	return restarting
 }
 
-// Confirm marks a newly deployed version of the application as healthy. Until then, the application is
-// restarted after every crash. Afterward, that happens only if Config.Supervise is set.
+// Confirm marks a newly deployed version of the application as healthy, which ends the trial period that
+// [Child.Restart] began. During the trial, the application is restarted after every crash. Afterward, that
+// happens only if Config.Supervise is set.
 //
 // The argument identifies the process that was found healthy; see [State.Run]. Confirm does nothing if that
 // process has exited, or if it started before the latest deploy.

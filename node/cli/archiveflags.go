@@ -64,11 +64,12 @@ type archiveFlags struct {
 // --archive, or "" for all databases there. If --archive lists several destinations, each database comes from
 // the destination with the newest suitable restore point.
 //
-// A two-host cluster may keep its latest commits in a separate log next to the archive. The result includes
-// that log, except in builds that contain only the client commands.
+// A two-host cluster can use the archive's object store as a third voter. This archive voter keeps a log of
+// commits that may not be archived yet. The result includes that log, except in builds that contain only the
+// client commands.
 //
 // Set inspect to examine the archive rather than restore from it. The result then includes databases that
-// cannot be restored, and ignores the separate log.
+// cannot be restored, and ignores the voter's log.
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
 	f.defaultToInstalled(a, named)
 	urls := nonEmptyURLs(f.Archive)

@@ -64,8 +64,9 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 
 // followSources returns the name of the database to follow and the archive destinations to read it from.
 //
-// A two-host cluster may keep its latest commits in a separate log next to the archive. The returned sources
-// include that log only with --promote, which turns the restored file into a writable database.
+// A two-host cluster can use the archive's object store as a third voter. This archive voter keeps a log of
+// commits that may not be archived yet. The returned sources include that log only with --promote, which turns
+// the restored file into a writable database.
 func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
 	urls := nonEmptyURLs(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}

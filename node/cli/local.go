@@ -40,8 +40,8 @@ type localFlags struct {
 }
 
 // AfterApply is a kong hook that makes --data-dir default to the directory of the node installed on this host.
-// The hook does nothing if the user passed a data directory, an HTTP address or a token. The default also
-// requires a readable endpoint file in that directory.
+// The hook does nothing if the user passed a data directory, an HTTP address or the cluster token. The default
+// also requires a readable endpoint file in that directory.
 func (f *localFlags) AfterApply(a *app) error {
 	if f.DataDir != "" || f.HTTP != "" || f.Token != "" || f.TokenFile != "" {
 		return nil

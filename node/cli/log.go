@@ -22,8 +22,8 @@ func (a *app) setLevel(name string) {
 	a.logLevel.Set(level)
 }
 
-// logger returns a logger that writes to standard error, as text on a terminal and as JSON otherwise.
-// Repeated records are throttled.
+// logger returns a logger that writes to standard error, as text on a terminal and as JSON otherwise. Repeated
+// records are throttled, except at debug level.
 func (a *app) logger() *slog.Logger {
 	options := &slog.HandlerOptions{Level: &a.logLevel, ReplaceAttr: withUnits}
 	if !isTerminal(a.err) {
