@@ -30,8 +30,8 @@ type stall struct {
 }
 
 // Deposed is called when this node has lost the primary role while waiting for a late lease renewal. It queues
-// a report that asks the Raft leader to consider a longer lease duration. It does nothing if the duration is
-// fixed or at its maximum, or if a report is already queued.
+// a report that asks the Raft leader to consider a longer lease duration. It does nothing if this node has a
+// fixed --timing value, if the lease is at its maximum, or if a report is already queued.
 func (c *Controller) Deposed(delay time.Duration) {
 	level := c.member.Timing().Level()
 	if !c.config.Timing.Auto || level == lease.LevelWAN {
@@ -100,8 +100,8 @@ func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, err
 // quorumSurvived reports whether a quorum of the voters has an uptime greater than age. If not, an outage
 // explains a late lease renewal better than a slow network does.
 //
-// Two kinds of voter report no uptime and count as running: nodes of older versions, and the tiebreaker that is
-// emulated in the archive.
+// Two kinds of voter report no uptime and count as running: nodes of older versions, and the archive voter,
+// which the hosts emulate in object storage.
 func quorumSurvived(voters []string, settings map[string]setting, age time.Duration) bool {
 	running := 0
 	for _, id := range voters {

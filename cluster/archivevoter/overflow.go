@@ -79,7 +79,7 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 	return next.encodeOverflow(r.id, r.key)
 }
 
-// If the emulated voter's state is too large for one object, it is split into pieces under [Folder].
+// If the archive voter's [Record] is too large for one object, it is split into pieces under [Folder].
 // contentPrefix starts the name of each piece.
 const contentPrefix = "content-"
 

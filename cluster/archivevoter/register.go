@@ -31,8 +31,8 @@ var (
 	ErrChanged = errors.New("object was modified concurrently")
 )
 
-// ErrLost means that the object holding the emulated Raft voter's state was deleted or rolled back. The voter
-// could now vote twice in one term, so it must be replaced by a voter with a new ID.
+// ErrLost means that the archive voter's [Record], which holds its past votes, was deleted or rolled back. The
+// voter could now vote twice in one term, so it must be replaced by a voter with a new ID.
 var ErrLost = errors.New("the archive voter record was deleted or replaced with an older version")
 
 // ErrCopy means that the two hosts do not see each other's writes to the archive, for example because one of

@@ -7,9 +7,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// savedFile is the file in the data directory that stores the ID, encryption key and location of the emulated
-// third Raft voter. A restarted host cannot rely on Raft's replicated state for these values. That state is
-// confirmed only once there is a leader, and electing a leader may need this voter.
+// savedFile is the file in the data directory that stores the ID, encryption key and location of the archive
+// voter, the emulated third Raft voter. A restarted host cannot rely on Raft's replicated state for these
+// values. That state is confirmed only once there is a leader, and electing a leader may need this voter.
 const (
 	savedFile    = "voter.json"
 	savedVersion = 1

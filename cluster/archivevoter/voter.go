@@ -420,8 +420,8 @@ func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raf
 	return old.Raft, max(term, old.Raft.Term) + 1, nil
 }
 
-// Read returns each database's last position according to the emulated voter's state in the archive. It
-// bypasses the cache, so success also proves that this host can find and decrypt that state.
+// Read returns each database's last position according to the archive voter's [Record]. It bypasses the cache,
+// so success also proves that this host can find and decrypt the Record.
 func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, err error) {
 	old, _, _, err := v.update(ctx, alwaysReread, func(*Record, bool) (*Record, Verdict) { return nil, Agreed })
 	if err != nil {

@@ -322,8 +322,8 @@ func TestBothWrite(t *testing.T) {
 	})
 }
 
-// The emulated voter remembers its past votes in one stored object. TestLostRecord checks that vote requests
-// fail with ErrLost once that object is deleted or replaced with an older version.
+// The archive voter remembers its past votes in its stored Record. TestLostRecord checks that vote requests
+// fail with ErrLost once the Record is deleted or replaced with an older version.
 func TestLostRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -36,15 +36,15 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 	return v, nil
 }
 
-// longestElection is how long a candidate keeps retrying a denied pre-vote request to the emulated third voter.
+// longestElection is how long a candidate keeps retrying a pre-vote request that the archive voter has denied.
 // It matches the longest time that Raft waits for votes: twice the election timeout.
 const longestElection = 2 * archiveElectionTimeout
 
 // The vote method requests a vote or pre-vote for this node from the archive voter, a third voter that the
 // hosts emulate in object storage.
 //
-// A pre-vote is denied until the other host's lease or election has ended. The method then retries for up to
-// longestElection, because Raft itself would retry only seconds later.
+// The voter denies a pre-vote while the other host holds the lease or has just won an election. The method
+// retries such a pre-vote for up to longestElection, because Raft itself would retry only seconds later.
 func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	pre bool) (granted bool, known uint64, err error) {
 	v, err := a.awaitSilence(id)
@@ -114,8 +114,7 @@ func (t *peerTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddre
 }
 
 // catchUpLoop updates this node's Raft log from the copy that a leader left in the archive. It fetches the copy
-// whenever the emulated third voter denies this node a vote for having an older log. It runs until Raft is
-// closed.
+// when the archive voter denies this node a vote for having an older log. It runs until Raft is closed.
 func (a *archiveVoter) catchUpLoop() {
 	for {
 		select {
