@@ -96,10 +96,10 @@ func (h *walHold) tryLock(wanted func(int) bool) (int, error) {
 }
 
 // allowRestart switches from the current read lock to SQLite's read lock 0, the only read lock that lets the
-// WAL restart. It reports whether it succeeded.
+// WAL restart. It reports whether it holds that lock afterwards.
 //
-// The caller passes the wal-index header as of the last commit that it has read. allowRestart fails if the WAL
-// has newer commits or is not fully checkpointed.
+// The caller passes the wal-index header as of the last commit that it has read. allowRestart does not switch
+// locks if the WAL has newer commits or is not fully checkpointed.
 func (h *walHold) allowRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.mayRestart() {
 		return true, nil

@@ -30,8 +30,8 @@ var errPeerClosed = fmt.Errorf("receive frame: %w", io.EOF)
 //
 //	payload length (4) | CRC-32C of type and payload (4) | type (1) | payload
 //
-// One goroutine may send while another receives. Sending or receiving a frame fails if it takes longer than
-// the stall timeout.
+// One goroutine may send while another receives. The send, flush and receive methods fail if they take longer
+// than the stall timeout.
 type link struct {
 	conn  net.Conn
 	stall time.Duration

@@ -28,7 +28,8 @@ type Log interface {
 	// Records iterates over the records of all transactions after a position, up to the current end of the log.
 	// It may yield txlog.ErrTruncated or txlog.ErrNotOnLine.
 	Records(db string, after walstream.Position) iter.Seq2[[]byte, error]
-	// Notify returns a channel that is closed at the next change to the log of db, such as an append.
+	// Notify returns a channel that is closed at the next change to the log of db, such as an append. Deleting
+	// old log segments does not count as a change.
 	Notify(db string) <-chan struct{}
 }
 
