@@ -256,8 +256,8 @@ func nextDelay(before, interval time.Duration, moved bool) time.Duration {
 }
 
 // evaluate returns an assessment of how fresh the replica is and which archive stores have problems. A store
-// gets an error if polling it or updating from it failed. If the replica itself is corrupt, the remaining
-// stores get errContent.
+// gets an error if polling it or updating from it failed. It can also get [ErrBehind]. If the replica itself is
+// corrupt, the stores without another error get errContent.
 func (f *Follower) evaluate(l *live, p *poller) assessment {
 	s := assess(p.answers(), l.head(), f.committed)
 	intact := l.matchesPosition()

@@ -68,8 +68,8 @@ type Owner struct {
 	//
 	// Recovered and RecoveredAt are the epoch and time of the current owner's last such restart, or zero.
 	//
-	// If a restarted node lost because the original cluster kept working, the Refused field holds the epoch of
-	// that restart. Otherwise it is zero.
+	// A restarted node can lose the archive again, for example because the original cluster kept working. The
+	// Refused field then holds the epoch of that restart. It is zero if no restart is locked out.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64

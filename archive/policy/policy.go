@@ -35,8 +35,8 @@ type Policy struct {
 	// Progress is how often the archiver saves its position in the Raft state. Urgent changes, such as planned
 	// deletions, are saved immediately. Default 10s.
 	Progress time.Duration
-	// SegmentBytes limits the size of one upload, so that a backlog is uploaded in parts. Once a segment holds
-	// this much page data, further commits go into the next segment. Default 64 MiB.
+	// SegmentBytes makes the archiver upload a backlog of commits in parts. Once a new segment holds this much
+	// page data, further commits go into the next segment. Default 64 MiB.
 	SegmentBytes int64
 	// Test is the interval between test restores, which restore the newest state and discard the output. A
 	// negative value disables them. Default 168h (a week).
