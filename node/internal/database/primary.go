@@ -185,7 +185,8 @@ func (r *Primary) notCreated(err error) bool {
 }
 
 // runOnce makes the database writable and replicates its commits. It returns when this node's term as primary
-// ends, or after an error that requires reopening the file, such as a deleted WAL.
+// ends, or if the database cannot be opened. It also returns after an error from which capture cannot continue,
+// such as a deleted WAL.
 func (r *Primary) runOnce(ctx context.Context) (err error) {
 	var c *capture.Capture
 	release := r.Database.OpenLimiter.AcquireBriefly(ctx)
@@ -260,7 +261,8 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 // transaction log, because elections compare only the logs. It then makes the database read-only. If that
 // fails, it is done later.
 //
-// It skips this work during a switchover, which does the same, and if no other node can be elected.
+// It does nothing during a switchover or clean shutdown, because both do this work themselves. It also does
+// nothing if this node is the only voter.
 func (r *Primary) drainAndFence(c *capture.Capture) {
 	if r.Session.HandingOver.Load() || r.Session.Sole() {
 		return
@@ -307,7 +309,9 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	} else if err := r.checkNewest(ctx); err != nil {
 		return nil, err
-	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) { // The database has a log but is not in the cluster state: the node died between creating the log and registering it.
+		// The database has a log but is not in the cluster state. The node created the log earlier, and then
+		// crashed or failed to register the database.
+	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) {
 		if err := r.Session.Register(ctx, d.Name); err != nil {
 			return nil, fmt.Errorf("register %s: %w", d.Name, err)
 		}

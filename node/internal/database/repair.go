@@ -85,15 +85,15 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 	return f.Database.RestoreFromArchive(ctx, f.Upstream.Epoch, p)
 }
 
-// checkSource checks that this node may replace its replica with another node's version of the database, which
-// is at the given position. That version must not contain commits that a failover discarded. It must contain
-// all of this node's other commits.
+// checkSource checks that this node may replace its replica with a version of the database from another node or
+// the archive. That version is at the given position. It must not contain commits that a failover discarded. It
+// must contain all of this node's other commits.
 func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it is at %s", errOffTimeline, at)
 	}
-	// Reject the other node's version of the database if it is older than this node's last surviving commit.
-	// Using it would lose commits that this node has acknowledged.
+	// Reject the offered version of the database if it is older than this node's last surviving commit. Using
+	// it would lose commits that this node has acknowledged.
 	own := d.LastOnTimeline(line)
 	if at.Compare(own) < 0 {
 		return fmt.Errorf("%w: it is at %s, and this node's log is at %s", errBehind, at, own)

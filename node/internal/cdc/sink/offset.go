@@ -109,8 +109,8 @@ type resumeFacts struct {
 // firstOffset returns the point from which row changes are sent to this receiver:
 //   - With saved progress, delivery continues from there. The option from=start also sends the existing rows of
 //     newly subscribed tables.
-//   - Without saved progress, all existing rows are sent first. A newly added receiver skips them, unless it
-//     has from=start.
+//   - Without saved progress, all existing rows are sent first. A receiver that was just added to an existing
+//     database skips them, unless it has from=start.
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
 	at.selection = r.selection.String()

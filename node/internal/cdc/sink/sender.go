@@ -194,9 +194,9 @@ func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error
 type Status struct {
 	Receiver string
 	URL      string // the receiver's address, without the parts that may be secret
-	// Offset is the saved delivery progress, normally the ID of the last change event that the receiver
-	// acknowledged. It is [changelog.Start] if delivery is about to start with a copy of all rows, and "" if
-	// nothing is saved.
+	// Offset is normally the ID of the last change event that the receiver acknowledged. It may be ahead of the
+	// progress saved in the cluster state. It is [changelog.Start] if delivery is about to start with a copy of
+	// all rows, and "" if there is no position yet.
 	Offset  string
 	Err     error
 	Since   time.Time // when the failures started, if Err is set
