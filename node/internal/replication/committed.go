@@ -96,9 +96,9 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 //
 // A follower gets that TXID from the primary. The primary advances it by making followers fsync.
 //
-// To spare the followers needless fsyncs, the primary does so only while a client is reading the database's
-// change log, as reported by hasReaders. If no follower is up, there is nobody to spare, and the primary always
-// advances the TXID.
+// The hasReaders callback reports whether a client is reading the database's change log. On the primary,
+// WatchCommitted pauses while there is no such client, to spare the followers needless fsyncs. It does not
+// pause if no follower is up.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {

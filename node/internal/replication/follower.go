@@ -35,8 +35,8 @@ func NewFollower(r *role.Roles, findSeed SeedFinder, link *Link) *Follower {
 // SeedFinder returns the newest archived point of a database, from which a new replica is restored.
 type SeedFinder func(ctx context.Context, name string) (*restore.Point, error)
 
-// maxConcurrentPulls limits how many databases fetch missing transactions at a time. With a lower limit,
-// catching up would be dominated by network round trips. With a higher one, connection handshakes would
+// maxConcurrentPulls limits how many databases fetch missing transactions at a time. With too low a limit,
+// catching up would be dominated by network round trips. With too high a limit, connection handshakes would
 // overload the primary and delay its lease renewal.
 const maxConcurrentPulls = 16
 

@@ -24,8 +24,9 @@ type followerTracker struct {
 	mu    sync.Mutex
 	nodes map[string]*followerState // by node ID; guarded by mu
 
-	// published holds, for each database, the highest TXID that is durable on a quorum. PublishSynced copies
-	// these TXIDs to the databases' Progress, and uses this field to skip the copying if nothing has changed.
+	// published holds each database's highest TXID that is durable on a quorum, as of the last check by
+	// [Heartbeats.PublishSynced]. That method copies the TXIDs to the databases' Progress, and skips the
+	// copying if nothing has changed.
 	published atomic.Pointer[quorum.Majority]
 	// publishedAt is the time of the last check for commits that have become durable on a quorum.
 	// [Heartbeats.PublishSynced] uses it to limit the rate of those checks. It is nil until this primary's

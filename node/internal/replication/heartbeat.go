@@ -44,11 +44,11 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 // heartbeatInterval is how often the primary sends heartbeats.
 const heartbeatInterval = 200 * time.Millisecond
 
-// A node must fsync for every heartbeat that it receives. No quorum depends on nonvoting replicas, so each
-// round of heartbeats goes to only some of them, in rotation.
+// A heartbeat makes its receiver flush its log to disk. No quorum depends on nonvoting replicas, so they take
+// turns receiving heartbeats if there are more than replicasPerRound of them.
 //
-// The target is replicasPerRound such replicas per round. A large cluster exceeds that target, because every
-// replica needs a heartbeat at least every maxReplicaRounds rounds to measure its lag.
+// A round normally includes at most replicasPerRound such replicas. A large cluster exceeds that number,
+// because every replica needs a heartbeat at least every maxReplicaRounds rounds to measure its lag.
 const (
 	replicasPerRound = 8
 	maxReplicaRounds = 3

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// A burst is a period of frequent garbage collections. It starts with two collections within burstGap, and
-	// ends after calmGap without one.
+	// A burst is a period of frequent garbage collections on a small heap. It starts with two collections
+	// within burstGap. It ends after calmGap without a collection, or when the live heap exceeds maxSmallHeap.
 	burstGap = 100 * time.Millisecond
 	calmGap  = 3 * time.Second
 	// burstPercent replaces Go's default GC percentage during a burst of frequent garbage collections.

@@ -76,7 +76,7 @@ func (a Advisor) advice(err error) string {
 
 // suggest helps with files that an earlier run as root has left inaccessible. It returns a message with chown
 // commands for the given paths, and for the database's files if database is not "". The message is empty if
-// root owns none of them, or if this process runs as root.
+// suggest finds no file or directory that root owns, or if this process runs as root.
 func (a Advisor) suggest(paths []string, database string) string {
 	if a.uid == a.root {
 		return ""

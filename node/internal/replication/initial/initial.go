@@ -1,10 +1,13 @@
 // Package initial decides which host's existing SQLite file provides the initial content of a new database. The
-// primary asks every host whether that host has a file with rows. The result depends on how many hosts do:
+// primary then adopts that file, which means that it starts replicating it.
+//
+// The primary first asks every host whether that host has a file with rows. The result depends on how many
+// hosts do:
 //
 //	none                the primary proceeds with its own file
-//	one                 that file is replicated, and its host becomes primary if necessary
-//	several, all equal  one file is replicated, and the others become replicas without a transfer
-//	several, different  no file is replicated until the operator chooses with "lsnode switchover --to NODE"
+//	one                 that file is adopted, and its host becomes primary if necessary
+//	several, all equal  one file is adopted, and the others become replicas without a transfer
+//	several, different  no file is adopted until the operator chooses with "lsnode switchover --to NODE"
 //
 // Invariants:
 //   - During a comparison, each host write-locks its file, so the file stays unchanged until the decision. If
