@@ -208,8 +208,8 @@ func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
 
-// closeExceptions ends the open exceptions now and records them in the test history. An exception is a period
-// during an injected fault in which the checker tolerates a missing, stalled or stale replica.
+// closeExceptions ends the open exceptions now and records them in the test history. Each of them is a period
+// in which the checker tolerates a missing, stalled or stale replica because of an injected fault.
 func (a *injector) closeExceptions() {
 	for _, x := range a.openExceptions {
 		x.Until = app.Clock()

@@ -64,7 +64,7 @@ type Displacement struct {
 	Until    int64  `json:"until"`
 	// The Mixed field is set if the test swapped in another database file and SQLite may have applied the old
 	// WAL to it. That can destroy the new file's commits. Mixed is the time at which the test started writing
-	// that file, so commits from then on are excused.
+	// that file. The loss of the test's commits to that file is excused from then on.
 	Mixed int64 `json:"mixed,omitempty"`
 }
 

@@ -165,9 +165,9 @@ func (r *replica) disturb(s Step) error {
 	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
 	restart := rng.IntN(4) == 0
 	err := r.main.set(main)
-	// Set up the hardest case most of the time: the main archive destination hangs, and the second one,
-	// r.mirror, is updated and then frozen. The replica finds no new commits there, but must not conclude that
-	// it has no lag.
+	// The hardest case is that the main archive destination hangs while the second one, r.mirror, is frozen. In
+	// that case, usually bring r.mirror up to date just before freezing it. The replica then finds no new
+	// commits there, but must not conclude that it has no lag.
 	if main == silent && mirror == stale && rng.IntN(4) != 0 {
 		err = errors.Join(err, r.mirror.set(live))
 	}
