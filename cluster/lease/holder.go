@@ -69,8 +69,8 @@ func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 // Promised is like [Holder.Granted], but takes the time at which a node's grant of the lease expires. The
 // caller must already have subtracted the safety margin. It never shortens an earlier grant.
 //
-// Use it for the third voter that a two-host cluster emulates in its archive. That voter has its own lease
-// duration.
+// Use it for the archive voter, the third voter that a two-host cluster emulates in object storage. That voter
+// has its own lease duration.
 func (h *Holder) Promised(node string, until time.Duration) {
 	if old, ok := h.expiries[node]; !ok || until > old {
 		h.expiries[node] = until
@@ -105,7 +105,7 @@ func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.sel
 // [Forever] for a sole voter, and zero if there is no lease.
 //
 // With several voters, the time left never exceeds this node's maximum lease duration, [Voter.Record]. A former
-// primary can therefore outwait its own lease. A voter that is emulated in the archive may grant more time, but
+// primary can therefore outwait its own lease. The archive voter of a two-host cluster may grant more time, but
 // every quorum also includes a host.
 func (h *Holder) Until() time.Duration {
 	if h.resigned || !slices.Contains(h.voters, h.self) {
