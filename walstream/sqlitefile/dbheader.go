@@ -101,8 +101,8 @@ func SetMark(page1 []byte, mark byte) {
 	}
 }
 
-// WriteMark makes a database file read-only or writable, by setting the write version in page 1. No SQLite
-// connection may be using the file.
+// WriteMark makes a database file read-only or writable, by setting the write version in page 1. It does not
+// notify open SQLite connections, so the file must be unused or its clients must be locked out.
 //
 // SQLite's cksumvfs extension stores a checksum in each page. If w is also an io.ReaderAt, WriteMark updates
 // that checksum. Otherwise it writes just the one byte, and any such checksum becomes stale.
