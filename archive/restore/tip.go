@@ -112,8 +112,10 @@ func lastRawSteps(objects []Object) []Object {
 	return slices.Clone(objects[max(0, len(objects)-maxRawSteps):])
 }
 
-// readHead returns a [Head] with the position and commit time at the end of the given segment or snapshot. A
-// Litestream backup records no database checksums. For such a backup, the Head holds fingerprints of the
+// readHead returns a [Head] for the state at the end of the given segment or snapshot. The checksum and commit
+// time come from the object's metadata, and are zero if the metadata was lost.
+//
+// A Litestream backup records no database checksums. For such a backup, the Head holds fingerprints of the
 // backup's files instead.
 func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) {
 	h := Head{Manifest: t.folder.Manifest, Position: walstream.Position{Epoch: last.Folder.Manifest.Epoch, TXID: last.Max}}

@@ -69,15 +69,14 @@ func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, wh
 	return t.Plan(ctx, at)
 }
 
-// Trail.Plan lists what to download to bring a replica from the given position to the archive's newest known
-// state. The plan is nil if the replica is already there. Pass the zero position if there is no replica. The
-// archive must not be older than the replica.
+// The Plan method lists what to download to bring a replica from the given position to the archive's newest
+// known state. The plan is nil if the replica is already there. Pass the zero position if there is no replica.
+// The archive must not be older than the replica.
 //
-// The plan normally covers only the missing transactions. It covers the entire database if that is smaller, or
-// if an incremental update is impossible. In the latter case, the result named why gives the reason; it is not
-// a failure.
+// The plan normally covers only the missing transactions. It may cover the entire database if that is smaller.
 //
-// Failures are returned in err, as for [Source.Plan].
+// If an incremental update is impossible, the plan covers the entire database, and the result named why gives
+// the reason. That reason is not a failure. Failures are returned in err, as for [Source.Plan].
 func (t *Trail) Plan(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	if tip := t.tip; tip != nil && !at.IsZero() {
 		if tip.head.Is(at) {

@@ -41,8 +41,9 @@ type tail struct {
 	names map[string]bool
 }
 
-// tails.names returns the entry names of the open directory f, from a cache if possible. It omits names for
-// which files.Wanted(name, from) is false.
+// The names method returns the entry names of the open directory f, from a cache if possible. It omits metadata
+// files. The parameter named from is the name at which the listing starts, and entries that such a listing does
+// not need are omitted too; see [files.Wanted].
 func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 	if from != "" {
 		if names, ok, err := t.watched(f, dir, from); ok {
