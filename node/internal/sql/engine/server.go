@@ -162,11 +162,11 @@ func (r *request) admit(p *hrana.Pipeline) error {
 	return nil
 }
 
-// undo prepares a client's session for a retry of the request. It releases the SQLite connection and restores
-// the session's earlier state.
+// undo prepares for a retry of the request. It releases the SQLite connection and restores the client's stream,
+// which is its state across requests, to the given earlier value.
 //
-// If that state included a connection, its transaction and temporary objects are now lost, so undo discards the
-// session instead. The retry rebuilds it from the baton, the token that the client sends with each request.
+// If that value included a connection, its transaction and temporary objects are now lost, so undo discards the
+// stream instead. The retry rebuilds it from the baton, the token that the client sends with each request.
 func (r *request) undo(before stream) {
 	r.disconnect()
 	if before.conn == nil {

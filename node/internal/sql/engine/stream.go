@@ -114,10 +114,11 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 	return st, nil
 }
 
-// take removes the client session with the given ID from the server's map and returns it. It returns nil if the
-// session is missing, or if its database or write permission differs from the task's.
+// take removes the stream with the given ID from the server's map and returns it. A stream is a client's state
+// across requests. The result is nil if the stream is missing, or if its database or write permission differs
+// from the task's.
 //
-// If the session is busy streaming rows, the returned channel signals when to retry.
+// If an earlier request on the stream is still sending rows, the returned channel signals when to retry.
 func (s *Server) take(id string, t worker.Task) (_ *stream, inUse <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -135,19 +136,19 @@ func (s *Server) removeLocked(st *stream) {
 	st.expiry.Stop()
 }
 
-// checkIn releases a client's session after a request. It returns a baton, the token with which the client
-// resumes the session, or nil if the session is closed.
+// checkIn releases a stream, which is a client's state across requests, after a request. It returns a baton,
+// the token with which the client resumes the stream. It returns nil if the stream is closed.
 //
-// The server stores the session only if it has an SQLite connection, an aborted transaction or saved SQL text.
-// Any other session can be rebuilt from the baton.
+// The server stores the stream only if it has an SQLite connection, an aborted transaction or saved SQL text.
+// Any other stream can be rebuilt from the baton.
 func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	s.settle(st)
 	if st.closed {
 		return nil
 	}
 	retain := st.conn != nil || st.lost != nil || len(st.texts) > 0
-	// Route the client's next request back to this node if its session is stored here. Do the same if the
-	// client has changed rows, because another node might not have those changes yet.
+	// Route the client's next request back to this node if the client's state (st) is stored here. Do the same
+	// if the client has changed rows, because another node might not have those changes yet.
 	node := ""
 	if retain || st.rowID != 0 || st.total != 0 {
 		node = t.Node
@@ -161,9 +162,11 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	return &text
 }
 
-// putBack releases a client's session after a request that was rejected, undone or streamed. Unlike
-// [Server.checkIn], it issues no new baton, the token that resumes the session. The client keeps using its old
-// baton.
+// putBack releases a stream, which is a client's state across requests. It is for a request that was rejected
+// or undone, or that sent its rows incrementally.
+//
+// Unlike [Server.checkIn], it issues no new baton, the token that resumes the stream. The client keeps using
+// the baton that it has.
 func (s *Server) putBack(st *stream, t worker.Task) {
 	s.settle(st)
 	if st.id != "" {
@@ -186,10 +189,10 @@ func (s *Server) settle(st *stream) {
 	}
 }
 
-// retain stores a client's session until its next request or an idle timeout.
+// retain stores a stream, which is a client's state across requests, until the next request or an idle timeout.
 //
-// If idle sessions hold too many SQLite connections, one session loses its connection and any open transaction.
-// If the stored sessions exceed their count or size limit, the longest-idle ones without a connection are
+// If idle streams hold too many SQLite connections, one stream loses its connection and any open transaction.
+// If the stored streams exceed their count or size limit, the longest-idle ones without a connection are
 // discarded.
 func (s *Server) retain(st *stream, t worker.Task) {
 	live := streamTTL
@@ -226,10 +229,10 @@ func (s *Server) storeLocked(st *stream, live time.Duration) {
 	st.expiry = time.AfterFunc(live, func() { s.expire(id, since, live) })
 }
 
-// excessConnLocked picks an idle session that must give up its SQLite connection, or returns nil if the maxOpen
-// limit is not exceeded. It prefers read-only connections, longest idle first.
+// excessConnLocked picks the stream of an idle client that must give up its SQLite connection. It returns nil
+// if the maxOpen limit is not exceeded. It prefers read-only connections, longest idle first.
 //
-// A session that holds the write lock is never picked. Such sessions need no limit, because each database has
+// A client that holds the write lock is never picked. Such clients need no limit, because each database has
 // only one write lock.
 func (s *Server) excessConnLocked(added *stream) *stream {
 	counts := func(st *stream) bool { return st.conn != nil && !st.conn.writing() }

@@ -26,9 +26,9 @@ var deferredBegin = regexp.MustCompile(`(?i)^BEGIN(\s+DEFERRED)?(\s+TRANSACTION)
 // split divides statements into batches, one per request. The open parameter is true if a transaction is
 // already open.
 //
-// Queries are batched apart from other statements, so that their results can be streamed. A transaction that
-// writes is never split. Otherwise, it would hold the write lock while the shell prints results between
-// requests.
+// Queries are batched apart from other statements, so that their results can be streamed. The exception is a
+// query inside a transaction that writes. Batching it apart would hold the write lock while the shell prints
+// results between requests.
 //
 // A complete deferred transaction without writes is marked read-only, so that a replica can run it.
 func split(statements []statement, open bool) (batches []batch) {
