@@ -449,8 +449,8 @@ func (d *Database) openReplica(ctx context.Context) error {
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
 		(!d.TXLog.Last(d.Name).IsZero() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
-		// A replica must be in WAL mode, so convert the file. That cannot affect an unrelated database: either
-		// the file has no rows, or this node already has a transaction log for it.
+		// A replica must be in WAL mode, so convert the file. To avoid changing an unrelated database, do that
+		// only if the file has no rows or this node already has a transaction log for the database.
 		err = d.Open(ctx, true)
 	}
 	switch {

@@ -69,8 +69,8 @@ func (d *Database) lostCommits(from, last walstream.Position) uint64 {
 	return count
 }
 
-// countLost counts the application's commits in the transaction log between two positions. It skips lsnode's
-// own commits (see [Database.RenewSchema]), which it recognizes by their empty WAL location.
+// countLost counts the application's commits in the transaction log between two positions. It skips the commits
+// that [Database.RenewSchema] makes, which it recognizes by their empty WAL location.
 //
 // The count is inexact if the log is unreadable, or if one log entry may stand for several commits.
 func (d *Database) countLost(from, last walstream.Position) (count uint64, exact bool) {

@@ -165,8 +165,8 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 //
 // Two kinds of file at the database's path need handling first:
 //   - A file that is not a database is renamed.
-//   - This node's own replica is made read-only. The caller must already have recorded it as possibly modified,
-//     so that its content is not trusted later.
+//   - This node's own database file is made read-only. The caller must already have recorded it as possibly
+//     modified, so that its content is not trusted later.
 func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if lockout.AtPath() {
 		header, err := lockout.Header()
