@@ -266,8 +266,8 @@ func (n *node) renew(epoch uint64) {
 }
 
 // fenceAndStepDown makes a primary step down after it has lost its lease. It may wait first, because a real
-// primary needs time to fence its database (make it read-only). The simulated primary creates no commits during
-// the wait, but can still acknowledge earlier ones.
+// primary needs time to fence its database, which makes it read-only. During the wait, the simulated primary
+// can still acknowledge earlier commits.
 func (n *node) fenceAndStepDown() {
 	d, term := n.w.fenceDelay(), n.leading
 	if d == 0 {

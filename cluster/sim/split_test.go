@@ -85,8 +85,8 @@ func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recover
 	}
 	s.recovered = s.recover("recovered", s.old, hosts[0], 0)
 	// Sometimes simulate hosts with an older lsnode version. They do not check whether "lsnode recover" has
-	// removed them, either before an election or before writing to the archive. In half of those runs, enable
-	// the archive check anyway, as if they were upgraded after the election.
+	// removed them, either before an election or before writing to the archive. In half of those runs, they do
+	// check before writing to the archive, as if they were upgraded after the election.
 	s.old.released = s.rand.IntN(3) == 0
 	s.old.epochOnly = s.old.released && s.rand.IntN(2) == 0
 	s.recovered.released = s.old.released && s.rand.IntN(2) == 0

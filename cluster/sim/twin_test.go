@@ -127,7 +127,7 @@ func (n *node) watchLeader() {
 // checkCloneVote is called when n votes or grants a lease. It reports a violation if n is a clone of another
 // node and should have been detected and stopped.
 //
-// Detection is expected if both of these hold:
+// Detection is expected only if both of these hold:
 //   - The original has not restarted since it was cloned.
 //   - A third node can reach the original and the clone.
 func (n *node) checkCloneVote(what string) {

@@ -31,6 +31,5 @@
 //
 // Every member must confirm each phase, unless an operator has chosen to skip that member. The token also
 // proves that the cluster owns its archive. In the last two phases, the primary must confirm that it has
-// updated that proof. [Apply] ends a phase when the last confirmation arrives, so no leader has to drive the
-// rotation.
+// updated that proof. [Apply] ends a phase automatically when the last confirmation arrives.
 package state

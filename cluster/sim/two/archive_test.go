@@ -97,8 +97,8 @@ func (h *host) askArchive(now time.Duration) {
 	}
 }
 
-// applyTermRule normally returns r, the third voter's state, unchanged. If a test sets rules.noTerm, it returns
-// a copy without the Raft term and vote. This deliberate bug lets requests from outdated terms succeed.
+// applyTermRule normally returns the archive voter's record r unchanged. If a test sets rules.noTerm, it
+// returns a copy without the Raft term and vote. This deliberate bug lets requests from outdated terms succeed.
 func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	if !h.w.rules.noTerm {
 		return r

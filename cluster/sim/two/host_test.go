@@ -62,8 +62,8 @@ type host struct {
 	data           []txn
 	synced         int
 
-	// The open flag is true if the databases have been made writable. A crash of lsnode does not clear it. It
-	// stays set until lsnode restarts, or until the guard, a separate process, makes the databases read-only.
+	// The open flag is true if the databases have been made writable. After a crash of lsnode, the flag stays
+	// set until lsnode restarts or the guard process makes the databases read-only.
 	open bool
 	// deadline is the time at which the databases become read-only unless the lease is renewed.
 	deadline time.Duration

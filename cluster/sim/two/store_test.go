@@ -87,11 +87,12 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	})
 }
 
-// updateRecord changes the third voter's state in the simulated object store, using compare-and-swap. It
-// retries after a conflict or timeout. It does nothing if this host already has an update in progress.
+// updateRecord changes the archive voter's record, which holds the state of the cluster's third voter. It uses
+// compare-and-swap on the simulated object store, and retries after a conflict or timeout. It does nothing if
+// this host already has an update in progress.
 //
-// The "decide" callback computes the new state from the current one. The "then" callback receives the outcome,
-// the previous state and the time at which the write was sent.
+// The "decide" callback computes the new record from the current one. The "then" callback receives the outcome,
+// the previous record and the time at which the write was sent.
 func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return
