@@ -52,8 +52,8 @@ type Task struct {
 	Before map[string]string `json:"before,omitempty"`
 	After  map[string]string `json:"after,omitempty"`
 	// Contents is one checksum over the databases that this run-once command uses, taken when the command
-	// starts. It shows whether they have changed since. With more than MaxTaskDatabases databases, it is stored
-	// instead of the per-database positions in [Task.Before].
+	// starts. It shows whether they have changed since. It is set only if there are more than MaxTaskDatabases
+	// databases, and then replaces the per-database positions in [Task.Before].
 	Contents string `json:"contents,omitempty"`
 }
 

@@ -97,8 +97,8 @@ func TestTasksAreBounded(t *testing.T) {
 }
 
 // A task is the record of a command that runs once per cluster, such as a migration. Older binaries would drop
-// tasks from a Raft snapshot, so a snapshot with tasks gets version 2, which those binaries reject. Other
-// snapshots keep version 1.
+// tasks from a Raft snapshot, so a snapshot with tasks gets a higher format version, which those binaries
+// reject. The same state without tasks is still written as version 1.
 func TestTasksInSnapshots(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}))
 	for _, want := range []string{`"version":1,`, `"version":2,`} {

@@ -74,8 +74,8 @@ func (c *Contacts) Chosen(was state.Primary, node string) bool {
 
 // The Before method returns a partial failover record f, which describes how the previous primary's term ended.
 //
-// The second result is the time at which that primary stopped accepting writes, or zero if unknown. This result
-// has a monotonic clock reading, which the times in f lack.
+// The second result is an estimate of when that primary stopped accepting writes, or zero if unknown. This
+// result has a monotonic clock reading, which the times in f lack.
 func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, stopped time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

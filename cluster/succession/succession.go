@@ -236,8 +236,8 @@ func (s *Succession) Fitness() Fitness {
 	}
 }
 
-// campaign immediately starts an election. The from parameter is the ID of the old primary. If another node is
-// already the Raft leader, campaign skips the election but still returns true.
+// campaign immediately starts an election. The from parameter is the ID of the old primary. If Raft already has
+// a leader other than the old primary, campaign skips the election but still returns true.
 func (s *Succession) campaign(ctx context.Context, from string) (began bool, err error) {
 	if leader := s.member.Leader(); leader != "" && leader != from {
 		return true, nil

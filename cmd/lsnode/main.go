@@ -1,6 +1,6 @@
 // Command lsnode replicates ordinary SQLite files between hosts.
 //
-// Run "lsnode --help" for usage. The commands are implemented in package node/cli.
+// Run "lsnode --help" for usage. The commands are defined in package node/cli.
 package main
 
 import (
