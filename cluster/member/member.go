@@ -235,8 +235,8 @@ func (m *Member) Token() secure.Token {
 	return m.keys.Tokens()[0]
 }
 
-// Tokens returns the tokens that this node accepts, starting with the one that it uses. There are two
-// during a rotation.
+// Tokens returns the tokens that this node accepts, starting with the one that it uses. There can be two during
+// a rotation.
 func (m *Member) Tokens() []secure.Token {
 	if m.keys == nil {
 		return nil

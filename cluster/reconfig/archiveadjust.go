@@ -170,7 +170,7 @@ func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) erro
 	return nil
 }
 
-// otherHostLostRecord asks the follower whether it has lost access to the tie-breaking voter's state, which is
+// otherHostLostRecord asks the follower whether it has lost access to the archive voter's record, which is
 // stored in the archive. Without that access, the follower cannot take over from a failed primary.
 //
 // It asks at most once per archiveRetryInterval, and only while all hosts are reachable. Without a response, it

@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// otherHostRequest asks the follower of a two-host cluster whether it can access the tie-breaking voter's
-// state, which is stored in the archive. The primary sends this request.
+// otherHostRequest asks the follower of a two-host cluster whether it can access the archive voter's record,
+// the object that holds the third voter's state. The primary sends this request.
 type otherHostRequest struct {
 	ID string `json:"id,omitempty"`
 	// If the Sign field is true, the receiving host proves its access to the archive by making a test write
@@ -17,19 +17,20 @@ type otherHostRequest struct {
 }
 
 type otherHostResponse struct {
-	// The Lost field is true if the follower cannot use the tie-breaking voter's state, which is stored in the
-	// archive. For example, the state was deleted, or the follower is configured with a different archive.
+	// The Lost field is true if the follower cannot use the archive voter's record, the object that holds the
+	// third voter's state. For example, the record was deleted, or the follower is configured with a different
+	// archive.
 	Lost bool `json:"lost,omitempty"`
 	// Mark identifies a test write that the follower made to the archive. The primary looks for that write in
 	// its own archive, to verify that the two nodes use the same store.
 	Mark string `json:"mark,omitempty"`
 }
 
-// handleOtherHost tells the primary whether this host can access the tie-breaking voter's state, which is
-// stored in the archive.
+// handleOtherHost tells the primary whether this host can access the archive voter's record, the object that
+// holds the third voter's state.
 //
-// If r.Sign is set, this host makes a test write there. The primary reads that write back to verify that both
-// hosts use the same archive.
+// If r.Sign is set, this host makes a test write to the record. The primary reads that write back to verify
+// that both hosts use the same archive.
 func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHostRequest) (otherHostResponse, error) {
 	if !r.Sign {
 		return otherHostResponse{Lost: a.lost(r.ID)}, nil

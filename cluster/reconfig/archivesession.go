@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// While its only follower is unreachable, a primary renews its lease by writing to the archive. releaseDelay is
-// the minimum wait after such an outage before the primary erases that lease entry. It is also the delay before
-// retrying a failed erase.
+// While its only follower is unreachable, a primary renews its lease by writing to the archive. If it remains
+// primary after such an outage, it waits at least releaseDelay before it erases that lease entry. It waits as
+// long again before retrying a failed erase.
 const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig holds the dependencies of an [ArchiveSession], and the epoch and Raft term of the
@@ -29,8 +29,9 @@ type ArchiveSessionConfig struct {
 	Copies Copies
 }
 
-// An ArchiveSession lets the primary of a two-host cluster keep working without its follower. It manages a
-// tie-breaking third voter, whose state is stored in the archive. A session lasts for one term as primary.
+// An ArchiveSession lets the primary of a two-host cluster keep working without its follower. It manages the
+// archive voter, a tie-breaking third voter whose state is stored in the archive. A session lasts for one term
+// as primary.
 //
 // It is safe for concurrent use, except that calls to Adjust must not overlap.
 type ArchiveSession struct {
@@ -85,14 +86,15 @@ func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 // is unreachable, that loop renews the primary's lease by writing to the archive.
 type claimState struct {
 	t *ArchiveSession
-	// v is the client for the cluster's tie-breaking voter, whose state is stored in the archive. It is nil if
-	// the cluster has no such voter, or if this node cannot access that state.
+	// v is the client for the archive voter, which casts the third vote in a two-host cluster. It is nil if the
+	// cluster has no such voter, or if this node cannot access the voter's record in the archive.
 	v *archivevoter.Voter
 	// In a two-host cluster, a lease stored in the archive stops the follower from taking over, and so counts
 	// as a third voter's grant. The claims field is true while this primary renews its lease that way.
 	claims bool
 	// lastNeeded is the last time that this primary had to renew its lease through the archive instead of the
-	// follower, or zero. The lease stays in the archive for at least releaseDelay after that time.
+	// follower, or zero. The step method waits at least releaseDelay from then before it erases the lease from
+	// the archive.
 	//
 	// A failure to erase the lease resets lastNeeded, to delay the retry.
 	lastNeeded time.Duration
@@ -226,8 +228,8 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	return nil
 }
 
-// heldNow returns the recent commits that regular archiving has not uploaded yet. A two-host cluster stores
-// these commits with the state of its tie-breaking voter.
+// heldNow returns the recent commits that are not archived yet. A two-host cluster stores these commits in the
+// archive voter's record, so that they survive a failover.
 //
 // Until this node is primary, heldNow returns nil, which leaves the stored commits unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {

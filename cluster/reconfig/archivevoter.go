@@ -31,13 +31,13 @@ type Archive interface {
 	// node must be primary, and every database with commits must already be archived. The voter's state then
 	// needs to hold only the commits made since.
 	Ready() error
-	// The Held method returns the recent commits that regular archiving has not uploaded yet. The caller stores
-	// them with the tie-breaking voter's state, replacing the set passed as "old".
+	// The Held method returns the recent commits that are not archived yet. The caller stores them in the
+	// archive voter's record, replacing the set passed as "old".
 	//
 	// For each database, the result must not end at an earlier position than that set. Held must not block.
 	Held(old archivevoter.Held) archivevoter.Held
-	// Drop deletes a former tie-breaking voter's state from the archive. The id parameter identifies that
-	// voter.
+	// Drop deletes the stored state of a former archive voter, the third voter of a two-host cluster. The id
+	// parameter identifies that voter.
 	Drop(ctx context.Context, id string) error
 }
 
@@ -66,15 +66,15 @@ type ArchiveVoter struct {
 	muted atomic.Bool
 
 	mu sync.Mutex
-	// The voter field is the client for the cluster's tie-breaking voter, whose state is stored in the archive.
-	// It is nil if this node knows of no such voter, or if the state is lost or in another archive. Guarded by
-	// mu.
+	// The voter field is the client for the archive voter, which casts the third vote in a two-host cluster. It
+	// is nil if this node knows of no such voter, or if the voter's record is lost or in another archive.
+	// Guarded by mu.
 	voter *archivevoter.Voter
 	// A two-host cluster stores the state of a tie-breaking voter in the archive. The local file voter.json
 	// holds that voter's ID, encryption key and location. This field caches the file. Guarded by mu.
 	saved archivevoter.Saved
-	// The moved flag is set if this node's configured archive differs from the archive that holds the
-	// tie-breaking voter's state. The node then cannot use that voter. Guarded by mu.
+	// The moved flag is set if this node's configured archive differs from the one that holds the archive
+	// voter's record. The node then cannot use that voter. Guarded by mu.
 	moved bool
 	// obstacle is the error that kept this primary from adding the archive as the cluster's third voter, or
 	// nil. Guarded by mu.
@@ -93,8 +93,8 @@ func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, er
 	return a, nil
 }
 
-// The adopt method creates the client for the cluster's tie-breaking voter, whose state is stored in the
-// archive. The argument holds the voter's ID, key and location. The client is nil if the state is unusable, for
+// The adopt method creates the client for the archive voter, which casts the third vote in a two-host cluster.
+// The argument holds the voter's ID, key and location. The client is nil if the voter's record is unusable, for
 // example because the archive has moved.
 func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	a.mu.Lock()
@@ -117,8 +117,8 @@ func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	})
 }
 
-// get returns the client for the tie-breaking voter with the given ID. That voter's state is stored in the
-// archive. The result is nil if this node cannot use the state.
+// get returns the client for the archive voter with the given ID. The result is nil if this node cannot use the
+// record that holds the voter's state.
 func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -128,8 +128,8 @@ func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	return a.voter
 }
 
-// The Speak method connects Raft to the tie-breaking voter of a two-host cluster. That voter has no process:
-// Raft's requests to it become reads and writes in the archive.
+// The Speak method connects Raft to the archive voter, the third voter of a two-host cluster. That voter has no
+// process: Raft's requests to it become reads and writes in the archive.
 //
 // While the cluster has such a voter, Speak also keeps the election timeout long enough for the object store to
 // respond.
@@ -146,8 +146,8 @@ func (a *ArchiveVoter) Speak() {
 	a.member.Raft.Speak(v)
 }
 
-// setObstacle records why this primary could not set up a tie-breaking voter, whose state would be stored in
-// the archive. It logs err if err differs from the previous error. Pass nil to clear the error.
+// setObstacle records why this primary could not add the archive as the cluster's third voter. It logs err if
+// err differs from the previous error. Pass nil to clear the error.
 func (a *ArchiveVoter) setObstacle(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -157,8 +157,8 @@ func (a *ArchiveVoter) setObstacle(err error) {
 	a.obstacle = err
 }
 
-// The voting method returns the client for the cluster's tie-breaking voter, whose state is stored in the
-// archive. It returns nil if Raft currently has no such voter, or if this node cannot access the state.
+// The voting method returns the client for the archive voter, which casts the third vote in a two-host cluster.
+// It returns nil if Raft currently has no such voter, or if this node cannot access the voter's record.
 func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	if id := a.member.ArchiveVoter(); id != "" {
 		return a.get(id)
@@ -166,8 +166,9 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	return nil
 }
 
-// The learn method gives this node access to the tie-breaking voter's state, which is stored encrypted in the
-// archive. It waits for the encryption key to arrive through Raft, and saves the key for use after a restart.
+// The learn method gives this node access to the archive voter's record, the encrypted object that holds the
+// third voter's state. It waits for the encryption key to arrive through Raft, and saves the key for use after
+// a restart.
 //
 // Both hosts must call it before the voter is added to Raft.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
@@ -203,9 +204,8 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 		id := a.member.ArchiveVoter()
 		a.Speak()
 		v := a.get(id)
-		// The tie-breaking voter's state is stored in the archive. Read it once per voter ID, to notice early
-		// if it was deleted or replaced (ErrLost). If the read fails for another reason, retry in the next
-		// iteration.
+		// Read the archive voter's record once per voter ID, to notice early if it was deleted or replaced
+		// (ErrLost). If the read fails for another reason, retry in the next iteration.
 		if v != nil && checked != id {
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
 				checked = id
@@ -222,15 +222,15 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	}
 }
 
-// The tie-breaking voter's state in the archive has a version number. Each node saves that number locally, to
-// detect a rollback of the state after a restart. To limit disk writes, the local number is updated only when
-// it is maxNumberLag versions behind.
+// Each write to the archive voter's record increments a sequence number. Each node saves that number locally,
+// to detect a rollback of the record after a restart. To limit disk writes, a saved number is not updated until
+// it is maxNumberLag behind.
 const maxNumberLag = 100
 
-// persist updates the local file voter.json, or deletes it once the cluster has removed its tie-breaking voter.
+// persist updates the local file voter.json, or deletes it once the cluster has removed the archive voter.
 //
-// That voter's state is stored in the archive. The file records a recent version number of the state, so that a
-// restarted node can detect a deletion or rollback.
+// That voter's state is a record in the archive. The file stores a recent sequence number of the record, so
+// that a restarted node can detect a deletion or rollback.
 func (a *ArchiveVoter) persist() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -251,8 +251,8 @@ func (a *ArchiveVoter) persist() error {
 	if errors.Is(status.Err, archivevoter.ErrLost) {
 		next.Lost = true
 	}
-	// If the tie-breaking voter's state in the archive was lost, log an error. Skip this while that voter is
-	// still being added to Raft, because the primary reports such failures.
+	// If the archive voter's record was lost, log an error. Skip this while that voter is still being added to
+	// Raft, because the primary reports such failures.
 	if next.Lost && a.member.ArchiveVoter() == next.ID {
 		a.logger.Error("the archive is no longer a voter because its record was deleted or replaced with an older version; "+
 			"a new record is created when both hosts are available",
@@ -271,8 +271,8 @@ func (a *ArchiveVoter) persist() error {
 	return nil
 }
 
-// The lost method reports whether this node cannot use the given tie-breaking voter, whose state is stored in
-// the archive. For example, the state was deleted, or this node is configured with a different archive.
+// The lost method reports whether this node cannot use the archive voter with the given ID. For example, the
+// record that holds the voter's state was deleted, or this node is configured with a different archive.
 func (a *ArchiveVoter) lost(id string) bool {
 	v := a.get(id)
 	return v == nil || errors.Is(v.Status().Err, archivevoter.ErrLost)
@@ -332,7 +332,7 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	return err == nil && !claimed
 }
 
-// A two-host cluster stores recent commits in the archive, with the state of its tie-breaking voter. The Held
+// A two-host cluster stores recent commits in the archive voter's record, an object in the archive. The Held
 // method returns a cached copy of those commits, or nil if the cache is not from the current Raft term.
 //
 // Call it only on the Raft leader, during promotion or while the leader relies on that voter.
@@ -359,9 +359,8 @@ type ArchiveStatus struct {
 	Err error
 }
 
-// Status reports on the tie-breaking voter of a two-host cluster. That voter's state is stored in the archive.
-// Pass true if this node is primary and might need that voter to keep its lease. The argument affects only
-// [ArchiveStatus.Needed].
+// Status reports on the archive voter, which casts the third vote in a two-host cluster. Pass true if this node
+// is primary and might need that voter to keep its lease. The argument affects only [ArchiveStatus.Needed].
 func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	id := a.member.ArchiveVoter()
 	vote := ArchiveStatus{Wanted: a.member.State().ArchiveVoter().Wanted, Votes: id != "", Needed: id != "" && needed}
