@@ -153,8 +153,8 @@ func (m *Mirror) At() walstream.Position { return m.at }
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	// The ID of a transaction's last event is a bookmark, a string that encodes the database position. Other
-	// event IDs have a suffix and do not parse as bookmarks, so they leave m.at unchanged.
+	// An event ID that is a plain bookmark marks the end of a transaction and encodes the database position.
+	// Other event IDs have a suffix and do not parse as bookmarks, so they leave m.at unchanged.
 	if at, err := walstream.ParseBookmark(c.ID); err == nil {
 		m.at = at
 	}

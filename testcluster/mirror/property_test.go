@@ -242,7 +242,7 @@ func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {
 		// Wait until the node's change log has the latest commit. To do so, open a change stream at that
-		// commit's bookmark. The node sends nothing on the stream until its change log has caught up.
+		// commit's bookmark. The node delays the stream's first event while its change log catches up.
 		err := node.Changes(w.ctx, c.database, bookmark, nil, func(api.Change) error { return errEnough })
 		if errors.Is(err, errEnough) {
 			err = c.read(w.ctx, node, func(kind string, e event) bool {

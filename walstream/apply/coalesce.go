@@ -23,8 +23,8 @@ const DefaultCoalesceMemory = 64 << 20
 //
 // The memory argument limits the buffer for page content, in bytes; 0 means [DefaultCoalesceMemory].
 //
-// If the pages exceed that limit, the result's Pages iterator reads txns a second time. Transactions may be
-// appended to txns in the meantime, but the existing ones must not change.
+// If the pages exceed that limit, the result's Pages iterator rereads txns, once for each bufferful of pages.
+// Transactions may be appended to txns in the meantime, but the existing ones must not change.
 func Coalesce(txns iter.Seq2[*walstream.Txn, error], memory int) (*walstream.Txn, error) {
 	if memory <= 0 {
 		memory = DefaultCoalesceMemory
