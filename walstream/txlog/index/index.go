@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// anchorEvery is the minimum distance in bytes between two index entries (anchors) of a database in one
-// segment. It limits how far a reader scans to reach a transaction.
+// anchorEvery is the minimum distance in bytes between two anchors of a database in a segment's sparse index.
+// An anchor records where a transaction starts. The distance limits how far a reader scans to reach a
+// transaction.
 const anchorEvery = 128 << 10
 
 // recentAnchors is how many of a database's latest transactions have their log location stored in State.recent.
