@@ -58,8 +58,9 @@ func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.He
 	return t.archive.Hold(ctx, enough)
 }
 
-// Archive lets a two-host cluster use its object store as a third voter. The hosts emulate that voter, and keep
-// its state in one object in the store. Implementations must be safe for concurrent use.
+// Archive lets a two-host cluster use its archive as a third voter, the archive voter. That voter has no
+// process: the hosts keep its state in one record in the object store. Implementations must be safe for
+// concurrent use.
 type Archive = reconfig.Archive
 
 // ArchiveVote is the status of the archive voter, as this node sees it. In a two-host cluster, the archive can

@@ -33,7 +33,7 @@
 //     never primary: if Raft elects it, it transfers leadership. It becomes a voter only when every other voter
 //     has all the acknowledged commits (package reconfig).
 //   - A candidate that has not followed the last primary since it started also waits for that primary's
-//     positions, normally for at most a few seconds. If too few voters with databases respond to form a quorum,
+//     positions, normally for at most a few seconds. If the responding voters need a witness to form a quorum,
 //     that primary may have the only copy of some commits. The wait then lasts until the primary returns or an
 //     operator removes it (lastprimary.go).
 //   - Nodes do not try to replace a primary that can still renew its lease. The exceptions are a switchover and

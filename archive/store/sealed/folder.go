@@ -17,8 +17,8 @@ type folder struct {
 	manifest *header // The manifest's age header; nil if the directory is not encrypted.
 }
 
-// manifestOf maps an object's path to the path of its epoch's manifest, DATABASE/EPOCH/epoch.json. It returns
-// "" for an object outside any epoch directory.
+// manifestOf maps an object's name, which is its key in the store, to the name of its epoch's manifest:
+// DATABASE/EPOCH/epoch.json. It returns "" for an object outside any epoch directory.
 func manifestOf(key string) string {
 	parts := strings.SplitN(key, "/", 3)
 	if len(parts) < 3 {

@@ -18,9 +18,9 @@ func (k keepsMeta) Replace(ctx context.Context, key, version string, content []b
 	return k.Store.Replace(ctx, key, version, content, meta)
 }
 
-// Some servers keep an object's old metadata if a replacement has none. Replacing an object changes its
-// encryption key, so the old metadata could no longer be decrypted. The object must still be readable on such a
-// server.
+// Some servers keep an object's old metadata if a replacement has none. Replacing an object normally changes
+// its encryption key, so the old metadata could no longer be decrypted. The object must still be readable on
+// such a server.
 func TestStoreKeepsOldMetadata(t *testing.T) {
 	recipient, file := newKey(t)
 	s := sealed.New(keepsMeta{store.NewMemory(nil)}, load(t, []string{recipient}, []string{file}))
