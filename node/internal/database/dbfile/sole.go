@@ -24,8 +24,8 @@ func (d *Database) LostWAL() bool { return d.needsLockout() && !d.File.Emptied()
 // RestoreLostWAL recovers from a lost WAL on the cluster's only voter, by restoring the missing commits from
 // the transaction log. The caller must have stopped reading the WAL.
 //
-// Nothing is restored if the main database file has changed too, because an operator may have put a backup in
-// place.
+// Nothing is restored if the main database file appears to have changed too, because an operator may have put a
+// backup in place.
 //
 // Existing connections are locked out. Afterward, the database becomes writable again if the callback confirms
 // that this node may still act as primary.
@@ -104,8 +104,8 @@ func (d *Database) repairSole(ctx context.Context) error {
 	return d.RepairFromLog(ctx)
 }
 
-// soleSink keeps a corrupt database from being logged and archived in a one-voter cluster. With no other
-// replica to fall back on, such a cluster accepts even file changes that bypassed SQLite. soleSink runs an
+// soleSink keeps a corrupt database from being logged and archived in a one-voter cluster. No other node can
+// take over as primary, so such a cluster accepts even file changes that bypassed SQLite. soleSink runs an
 // integrity check before it passes those changes on.
 type soleSink struct {
 	capture.Sink

@@ -92,7 +92,7 @@ func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Ma
 // The wait is safe, because the node's lock also blocks applications.
 func (v view) killTimeout() time.Duration { return v.table.Lease }
 
-// lastLease remembers the latest deadline that the node's lease has had in an epoch. The voters wait for that
+// lastLease remembers the highest deadline that the node's lease has had in an epoch. The voters wait for that
 // deadline even if the node gives up its lease early. So that deadline, not the current one, determines whether
 // writers were blocked in time.
 type lastLease struct {

@@ -180,8 +180,8 @@ func (p *page) get() slot {
 	}
 }
 
-// fenced returns the highest epoch in which the guard has intervened, or 0. The guard is a separate process
-// that makes the databases read-only if the node dies or its lease expires.
+// fenced returns the highest epoch in which the guard process has started to fence the databases, or 0. Fencing
+// marks the databases read-only after the node has died or its lease has expired.
 func (p *page) fenced() uint64 { return p.load(wordFenced) }
 
 func (p *page) setFenced(epoch uint64) {

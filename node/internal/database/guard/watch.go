@@ -54,9 +54,9 @@ type guard struct {
 	// process has closed that database's files.
 	closing map[string]chan struct{}
 	opening chan struct{} // semaphore that limits concurrent opens
-	// restorePriority returns this process's threads to normal priority. They get real-time priority while
-	// blocking the applications' writes, so that a busy machine does not delay them. The field is nil while the
-	// priority is not raised.
+	// restorePriority undoes the real-time priority that all threads get while this process blocks the
+	// applications' writes. The boost keeps a busy machine from delaying them. The field is nil while no boost
+	// is in effect.
 	restorePriority func()
 	// targetsKey detects changes in which databases need watching, so that most polls can skip updating them.
 	targetsKey targetsKey
@@ -265,8 +265,8 @@ func (g *guard) syncTargets(v view) {
 }
 
 // release lets applications write again by releasing the databases' write locks, typically because the node has
-// renewed its lease. It also ends the real-time priority that helped the guard process take those locks on
-// time.
+// renewed its lease. It also ends the temporary priority boost that the guard process's threads got for
+// blocking writers.
 func (g *guard) release() {
 	defer g.unboost()
 	for _, t := range g.targets {
