@@ -80,9 +80,9 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		defer t.p.writes.leave()
-		// A switchover waits for the writes that are registered as in flight. One may have started just before
-		// this write was registered above, and would not wait for it. So check again that this node still
-		// accepts writes.
+		// A switchover waits for the writes that are registered as in flight. A switchover that started just
+		// before this write was registered would not wait for it. So check again that this node still accepts
+		// writes.
 		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}

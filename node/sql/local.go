@@ -157,5 +157,6 @@ const captureWait = 250 * time.Millisecond
 func (s *Service) Forget(ctx context.Context, path string) error { return s.worker.Forget(ctx, path) }
 
 // Kill kills the SQL worker process immediately, which releases any SQLite locks that it holds. A primary calls
-// Kill at the end of its term, unless it is the only voter.
+// Kill at the end of its term, just before it fences its databases (makes them read-only). A cluster's only
+// voter does neither.
 func (s *Service) Kill() { s.worker.Kill() }

@@ -47,9 +47,9 @@ const (
 	// the commit is durable yet.
 	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
-	// headerConfirmed is set if a commit was already durable when the primary sent the response. Without this
-	// header, the primary waits for durability after sending the body, and reports any failure in an HTTP
-	// trailer.
+	// headerConfirmed is set if a commit was already as durable as the client requested when the primary sent
+	// the response. Without this header, the primary waits for durability after sending the body, and reports
+	// any failure in an HTTP trailer.
 	headerConfirmed = "Lsnode-Confirmed"
 	headerRows      = "Lsnode-Rows" // The body is a cursor's rows or a dump, streamed as it is produced.
 	headerCode      = "Lsnode-Code" // error code of a request that had no effect

@@ -223,8 +223,9 @@ func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, er
 // route picks a node and runs the request there. After an error other than [api.SQLError], the request may or
 // may not have taken effect.
 //
-// If the client's session names a node and that node is alive, the request goes there. Otherwise, a request
-// that looks like a write goes to the primary. A read runs locally if this replica is recent enough.
+// The client may send a baton, the token from its previous response. If the baton names a node that is alive,
+// the request goes there. Otherwise, a request that looks like a write goes to the primary. A read runs locally
+// if this replica is recent enough.
 //
 // If the chosen node refuses the request, route keeps trying the current primary.
 func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summary) (*outcome, error) {
