@@ -12,8 +12,8 @@ import (
 // this type reads.
 type voted = voterlog.Restorer
 
-// withoutVote returns a view of st that shows only archived commits. A two-host cluster may keep a separate log
-// of more recent commits in the same object store. The view hides that log.
+// withoutVote returns a view of st that shows only archived commits. A two-host cluster can use the same object
+// store as a third voter, which keeps a log of more recent commits. The view hides the voter's log.
 func withoutVote(st store.Store) store.Store {
 	if e, ok := st.(*voterlog.Overlay); ok {
 		return e.Store

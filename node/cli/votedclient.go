@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// The voted type is a stub in client-only builds. In full builds, it reads the recent commits that a two-host
-// cluster keeps in a separate log next to the archive. That requires Linux and cgo, so a client-only restore
-// misses commits that are not archived yet.
+// The voted type is a stub in client-only builds. In full builds, it reads recent commits from the archive
+// voter, an object store that acts as the third voter of a two-host cluster. That requires Linux and cgo, so a
+// client-only restore misses commits that are not archived yet.
 type voted struct {
 	Dir  string
 	Warn func(why error)

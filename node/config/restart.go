@@ -7,16 +7,17 @@ import (
 	"unicode"
 )
 
-// The changeable slice names the Config fields that may change without a restart of the node. A field qualifies
-// for one of three reasons:
+// The changeable slice names the Config fields that [NeedRestart] ignores, because changing them needs no
+// restart of the node. Each is listed for one of three reasons:
 //   - A configuration reload applies it.
 //   - It matters only at startup.
 //   - Users do not set it.
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
 	"Logger", "Version", "Reload", "Reread", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 
-// NeedRestart returns the flag names of the settings that differ between two configurations and cannot change
-// without a restart. Both configurations must have their defaults applied.
+// NeedRestart returns the flag names of the settings that differ between two configurations and that a reload
+// cannot apply. Most need a restart of the node, but "lsnode restart-app" can apply the [ApplicationSettings].
+// Both configurations must have their defaults applied.
 func NeedRestart(have, next Config) (names []string) {
 	a, b := reflect.ValueOf(have), reflect.ValueOf(next)
 	for i := range a.NumField() {

@@ -45,7 +45,7 @@ const (
 	// Quarantine means that local commits which the rest of the cluster lacks were saved in the quarantine
 	// directory. Event.Commits is their number, or an estimate if the exact number is unknown.
 	Quarantine Type = "quarantine"
-	// Repair means that a replica was found damaged, or that its page-by-page repair started, finished or
+	// Repair means that a local database was found damaged, or that a page-by-page repair started, finished or
 	// failed. Change says which.
 	Repair Type = "repair"
 	// Hook means that a configured hook command failed.
