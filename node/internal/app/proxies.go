@@ -105,8 +105,8 @@ func (p *Proxies) StopWrites(ctx context.Context) {
 }
 
 // restartDrainTimeout limits how long a restart of the application waits for HTTP requests in flight. New
-// requests queue in the node's proxy meanwhile, and time out after [proxy.Rules.Hold], by default 10 seconds.
-// The value must therefore stay well below that.
+// requests may queue in the node's proxy meanwhile. They time out after [proxy.Rules.Hold], by default 10
+// seconds, so the value must stay well below that.
 const restartDrainTimeout = 5 * time.Second
 
 // Drain stops passing requests to the local application until resume is called. It waits up to

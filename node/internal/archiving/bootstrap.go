@@ -106,10 +106,10 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	// The cluster is being restored from its own archive. Nodes from before the restore may still be running,
 	// so stop them from writing to the archive.
 	if ownership.Cluster != "" {
-		// Write a minimum epoch to the archive, far above the old cluster's epochs. Old nodes check that
-		// minimum and stop writing when they are below it.
+		// Write an epoch floor to the archive: a minimum epoch, far above the old cluster's epochs. Nodes of
+		// the old cluster see the floor and stop writing there.
 		//
-		// Also keep the minimum in memory, so that it can be written later to destinations that are unreachable
+		// Also keep the floor in memory, so that it can be written later to destinations that are unreachable
 		// now.
 		b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
 		if err := ownership.Renew(ctx, b.archives.EpochFloor.Load()); err != nil {

@@ -54,8 +54,8 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A two-host cluster may keep recent commits in a separate log next to the archive (package voterlog). A
-	// new database may exist only in that log, so take database names from there too.
+	// A two-host cluster can use the archive's object store as a third voter. This archive voter may hold
+	// commits of a new database that is not archived yet, so take database names from the voter too.
 	held, err := voterlog.Databases(ctx, r.sources)
 	if err != nil {
 		return err
@@ -163,8 +163,9 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 			"epoch", newest)
 		return nil
 	}
-	// The database was removed from the archive, but a few of its commits remain in a separate log (package
-	// voterlog). Those commits are not enough for a restore, so skip the database.
+	// The database is not in the archive, but the archive voter still has a few of its commits. That voter is a
+	// two-host cluster's tiebreaker, and stores only recent commits. They are not enough for a restore, so skip
+	// the database.
 	if errors.Is(err, restore.ErrNoDatabase) {
 		r.bootstrap.Shared.Logger.Warn("the archive voter holds the last commits of a database that is not in the archive",
 			"database", name)
@@ -173,8 +174,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	// The restore point may include commits that were never archived, from a two-host cluster's separate log
-	// (package voterlog). Its epoch can therefore be higher than any epoch in the archive.
+	// The restore point may include unarchived commits from the archive voter, an object store that acts as a
+	// two-host cluster's third voter. The point's epoch can therefore be higher than any epoch in the archive.
 	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {
