@@ -130,8 +130,8 @@ func (v *Archive) Drop(ctx context.Context, id string) error {
 }
 
 // listVoterObjects lists the objects of the archive voter with the given ID. That voter is the tiebreaker of a
-// two-host cluster, and exists only as objects in st. The result omits the main object, which holds the voter's
-// state.
+// two-host cluster, and exists only as objects in st. The result omits the voter's record, the object that
+// holds its state.
 func listVoterObjects(ctx context.Context, st store.Store, id string) (keys []string, err error) {
 	for o, err := range st.List(ctx, archivevoter.Folder(id), "", false) {
 		if err != nil {

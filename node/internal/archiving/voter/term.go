@@ -16,9 +16,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archivedPosition returns the position of a database's last archived commit. It checks only the first of the
-// archive's destinations. It returns zero if no archiver is running, or if this node's transaction log does not
-// contain that position.
+// archivedPosition returns the position of a database's last archived commit. It checks only the archive's
+// first destination, because that one acts as a voter. It returns zero if no archiver is running, or if this
+// node's transaction log does not contain that position.
 func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Position {
 	if r.Archiver == nil {
 		return walstream.Position{}
@@ -67,8 +67,8 @@ type termState struct {
 	mu      sync.Mutex
 	builder *voterlog.Builder // prepares commits for the current archive voter; nil until needed; guarded by mu
 	sweptAt time.Time         // when sweep last started deleting unreferenced objects; guarded by mu
-	// Keys of the stored objects that the last cleanup found unused. The next cleanup may delete only these,
-	// which gives a running restore time to finish reading them. Guarded by mu.
+	// The listed field holds the keys of the archive voter's objects that the last sweep found unused. The next
+	// sweep may delete only these, which gives a running restore time to finish reading them. Guarded by mu.
 	listed []string
 
 	raceChecked bool  // whether raceErr holds a conclusive result of checkConditionalWrites
@@ -151,12 +151,13 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 	return h.currentBuilder().Held(old)
 }
 
-// sweepInterval is the minimum time between two sweeps. A sweep deletes uploaded chunks of the transaction log
-// from the object store once they are no longer needed.
+// sweepInterval is the minimum time between two sweeps. A sweep deletes obsolete chunks of the transaction log
+// from the archive voter, an object store that counts toward a quorum.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes obsolete chunks of the transaction log from the object store, in the background. It keeps the
-// chunks listed in the held parameter. It runs at most once per sweepInterval for a given voter ID.
+// sweep deletes obsolete chunks of the transaction log from the archive voter's object store, in the
+// background. It keeps the chunks listed in the held parameter. It runs at most once per sweepInterval for a
+// given voter ID.
 //
 // A chunk is deleted only after two consecutive sweeps have found it unused. The delay lets a running restore
 // finish reading it.
@@ -195,8 +196,8 @@ func (h *termState) sweep(held archivevoter.Held) {
 	})
 }
 
-// awaitWritable blocks until the primary should write commits to the archive's object store, which substitutes
-// for a follower that is down or slow. It also waits until the store's rate limit allows a write.
+// awaitWritable blocks until the primary should write commits to the archive voter, an object store that
+// substitutes for a follower that is down or slow. It also waits until the store's rate limit allows a write.
 func (h *termState) awaitWritable(ctx context.Context) error {
 	urgent, cancel := context.WithTimeout(ctx, slowDiskTimeout)
 	defer cancel()

@@ -47,8 +47,8 @@ type Config struct {
 	Key []byte
 }
 
-// Size limits for uploading the transaction log in chunks. A two-host cluster uploads its log to an object
-// store when the follower is down or slow.
+// Size limits for uploading the transaction log in chunks to the archive voter. That is an object store that
+// counts toward a two-host cluster's quorum when the follower is down or slow.
 const (
 	// maxInline is the size in bytes above which a chunk of log records always gets its own object. Smaller
 	// chunks can be embedded in the archive voter's record, the object that holds its state. That saves an
@@ -57,8 +57,8 @@ const (
 	// alwaysInline is the size in bytes up to which a chunk of log records is never worth a separate upload.
 	alwaysInline = 1 << 10
 	// maxTotalInline limits the total bytes of transaction log chunks that are stored inline, across all
-	// databases. Inline chunks share one object in the store. Beyond this limit, a new chunk gets its own
-	// object, unless it fits in alwaysInline bytes.
+	// databases. Inline chunks are embedded in the archive voter's record, the object that holds its state.
+	// Beyond this limit, a new chunk gets its own object, unless it fits in alwaysInline bytes.
 	maxTotalInline = 256 << 10
 	// maxPart is the uncompressed size at which a chunk of log records is uploaded and the next chunk starts.
 	maxPart = 4 << 20
@@ -194,7 +194,8 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 }
 
 // inlineBytes returns the total size of the transaction log chunks that are stored inline, across all
-// databases. An inline chunk is embedded in a shared object instead of being uploaded as its own object.
+// databases. An inline chunk has no object of its own. It is embedded in the archive voter's record, the object
+// that holds the voter's state.
 func (m *Builder) inlineBytes() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -315,9 +316,9 @@ func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	})
 }
 
-// Covers reports whether the object store has each database's commits up to positions[db]. The stored commits
-// are listed in held[db]. The last one must be in the same epoch as positions[db], with an equal or higher
-// TXID.
+// Covers reports whether the archive voter has each database's commits up to positions[db]. The commits that
+// the voter stores are listed in held[db]. The last one must be in the same epoch as positions[db], with an
+// equal or higher TXID.
 func Covers(held archivevoter.Held, positions map[string]walstream.Position) bool {
 	for db, pos := range positions {
 		if end := held[db].End(); end.Epoch != pos.Epoch || end.TXID < pos.TXID {

@@ -19,8 +19,9 @@ import (
 
 // Overlay is a view of an archive's store with extra segment files added. It is safe for concurrent use.
 //
-// A two-host cluster can upload its latest commits before they are archived, in a format that the restore code
-// cannot read. Overlay converts them to temporary local files and presents those as ordinary archive segments.
+// A two-host cluster can use that store as a third voter. This archive voter keeps the latest commits in a
+// format that the restore code cannot read. Overlay converts them to temporary local files and presents those
+// as ordinary archive segments.
 type Overlay struct {
 	store.Store
 	segments []segment // sorted by key
@@ -40,8 +41,8 @@ type segment struct {
 // addTail converts source's commits after the given position into temporary files in the archive's segment
 // format. A zero position means that the archive lacks the database, so the first segment is a snapshot.
 //
-// The primary uploaded the commits in batches. Each batch becomes one segment, so that a restore can stop after
-// any batch.
+// The primary uploaded the commits in batches. The end of each batch also ends a segment, so that a restore can
+// stop there.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {

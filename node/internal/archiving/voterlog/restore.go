@@ -23,13 +23,14 @@ import (
 // Restorer reads them from there.
 type Restorer struct {
 	Dir string // directory for temporary files
-	// Warn is called if a restore has to ignore recent commits that the primary uploaded separately from the
-	// archive. That happens when they do not continue from the last archived commit.
+	// Warn is called if a restore has to ignore the unarchived commits in the archive voter, a two-host
+	// cluster's third voter. That happens when they do not continue from the last archived commit.
 	Warn func(error)
 }
 
 // Places returns a copy of the given archive destinations, each wrapped with [Restorer.Open]. A restore from
-// the wrapped destinations also includes commits that the primary has uploaded but not yet archived.
+// the wrapped destinations also includes the unarchived commits that a two-host cluster stored in its archive
+// voter.
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -44,21 +45,23 @@ func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds reports whether st contains recent commits of db outside the regular archive. The primary of a two-host
-// cluster uploads such commits when its follower is unavailable. The archive may by now have the same commits.
+// Holds reports whether the archive voter in st has recent commits of db. A two-host cluster can use the store
+// as this third voter, and writes commits to it when the follower is unavailable. The archive may by now have
+// the same commits.
 func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
 	held, _, err := newestTail(ctx, st, db)
 	return held != nil, err
 }
 
-// Open returns a view of st in which db's unarchived commits appear as ordinary archive segments. A two-host
-// cluster uploads such commits to a separate area of st when its follower is unavailable.
+// Open returns a view of st in which db's unarchived commits appear as ordinary archive segments. The commits
+// come from the archive voter, a separate area of st. A two-host cluster writes there to reach a quorum when
+// its follower is unavailable.
 //
 // If it finds no usable commits, Open returns st unchanged.
 func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
-	// The store has two areas: a temporary one for recent commits, and the archive itself. Read the temporary
-	// area first. In the other order, a commit could move to the archive between the two reads, and neither
-	// read would see it.
+	// The store has two areas: the archive, and the archive voter, which holds recent commits for a while. Read
+	// the voter first. In the other order, a commit could move from the voter to the archive between the two
+	// reads, and neither read would see it.
 	held, id, err := newestTail(ctx, st, db)
 	if err != nil || held == nil {
 		return st, err
@@ -96,9 +99,9 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 // archived commit.
 var errDiscontinuous = errors.New("the commits do not continue from the end of the archive")
 
-// Databases returns the sorted names of the databases that have recent commits stored outside the regular
-// archive. The list can include databases that the archive lacks entirely. It searches all given archive
-// destinations, except those that cannot be opened.
+// Databases returns the sorted names of the databases that have recent commits in the archive voter, a two-host
+// cluster's third voter. The list can include databases that the archive lacks entirely. It searches all given
+// archive destinations, except those that cannot be opened.
 func Databases(ctx context.Context, places []restore.Place) (names []string, err error) {
 	for _, p := range places {
 		st, err := p.Open(ctx)

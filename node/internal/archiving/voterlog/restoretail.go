@@ -14,8 +14,8 @@ import (
 // restoreTail holds a database's most recent commits, so that they can be restored after all hosts are lost.
 // Its JSON encoding is stored in [archivevoter.Tail.Open].
 //
-// The commits are encrypted with a dedicated key, which is stored in the archive. The cluster's own key must
-// stay out of the archive, because that key also decrypts the Raft state.
+// The commits are encrypted with a dedicated restore key, which is stored in the archive. The archive voter's
+// main key, which only the hosts have, must stay out of the archive because it also decrypts the Raft state.
 type restoreTail struct {
 	// Epoch and TXID identify the last stored commit. They are not encrypted. The commit's checksum is left
 	// out, because an unencrypted checksum would leak information about the database's content.
