@@ -87,7 +87,7 @@ type Backend interface {
 	Snapshot(ctx context.Context, db string) (Snapshotted, error)
 
 	// Switchover transfers the primary role to the named node, or to the best candidate if the name is empty.
-	// It returns once the new primary accepts writes. It may be called on any node. Errors: ErrNoPrimary,
+	// It returns once the new primary is promoted. It may be called on any node. Errors: ErrNoPrimary,
 	// ErrUnknownNode, ErrRefused, ctx.Err(). A switchover that times out may still complete.
 	Switchover(ctx context.Context, to string) error
 
