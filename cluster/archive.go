@@ -17,9 +17,8 @@ func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 	return c.Propose(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
-// Cluster.Held returns the commits in the archive voter's record. That record is an object in the archive's
-// store, and acts as the third voter of a two-host cluster. A primary saves recent commits there if its
-// follower is unavailable, independently of regular archiving.
+// The Held method returns the recent commits that a primary has saved in object storage while its follower was
+// unavailable. They are part of the archive voter's record, and separate from regular archiving.
 //
 // Call this method only on the Raft leader. It reads a cache that is outdated on other nodes.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
@@ -32,10 +31,10 @@ func (c *Cluster) ArchiveVote() ArchiveVote {
 }
 
 // In a two-host cluster, the archive can act as a third voter and store commits while the follower is
-// unresponsive. AwaitArchive blocks until this primary needs to use the archive in that way. It fails if this
-// node is not primary, or if the archive cannot vote.
+// unresponsive. AwaitArchive blocks until this primary needs that fallback. Canceling the urgent context forces
+// the fallback for a follower that is merely slow.
 //
-// To use the archive although the follower is merely slow, cancel the context named urgent.
+// AwaitArchive fails if this node is not primary, or if the archive cannot vote.
 func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -44,12 +43,12 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	return t.archive.AwaitNeeded(ctx, urgent)
 }
 
-// HoldInArchive stores this primary's recent commits with the archive voter, the third voter of a two-host
-// cluster. The commits then survive a failover even if the follower lacks them. A successful write also renews
-// the primary's lease. The result is all commits that the voter now holds.
+// HoldInArchive saves this primary's recent commits in the archive, so that they survive a failover even if the
+// follower lacks them. The same write stores a renewal of the primary's lease. The result is all commits in the
+// archive voter's record.
 //
-// To avoid a needless write, HoldInArchive may first call enough() with the commits that the voter already
-// holds. If the callback returns true, the write is skipped.
+// HoldInArchive may first pass the commits already saved to the callback. If the callback returns true, nothing
+// is written.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {

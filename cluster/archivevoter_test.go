@@ -90,9 +90,8 @@ func (s *partitionedStore) Replace(ctx context.Context, key, version string, con
 	return version, err
 }
 
-// While its follower is down, the primary of a two-host cluster saves commits in the archive voter's record, an
-// object in the archive. The hold method triggers such a write, and reports whether the record then has the
-// commit at pos.
+// The hold method makes this primary save its recent commits in the archive, as it does when its only follower
+// is down. It reports whether the saved commits include the one at pos.
 func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool {
 	urgent, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -103,8 +102,8 @@ func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool 
 	return err == nil && held[db].End().Compare(pos) >= 0
 }
 
-// fetchHeld replaces this node's log of db with the copy that an earlier primary saved in the archive voter's
-// record, an object in the archive. A node calls it while becoming primary.
+// fetchHeld replaces this node's log of db with the copy that an earlier primary saved in the archive. A node
+// calls it while becoming primary.
 func (m *memData) fetchHeld(db string) error {
 	var log []state.Position
 	if err := json.Unmarshal(m.c.Held()[db].Parts[0].Data, &log); err != nil {

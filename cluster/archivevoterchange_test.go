@@ -126,8 +126,8 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	copy := store.NewMemory(nil)
 	copyAll(t, st, copy)
 	other.kill()
-	// Make the copied archive outdated: w.primary waits for new commits, and with the follower down, the
-	// primary saves them in the original archive only.
+	// Wait for new commits, which the call to w.primary() does as a side effect. The follower is down, so the
+	// primary saves those commits in the original archive. The copy of the archive is then outdated.
 	w.checkAcked(w.primary())
 	p.kill()
 	other.moveTo(copy, "second")
@@ -274,8 +274,8 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 		}
 	}
 	w.eventually("three hosts vote, and no archive", voters(3))
-	// Once the third host is removed, the other two add the archive as a tiebreaker. The test needs a host to
-	// lag before that happens, so slow down the archive.
+	// Once the third host is removed, the other two add the archive as a tiebreaker. Slow down the archive to
+	// delay that step. The test then has time to make the follower appear to lag.
 	st.Inject(store.Fault{Delay: 300 * time.Millisecond})
 	third.kill()
 	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })

@@ -32,26 +32,25 @@ type candidate struct {
 
 	record state.Failover // the entry for the failover history; filled in step by step
 	// selfFenced is closed once this node's databases are read-only and their positions are known. The
-	// candidate waits for that before it queries the archive voter, because the query can erase this node's old
-	// lease from the archive.
+	// candidate requests the archive's vote only after that. The request can erase this node's old lease from
+	// the archive, which is unsafe while the node can still write.
 	selfFenced chan struct{}
 	chosen     bool      // the previous primary chose this node in a switchover
 	stopped    time.Time // when writes stopped on the previous primary; zero if unknown
 }
 
-// beginCandidacy commits a Raft entry that announces this node's attempt to become primary and assigns the
-// attempt a new epoch.
+// beginCandidacy commits a Raft entry that announces this node's attempt to become primary. The entry assigns
+// the attempt a new epoch, and attempts with a lower epoch can no longer succeed.
 //
-// After a successful call, this node knows of every earlier primary, and attempts with a lower epoch can no
-// longer succeed.
+// Raft applies entries in order, so after a successful call this node's state includes every earlier primary.
 func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, error) {
 	// A host that was suspended may still believe that it is the leader.
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
 		return nil, fmt.Errorf("campaign for primary: %w", err)
 	}
-	// Remember the Raft term, because the new primary's lease must end when the term changes. Read the term
-	// before calling Apply: afterwards, another leader may already have started a new term. Reading an outdated
-	// term is safe, because it only invalidates the lease.
+	// The new primary's lease must end when the Raft term changes, so remember the term. Read it before calling
+	// Apply. A later read could return another leader's term, and the lease would miss that change. An outdated
+	// value is safe: it only invalidates the lease.
 	term := c.Raft.Status().Term
 	elected, was := time.Now(), c.State().Primary
 	epoch, err := c.Apply(ctx, state.Command{Candidacy: &state.Candidacy{Node: c.Self(), Floor: c.floor()}})
@@ -119,9 +118,9 @@ type handOver struct {
 	epoch uint64
 }
 
-// failedHandOvers returns the nodes to which this node tried to transfer Raft leadership within the last
-// handOverBackoff, and that have not become primary since. Such a node may be unable to become primary, for
-// example because of a damaged file.
+// failedHandOvers returns the nodes that this node recently tried and failed to make primary by transferring
+// Raft leadership. Such a node may have a damaged file, for example. A node is listed until handOverBackoff has
+// passed or it becomes primary.
 func (c *Cluster) failedHandOvers() (nodes []string) {
 	terms := c.State().History
 	for id, h := range c.handOvers {
@@ -136,9 +135,9 @@ func (c *Cluster) failedHandOvers() (nodes []string) {
 // collectPositions asks the voters for their database positions. It waits for a quorum that includes this node.
 // The remaining hosts may have newer commits, so they then get a short grace period.
 //
-// Often only the previous primary is missing. That node could have responded while the other voters waited for
-// its lease to expire, so the grace period then counts from the first request. awaitLastPrimary decides whether
-// to wait longer.
+// If only the previous primary is missing, the grace period counts from the first request. That node has
+// already had time to respond, because the other voters first wait for its lease to expire. awaitLastPrimary
+// decides whether to extend the wait.
 func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -231,8 +230,9 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
 		if err == nil {
-			// Local writes have stopped, so unblock the query to the archive voter, which can erase this node's
-			// old lease. The channel is closed only once, because the caller stops retrying after a success.
+			// This node has stopped writing, so its old lease may now be erased from the archive. Unblock the
+			// archive.Ask call below, which can erase that lease. The channel is closed only once, because the
+			// caller stops retrying after a success.
 			close(d.selfFenced)
 		}
 		return answer, err
@@ -277,10 +277,12 @@ type positionResponse struct {
 	Recovery *state.Recovery `json:"recovery,omitempty"`
 }
 
-// answerPosition returns this voter's database positions to a candidate for primary. It first waits until the
-// leases that it granted to earlier primaries have expired or were given up. It then durably promises to reject
-// lower epochs, and only afterwards reads the positions. The alone argument skips the wait for leases. The
-// caller sets it when this node is the only voter.
+// answerPosition returns this voter's database positions to a candidate for primary. Earlier primaries must not
+// add commits afterwards, so it takes two steps first:
+//   - It waits until their leases have expired or were given up.
+//   - It durably promises to reject lower epochs.
+//
+// If this node is the only voter, pass alone=true to skip the wait.
 func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone bool) (promote.Answer, error) {
 	data := c.currentData()
 	if data == nil {

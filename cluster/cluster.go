@@ -148,8 +148,8 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 	c.registerHandlers()
 	c.Serve()
 	if c.Fresh() {
-		// This node does not belong to a cluster yet. Enable voting immediately, and skip the check below for
-		// another process that uses this node's ID.
+		// The Greet call below keeps a member from voting while another process uses its ID. This node is not a
+		// member of any cluster yet, so skip that check and lift the block on voting.
 		c.joining.TakePart()
 		return nil
 	}

@@ -13,9 +13,8 @@ import (
 // zero for a plain registration.
 //
 // A primary can instead pass its own epoch to declare that the database starts out empty. The cluster then
-// disregards any older commits that other nodes still have. The declaration is ignored if the cluster has
-// already recorded the database's position at the start of that epoch. If another primary has taken over, the
-// error wraps ErrStaleEpoch.
+// disregards any older commits that other nodes still have. The declaration never overwrites a start position
+// that is already recorded for the epoch. If another primary has taken over, the error wraps ErrStaleEpoch.
 func (c *Cluster) AddDatabase(ctx context.Context, name string, epoch uint64) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
 }

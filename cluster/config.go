@@ -59,8 +59,8 @@ type Config struct {
 	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins.
 	// Regardless of priority, a node with free disk space is preferred to one with a full disk. Default 0.
 	Priority int
-	// NoPromote advertises to the other nodes that this node declines to be primary. Elections consult
-	// [Data.NoPromote] rather than this field, so the caller must also make that method return true. Default
+	// NoPromote tells the other nodes that this node declines to be primary, so that a switchover does not pick
+	// it. Elections ignore this field. To decline in elections too, make [Data.NoPromote] return true. Default
 	// false.
 	NoPromote bool
 	// Witness makes a new node join as a witness, which votes but stores no databases. The [Data] passed to Run
@@ -69,12 +69,12 @@ type Config struct {
 	// The choice is permanent. Clearing the field does not convert a witness, and [Open] fails if it is set for
 	// an ordinary member.
 	Witness bool
-	// Lease, if set, is called with each new deadline until which this primary may write, as a CLOCK_BOOTTIME
-	// reading. Calls arrive in order. The function runs with locks held and delays any change of voters, so it
-	// must not block.
+	// The Lease callback, if set, receives each new deadline for this primary's writes, in order. Deadlines are
+	// CLOCK_BOOTTIME readings. The callback must not block, because it runs under locks that a change of voters
+	// also needs.
 	//
-	// If this node is the only voter, the deadline is the largest Duration, even after the node steps down.
-	// That is safe because no other node can take over.
+	// If this node is the only voter, no other node can take over. The deadline is then the maximum Duration,
+	// and stays so after the node steps down.
 	Lease func(epoch uint64, deadline time.Duration)
 	// LeaseTiming is like Lease, but also receives the lease duration and margin from which the deadline was
 	// computed. Optional.

@@ -13,10 +13,10 @@ import (
 // time, and neither runs while the node is a candidate. The other methods may be called concurrently at any
 // time.
 type Data interface {
-	// Positions returns each database's last durable position, for the election of the given epoch's primary.
-	// The line argument is the cluster's timeline: the sequence of primaries and where each took over.
-	// Positions counts only commits on that timeline, and omits databases that have none. It need not delete
-	// the other commits; see [state.Line.Cut].
+	// The Positions method returns each database's last durable position, for the election of the given epoch's
+	// primary. The line argument is the cluster's timeline: the sequence of primaries and where each took over.
+	// Commits that a failover has discarded from that timeline do not count, although they may remain on disk;
+	// see [state.Line.Cut]. A database with no valid commits is omitted.
 	//
 	// From the start of the call, this node must not log, apply or acknowledge commits from earlier epochs.
 	// After a restart, [Cluster.Promised] returns the lowest epoch that is still allowed.
@@ -58,11 +58,13 @@ type Data interface {
 	// durable on it, and it keeps up with the shipped commits. The member may be this node.
 	CaughtUp(node string) bool
 
-	// Expect makes the primary wait for the given nodes, in addition to a quorum, before it acknowledges a
-	// commit. A change of voters needs nodes that have every acknowledged commit. Without Expect, a slightly
-	// slower node would never qualify under steady writes. Nodes that are far behind are not waited for.
+	// The Expect method makes the primary wait for the given nodes, in addition to a quorum, before it
+	// acknowledges a commit. Nodes that are far behind are not waited for.
 	//
-	// The returned function cancels the effect, and may be called more than once.
+	// To become a voter, a node must have every acknowledged commit. Under steady writes, a slightly slow node
+	// would never get there without this wait.
+	//
+	// The returned function ends the wait, and may be called more than once.
 	Expect(nodes []string) (release func())
 
 	// NoPromote reports whether this node currently declines to be primary.
@@ -82,8 +84,8 @@ type PrimaryTerm struct {
 	// Line is the cluster's timeline: the sequence of primaries, with the database positions at which each took
 	// over. It includes this primary.
 	Line state.Line
-	// Start holds each database's position at the moment this primary took over. If a database has no entry,
-	// the primary can call [Cluster.AddDatabase] to record that it starts out empty.
+	// The Start field maps each database to its position when this primary took over. For a database without an
+	// entry, the primary can call [Cluster.AddDatabase] to declare that database empty.
 	Start map[string]state.Position
 	Lease Lease
 	// Stopped is when writes stopped on the previous primary, with a monotonic clock reading. It is zero if
@@ -94,12 +96,13 @@ type PrimaryTerm struct {
 	// Voters returns the voters whose acknowledgments of commits count toward a quorum. The ok result is false
 	// once another node may be primary. From then on no acknowledgment counts.
 	Voters func() (ids []string, ok bool)
-	// Abandon makes this primary give up its lease without first making its databases read-only, for use when a
-	// disk fails or hangs. It returns false and does nothing if no other voter can take over. Abandon may be
-	// nil.
+	// The Abandon callback gives up this primary's lease without waiting for the databases to become read-only.
+	// Use it when a disk fails or hangs. It returns false and does nothing if no other voter can take over. It
+	// may be nil.
 	//
-	// [Data.RunPrimary] may then fail to make the databases read-only. In that case the guard process has to
-	// stop the writes, and the other nodes take over only after the lease's original deadline.
+	// [Data.RunPrimary] still tries to make the databases read-only afterwards. If that fails, the guard, a
+	// separate watchdog process, has to stop the writes. The other nodes then take over only after the lease's
+	// original deadline.
 	Abandon func(context.Context) bool
 	// Silent reports whether a node has been unresponsive for so long that callers should not wait for it.
 	Silent func(node string) bool
@@ -129,11 +132,11 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is the error from [Data.Advance] when another node, the source, refuses to send commits that a
-// candidate for primary lacks.
+// SourceError is returned by [Data.Advance] when a candidate for primary cannot get its missing commits from
+// the node that has them.
 //
-// During an election, the source may not have opened its databases yet, and then it cannot send commits. The
-// cluster therefore tries to make the source primary instead.
+// That node may not have opened its databases yet, and then it cannot send commits. The cluster therefore tries
+// to promote that node instead of the candidate.
 type SourceError struct {
 	Node string // ID of the node that has the commits that this node lacks
 	Err  error  // why the source node did not serve the commits

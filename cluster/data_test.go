@@ -458,8 +458,9 @@ func (m *memData) push(ctx context.Context, target string) error {
 	return nil
 }
 
-// Follow replicates nothing, because the fake primary pushes its commits by RPC. It checks that the newest
-// epoch in term.Line never decreases from call to call, even across restarts.
+// This fake Follow method replicates nothing, because the fake primary pushes its commits by RPC. It checks the
+// history of primaries in term.Line. The newest epoch in that history must never decrease from call to call,
+// even across restarts.
 func (m *memData) Follow(ctx context.Context, term cluster.FollowerTerm) error {
 	m.disk.mu.Lock()
 	newest := term.Line.Newest()

@@ -7,9 +7,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/joining"
 )
 
-// Elections are postponed while a removed node waits to be told of its removal. TestElectionDelayIsBounded
-// checks that this lasts at most joining.NoticeTime. If the node tries again much later, the time limit starts
-// over.
+// If a removed node campaigns for primary, its election is postponed so that it can learn of its removal.
+// TestElectionDelayIsBounded checks that the postponement lasts at most joining.NoticeTime. If the node
+// campaigns again an hour later, the time limit starts over.
 func TestElectionDelayIsBounded(t *testing.T) {
 	var d delays
 	start := time.Now()

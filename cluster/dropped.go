@@ -43,12 +43,12 @@ func (c *Cluster) CheckRecovery(ctx context.Context) {
 // rebuilt the cluster from another node with "lsnode recover".
 func (c *Cluster) MissedRecovery() bool { return c.joining.Missed() }
 
-// rejectDropped keeps this voter from helping to elect a node that "lsnode recover" has removed from the
-// cluster.
+// rejectDropped keeps this voter from helping to elect a candidate that "lsnode recover" has removed from the
+// cluster. It returns nil, nil for all other candidates.
 //
-// For such a candidate, it returns a response that can abort the election. Older versions of lsnode can only be
-// stalled, so once such a version has retried for too long, rejectDropped returns an error, which only
-// withholds this vote. For all other candidates, it returns nil, nil.
+// A removed candidate gets a response that can abort its election. A candidate that runs an older lsnode simply
+// retries. Once the retries have gone on for too long, rejectDropped returns an error instead, which only
+// withholds this vote.
 func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionResponse, error) {
 	last := c.State().LastRecovery()
 	switch {
@@ -57,23 +57,25 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionRespon
 	case r.Recovered != nil || !c.Dropped(from) || c.IsVoter(from):
 		return nil, nil
 	case c.delayed.within(from, time.Now()):
-		// The candidate was removed, but its version cannot understand a response that says so. Claim to have
-		// seen the next epoch, so that each of its attempts fails until the primary tells it to rejoin.
+		// The candidate was removed, but runs an older lsnode that cannot understand a removal notice. Report
+		// an epoch just above the candidate's, which makes it abort this attempt. The primary will later tell
+		// it to rejoin.
 		//
 		// Do not reveal the real epoch: the candidate would retry with a higher one and outrank the real
 		// primary.
 		return &positionResponse{Promised: r.Epoch + 1}, nil
 	}
-	// This candidate was removed by "lsnode recover", but it keeps trying, so its old cluster is probably still
-	// alive and needs a primary. The responses above would abort its election. Return an error instead, which
-	// only withholds this node's vote.
+	// "lsnode recover" removed this candidate, yet it keeps campaigning. Its original cluster is probably still
+	// running, and must be able to elect a primary. So stop aborting its elections. An error only withholds
+	// this node's vote.
 	return nil, fmt.Errorf("report positions in epoch %d: %w", r.Epoch, member.ErrDropped)
 }
 
-// checkRecovered returns an error if a voter's response suggests that "lsnode recover" has rebuilt the cluster
-// without this node. The response then does not count toward this node's election quorum.
+// checkRecovered inspects a voter's response to this candidate's request for database positions. It returns an
+// error if "lsnode recover" seems to have rebuilt the cluster without this node. The response then does not
+// count toward the quorum.
 //
-// An error that wraps [promise.ErrPromised] tells the caller to abort the whole election.
+// If the caller must abort the whole election, the error wraps [promise.ErrPromised].
 func (d *candidate) checkRecovered(ctx context.Context, node string, answer positionResponse) error {
 	c := d.c
 	var end bool
@@ -81,11 +83,12 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	case answer.Recovery != nil:
 		end = c.joining.Rejoin(context.WithoutCancel(ctx), *answer.Recovery, c.HostPort(node))
 	case state.FromRecovery(answer.Promised, d.epoch):
-		// "lsnode recover" rebuilds a cluster with much higher epochs, so this voter's epoch suggests a rebuild
-		// without this node. A voter of an older version gives no other sign.
+		// The voter reported an epoch far above this candidate's. That suggests that "lsnode recover" has
+		// rebuilt the cluster without this node. A voter that runs an older lsnode gives no other evidence.
 		//
-		// The command is meant for a cluster that is down, so believe the sign only if this node has seen an
-		// outage. Then abort elections for a while, so that the new primary can tell this node how to rejoin.
+		// Recovery is meant for a cluster that is down, so abort the election only if this node has lost
+		// contact with its primary. Keep aborting for a limited time, so that the rebuilt cluster can tell this
+		// node how to rejoin.
 		end = c.joining.Interrupted() && c.delayed.within(node, time.Now())
 	default:
 		return nil
@@ -96,12 +99,12 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	return fmt.Errorf("query node %s: %w", c.NameOf(node), errRecoveredVoter)
 }
 
-// delays tracks, per node, how long elections have been postponed, so that they are not postponed forever. The
-// zero value is ready to use, and it is safe for concurrent use.
+// delays limits, per node, how long elections are postponed. The zero value is ready to use, and it is safe for
+// concurrent use.
 //
-// A node that "lsnode recover" has removed may try to become primary. If that node or a voter runs an older
-// lsnode, the voter's response cannot explain the removal. The election is then postponed, to give the new
-// primary time to notify the removed node.
+// A node may campaign for primary, unaware that "lsnode recover" has rebuilt the cluster without it. Older
+// versions of lsnode cannot exchange that news during an election. The election is therefore postponed, to give
+// the rebuilt cluster's primary time to notify the node.
 type delays struct {
 	mu     sync.Mutex
 	byNode map[string]delay // guarded by mu
@@ -110,9 +113,9 @@ type delays struct {
 // delay holds the times of the first and the latest attempt in a series of election attempts.
 type delay struct{ first, last time.Time }
 
-// within reports whether an election may still be postponed because of the given node. Postponing is allowed
-// for [joining.NoticeTime], counted from the first call for that node. The count restarts after a gap of more
-// than NoticeTime between calls.
+// An election is postponed if the candidate seems to have been removed by "lsnode recover". The within method
+// limits that delay. It returns true for [joining.NoticeTime] after the first call for the given node. A call
+// after a gap of more than NoticeTime counts as a first call again.
 func (d *delays) within(node string, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -87,8 +87,8 @@ func startTogether(old []*node) (terms []int) {
 // old cluster. The test runs that recovery on one of three nodes, and then starts the other two together. Both
 // must join the recovered node.
 //
-// Finally, the test forces a failover and restarts the recovered node. Its own Raft snapshot is outdated and
-// lists the new primary as removed. The recovered node must follow the new primary anyway.
+// Finally, the test forces a failover and restarts the recovered node. That node's Raft snapshot predates the
+// joins, so it still lists the new primary as removed. The recovered node must follow the new primary anyway.
 func TestDroppedNodesReturnTogether(t *testing.T) {
 	t.Parallel()
 	w, recovered, old := splitByRecovery(t, nil)

@@ -5,9 +5,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Errors that callers can test with [errors.Is]. Each is documented where it is defined. ErrUpgrade,
-// ErrNoToken, ErrTokenRefused and ErrNotFresh match only local errors. The others also match errors received by
-// RPC.
+// Errors that callers can test with [errors.Is]. Packages member and state document them. They can also be
+// detected in an error from a remote node, except for ErrUpgrade, ErrNoToken, ErrTokenRefused and ErrNotFresh.
 var (
 	ErrNoPrimary    = member.ErrNoPrimary
 	ErrUnknownNode  = member.ErrUnknownNode

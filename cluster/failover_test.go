@@ -102,8 +102,9 @@ func TestLeaseLost(t *testing.T) {
 		})
 	}
 	w.eventually(old.name+" is not primary any more", func() bool { return old.c.Role() != cluster.RolePrimary })
-	// The old primary cannot get a lease, because both followers ignore incoming lease requests. The old
-	// primary still grants such requests, so either follower can reach a quorum and take over.
+	// A lease needs grants from two of the three nodes. Both followers ignore lease requests, so the old
+	// primary gets only its own grant. A follower gets its own grant and the old primary's, so it can take
+	// over.
 	next := w.primary()
 	if next == old {
 		t.Errorf("%s holds a lease without any promise but its own", old.name)
@@ -111,8 +112,9 @@ func TestLeaseLost(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestReelectedGoesOn makes a primary lose Raft leadership and win it back while it is still stepping down. The
-// node must become primary again, in a new epoch, instead of passing leadership on.
+// A primary that steps down normally passes Raft leadership to another node. In TestReelectedGoesOn, the
+// primary loses leadership and wins it back before it has finished stepping down. It must then keep leadership
+// and become primary again, in a new epoch.
 func TestReelectedGoesOn(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("it may take minutes until both were elected in turn: LSNODE_LONG=1")
@@ -176,14 +178,15 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// A new Raft leader must fetch any commits that it lacks before it becomes primary. TestSourceLeads checks that
-// if the fetch fails, the leader passes leadership to the node that has the commits. The test makes two of
-// three nodes fail in this way. They must choose the third node more often than each other.
+// A new Raft leader must fetch any missing commits before it becomes primary. TestSourceLeads checks that a
+// failed fetch passes leadership to the source, the node that has the commits. Two of three nodes fail in this
+// way. Most of their leadership transfers must go to the source.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
-	// Pick the node that the others must hand leadership to. Use the last one: a transfer without a target
-	// prefers the first nodes, so it could reach one of those by accident.
+	// The test expects leadership to be transferred specifically to the source node. Make the last node the
+	// source. A transfer without a target prefers the first nodes, so choosing one of them could let the test
+	// pass by accident.
 	source := w.nodes[len(w.nodes)-1]
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {

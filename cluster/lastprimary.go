@@ -53,15 +53,16 @@ func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 
 // awaitLastPrimary gives the previous primary more time to report its database positions, and returns the
 // responses with any new ones added. After a power failure, for example, that node may have the newest commits
-// but boot more slowly. There is no wait in an ordinary failover, where this process has itself renewed that
-// primary's lease. Nor is there a wait if that node is no longer a voter.
+// but boot more slowly.
 //
-// The previous primary needed a quorum to write, and any two quorums overlap. So if the responding nodes with
-// databases form a quorum, one of them was in contact with that primary when its writes stopped. Waiting is
-// then optional, and ends at most [member.StartTogether] after Open.
-//
-// If the quorum needs a witness, which stores no databases, any number of commits could be missing. The wait
-// then has no timeout.
+// The first matching case decides how long to wait:
+//   - This process has renewed that primary's lease, as in an ordinary failover: no wait.
+//   - That primary is no longer a voter: no wait.
+//   - The responding nodes with databases form a quorum: wait at most until [member.StartTogether] after this
+//     node started. Any two quorums overlap, so one of those nodes was in contact with the primary when its
+//     writes stopped.
+//   - The quorum needs a witness, which stores no databases: wait with no timeout, because any number of
+//     commits could be missing.
 func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positionResult,
 	answers []promote.Answer) ([]promote.Answer, error) {
 	last, c := d.previous.Node, d.c

@@ -53,8 +53,8 @@ func (c *Cluster) Leave(ctx context.Context) error {
 
 // addSuccessorVoter makes another member a voter, so that this node, the only voter, can leave.
 //
-// The cluster normally avoids having exactly two voters, because losing either one would stop writes. That rule
-// is suspended until the caller calls the returned function.
+// The primary normally demotes the second of exactly two voters, because losing either one would stop writes.
+// addSuccessorVoter suspends that demotion. Call the returned function to enable it again.
 func (c *Cluster) addSuccessorVoter(ctx context.Context) (done func(), err error) {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -101,9 +101,9 @@ func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.
 	}
 	term, err := c.currentTerm()
 	if err != nil {
-		// Only a primary can remove a member, and this node is not primary yet. Its election may be waiting for
-		// that very member to report newer commits. End any such wait, so that the election can finish and the
-		// caller can retry the removal.
+		// Only a primary can remove a member, and this node is not primary yet. Its promotion may be waiting
+		// for a response from the member to be removed. End that wait, so that this node can become primary and
+		// the caller can retry.
 		c.stopAwaiting(r.ID)
 		return member.Empty{}, err
 	}

@@ -16,8 +16,8 @@ const (
 	methodRemove     = "cluster.remove"     // removes a member; other nodes forward it to the leader
 	methodSwitchover = "cluster.switchover" // requests a switchover; other nodes forward it to the leader
 	methodTasks      = "cluster.tasks"      // succeeds if the node's version supports tasks (commands that run once per cluster)
-	// methodSent is an RPC that probes a node's lsnode version. It succeeds if that version can store how far
-	// change data capture has sent its changes.
+	// methodSent is an RPC that probes a node's lsnode version. It succeeds if that version supports the Raft
+	// entries that record the progress of change data capture.
 	methodSent    = "cluster.sent"
 	methodRemoved = "cluster.removed" // sent by the leader to notify a node that it was removed
 )
@@ -52,9 +52,9 @@ func (c *Cluster) registerVoterHandlers() {
 				return renewResponse{}, err
 			}
 			c.contacts.Hear(from, time.Now())
-			// Record that this process has renewed the current primary's lease. After a failover, it then need
-			// not wait for that primary to return; see awaitLastPrimary. Candidates also request leases, and
-			// those requests do not count.
+			// Record that this process was in contact with the current primary. Without that record, a failover
+			// would assume a cluster-wide restart and wait for the primary to boot; see awaitLastPrimary. Lease
+			// requests from mere candidates do not count.
 			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch {
 				c.contacts.Follow(was)
 			}

@@ -37,7 +37,8 @@ func TestPause(t *testing.T) {
 	w.eventually("another node leads", func() bool {
 		for _, n := range w.others(heir) {
 			// Wait until another node has won the Raft election but stays read-only because failover is paused.
-			// Every new Raft leader raises the epoch before it checks for a pause.
+			// The higher epoch shows that the node has tried to become primary: a new leader raises the epoch
+			// even during a pause.
 			if n.c.Leader() == n.id && n.c.Role() == cluster.RoleFenced && n.c.State().Epoch > before {
 				return true
 			}

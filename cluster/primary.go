@@ -48,8 +48,8 @@ type primary struct {
 	voters       *reconfig.Voters
 	finish       context.CancelCauseFunc // ends this node's term as primary
 	stopRenewing context.CancelFunc      // stops renewing the lease
-	// archive lets the primary of a two-host cluster keep working while its follower is down, by writing the
-	// lease and new commits to object storage.
+	// The archive field lets the primary of a two-host cluster keep working while its follower is down. Object
+	// storage then acts as the second member of the quorum: it records lease renewals and stores new commits.
 	archive *reconfig.ArchiveSession
 }
 
@@ -72,9 +72,9 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	ctx, finish := context.WithCancelCause(ctx)
 	t.voters.Within(ctx)
 	t.finish = finish
-	// When canceled, RunPrimary leaves the databases writable if this node is the only voter. No voter may be
-	// added after that decision. Give RunPrimary its own context, so that its cancellation can wait for any
-	// such addition to finish.
+	// On cancellation, RunPrimary leaves the databases writable if this node is the only voter. A voter added
+	// afterwards could become a second writer. So give RunPrimary a separate context. The goroutine below
+	// cancels it only after any addition of a voter has finished.
 	dataCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup
@@ -84,9 +84,9 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 			t.c.adaptive.Deposed(delay)
 		}
 		if t.c.SoleVoter() {
-			// A sole voter leaves its databases writable when it steps down, so a voter that is added
-			// afterwards could become a second writer. Wait for any addition in progress, so that RunPrimary
-			// sees the new voter. No further addition can start, because ctx is done.
+			// A sole voter leaves its databases writable when it steps down, so a voter added afterwards could
+			// become a second writer. Wait for any addition in progress. If it succeeds, RunPrimary sees two
+			// voters and makes the databases read-only. No further addition can start, because ctx is done.
 			defer t.voters.Settle()()
 		}
 		end(context.Cause(ctx))
@@ -165,9 +165,11 @@ func (t *primary) handover(ctx context.Context, s *switchRequest) error {
 	return nil
 }
 
-// GoBeyond implements [joining.Primary]. It is needed when a joining node or the archive has seen a higher
-// epoch than this primary's. It makes this primary step down, and ensures that the next primary's epoch exceeds
-// the given one. It never returns nil: success is reported as ErrNoPrimary.
+// GoBeyond implements [joining.Primary]. It makes this primary step down, and ensures that the next primary's
+// epoch exceeds the given one. Call it when a joining node or the archive has recorded a higher epoch than this
+// primary's.
+//
+// It never returns nil. Success leaves the cluster without a primary, so the result is then ErrNoPrimary.
 func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	if _, err := t.c.Apply(ctx, state.Command{RaiseEpoch: &state.RaiseEpoch{Floor: epoch}}); err != nil {
 		return err
@@ -179,10 +181,11 @@ func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 }
 
 // GoBeyond makes this primary step down, and ensures that the next primary's epoch exceeds the given one. On
-// other nodes it has no effect. It never returns nil: on success it returns ErrNoPrimary.
+// other nodes it has no effect. It never returns nil. Success leaves the cluster without a primary, so the
+// result is then ErrNoPrimary.
 //
-// The archiver calls it if the archive records a higher epoch than this primary's. For example, a node may have
-// written that epoch while "lsnode recover" had briefly made it a separate cluster.
+// The archiver calls GoBeyond if the archive records a higher epoch than this primary's. A mistaken "lsnode
+// recover" on another node can leave such an epoch behind.
 func (c *Cluster) GoBeyond(ctx context.Context, epoch uint64) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -210,8 +213,8 @@ func (t primaries) Current() (joining.Primary, error) {
 	return own, nil
 }
 
-// Heard returns when the primary was last heard from, or the current time if this node is primary with a
-// valid lease. It implements [joining.Primaries].
+// The Heard method returns the time of this node's last contact with the primary. If this node is itself
+// primary with a valid lease, the result is the current time. The method implements [joining.Primaries].
 func (t primaries) Heard(s *state.State) time.Time {
 	if own, err := t.c.currentTerm(); err == nil && own.keeper.Until() > clock.Now() {
 		return time.Now()

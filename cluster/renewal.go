@@ -16,8 +16,8 @@ import (
 type renewRequest struct {
 	Epoch uint64        `json:"epoch"`
 	Lease time.Duration `json:"lease"`
-	// Shorter is true if the voter is allowed to grant a shorter lease than requested. An older primary leaves
-	// it false, because it treats every grant as being for the full duration.
+	// The Shorter field allows the voter to grant a shorter lease than requested. Older versions of lsnode
+	// leave it false, because they assume that every grant has the requested duration.
 	Shorter bool `json:"shorter,omitempty"`
 }
 
@@ -37,8 +37,8 @@ func (c *Cluster) openVoter() (err error) {
 	if c.voter, err = promise.OpenVoter(c.config.DataDir, c.config.Timing.Timing); err != nil {
 		return err
 	}
-	// The cluster adapts its lease duration to network delays, and this node does not know the current value
-	// yet. Until it does, base its timeouts on the maximum lease duration that it has saved on disk.
+	// The cluster adapts its lease duration to network delays, and this node does not know the current duration
+	// yet. For now, derive the timeouts from the maximum lease duration saved on disk.
 	c.AdoptLease(c.voter.Record())
 	c.adaptive = adaptive.New(c.Member, adaptive.Config{Timing: c.config.Timing, Quiet: c.config.TimingQuiet,
 		Voter: c.voter, Logger: c.logger})
@@ -54,14 +54,14 @@ func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 	return k
 }
 
-// renew returns a function that asks a given node to renew this primary's lease. Non-voting read replicas can
-// be numerous, so the function fails for them without sending a request. A node that is configured as such a
-// replica is still asked as long as Raft lists it as a voter.
+// The renew method returns a function that asks a given node to renew this primary's lease. Read replicas can
+// be numerous, so for them the function fails without sending a request. A node counts as a read replica only
+// if both its own configuration and Raft say that it does not vote.
 func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
-		// After a restart, this node waits a saved maximum duration for old leases to expire. Do not request a
-		// longer lease. Otherwise this node could restart and help elect a new primary while its own old lease
-		// is still valid.
+		// Cap the request at the maximum lease duration that this node has saved on disk. After a restart, the
+		// node waits only that long before it helps elect a new primary. A longer lease could still be valid by
+		// then.
 		length = c.voter.Limit(length)
 		switch {
 		case node == c.Self():
@@ -78,9 +78,9 @@ func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	}
 }
 
-// grant handles a primary's request to renew its lease, and returns the duration granted. If the request
-// exceeds this voter's limits, grant shortens the lease. Older versions of lsnode would not notice the
-// shortening, so they get an error instead.
+// The grant method handles a primary's request to renew its lease, and returns the duration granted. It
+// shortens a lease that exceeds this voter's maximum duration. If the primary runs an older lsnode that would
+// not notice the shortening, the method returns an error instead.
 func (c *Cluster) grant(r renewRequest) (time.Duration, error) {
 	longest := c.config.Timing.At(lease.LevelWAN).Lease
 	if r.Lease > longest && !r.Shorter {

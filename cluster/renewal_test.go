@@ -14,8 +14,8 @@ func TestGrant(t *testing.T) {
 	short, long := lease.LevelLAN.Timing().Lease, lease.LevelWAN.Timing().Lease
 	for _, test := range []struct {
 		timing Timing
-		// The recorded field is the expected lease duration in the second round, after StoreRecord has had a
-		// chance to raise the voter's limit.
+		// The test requests a lease twice. In between, it calls StoreRecord, which may raise the voter's
+		// maximum lease duration. The recorded field is the duration that the second request must be granted.
 		recorded time.Duration
 	}{{TimingAuto(), long}, {TimingLAN(), short}} {
 		c, err := Open(t.Context(), Config{DataDir: t.TempDir(), Name: "n1", Timing: test.timing})

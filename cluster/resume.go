@@ -11,14 +11,13 @@ import (
 // [state.ResumeDatabase] command.
 const methodResume = "cluster.resume"
 
-// An election normally records in Raft the position at which the new primary takes over each database.
-// ResumeDatabase adds that position for a database that was left out, for example because it was unregistered
-// then. Call it before first writing to the database's transaction log. It does nothing unless
-// [state.Line.Resumable] accepts the position.
+// ResumeDatabase records in Raft the position at which this primary takes over a database. The election
+// normally does that, but it can miss a database, such as an unregistered one. Call ResumeDatabase before the
+// first write to the database's transaction log. The call does nothing if [state.Line.Resumable] returns false.
 //
-// Older versions exit on reading this Raft entry, so it is skipped unless every member supports it. Without the
-// entry, the database's earlier commits look as if a failover had discarded them. At worst, a replica that is
-// offline for this primary's whole term then moves those commits to quarantine needlessly.
+// Older versions of lsnode exit on reading this Raft entry, so it is skipped unless every member supports it.
+// Without the entry, a replica can mistake the database's earlier commits for ones that a failover discarded.
+// At worst, a replica that misses this primary's whole term quarantines those commits needlessly.
 func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64, from state.Position) error {
 	if !c.State().Line().Resumable(name, epoch, from) {
 		return nil

@@ -300,8 +300,9 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 		target = switched.target
 	}
 	if err != nil {
-		// The databases may still be writable, so no new primary may start until the lease expires. Make this
-		// node withhold its support from candidates until then. The other voters do so by default.
+		// This node's databases may still be writable, so no new primary may start until this node's lease
+		// expires. The other voters wait for that anyway, because they granted the lease. Make this node's own
+		// voter wait too.
 		c.voter.Deposed()
 	} else {
 		last := succession.TermEnd{Reason: state.CauseFenced}
@@ -319,12 +320,12 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 		return errors.Join(err, transferErr)
 	}
 	// A former primary normally transfers Raft leadership below, so that another node takes over. Skip that if
-	// this node lost leadership but has already won it back, because the transfer could pick a node that is far
-	// behind.
+	// this node lost leadership and has since been elected again. A new election has already chosen this node,
+	// whereas a transfer could pick a node that is far behind.
 	reelected := errors.Is(context.Cause(ctx), errLeadershipLost)
-	// Transfer Raft leadership, so that another node becomes primary. Skip that if an operator has replaced
-	// this cluster by running "lsnode recover" elsewhere. The next leader might be unaware of the replacement,
-	// and would become a second primary.
+	// Transfer Raft leadership, so that another node becomes primary. But keep leadership if this node knows
+	// that "lsnode recover" has replaced this cluster with a new one. Another leader might not know that, and
+	// would become primary alongside the new cluster's primary.
 	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 && !c.joining.Replaced() {
 		if transferErr := c.transfer(context.WithoutCancel(ctx), ""); transferErr != nil {
 			c.logger.Info("keep leading", "reason", transferErr)

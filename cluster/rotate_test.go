@@ -363,9 +363,9 @@ func TestRotationSurvivesKills(t *testing.T) {
 		if phase == state.RotationUse {
 			victim = third
 		}
-		// Stall the token rotation in the phase under test, so that a node can be killed during that phase.
-		// Stopping a node stalls the first phase. The later phases wait for an archive update, so
-		// confirmArchive stalls them.
+		// Stall the token rotation in the phase under test, so that a node can be killed during that phase. To
+		// stall the first phase, stop a node. The other two phases wait for confirmation that the archive is
+		// updated, so the confirmArchive helper withholds that confirmation.
 		if phase == state.RotationAccept {
 			third.kill()
 		}

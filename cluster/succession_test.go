@@ -20,8 +20,9 @@ func TestSuccession(t *testing.T) {
 	began := time.Now()
 	next := w.primary()
 	t.Logf("%s is primary after %v", next.name, time.Since(began))
-	// Check the nodes' log output for proof that the primary's silence triggered an election. The elapsed time
-	// is unreliable: on a busy machine, that election can fail and be repeated by Raft.
+	// Search the nodes' logs for proof that the primary's silence triggered an election. A short failover time
+	// would be an unreliable check: on a busy machine, the first election can fail, and Raft then has to repeat
+	// it.
 	if !slices.ContainsFunc(w.others(nil), func(n *node) bool { return n.log.Contains("no majority is in contact with the primary") }) {
 		t.Error("nobody has stood for election because of the silence")
 	}

@@ -81,9 +81,9 @@ func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error
 	return "", errors.Join(errs...)
 }
 
-// check returns an error if the given node should not take over as primary. A node with a full disk is rejected
-// if a node with free space could be primary instead. The current primary counts as such a node, unless it is
-// stopping or leaving the cluster.
+// The check method returns an error if the given node should not take over as primary. A node with a full disk
+// is rejected if there is an alternative with free space. Keeping the current primary counts as an alternative,
+// unless that primary is stopping or leaving the cluster.
 func (s *successorSearch) check(node string, voters []string) error {
 	c := s.term.c
 	if err := s.term.checkEligible(node, voters); err != nil {

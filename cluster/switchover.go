@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// If a switchover names no target, it prefers a voter with free disk space and a high priority. It waits up to
-// one lease duration plus preferredWait for that voter to catch up. Writes continue meanwhile.
+// preferredWait is added to the lease duration to limit how long a switchover waits for its preferred target to
+// catch up. Writes continue meanwhile. If the caller names no target, a voter with free disk space and a high
+// priority is preferred.
 const preferredWait = 2 * time.Second
 
 // Switchover makes another voter primary without losing a commit. The to argument is the target's name or ID.
@@ -27,8 +28,8 @@ func (c *Cluster) Switchover(ctx context.Context, to string) error {
 }
 
 // StepDown hands the primary role to the best voter, because this primary is about to stop or leave the
-// cluster. It prefers a voter with free disk space. Unlike [Cluster.Switchover], it falls back on a voter with
-// a full disk even if this primary has free space.
+// cluster. It prefers a voter with free disk space, but accepts a full disk as a last resort.
+// [Cluster.Switchover] would instead keep a primary that has free space.
 func (c *Cluster) StepDown(ctx context.Context) error {
 	return c.requestSwitchover(ctx, "", func(ctx context.Context, _ member.IDRequest) (member.Empty, error) {
 		return c.switchTo(ctx, "", true)
@@ -47,8 +48,9 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 		}
 		target = n.ID
 	}
-	// The switchover request is not retried, because the first attempt may already have changed the primary.
-	// The new primary would then reject the retry or, if no target is given, hand over again.
+	// Do not retry the switchover request, because the first attempt may already have succeeded. A retry that
+	// names a target would then fail, since that node is already primary. A retry without a target would cause
+	// a second switchover.
 	before := c.State().Primary
 	if before.Node == target && target != "" {
 		return nil

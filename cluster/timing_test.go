@@ -15,8 +15,8 @@ import (
 type stallable struct {
 	*testCluster
 	stall atomic.Int64 // how long to stall the primary when it next publishes a write deadline
-	// margin is the longest safety margin that any primary has published. A primary stops writing that long
-	// before its lease expires.
+	// A primary stops writing a safety margin before its lease expires. The margin field holds the longest
+	// margin passed to the LeaseTiming callback so far, so that a test can check that the margin grew.
 	margin atomic.Int64
 }
 

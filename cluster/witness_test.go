@@ -103,8 +103,8 @@ func TestWitnessIsRefused(t *testing.T) {
 	w.awaitVoters(3)
 }
 
-// A witness stores no databases and exists to break ties. TestWitnessStandsBy checks that it votes when two
-// hosts have databases, but not when one or three do.
+// A witness stores no databases, and votes only to make the number of voters odd. TestWitnessStandsBy checks
+// that the witness votes when two hosts have databases, but not when one or three do.
 func TestWitnessStandsBy(t *testing.T) {
 	t.Parallel()
 	w, first, _, witness := startTwoWithWitness(t, stableTiming)

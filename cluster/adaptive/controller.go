@@ -55,8 +55,8 @@ func (c *Controller) RegisterHandlers() {
 
 // Run applies the cluster's timing level, a preset of lease and Raft timeouts, to this node until ctx is done.
 //
-// If this node loses the primary role during a late lease renewal, [Controller.Deposed] queues a report. Run
-// sends the report to the Raft leader, which may then lengthen the lease.
+// A late lease renewal can cost this node the primary role. Run then reports the delay to the Raft leader,
+// which may lengthen the lease; see [Controller.Deposed].
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -68,9 +68,9 @@ func (c *Controller) Run(ctx context.Context) {
 		changed := c.member.Changed()
 		if timing := c.member.Timing(); timing != applied {
 			applied = timing
-			// A voter saves its maximum lease duration to disk, so that after a restart it can wait out the
-			// leases it granted. Calling Limit starts saving the new duration now, before the primary requests
-			// a longer lease.
+			// The timing has changed, so the primary may soon request longer leases. A voter may grant a longer
+			// lease only after saving its duration to disk, so that it can wait out the lease after a restart.
+			// Call Limit for its side effect of starting that save now.
 			c.config.Voter.Limit(timing.Lease)
 			if err := c.member.RetimeRaft(); err != nil {
 				c.config.Logger.Error("apply timing level", "timing", timing.Level(), "error", err)

@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// A setting describes a member's --timing flag, which controls the lease duration. The leader requests it by
-// RPC. It is not stored in the member's entry in the Raft state, because a leader running an older version
-// would drop it.
+// A setting describes a member's --timing flag, which controls the lease duration. The leader polls the members
+// for their settings by RPC. Settings are not stored in the members' Raft entries, because a leader that runs
+// an older lsnode would drop them.
 type setting struct {
 	Auto   bool          `json:"auto"`
 	Lease  time.Duration `json:"lease"`
@@ -59,17 +59,17 @@ func (c *Controller) pollLocked(ctx context.Context) {
 	}
 }
 
-// decide returns how the cluster's lease duration should change, or nil if it should not. The wanted argument
-// is the caller's proposal, and may be nil. An error explains why no change is possible now.
+// The decide function returns how the cluster's lease duration should change, or nil for no change. The wanted
+// argument is the caller's proposal, and may be nil. An error explains why no change is possible now.
 //
-// A member's fixed --timing value overrides the proposal. Among several fixed values the shortest wins, because
-// no voter grants a longer lease than its own setting. The fixed values of members configured not to vote are
-// ignored.
+// A member can fix the duration with --timing, which overrides the proposal. Members that are configured not to
+// vote cannot do so. If several members fix the duration, the shortest wins, because a voter never grants more
+// than its own --timing allows.
 func decide(s *state.State, settings map[string]setting, wanted *state.TimingChange) (*state.TimingChange, error) {
 	var (
 		newest, recorded = s.Timing()
-		// Of the members with a fixed --timing value, this is the one with the shortest lease. Members
-		// configured not to vote are ignored.
+		// The variable explicit holds the member whose fixed --timing value decides the lease duration. The
+		// shortest value wins. Members that are configured not to vote are ignored.
 		explicit state.Node
 		unknown  error
 		anyAuto  bool
@@ -90,9 +90,9 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	}
 	level := lease.LevelOf(settings[explicit.ID].Lease)
 	switch {
-	// Old versions of lsnode exit on reading a Raft entry that changes the lease duration. A member that has
-	// not reported its settings could be running one, so the first such entry must wait. After that entry, old
-	// versions can no longer join.
+	// Old versions of lsnode exit on reading a Raft entry that changes the lease duration. Postpone the first
+	// such entry until every member has reported its settings, and so is known to be new enough. Once such an
+	// entry exists, old versions can no longer join.
 	case unknown != nil && !recorded:
 		return nil, unknown
 	case explicit.ID != "" && (!recorded && !anyAuto || newest.Fixed && newest.Level == level):
@@ -100,8 +100,9 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	case explicit.ID != "":
 		return &state.TimingChange{Level: level, Fixed: true, Cause: state.TimingSetting,
 			Reason: fmt.Sprintf("%s runs with --timing %s", explicit.Name, level)}, nil
-	// The lease duration is locked because a member ran with a fixed --timing value. Keep it locked until every
-	// member has reported its settings, because a silent member may still use that value.
+	// Automatic changes of the lease duration are disabled, because a member ran with a fixed --timing value.
+	// Keep them disabled until every member has reported its settings. A member that has not reported may still
+	// use that value.
 	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:
@@ -111,9 +112,11 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	return wanted, nil
 }
 
-// changeLocked commits a new timing level, a preset of lease and Raft timeouts, if [decide] calls for one. The
-// wanted argument is an optional proposal. It is ignored unless the cluster is still at the level given by the
-// from argument.
+// changeLocked asks [decide] whether to change the timing level, a preset of lease and Raft timeouts, and
+// commits any change.
+//
+// The caller can propose a change in the wanted argument, and passes the level that it last saw in the from
+// argument. If that level is no longer current, the proposal is dropped.
 func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted *state.TimingChange) error {
 	s := c.member.State()
 	was := c.level()

@@ -29,9 +29,11 @@ type stall struct {
 	began time.Duration
 }
 
-// Deposed is called when this node has lost the primary role while waiting for a late lease renewal. It queues
-// a report that asks the Raft leader to consider a longer lease duration. It does nothing if this node has a
-// fixed --timing value, if the lease is at its maximum, or if a report is already queued.
+// Call Deposed when a late lease renewal has cost this node the primary role. It queues a report that asks the
+// Raft leader to consider a longer lease. It does nothing in these cases:
+//   - This node has a fixed --timing value.
+//   - The lease already has the longest possible duration.
+//   - A report is already queued.
 func (c *Controller) Deposed(delay time.Duration) {
 	level := c.member.Timing().Level()
 	if !c.config.Timing.Auto || level == lease.LevelWAN {
@@ -97,11 +99,11 @@ func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, err
 			s.Delay.Round(10*time.Millisecond))})
 }
 
-// quorumSurvived reports whether a quorum of the voters has an uptime greater than age. If not, an outage
-// explains a late lease renewal better than a slow network does.
+// quorumSurvived reports whether a quorum of the voters kept running throughout a delayed lease renewal. The
+// age argument is the time since the delay began. If no quorum did, the likely cause is an outage rather than a
+// slow network.
 //
-// Two kinds of voter report no uptime and count as running: nodes of older versions, and the archive voter,
-// which the hosts emulate in object storage.
+// The archive voter and nodes of older versions report no uptime, and count as running.
 func quorumSurvived(voters []string, settings map[string]setting, age time.Duration) bool {
 	running := 0
 	for _, id := range voters {

@@ -32,8 +32,8 @@ type Term struct {
 	adapter *lease.Adapter // guarded by mu
 }
 
-// NewTerm returns a Term that collects lease renewal delays from now on. Call it each time this node is
-// about to become primary.
+// NewTerm returns a tracker that measures a primary's lease renewal delays from now on, in order to adapt the
+// lease duration. Call NewTerm each time this node is about to become primary.
 func (c *Controller) NewTerm() *Term {
 	return &Term{c: c, adapter: lease.NewAdapter(clock.Now(), c.config.Quiet)}
 }

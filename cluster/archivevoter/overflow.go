@@ -19,8 +19,9 @@ import (
 type overflow struct {
 	objects []string // keys of the objects that hold the pieces of the encoded state, in order
 	textSum sum      // SHA-256 of the whole encoded state, before it is split into pieces
-	// contentSum is a SHA-256 of the Raft state and the commits in the pieces. A write that only renews the
-	// primary's lease leaves the sum unchanged, so the pieces need not be uploaded again.
+	// contentSum is a SHA-256 of a [Record]'s Raft state and commits. A large Record is uploaded in pieces. A
+	// write that only renews the primary's lease leaves the sum unchanged, so those pieces need not be uploaded
+	// again.
 	contentSum sum
 }
 
@@ -83,16 +84,16 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 // contentPrefix starts the name of each piece.
 const contentPrefix = "content-"
 
-// A voter's state is split into pieces if it is too large for one object. IsContent reports whether key names
-// such a piece for the voter with the given ID. Cleanup code must leave the pieces alone, because this package
-// deletes them itself.
+// IsContent reports whether an object key names a piece of the given archive voter's [Record]. A Record is
+// stored in pieces if it is too large for one object. This package deletes obsolete pieces itself, so other
+// packages must leave them alone.
 func IsContent(id, key string) bool {
 	name, ok := strings.CutPrefix(key, Folder(id)+contentPrefix)
 	return ok && !strings.Contains(name, "/")
 }
 
-// deleteOverflow deletes the extra objects that held the previous version of an oversized state, unless the new
-// version still uses them.
+// A [Record] that is too large for one object is stored in extra objects. deleteOverflow deletes the extra
+// objects of the old Record, unless the new Record still uses them.
 func (r *register) deleteOverflow(ctx context.Context, old, now *Record) {
 	if old == nil || old.overflow == nil || old.overflow == now.overflow {
 		return
@@ -140,11 +141,12 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 	return text, nil
 }
 
-// Tails lets a restore recover the newest commits, which a primary saved in the voter's [Record] but had not
-// archived yet. It reads the Record from the named object, and returns those commits by database.
+// The Tails function returns, by database, the newest commits that a primary saved in the archive voter's
+// [Record] but had not archived yet. A restore uses them. The key argument names the object that holds the
+// Record.
 //
-// Tails does not need the Record's encryption key, which only cluster members have. The returned values
-// ([Tail.Open]) are encrypted separately, and package voterlog decrypts them.
+// The function needs no encryption key, because it returns the commits still encrypted. Package voterlog
+// decrypts them; see [Tail.Open].
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file

@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// With thousands of databases, the commits in a Record no longer fit in one object. TestLargeRecord checks that
-// the Record is then split into pieces. A write that only renews the primary's lease must reuse the pieces. The
-// pieces must be deleted once the Record is small again.
+// The archive voter's state includes the primary's lease and each database's recent commits. TestLargeRecord
+// checks that the state is split into pieces when it outgrows one object. A mere lease renewal must reuse the
+// pieces. The pieces must be deleted once the state is small again.
 func TestLargeRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes a large record")

@@ -99,9 +99,9 @@ type Held map[string]Tail
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
-	// The Open field is a second copy of this Tail's commits, encrypted with a different key. Only the hosts
-	// can decrypt the other fields, so a restore uses this copy if all hosts are lost. Package voterlog defines
-	// the format.
+	// The Open field is a second copy of a database's unarchived commits, for a restore after all hosts are
+	// lost. The other fields are encrypted with a key that only the hosts have. This copy uses a restore key,
+	// which is stored in the archive. Package voterlog defines the format.
 	Open []byte `json:"-"`
 }
 
@@ -110,11 +110,12 @@ type Part struct {
 	To     state.Position `json:"to"`
 	Data   []byte         `json:"data,omitempty"`
 	Object string         `json:"object,omitempty"` // name of the archive object that holds the transactions; if set, Data is empty
-	// Size is the length in bytes of the archive object that holds the transactions. It is 0 if they are stored
-	// inline.
+	// The Size field is the length in bytes of the archive object named by the Object field. It is 0 if the
+	// Part keeps its transactions in the Data field instead.
 	Size int64 `json:"size,omitempty"`
-	// The Copy field names a second archive object with the same transactions, encrypted with a different key.
-	// Only the hosts can decrypt the first object, so a restore uses the second if all hosts are lost.
+	// The Copy field names a duplicate of the Part's archive object, for a restore after all hosts are lost.
+	// The original is encrypted with a key that only the hosts have. The duplicate uses a restore key, which is
+	// stored in the archive.
 	Copy string `json:"copy,omitempty"`
 }
 
@@ -152,9 +153,9 @@ type file struct {
 	Number  uint64 `json:"number"`
 	Write   string `json:"write"`
 	Lease   *Claim `json:"lease,omitempty"`
-	// Tails holds a second copy of each database's commits that are not archived yet ([Tail.Open]). The first
-	// copy is in the Sealed field, which only the hosts can decrypt. A restore uses the second copy if all
-	// hosts are lost.
+	// The Tails field holds each database's unarchived commits, for a restore after all hosts are lost. They
+	// are encrypted with a restore key, which is stored in the archive; see [Tail.Open]. The Sealed field has
+	// the same commits, but only the hosts can decrypt it.
 	Tails  map[string][]byte `json:"tails,omitempty"`
 	Sealed []byte            `json:"sealed"`
 	// A [Record] that is too large for one object is split into pieces. The Beside field lists the objects that

@@ -56,11 +56,11 @@ type register struct {
 	// The seen field holds the sequence number and write ID of the newest [Record] that this host has seen.
 	// They let the host detect that the stored object was replaced with an older version.
 	seen Record
-	// claimSeenAt is when this host first saw the primary's latest lease renewal. This host counts the lease
-	// duration from that time.
+	// claimSeenAt is when this host first saw the primary's latest claim, that is, its latest lease renewal.
+	// This host considers the lease expired one lease duration after that time.
 	claimSeenAt time.Duration
 	// The rival field tracks whether the cluster's other host was just elected Raft leader. If so, this host
-	// backs off from elections, so that the winner can become primary.
+	// briefly starts no elections, because they could depose the winner before it becomes primary.
 	rival       Rival
 	lastWriteID string // random ID of this host's last attempt to write the voter's state
 	lost        error
@@ -206,8 +206,8 @@ func (r *register) read(ctx context.Context) error {
 // The follows method reports whether a freshly read [Record] is at least as new as every version that this host
 // has seen. If not, the store was rolled back.
 //
-// If the sequence numbers are equal, the random write IDs must match too. That check is skipped right after a
-// restart, when this host remembers only the number.
+// Each write gives the Record a sequence number and a random ID. Equal numbers must have equal IDs. A restart
+// loses the remembered ID, so the first check after a restart compares only the numbers.
 func (r *register) follows(record *Record) bool {
 	return record.Number > r.seen.Number || record.Number == r.seen.Number &&
 		(r.seen.Write == "" || record.Write == r.seen.Write)
@@ -227,9 +227,11 @@ func (r *register) get(ctx context.Context) (_ *Record, version string, err erro
 	return record, version, err
 }
 
-// observe caches a [Record] that this host has just read or written. If the primary's lease in the Record has
-// changed, the countdown to its expiry restarts. The own argument is true if this host wrote the Record, and
-// keeps the host from backing off after its own election.
+// The observe method caches a [Record] that this host has just read or written. If the primary's lease in the
+// Record has changed, the countdown to its expiry restarts.
+//
+// Pass own=true if this host wrote the Record. Otherwise a new vote in the Record is taken for the other host's
+// election win.
 func (r *register) observe(record *Record, version string, own bool) {
 	now := r.now()
 	r.rival.See(record, own, now, r.timing)

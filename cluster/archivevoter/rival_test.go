@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// A newly elected Raft leader needs time to become primary. TestElectionIsLeftAlone checks that the other host
-// stays out of elections meanwhile. That pause must grow with each election that produces no primary.
+// When one of two hosts is elected Raft leader, it needs time to become primary. TestElectionIsLeftAlone checks
+// that the other host cannot get elected during that time. The time allowed must grow with each election that
+// produces no primary.
 func TestElectionIsLeftAlone(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.vote(p.a, 2, 3, 1, Write)
@@ -35,14 +36,15 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	waits(p.a, 6*time.Second)
 	waits(p.b, 9*time.Second)
 	p.clock.advance(10 * time.Second)
-	// The first host has not read the shared voting record for ten seconds, so the other host's win could be
-	// long past. The first host must get the vote without waiting.
+	// A host backs off from elections only if its peer won one recently. Host b won the last election, but host
+	// a has not read the store for ten seconds and cannot tell how recently. Host a must therefore get the vote
+	// without backing off.
 	p.vote(p.a, term, 3, 1, Write)
 }
 
-// Each time one host wins a Raft election, the other stays out of elections for longer, up to a limit.
-// TestClaimEndsElections checks that this back-off is reset once a winner acquires the lease and so becomes
-// primary.
+// After one host wins a Raft election, the other backs off so that the winner has time to become primary.
+// TestClaimEndsElections checks that the back-off grows with each win, up to a limit. It must be reset once a
+// winner acquires the primary's lease.
 func TestClaimEndsElections(t *testing.T) {
 	var o Rival
 	timing := Timing{}.withDefaults()
@@ -67,8 +69,8 @@ func TestClaimEndsElections(t *testing.T) {
 	old := Claim{Epoch: 1, Node: "a", Count: 1}
 	see(3, old)
 	lasts(0)
-	// The other host wins another election, so this host must stay out of elections for a while. The previous
-	// primary's lease is still recorded, and must not cancel that pause.
+	// The other host wins another election, so this host must back off again. Only a lease in a new epoch ends
+	// a back-off. The lease passed here is from the old epoch, so it must have no effect.
 	see(4, old)
 	lasts(3 * time.Second)
 	old.Count++ // a lease renewal in the same epoch does not reset the election back-off

@@ -36,11 +36,10 @@ type Candidate struct {
 	Pre       bool // pre-vote: only asks whether the vote would be granted
 }
 
-// The Stands method reports whether the lease belongs to another host and must still be honored. The seen
-// argument is the time since the last observed renewal. The fenced argument is the highest epoch whose writes
-// are known to have stopped.
-//
-// A lease ends once seen >= t.Lease or c.Epoch <= fenced.
+// The Stands method reports whether c is another host's lease that is still in force. A lease ends in either of
+// these cases:
+//   - seen >= t.Lease, where "seen" is the time since the last observed renewal.
+//   - c.Epoch <= fenced, where "fenced" is the highest epoch whose writes are known to have stopped.
 func (c Claim) Stands(self string, fenced uint64, seen time.Duration, t Timing) bool {
 	return c.Node != "" && c.Node != self && c.Epoch > fenced && seen < t.Lease
 }
@@ -75,11 +74,11 @@ func (r *Record) Vote(c Candidate, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lead applies a Raft leader's write to the voter state r, and returns the new state without modifying r. It
-// rejects a leader whose term is outdated.
+// The Lead method applies a Raft leader's write to r, the state of the archive voter. It returns the new state
+// without modifying r. It rejects a leader whose term is outdated.
 //
 // The write replaces the voter's Raft log. A nonzero claim argument also renews the primary's lease. A non-nil
-// held argument replaces r.Held, the commits that are not archived yet.
+// held argument replaces r.Held, where the voter keeps unarchived commits for the next primary.
 func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	if r.Raft.Term > log.Term {
 		return nil, Higher
@@ -97,11 +96,12 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Ask decides whether the emulated voter, whose state is r, supports a Raft leader's attempt to become primary.
-// The voter refuses if the leader's term is outdated, or if another host's lease may still be running.
+// The Ask method decides whether the archive voter, with state r, lets a newly elected Raft leader become
+// primary in the given epoch. The voter refuses if the leader's Raft term is outdated, or if another host's
+// lease may still be running.
 //
-// Otherwise the voter shuts out earlier primaries. It adopts the leader's term, and erases any leftover lease
-// from an earlier epoch.
+// Otherwise the voter adopts that term, so that it rejects writes from earlier leaders. It also erases any
+// lease from an earlier epoch.
 func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case r.Raft.Term > term:
@@ -119,8 +119,9 @@ func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Release returns a copy of r without the given node's lease, if that lease is from the given epoch or earlier.
-// Otherwise nothing changes. The commits in r.Held are kept for the next primary.
+// The Release method returns a copy of r without the given node's lease, if that lease is from the given epoch
+// or earlier. Otherwise nothing changes. Any commits that the node has saved in r remain, because the next
+// primary may need them.
 func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	if r.Lease.Node != node || r.Lease.Epoch > epoch {
 		return nil, Agreed
@@ -130,9 +131,9 @@ func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	return &next, Write
 }
 
-// A host's Raft log can lag behind the emulated voter's log in r, but the host accepts entries only from a
-// leader. Lift therefore makes the voter a leader. It returns the voter's state after starting a new term and
-// voting for itself.
+// The Lift method makes the archive voter a Raft leader, so that it can send its log to a host that lags
+// behind. Raft accepts entries only from a leader. The result is the voter's state after it has started a new
+// term and voted for itself.
 //
 // The term, lastIndex and lastTerm arguments describe the lagging host. Nothing changes if that host is up to
 // date, or if another host may still hold the lease.

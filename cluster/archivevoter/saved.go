@@ -22,9 +22,9 @@ type Saved struct {
 	ID      string `json:"id"`
 	Key     []byte `json:"key"`
 	Place   string `json:"place"` // identifies the object store that holds the voter's state
-	// Each write of the emulated voter's [Record] increments a sequence number. Number is the highest one that
-	// this host has seen. A lower one in the store means that the Record was rolled back. Number is saved only
-	// occasionally, so it may lag.
+	// The Number field is the highest sequence number that this host has seen in the archive voter's stored
+	// state. Each write increments that number, so reading a lower one reveals a rollback. The field is saved
+	// only occasionally, so it may lag.
 	Number uint64 `json:"number"`
 	Lost   bool   `json:"lost,omitempty"` // the voter's state was deleted or rolled back; never use this voter again
 }

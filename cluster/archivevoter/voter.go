@@ -17,8 +17,8 @@ type Config struct {
 	ID    string // ID of the voter
 	Key   []byte // encrypts the voter's state in the store
 	Self  string // ID of this host
-	// Number is the highest [Record.Number] that this host saw before it restarted. A lower number in the store
-	// means that the stored Record was replaced with an older version.
+	// Each write of the voter's state increments a sequence number. The Number field is the highest sequence
+	// number that this host saw before it restarted. Reading a lower one from the store reveals a rollback.
 	Number uint64
 	Now    func() time.Duration // returns the time on the clock that lease deadlines use
 	Timing Timing               // zero fields get their defaults
@@ -35,8 +35,8 @@ type Voter struct {
 	sem chan struct{} // semaphore that guards reg
 	reg register      // guarded by sem
 
-	// The primary field is non-nil while this host renews its lease by writing to the archive, because it
-	// cannot rely on the other host to grant renewals. See [Voter.Claim].
+	// If the other host cannot be relied on to grant lease renewals, this host records its renewals in the
+	// archive instead. The primary field is non-nil during that time. See [Voter.Claim].
 	primary atomic.Pointer[Claimant]
 
 	mu          sync.Mutex
@@ -44,8 +44,8 @@ type Voter struct {
 	record      *Record       // the voter's state as last read or written, or nil; guarded by mu
 	writtenTerm uint64        // Raft term of the last successful write by [Voter.Write]; guarded by mu
 	writtenAt   time.Duration // when this host, as Raft leader, sent its last successful write to the store; guarded by mu
-	// agreedAt is when this host last confirmed that the stored [Record] had not been overwritten by the other
-	// host. [Voter.Agreed] reports it. Guarded by mu.
+	// Both hosts write the voter's state to the same object. agreedAt is when this host last confirmed that the
+	// latest write was its own. [Voter.Agreed] reports it. Guarded by mu.
 	agreedAt time.Duration
 	// pendingSince is the time since which operations on the store have been pending or failing. A successful
 	// operation resets it to 0. Guarded by mu.
@@ -53,14 +53,14 @@ type Voter struct {
 	lastErr      error // error of the last operation on the store, or nil; guarded by mu
 }
 
-// While its follower is unavailable, a primary saves its lease and new commits in the archive. A Claimant holds
-// that primary's epoch and callbacks. [Voter.Write] uses the callbacks to get the commits and to report lease
-// renewals.
+// A Claimant represents a primary that claims its lease from the archive voter because its follower is
+// unavailable. [Voter.Write] uses the Claimant's callbacks to get the primary's recent commits, and to report
+// each lease renewal.
 type Claimant struct {
 	Epoch uint64
-	// The Held callback receives the commits that are currently saved in the archive, and returns their
-	// replacement. Returning nil leaves them unchanged. The callback must return nil until this host has been
-	// promoted to primary. It must not block.
+	// The Held callback updates the set of recent commits that the archive voter stores for the primary. It
+	// receives the stored set and returns the new set, or nil for no change. It must return nil until this host
+	// has been promoted to primary. It must not block.
 	Held func(old Held) Held
 	// Renewed is called after each lease renewal, with the time until which the primary may rely on the lease.
 	// That time already allows for a safety margin.
@@ -116,12 +116,12 @@ func (v *Voter) recordResult(err error) {
 	}
 }
 
-// update decides on a request, such as a vote, with one read-modify-write of the stored [Record]. It skips the
-// read if the cached Record is younger than maxAge.
+// The update method decides on a request, such as a vote, with one read-modify-write of the stored [Record]. It
+// rereads the Record if the cached copy has reached maxAge.
 //
-// If maxAge is 0, the cache normally does not expire. That is safe: a write based on a stale Record fails, and
-// a denial for an outdated term or log remains correct. A denial because of another host's lease or election is
-// only temporary, so in that case the cache expires after recheckInterval.
+// A maxAge of 0 means no age limit. A stale copy is safe: a write based on it fails, and an outdated term or
+// log stays outdated. The exception is a copy that shows another host's lease or election win. Those expire, so
+// such a copy is reread after recheckInterval.
 func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	decide func(r *Record, claimActive bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
 	release, err := v.acquire(ctx)
@@ -130,8 +130,8 @@ func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	}
 	defer release()
 	if v.reg.record != nil && (v.claimActive(v.reg.record) || v.rivalElecting()) && maxAge == 0 {
-		// With maxAge 0, the cached record would never expire. But it shows another host's lease or recent
-		// election win, and those end, so reread the record periodically.
+		// The cached record shows another host's lease or recent election win. Both are temporary, so reread
+		// the record periodically, although the caller set no age limit.
 		maxAge = recheckInterval
 	}
 	if maxAge != 0 && v.cfg.Now()-v.reg.confirmedAt >= maxAge {
@@ -153,15 +153,15 @@ func (v *Voter) claimActive(r *Record) bool {
 func (v *Voter) rivalElecting() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
 
 // recheckInterval is how often a host polls the archive while it waits for the other host's lease or election
-// to end. The polling host counts a lease from the moment it sees the latest renewal, so a longer interval
-// slows failover.
+// to end. The countdown to the lease's expiry starts only when a poll sees the latest renewal, so a longer
+// interval slows failover.
 const recheckInterval = time.Second
 
 // alwaysReread is the maxAge value that makes [Voter.update] read from the store instead of its cache.
 const alwaysReread = -1
 
-// Both hosts record their leases and election wins in the archive. Look reads that record, and returns true if
-// the other host may still hold the lease or has just won an election. The answer may be up to a second old.
+// The Look method checks the archive voter's stored state. It returns true if the cluster's other host may
+// still hold the lease or has just won an election. The result may be up to a second old.
 func (v *Voter) Look(ctx context.Context) (claimActive bool, err error) {
 	_, _, verdict, err := v.update(ctx, recheckInterval, func(_ *Record, claimActive bool) (*Record, Verdict) {
 		switch {
@@ -196,8 +196,8 @@ func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, 
 // store.
 const voteRetryInterval = 50 * time.Millisecond
 
-// AwaitVote is like [Voter.Vote], but repeats the vote request after a temporary denial. A denial is temporary
-// if the cluster's other host holds the lease or has just won an election. AwaitVote gives up when keepWaiting
+// AwaitVote requests the archive voter's vote, like [Voter.Vote]. It retries while the cluster's other host
+// holds the lease or has just won an election, because both conditions can expire. It gives up when keepWaiting
 // returns false or ctx is done.
 func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
 	keepWaiting func() bool) (verdict Verdict, term uint64, err error) {
@@ -250,9 +250,9 @@ func (v *Voter) Sign(ctx context.Context) (writeID string, err error) {
 	return v.reg.record.Write, nil
 }
 
-// The Signed method verifies that both hosts use the same archive. The caller passes the random ID that the
-// other host got from [Voter.Sign]. If the [Record] in this host's archive has a different write ID, the method
-// returns [ErrCopy].
+// The Signed method verifies that both hosts use the same archive. First the other host writes a random ID to
+// its archive with [Voter.Sign]. Pass that ID as writeID. The method returns [ErrCopy] if the latest write in
+// this host's archive has a different ID.
 func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -267,21 +267,23 @@ func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	return err
 }
 
-// The Claim method makes this host acquire or renew its lease as primary whenever [Voter.Write] writes to the
-// archive. Claim(nil) stops the renewals, but does not release the lease.
+// The Claim method makes each later [Voter.Write] also record this host's lease as primary in the archive. Each
+// such write counts as a lease grant from the archive voter. Claim(nil) stops the renewals, but does not
+// release the lease.
 func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 
 // Log is a function that returns the Raft leader's current log and snapshot, so that they can be copied to the
 // archive. Its argument is the Raft state that the archive currently holds.
 type Log func(old Raft) (Raft, error)
 
-// Write replicates this host's Raft log to the archive, as if to a follower, and returns the stored state. This
-// host must be the leader of the given term. A higher term in the result means that the write was rejected.
+// The Write method replicates this host's Raft log to the archive voter, as if to a follower. This host must be
+// the leader of the given term. The result is the voter's [Record]. A higher term in that Record means that the
+// write was rejected.
 //
-// If a [Claimant] is set, the write also renews the primary's lease and saves its recent commits.
+// While [Voter.Claim] is in effect, the write also renews the primary's lease and saves its recent commits.
 //
-// If this host has already written in this term, upToDate may be called with the cached state. A true result
-// skips the write.
+// After the first write of a term, the method may pass the cached Record to upToDate. If that callback returns
+// true, nothing is written.
 func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*Record) bool) (*Record, error) {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -325,8 +327,8 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	return v.reg.record, nil
 }
 
-// claimAndTails returns the lease and the recent commits that this primary's next write stores in the archive.
-// A nil Claimant returns zero values.
+// claimAndTails returns the primary's lease and recent commits, for [Voter.Write] to store in the archive. It
+// returns zero values if r is nil.
 func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	if r == nil {
 		return Claim{}, nil
@@ -348,9 +350,12 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 	return v.record.Held, true
 }
 
-// The Agreed method returns how long ago this host last confirmed that it was the latest writer of the stored
-// [Record]. Any write counts, including a vote. The ok result is false if this host has never confirmed that,
-// or if the Record was last seen in a different Raft term.
+// Both hosts write the archive voter's state to the same object. The Agreed method returns how long ago this
+// host last confirmed that the latest write was its own. A leader uses that to skip needless heartbeat
+// requests. Any write counts, including a vote.
+//
+// The ok result is false if there was no confirmation yet, or if the state last seen is from a different Raft
+// term.
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -372,8 +377,9 @@ func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 // Claims reports whether [Voter.Claim] is in effect, so that [Voter.Write] also renews this host's lease.
 func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 
-// Promise records the given Raft term in the archive, so that the primaries of earlier terms can save no more
-// commits there. It returns the commits saved so far. The Verdict says whether the request was granted.
+// A primary without a reachable follower saves its commits in the archive voter. The Promise method asks that
+// voter to reject further writes from Raft terms below the given one. It returns the commits saved so far, and
+// a Verdict that says whether the voter agreed.
 //
 // This host must be the Raft leader of the given term, and its databases must already reject writes.
 func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict, error) {
@@ -398,9 +404,9 @@ func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 	return nil
 }
 
-// Lift fetches the copy of the Raft log in the archive, for a host whose own log is older. The host's Raft
-// instance accepts entries only from a leader, so the caller must pose as one when it delivers them. Lift
-// reserves a new term for that purpose, and returns the log and the term.
+// As a Raft voter, the archive stores a Raft log. The Lift method fetches that log for a host that lags behind.
+// It also reserves and returns a new term. The caller delivers the log by posing as the leader of that term,
+// because Raft accepts entries only from a leader.
 //
 // The arguments are this host's term and last log entry. Lift fails if this host is up to date, or if the other
 // host holds the lease or has just won an election.

@@ -149,8 +149,9 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		p.vote(p.a, 2, 3, 1, Agreed) // Repeating a granted vote request, as after a lost response, succeeds without a write.
 		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
-		// Host a repeats its vote request for term 2. Its cached record does not show term 3 yet, so the
-		// request is granted again. That is harmless, because host a did win term 2.
+		// Host a repeats its vote request for term 2. Each host emulates the voter from its own cache, and host
+		// a's cache does not show term 3 yet. The vote is therefore granted again. That is harmless, because
+		// host a did win term 2.
 		p.vote(p.a, 2, 3, 1, Agreed)
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
 		if known := p.lead(p.a, 2, 1, 1, 1, 2); known != 3 {
@@ -165,8 +166,9 @@ func TestVotesAsAnyVoter(t *testing.T) {
 	})
 }
 
-// TestClaimStands checks that a host cannot be elected until it has seen no renewal of the primary's lease for
-// a full lease duration. The primary itself must stop relying on the lease earlier, by a safety margin.
+// TestClaimStands checks that a host must wait out the primary's lease before it can be elected. The wait lasts
+// a full lease duration, and restarts whenever the host sees a renewal. The primary itself must stop relying on
+// the lease a safety margin before it expires.
 func TestClaimStands(t *testing.T) {
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -198,9 +200,9 @@ func TestClaimStands(t *testing.T) {
 	})
 }
 
-// Voter.Held returns a cached copy of the commits that a primary has saved in the archive. TestHeldInTerm
-// checks that a cache from an earlier Raft term is not used, because another primary may have saved different
-// commits since.
+// The archive voter stores recent commits for the next primary, and each host caches them. TestHeldInTerm
+// checks that the Held method ignores a cache from an earlier Raft term. Another primary may have saved
+// different commits since that term.
 func TestHeldInTerm(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	held := func(v *Voter, term, want uint64) {
@@ -359,8 +361,8 @@ func TestLostRecord(t *testing.T) {
 	}
 }
 
-// A Raft leader can leave a copy of its log in the archive. TestLift checks that a lagging host can fetch that
-// copy with Lift. For an up-to-date host there is nothing to fetch, so Lift must fail.
+// As a Raft voter, the archive stores a copy of the leader's log. TestLift checks that the Lift method fetches
+// that copy for a host that lags behind. The method must return an error for a host that is already up to date.
 func TestLift(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.lead(p.a, 4, 1, 1, 1, 4)

@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// The voter that is emulated in the archive is needed only if the other host is unreachable. awaitSilence
-// therefore waits until no other voting host has responded for Timing.Silence, and then returns that voter.
+// A two-host cluster uses the archive as a third Raft voter, but only when the other host is unreachable.
+// awaitSilence waits until no other voting host has responded for Timing.Silence. It then returns the client
+// for the archive voter.
 //
 // If another host keeps responding, awaitSilence soon returns errNotNeeded. It returns errNoVoter if this node
 // has no access to the archive voter.
@@ -36,14 +37,15 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 	return v, nil
 }
 
-// longestElection is how long a candidate keeps retrying a pre-vote request that the archive voter has denied.
-// It matches the longest time that Raft waits for votes: twice the election timeout.
+// When the archive acts as a Raft voter, it denies pre-votes until the other host's lease has expired.
+// longestElection limits how long a candidate retries a denied pre-vote. It matches the longest time that Raft
+// waits for votes: twice the election timeout.
 const longestElection = 2 * archiveElectionTimeout
 
-// The vote method requests a vote or pre-vote for this node from the archive voter, a third voter that the
-// hosts emulate in object storage.
+// The vote method requests a vote or pre-vote for this node from the archive voter. That voter is an object in
+// the archive, which both hosts update according to Raft's rules.
 //
-// The voter denies a pre-vote while the other host holds the lease or has just won an election. The method
+// A pre-vote is denied while the other host holds the primary's lease or has just won an election. The method
 // retries such a pre-vote for up to longestElection, because Raft itself would retry only seconds later.
 func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	pre bool) (granted bool, known uint64, err error) {
@@ -75,8 +77,8 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 		default:
 		}
 	}
-	// Returning a higher term to Raft makes it abandon this election. Return the voter's term only if the voter
-	// denied a real vote, not a pre-vote, because this node's term is outdated.
+	// Returning a higher term to Raft makes it abandon this election. Return the voter's term only if this is a
+	// real vote and this node's term is outdated. Otherwise echo the term of the request.
 	if pre || verdict != archivevoter.Higher {
 		known = term
 	}
@@ -113,8 +115,9 @@ func (t *peerTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddre
 	return err
 }
 
-// catchUpLoop updates this node's Raft log from the copy that a leader left in the archive. It fetches the copy
-// when the archive voter denies this node a vote for having an older log. It runs until Raft is closed.
+// The archive can act as a Raft voter with its own copy of the log. It denies this node a vote if this node's
+// log is behind that copy. catchUpLoop then updates this node's log from the copy. The loop runs until Raft is
+// closed.
 func (a *archiveVoter) catchUpLoop() {
 	for {
 		select {
@@ -166,9 +169,9 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	return 0, 0, fmt.Errorf("read entry %d of the local Raft log: %w", index, err)
 }
 
-// send delivers a log that was fetched from the archive to this node's own Raft instance. Raft accepts entries
-// only from a leader, so send poses as a remote leader with the given ID. It requests this node's vote,
-// replicates the log, and then hands leadership to this node.
+// The send method brings this node's Raft log up to date from the archive voter's log. Raft accepts entries
+// only from a leader, so the method poses as a remote leader with the given ID. It wins this node's vote, sends
+// the entries, and then hands leadership to this node.
 func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error {
 	self := raft.ServerID(a.c.config.Mux.NodeID())
 	own, err := a.c.addresses.ServerAddr(self)

@@ -17,15 +17,15 @@ import (
 // archiveVoter emulates a third Raft peer for a two-host cluster, by turning Raft's RPCs into reads and writes
 // of an object in the archive.
 //
-// The peer is a fallback for when the other host is down or stalls. Until then, replication requests to it
-// block. If they failed instead, Raft would back off and be slow to use the peer in an outage.
+// The peer is only a fallback. While the other host works normally, replication requests to the peer block. If
+// they failed instead, Raft would back off and be slow to use the peer in an outage.
 type archiveVoter struct {
 	c         *Consensus
 	transport *peerTransport
 	voter     atomic.Pointer[archivevoter.Voter] // nil while this node has no access to the archive voter
 	closed    <-chan struct{}
-	// The channel named behind wakes catchUpLoop when the emulated voter denies this node a vote for having an
-	// outdated Raft log. The value sent is the term of that election.
+	// This channel wakes catchUpLoop when the archive denies this node a vote because this node's Raft log is
+	// outdated. The value sent is the term of that election.
 	behind chan uint64
 
 	mu           sync.Mutex
@@ -41,30 +41,31 @@ var (
 )
 
 const (
-	// stallTimeout is how long a Raft entry may stay uncommitted in a two-host cluster. After that, the leader
-	// gets its quorum by writing the entry to the archive. This handles a follower that responds to heartbeats
-	// but cannot store entries, for example because its disk is full.
+	// stallTimeout is how long a Raft entry may stay uncommitted before the leader of a two-host cluster turns
+	// to the third voter, the archive. This handles a follower that responds to heartbeats but cannot store
+	// entries, for example because its disk is full.
 	stallTimeout = time.Second
-	// Answering a Raft heartbeat for the emulated voter takes a request to the object store. Once a request
-	// shows that no other host has overwritten the leader's last write, heartbeats are answered locally for
-	// heartbeatCacheTTL.
+	// When the archive acts as a Raft voter, a heartbeat to it costs an object store request. heartbeatCacheTTL
+	// is how long heartbeats succeed without a request, once the leader has confirmed that it was the last
+	// writer.
 	//
-	// A primary that renews its lease through the archive uses a period based on the lease duration instead.
+	// While the primary renews its lease through the archive, the limit is the lease duration minus its safety
+	// margin.
 	heartbeatCacheTTL = 2 * time.Second
-	// candidacyDelay is the longest that a new Raft leader delays writing its initial no-op entry to the
-	// archive. The leader's request to become primary usually follows within that time, so one write can store
-	// both entries.
+	// When the archive acts as a Raft voter, the leader writes its log there. A new leader appends a no-op
+	// entry, usually followed at once by its request to become primary. candidacyDelay is how long to wait for
+	// that second entry, so that one write can store both.
 	candidacyDelay = 20 * time.Millisecond
-	// snapshotThreshold keeps writes to the archive small when the archive acts as a Raft voter. Each write
-	// contains all log entries since the last snapshot. If there are more entries than this, the leader takes a
-	// new snapshot.
+	// snapshotThreshold is the number of Raft log entries above which the leader takes a new Raft snapshot. It
+	// applies when the archive acts as a Raft voter. That voter's log is rewritten whole on each write, so the
+	// log must stay short.
 	snapshotThreshold = 256
 	// archiveTimeout limits calls to the archive voter, because Raft's RPCs carry no context.
 	archiveTimeout = 30 * time.Second
 )
 
-// Speak sets the Voter that answers Raft's RPCs to the archive voter. The archive voter is the third peer of a
-// two-host cluster, emulated in object storage. Pass nil if it is unavailable.
+// The Speak method sets the client through which Raft reaches the archive voter, the third peer of a two-host
+// cluster. Pass nil if this node has no access to that peer.
 func (c *Consensus) Speak(v *archivevoter.Voter) { c.archive.voter.Store(v) }
 
 // Silence returns the time since this node last got a response from another voting host, or since startup if it
@@ -85,13 +86,14 @@ func (a *archiveVoter) leads(term uint64) bool {
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// await blocks until this leader needs the archive voter, which the hosts emulate in object storage, and then
-// returns it. That voter is needed in any of these cases:
+// A two-host cluster uses the archive as a fallback third voter. The await method blocks until this leader
+// needs that voter, and then returns its client. Any of these cases ends the wait:
 //   - No other voting host responds.
-//   - The primary is renewing its lease by writing to the archive.
+//   - The primary already relies on the archive voter for its lease.
 //   - A log entry stays uncommitted for stallTimeout.
 //
-// await returns errNotNeeded if this node stops being leader of the given term, or if the voter is removed.
+// The method returns errNotNeeded if this node stops being leader of the given term, or if the voter is
+// removed.
 func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter, error) {
 	var since time.Time // when an uncommitted entry was first seen
 	for a.leads(term) {
@@ -119,9 +121,9 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 	return nil, errNotNeeded
 }
 
-// The append method handles AppendEntries for the emulated third voter, by copying the leader's Raft log to
-// object storage. That voter is only a fallback, so the method first blocks until the leader needs it for a
-// quorum.
+// The append method handles an AppendEntries request to the archive voter, by copying the leader's Raft log to
+// object storage. The archive voter is only a fallback for the cluster's other host, so the method blocks while
+// that host works normally; see await.
 func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	v, err := a.await(id, req.Term)
@@ -134,8 +136,8 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	}
 	upTo := req.PrevLogEntry + uint64(len(req.Entries))
 	if n := len(req.Entries); n > 0 && req.Entries[n-1].Type == raft.LogNoop {
-		// A new leader follows its no-op entry with a second entry almost immediately. Wait briefly, so that
-		// one slow write to object storage can store both.
+		// A new leader appends a no-op entry, usually followed immediately by its request to become primary.
+		// Wait briefly for that second entry, so that one slow write to the archive voter can store both.
 		a.awaitEntry(upTo, candidacyDelay)
 	}
 	ctx, cancel := a.context()
@@ -172,12 +174,12 @@ func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	}
 }
 
-// The emulated voter's state is in an object store, so answering a Raft heartbeat for it normally takes a store
-// request. recentlyAcked reports whether that request can be skipped. It can if this host recently confirmed
-// that no other leader has written the state. It also can during the first stallTimeout of a slow or failing
-// store.
+// recentlyAcked reports whether a Raft heartbeat to the archive voter may succeed without a request to the
+// object store. It returns true in two cases:
+//   - This host recently confirmed that no other leader has written the voter's state.
+//   - The store is slow or failing, but has been so for less than stallTimeout.
 //
-// Answering too many heartbeats is safe: the leader only steps down later.
+// A wrongly successful heartbeat is safe: it only delays the leader in stepping down.
 func (a *archiveVoter) recentlyAcked(v *archivevoter.Voter, term uint64) bool {
 	within := heartbeatCacheTTL
 	if v.Claims() {

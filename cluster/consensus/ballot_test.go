@@ -140,9 +140,9 @@ func TestBallotsOfVersionBefore(t *testing.T) {
 	old(5, "c")
 	expectBallot(t, reopen(), 5, 5, "c")
 
-	// Simulate a crash followed by a downgrade. Only a clean close copies the term to the log store, so the
-	// older version never sees term 9 and votes in term 7. The next upgrade must keep both term 9 and that
-	// vote.
+	// Simulate a crash in term 9, followed by a downgrade. Only a clean close copies the term to the log store,
+	// so the older version is unaware of term 9. It then votes in term 7. The next upgrade must keep both term
+	// 9 and that vote.
 	if err := reopen().SetUint64([]byte(keyTerm), 9); err != nil {
 		t.Fatal(err)
 	}

@@ -135,9 +135,11 @@ func (c *Consensus) start() error {
 	return nil
 }
 
-// refuses reports whether a node's connections are rejected. It asks Config.Refuse only about nodes outside
-// Raft's newest configuration. That callback relies on the replicated state, which is stale after a restart.
-// The callback could therefore reject the very leader that would update the state.
+// The refuses method reports whether to reject a node's connections. Members of Raft's newest configuration are
+// always accepted. For other nodes, Config.Refuse decides.
+//
+// That callback relies on applied Raft entries, which lag after a restart. If it also judged members, it could
+// reject the leader, and this node would never catch up.
 func (c *Consensus) refuses(id string) bool {
 	_, member := c.member(raft.ServerID(id))
 	return !member && c.config.Refuse(id)

@@ -130,8 +130,8 @@ func TestTransfer(t *testing.T) {
 	}
 }
 
-// A leadership transfer succeeds right after a command is committed, when the target may not have stored that
-// command yet.
+// TestTransferToOneBehind transfers leadership immediately after committing a command. The receiving node may
+// not have stored that command yet, but the transfer must succeed anyway.
 func TestTransferToOneBehind(t *testing.T) {
 	t.Parallel()
 	w := steady(t)

@@ -26,8 +26,9 @@ func (s *concatMachine) Apply(_ uint64, command []byte) any { s.text += string(c
 func (s *concatMachine) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
 func (s *concatMachine) Restore(data []byte) error          { s.text = string(data); return nil }
 
-// Awaits reports whether a replication request may be blocked waiting for the given node. The result is a
-// useful hint for tests only if the node has never responded. After any response it is true regardless.
+// The Awaits method tells tests whether a replication request may be blocked waiting for the given node. It
+// only checks that the node has a notifier. A response from the node also creates that notifier, so the result
+// is meaningful only before the first response.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()

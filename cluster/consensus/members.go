@@ -82,11 +82,11 @@ func (c *Consensus) member(id raft.ServerID) (m Member, ok bool) {
 	return Member{}, false
 }
 
-// Settled waits until all earlier log entries are applied, and returns the log index of the current Raft
-// membership. It must be called on the leader.
+// The Settled method waits until all earlier log entries are applied, and returns the log index of the current
+// Raft membership. It must be called on the leader.
 //
-// Pass the index to AddVoter, AddNonvoter, Demote or Remove. That call then fails if the membership has changed
-// in the meantime. This guards against an earlier change that timed out but takes effect late.
+// An earlier membership change may have timed out and still take effect later. To detect that, pass the index
+// to AddVoter, AddNonvoter, Demote or Remove. Those calls fail if the membership no longer has that index.
 //
 // The index is 0 if this node has applied no membership entry since it started or last restored a snapshot.
 // Passing 0 disables the check.

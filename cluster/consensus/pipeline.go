@@ -31,21 +31,22 @@ type dedupPipeline struct {
 	// The remaining fields are used only by the sending goroutine.
 	commit uint64
 	sent   time.Time
-	// The channel named missed is closed when a heartbeat to the peer fails. The peer may have restarted, so
-	// the next request is then sent even if it is redundant. Each sent request replaces the channel.
+	// This channel is closed if a heartbeat to the peer has failed since the last request was sent. The peer
+	// may then have restarted, so the next request is sent even if it carries nothing new.
 	missed <-chan struct{}
 	// This channel is closed when the local Raft log changes. It is nil until await first needs it.
 	next <-chan struct{}
-	// The idle field counts the redundant AppendEntries calls since the Raft log last changed. From
-	// idleThreshold on, such calls block, so that an idle leader uses less CPU.
+	// The idle field counts the AppendEntries calls that had nothing new to send, since the Raft log last
+	// changed. Once it reaches idleThreshold, such calls sleep to save CPU time. They wake when the log
+	// changes, a heartbeat fails or a resend is due.
 	idle int
 }
 
 // idleThreshold is how many times Raft's replication goroutine finds nothing to send before it is put to sleep
 // to save CPU time.
 //
-// An entry is committed shortly after it is sent. A goroutine that slept immediately would be late in telling
-// the peer about the commit.
+// The goroutine must stay awake briefly after sending an entry. The entry is usually committed moments later,
+// and the peer then needs the new commit index.
 const idleThreshold = 20
 
 // AppendEntriesPipeline implements [raft.Transport].
@@ -101,8 +102,9 @@ func (p *dedupPipeline) forwardResponses() {
 	}
 }
 
-// AppendEntries implements [raft.AppendPipeline]. A request that carries nothing new may be dropped, and the
-// returned future is then nil. Raft ignores that result and uses only the futures from Consumer.
+// AppendEntries implements [raft.AppendPipeline]. If a request carries nothing new, the method may drop it and
+// return a nil future. That is safe, because Raft ignores the returned future and reads responses from the
+// Consumer channel.
 func (p *dedupPipeline) AppendEntries(req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if len(req.Entries) == 0 && req.LeaderCommitIndex == p.commit && time.Since(p.sent) < p.resendInterval && !closed(p.missed) {

@@ -50,8 +50,9 @@ type completedFuture struct {
 func (a completedFuture) Request() *raft.AppendEntriesRequest   { return a.req }
 func (a completedFuture) Response() *raft.AppendEntriesResponse { return a.resp }
 
-// The pipeline keeps accepting requests after the peer has rejected one. Raft stops reading responses at that
-// point, so the pipeline must discard them. Otherwise the unread responses would block the next request.
+// TestPipelineAfterARefusal checks that the pipeline keeps accepting requests after the peer has rejected one.
+// Raft stops reading responses after a rejection. The pipeline must discard the remaining responses, or they
+// would block the next request.
 func TestPipelineAfterARefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPipeline(&narrowPipeline{answers: make(chan raft.AppendFuture)}, time.Second, new(notify.Notifier), new(notify.Notifier))

@@ -17,8 +17,8 @@ type timers struct {
 	current atomic.Pointer[Timing] // nil until Retime is called
 
 	mu sync.Mutex // held while Raft's timeouts are being changed
-	// unhurried is true while the election timeout is extended to allow for the slow archive voter (an object
-	// store that casts the third vote). It is guarded by mu.
+	// The unhurried field extends Raft's election timeout while it is true. A cluster needs that when an object
+	// store casts the third vote, because the store is slow and Raft ignores late votes. Guarded by mu.
 	unhurried bool
 }
 

@@ -210,9 +210,9 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 	return err
 }
 
-// InstallSnapshot implements [raft.Transport]. The target may be the archive voter, a peer that is emulated in
-// object storage. Each write to that peer replaces its snapshot and log together, so the request is handled as
-// an ordinary append.
+// InstallSnapshot implements [raft.Transport]. A request to the archive voter, a peer emulated in object
+// storage, is turned into an append. That suffices because each write to that peer stores the snapshot along
+// with the log.
 func (t *peerTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !archivevoter.Is(string(id)) {

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// addressConflictError returns the error for a joining node whose address a member already uses. The second
-// argument is that member's name. The error suggests removing the member, unless otherIsSelf reports that the
-// member is this node.
+// addressConflictError returns the error for a joining node whose address is already used by the member named
+// other. The error suggests removing that member in case it is dead. Set otherIsSelf to omit the suggestion if
+// that member is the one handling the join.
 func addressConflictError(address, other string, otherIsSelf bool) error {
 	gone := ""
 	if !otherIsSelf {
@@ -114,8 +114,9 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
 			return errOldMember("node " + n.Name)
 		}
-		// Ignore members whose version cannot be checked. At worst, an old version mistakes the witness, which
-		// stores no databases, for a replica. That risks no data, because a witness never acknowledges commits.
+		// The member's version is either new enough or unknown. Neither is a reason to reject the witness. At
+		// worst, a member with an old version mistakes the witness for a replica. That risks no data, because a
+		// witness never acknowledges commits.
 		return nil
 	})
 	if err != nil {

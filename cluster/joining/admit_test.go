@@ -6,7 +6,8 @@ import (
 )
 
 // TestSameAddress checks the error that a node gets for joining with an existing member's address. The error
-// must suggest --advertise. It must also suggest removing that member, unless that member produced the error.
+// must suggest --advertise. It must also suggest removing that member in case it is dead, unless that member is
+// itself handling the join.
 func TestSameAddress(t *testing.T) {
 	for _, here := range []bool{true, false} {
 		got := addressConflictError("172.17.0.2:7400", "n1", here).Error()

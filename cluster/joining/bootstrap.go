@@ -16,8 +16,8 @@ import (
 type Origin struct {
 	// ID is the cluster ID. If it is empty, Bootstrap chooses a random one.
 	ID string
-	// Epoch is the highest known epoch of the cluster that is being re-created, for example from its archive.
-	// If it is set, the new cluster starts above it, so that no epoch is reused.
+	// The Epoch field is the highest known epoch of the cluster that is being re-created. If it is nonzero, the
+	// new cluster uses only higher epochs, so that none is reused.
 	Epoch uint64
 	// Databases names the databases to register in the new cluster. This node must already have their data.
 	Databases []string

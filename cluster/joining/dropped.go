@@ -43,9 +43,9 @@ const (
 	warnInterval = time.Minute
 )
 
-// NoticeTime is how long a primary may need to start up and tell former members that "lsnode recover" has
-// removed them. A former member that runs an older lsnode cannot detect its removal. Voters stall that member's
-// attempts to become primary for up to this long.
+// NoticeTime is how long a primary may need to start up and notify the members that "lsnode recover" has
+// removed. A removed member that runs an older lsnode may campaign for primary before it gets the notice.
+// Voters therefore block its elections for up to NoticeTime.
 const NoticeTime = member.StartTogether + 3*droppedInterval
 
 // ArchivedRecovery is the archive's record that "lsnode recover" rebuilt this cluster on another node after a
@@ -70,9 +70,9 @@ func (j *Joining) handleRecovery(context.Context, string, member.Empty) (recover
 		Address: j.member.Address()}, nil
 }
 
-// Interrupted reports whether this node has seen an outage. It returns true if the node has not heard from a
-// primary since startup, or if the primary has been silent for longer than a failover takes. During an outage,
-// an operator may have rebuilt the cluster elsewhere with "lsnode recover".
+// The Interrupted method reports whether this node is currently out of contact with a primary. That means no
+// contact since startup, or none for longer than one lease duration plus an allowance for clock skew. During
+// such an outage, an operator may have rebuilt the cluster elsewhere with "lsnode recover".
 func (j *Joining) Interrupted() bool {
 	return time.Since(j.primaries.Heard(j.member.State())) > j.member.Timing().Lease+2*state.ClocksDiffer
 }
@@ -81,8 +81,9 @@ func (j *Joining) Interrupted() bool {
 // "lsnode recover". In that case it blocks and polls for the new cluster. On reaching that cluster, it arranges
 // for this node to stop and rejoin.
 //
-// To keep an ordinary failover fast, it checks only if [Joining.Interrupted] reports an outage or a recovery is
-// already known. The caller must ensure that the local replicated state is up to date.
+// To keep an ordinary failover fast, the check runs in only two cases: a recovery is already known, or
+// [Joining.Interrupted] reports an outage. The caller must ensure that the local replicated state is up to
+// date.
 func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	s := j.member.State()
 	if s.Primary.Node == "" || len(s.Nodes)+len(s.Dropped) < 2 || !j.Interrupted() && !j.Replaced() {
@@ -108,9 +109,9 @@ func (j *Joining) AwaitCurrent(ctx context.Context) error {
 // "lsnode recover". Unlike [Joining.CheckRecovery], it does not use the network.
 func (j *Joining) Replaced() bool { return j.replaced.Load() }
 
-// Missed reports whether this node has missed a recovery: it has no primary, and it knows that "lsnode recover"
-// has rebuilt the cluster without it. It checks both memory and a file on disk, because a restarted node
-// without a quorum would not discover the recovery again.
+// The Missed method reports whether this node has no primary and knows that "lsnode recover" has rebuilt the
+// cluster without it. That knowledge may come from a file saved before a restart. The file is needed because a
+// restarted node without a quorum would not discover the recovery again.
 func (j *Joining) Missed() bool {
 	if !j.Interrupted() {
 		return false
@@ -149,8 +150,9 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	if ctx.Err() != nil {
 		return j.Replaced()
 	}
-	// The archive may record a run of "lsnode recover". Ignore that run if this cluster was itself rebuilt by a
-	// later one, or if the run does not make this cluster obsolete.
+	// The archive may show that "lsnode recover" was run on another node. Ignore that recovery in two cases:
+	//   - This cluster was itself created by a more recent recovery.
+	//   - The recovery has not replaced this cluster, for example because this cluster kept working.
 	if archived.At.Before(s.RecoveredAt) || !j.droppedBy(ctx, archived.Recovery) {
 		archived = ArchivedRecovery{}
 	}
@@ -164,11 +166,11 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	return true
 }
 
-// shareMissed tells the other members that an operator has abandoned this cluster and started a new one with
-// "lsnode recover".
+// shareMissed tells the other members about a recovery that they have missed: an operator has replaced their
+// cluster by running "lsnode recover".
 //
-// The members save the new cluster's epoch, so that none of them becomes primary. A later "lsnode recover" on
-// one of those members also picks an epoch above the saved one.
+// Each member saves the notice, and then refuses to become primary in the old cluster. If "lsnode recover" is
+// later run on such a member, it picks an epoch above the one in the notice.
 func (j *Joining) shareMissed(ctx context.Context, r state.Recovery) {
 	j.eachOtherMember(ctx, func(ctx context.Context, n state.Node) {
 		if err := j.member.CallAddress(ctx, member.At(n), methodMissed, r, nil); err != nil {
@@ -250,9 +252,9 @@ func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newes
 	return newest
 }
 
-// Rejoin moves this node to the new cluster that the given run of "lsnode recover" created, if that cluster
-// replaces the current one. It reports whether that is the case. The node then stops with [member.ErrDropped],
-// and joins through the given address on its next start.
+// The Rejoin method reports whether r, a run of "lsnode recover", has replaced this node's cluster with a new
+// one; see droppedBy. If so, it makes this node stop with [member.ErrDropped]. On its next start, the node
+// joins the new cluster through the given address.
 func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) bool {
 	if !j.droppedBy(ctx, r) {
 		return false
@@ -263,10 +265,10 @@ func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) 
 	return true
 }
 
-// droppedBy reports whether the given run of "lsnode recover" has replaced this node's cluster with a new one.
+// droppedBy reports whether r, a run of "lsnode recover", has replaced this node's cluster with a new one.
 //
-// That command is meant for a cluster that is down, so droppedBy returns false if the old cluster kept working.
-// This node may have been offline at the time, so it also asks the other members.
+// A recovery replaces only a cluster that was down. The result is false if this node or another member saw the
+// old cluster keep working.
 func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 	s := j.member.State()
 	if !s.DroppedBy(r, j.primaries.Heard(s), time.Now()) {
@@ -278,17 +280,19 @@ func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 			lived.Store(true)
 		}
 	})
-	// Disregard the recovery if any member saw this cluster keep a primary since "lsnode recover" ran. Also
-	// disregard it if ctx was canceled, because some responses may be missing.
+	// "lsnode recover" replaces only a cluster that was down. Return false if any member saw this cluster keep
+	// working since that command ran. Also return false if ctx was canceled, because some responses may be
+	// missing.
 	return !lived.Load() && ctx.Err() == nil
 }
 
-// sawPrimaryThrough asks a member whether the cluster has kept a primary ever since "lsnode recover" was run.
-// If so, the run was a mistake, because the command is meant for a cluster that is down. The result is false if
-// the member does not respond or cannot know.
+// sawPrimaryThrough asks member n whether the original cluster has kept a primary ever since "lsnode recover"
+// was run. If so, that cluster was not down, and the recovery was a mistake. The result is false if the member
+// does not respond or cannot know.
 func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.Recovery) bool {
-	// Skip a node that has already joined the cluster that "lsnode recover" created. It would report on that
-	// cluster's primary rather than on this cluster's.
+	// "lsnode recover" creates a new cluster, and node n may already have joined it. Skip such a node. The
+	// question below is whether the original cluster kept a primary, and the node would answer for the new
+	// cluster.
 	var theirs recoveryResponse
 	if j.member.CallAddress(ctx, member.At(n), methodRecovery, member.Empty{}, &theirs) == nil &&
 		theirs.Recovery.Epoch > j.member.State().Recovered {
@@ -301,8 +305,9 @@ func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.R
 		}
 		return answer.Lived, nil
 	}
-	// A node that has just started claims that its cluster has had a primary since any date it is asked about.
-	// Detect such a node, whatever its version, by first asking about next year.
+	// A node that has just started does not know whether its cluster kept a primary, and answers yes by
+	// default. To detect such a node, first ask about a date in the future. A node that does know answers no to
+	// that. This works with every version.
 	if unknown, err := lived(time.Now().AddDate(1, 0, 0)); err != nil || unknown {
 		return false
 	}

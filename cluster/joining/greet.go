@@ -12,13 +12,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Greet asks the other members at startup whether another process is already running with this node's ID, as
-// happens when a data directory is copied. If so, Greet shuts this node out with [member.ErrTwin].
+// The Greet method asks the other members at startup whether another process is already running with this
+// node's ID, as happens when a data directory is copied. If so, this process stops participating, with the
+// error [member.ErrTwin].
 //
 // Two processes with one ID could cast conflicting votes. A restarted member therefore must not vote, grant
 // leases or gossip until Greet has returned.
 //
-// Greet waits at most one lease duration. The leader repeats the check later.
+// Greet waits at most one lease duration. The leader checks for a duplicate again when this node announces
+// itself.
 func (j *Joining) Greet(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 	defer cancel()

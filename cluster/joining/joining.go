@@ -20,7 +20,8 @@ const (
 	methodGreet        = "cluster.greet"        // sent at startup to ask whether another process uses the sender's ID
 	methodKnowsWitness = "cluster.knowsWitness" // succeeds if the node's version supports witnesses
 	// methodLived is the RPC that asks whether a node's cluster has had a primary from a given time until now,
-	// apart from short gaps. If so, running "lsnode recover" at that time was unnecessary.
+	// apart from short gaps. The caller uses it to detect that "lsnode recover" was run by mistake while the
+	// cluster was still working.
 	methodLived = "cluster.lived"
 	// methodDropped tells a node that "lsnode recover" rebuilt the cluster without it, and that it must join
 	// again. The rebuilt cluster's primary sends it.

@@ -18,16 +18,16 @@ import (
 // The removal must come first. Otherwise the node would still be a voter with an empty Raft log, and could help
 // elect a leader that lacks committed entries.
 
-// livedRequest asks a node whether its cluster has kept working since the given time. If so, running "lsnode
-// recover" at that time was a mistake, because the command is meant for a cluster that is down.
+// A livedRequest asks a node whether its cluster has kept working since "lsnode recover" was run at the given
+// time. If so, the sender treats the recovery as a mistake, because only a cluster that is down needs one.
 type livedRequest struct {
 	At time.Time `json:"at"`
 }
 
 type livedResponse struct {
-	// Lived is true if the cluster has had a primary from the requested time until now, apart from short gaps.
-	// A node that has just started does not know yet. It answers true, so that a working cluster is not taken
-	// for dead.
+	// The Lived field is true if the cluster has had a primary from livedRequest.At until now, apart from short
+	// gaps. A node that has just started does not know yet. Such a node sets the field to true, so that a
+	// working cluster is not taken for dead.
 	Lived   bool `json:"lived"`
 	Primary bool `json:"primary"` // the responding node has heard from a primary within the last lease duration
 }
@@ -46,11 +46,11 @@ func (j *Joining) LivedThrough(at time.Time) bool {
 	return time.Since(heard) < maxPrimarySilence && s.LivedThrough(at, heard)
 }
 
-// handleLived reports whether this node's cluster has had a primary from the requested time until now, apart
-// from short gaps.
+// handleLived reports whether this node's cluster has had a primary from r.At until now, apart from short gaps.
+// The sender uses the result to decide whether "lsnode recover" was needed.
 //
-// A node that has just started does not know yet, and answers yes. A wrong no could make the caller treat a
-// working cluster as dead.
+// A node that has just started does not know yet. It reports true, so that the sender does not abandon a
+// working cluster.
 func (j *Joining) handleLived(r livedRequest) livedResponse {
 	if r.At.IsZero() {
 		return livedResponse{}
@@ -95,11 +95,11 @@ func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived 
 	return lived, by
 }
 
-// yield undoes a mistaken "lsnode recover" by arranging for this node to rejoin its original cluster through
-// the given member. It reports whether it succeeded. Commits made here since the recovery are later
-// quarantined.
+// A mistaken "lsnode recover" splits this node off from a working cluster. The yield method arranges for this
+// node to rejoin that cluster through the given member, and reports whether it succeeded. Commits made here
+// since the split are later quarantined.
 //
-// It refuses if the recovered cluster has gained other members, because an operator must then choose between
+// The method refuses if other nodes have joined this node since the split. An operator must then choose between
 // the two clusters.
 func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 	s := j.member.State()

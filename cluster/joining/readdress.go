@@ -13,8 +13,8 @@ import (
 // handleAnnounce runs on the leader when a node reports its address and settings. It records them, after
 // checking that the node is still a member and that no other process uses its ID.
 //
-// It returns the highest allocated epoch and the newest primary's epoch. The node counts as caught up once its
-// own Raft state has reached both.
+// It returns two epochs: that of the newest attempt to become primary, and that of the newest primary. The node
+// compares them with its own Raft state, to find out whether that state is up to date.
 func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Progress, error) {
 	if err := j.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Progress{}, err
@@ -22,9 +22,9 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	current := j.member.State()
 	known, ok := current.Nodes[r.Node.ID]
 	if j.member.Dropped(r.Node.ID) {
-		// "lsnode recover" created this cluster without the requesting node, so that node must normally discard
-		// its Raft state and rejoin. But if the removed nodes have kept the original cluster running, the
-		// recovery was a mistake. Return a retryable error then, so that the node keeps its state.
+		// "lsnode recover" has removed the announcing node, so it must normally discard its Raft state and
+		// rejoin. However, the recovery was a mistake if the removed nodes have kept working without this one.
+		// In that case return a retryable error, so that the announcing node keeps its state.
 		if lived, _ := j.droppedNodesLived(ctx, current); lived {
 			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}

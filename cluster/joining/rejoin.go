@@ -43,15 +43,16 @@ type droppedRequest struct {
 	At time.Time `json:"at,omitzero"`
 }
 
-// TellDropped runs on the primary until ctx is done. The "lsnode recover" command removes all members but one,
-// and TellDropped periodically invites the removed nodes to rejoin.
+// "lsnode recover" continues a cluster on one node and removes all other members. TellDropped reunites them,
+// and runs on the primary until ctx is done. Normally it periodically invites the removed nodes to join this
+// node.
 //
-// If the removed nodes have kept the original cluster running, the recovery was a mistake. TellDropped then
-// tries to move this node back to the original cluster, and returns on success.
+// If the removed nodes have kept working on their own, the recovery was a mistake. TellDropped then tries to
+// make this node join them instead, and returns on success.
 func (j *Joining) TellDropped(ctx context.Context) {
-	// The former members will be asked whether they have had a primary since "lsnode recover" ran. To allow for
-	// clock skew, they count only contact with a primary that comes several seconds after the recovery. Wait
-	// until then, or even a working cluster would answer no.
+	// The loop below asks the removed members whether they have had a primary since "lsnode recover" ran. To
+	// allow for clock skew, they disregard the first seconds after the recovery. Sleep through those seconds,
+	// or even a working cluster would appear to be down.
 	select {
 	case <-time.After(min(2*state.ClocksDiffer-time.Since(j.member.State().RecoveredAt), 2*state.ClocksDiffer)):
 	case <-ctx.Done():

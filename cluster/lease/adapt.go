@@ -17,11 +17,11 @@ const (
 func (t Timing) Slow(delay time.Duration) bool { return t.Renewal+delay > t.Lease/2 }
 
 // AfterStall chooses a longer lease after a renewal was late by the given delay. Each [Level] is a preset lease
-// duration. AfterStall returns the first higher level whose lease would survive a renewal that is late by 1.5 *
-// delay, or else the highest level.
+// duration. AfterStall goes up at least one level, and continues until the lease tolerates 1.5 times the delay.
+// It stops at the highest level.
 //
-// As an exception, a delay beyond the longest lease raises the level by only one step. Such a delay is an
-// outage, which says little about the right duration.
+// A delay that exceeds even the longest lease is an outage, and says little about the right duration.
+// AfterStall then goes up just one level.
 func AfterStall(level Level, delay time.Duration) Level {
 	next := min(level+1, LevelWAN)
 	if delay > LevelWAN.Timing().Lease {

@@ -16,13 +16,14 @@ type Holder struct {
 	self   string
 	timing Timing
 	voters []string // voter IDs from the newest Raft configuration, committed or not
-	// sent maps a node ID to the time when the primary sent the newest lease renewal that the node has granted.
+	// This map holds a send time for each node ID: that of the newest renewal request that the node has
+	// granted.
 	sent map[string]time.Duration
 	// expiries maps a node ID to the time when the node's grant of the lease stops counting. The safety margin
 	// is already subtracted.
 	expiries map[string]time.Duration
-	// The grants map holds, by node ID, the timing of the longest-lasting grant that was passed to
-	// [Holder.Granted].
+	// The grants map holds, by node ID, the timing of the grant that expires last. It covers only the grants
+	// passed to [Holder.Granted].
 	grants   map[string]Timing
 	resigned bool
 }
@@ -53,9 +54,9 @@ func (h *Holder) SetVoters(ids []string) {
 // Answered is shorthand for [Holder.Granted] with the lease duration that was passed to [NewHolder].
 func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sent, h.timing) }
 
-// Granted records that a node has granted a lease renewal that the primary sent at the given time. The grant
-// lasts until sent + timing.Lease, less the safety margin timing.Margin. A renewal never shortens an existing
-// grant.
+// The Granted method records that a node has granted a lease renewal. The sent argument is the time at which
+// the primary requested the renewal. The grant expires at sent + timing.Lease - timing.Margin. A renewal never
+// shortens an existing grant.
 //
 // The node may be the primary itself. It may also be a non-voter, whose grant counts once it becomes a voter.
 func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
@@ -66,11 +67,10 @@ func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	}
 }
 
-// Promised is like [Holder.Granted], but takes the time at which a node's grant of the lease expires. The
-// caller must already have subtracted the safety margin. It never shortens an earlier grant.
+// The Promised method records that a node has granted the lease until the given time. It never shortens an
+// existing grant. Unlike [Holder.Granted], it subtracts no safety margin, so the caller must do that.
 //
-// Use it for the archive voter, the third voter that a two-host cluster emulates in object storage. That voter
-// has its own lease duration.
+// Use it for the archive voter, the third voter of a two-host cluster, which has its own lease duration.
 func (h *Holder) Promised(node string, until time.Duration) {
 	if old, ok := h.expiries[node]; !ok || until > old {
 		h.expiries[node] = until
@@ -80,8 +80,9 @@ func (h *Holder) Promised(node string, until time.Duration) {
 // Votes reports whether a node is a voter.
 func (h *Holder) Votes(node string) bool { return slices.Contains(h.voters, node) }
 
-// Strike discards a voter's grant of the lease. Call it before releasing that voter from its promise. Otherwise
-// the voter could help elect a new primary while this primary still counts its grant.
+// The Strike method discards a voter's grant of the lease. A grant is a promise not to help elect another
+// primary. Call Strike before releasing the voter from that promise, or this primary could still count the
+// grant after another is elected.
 func (h *Holder) Strike(node string) { delete(h.expiries, node) }
 
 // Fresh reports whether the lease that a node has granted is still valid at now, allowing for the safety
@@ -101,12 +102,12 @@ func (h *Holder) Resign() { h.resigned = true }
 // not stop when this node steps down.
 func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.self }
 
-// Until returns when the primary's lease expires, which is when it loses the support of a quorum. It returns
-// [Forever] for a sole voter, and zero if there is no lease.
+// The Until method returns when the primary's lease expires, which is when it loses the support of a quorum. It
+// returns [Forever] for a sole voter, and zero if there is no lease.
 //
-// With several voters, the time left never exceeds this node's maximum lease duration, [Voter.Record]. A former
-// primary can therefore outwait its own lease. The archive voter of a two-host cluster may grant more time, but
-// every quorum also includes a host.
+// With several voters, the time left never exceeds this node's maximum lease duration, [Voter.Record]. After
+// waiting that long, a former primary knows that its lease has expired. A longer grant from the archive voter
+// does not break this limit, because a quorum also needs a host's grant.
 func (h *Holder) Until() time.Duration {
 	if h.resigned || !slices.Contains(h.voters, h.self) {
 		return 0
@@ -129,11 +130,12 @@ func (h *Holder) Until() time.Duration {
 	return times[len(times)-need]
 }
 
-// Timing returns the duration and safety margin of the current lease. No other primary can start before
-// [Holder.Until] plus that margin.
+// The Timing method returns the duration and safety margin of the current lease. No other primary can start
+// before [Holder.Until] plus that margin.
 //
-// Voters may have granted different durations. Timing considers the grants that last at least as long as the
-// lease, and picks the shortest duration. If none is known, it returns the timing passed to [NewHolder].
+// The lease rests on the voters whose grants expire at or after [Holder.Until]. Those grants may have different
+// durations, and the method returns the shortest. If no duration is known, it returns the timing passed to
+// [NewHolder].
 func (h *Holder) Timing() Timing {
 	until, timing, found := h.Until(), h.timing, false
 	for _, v := range h.voters {
