@@ -13,8 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branchPoint supports an operator's review of commits that are being quarantined. It finds the pages that
-// those commits changed, and the pages' old content if the transaction log still has it.
+// branchPoint describes the database as it was before some commits that the cluster lacks, so that an operator
+// can see their effect. It returns the numbers of the changed pages, and the old content of those pages if the
+// transaction log still has it.
 //
 // The commits start after position "from". Position "last" is the end of the transaction log. The snapshot is
 // the database with the commits applied.

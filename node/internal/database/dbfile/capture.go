@@ -85,9 +85,9 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	return nil
 }
 
-// AcceptCurrentFile prepares a database that was removed from replication and is now being added back.
-// Applications may have written to its file in between. AcceptCurrentFile records that possibility, so that the
-// primary replicates their changes instead of undoing them as damage.
+// AcceptCurrentFile prepares a database that was removed from replication and is now being added back. It
+// records that applications may have changed the file in between, so that the primary replicates those changes.
+// Without that record, lsnode would treat the changes as damage and undo them.
 //
 // It does nothing if the file is missing or read-only, or if the database has no transaction log. The database
 // must be closed and not in use by a follower or primary.
@@ -111,21 +111,22 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 type CaptureOptions struct {
 	Epoch walstream.Epoch
 	Sink  capture.Sink
-	// Sole is true if no other node can become primary. If another program changes the database file, this node
-	// then normally remains primary instead of stepping down.
+	// Sole is true if no other node can become primary. A primary normally steps down when its database file is
+	// changed outside SQLite. With Sole set, it tries to continue with the changed file instead.
 	Sole bool
 }
 
 // Resume starts copying application commits from SQLite's WAL into the transaction log. The caller passes the
 // header of the log's newest record. The database file must already contain every logged commit.
 //
-// If the WAL does not continue from that record, Resume compares all pages and replicates the differences as
-// one transaction.
+// Resume looks in the WAL for the last logged commit, and continues from there. If that commit cannot be found,
+// Resume compares all pages and replicates the differences as one transaction.
 //
-// If pages were changed outside SQLite, [reconcile.DecidePrimary] chooses one of three responses:
-//   - Report the pages as damaged, and continue without replicating them.
-//   - Replicate the pages as a change.
-//   - Reject the file and return [ErrDisplaced].
+// Pages may also have been changed outside SQLite. The response depends on [reconcile.DecidePrimary]:
+//   - If another node can become primary, Resume rejects the file and returns [ErrDisplaced].
+//   - Otherwise, if the change looks like damage, Resume reports the pages and replicates only application
+//     commits.
+//   - Otherwise, Resume replicates the changed pages too.
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	if w.Sole {
 		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}

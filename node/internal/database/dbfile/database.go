@@ -94,9 +94,9 @@ type Database struct {
 	// Handle for stopping the background checkpoint goroutine, or nil if the database is closed. Guarded by the
 	// mutex Database.content.
 	opened *opened
-	// The write lock on a database file that is not replicated yet, or nil. The lock keeps the file unchanged
-	// while it is compared with other hosts' files or with earlier states of the replicated database. Guarded
-	// by the mutex Database.content.
+	// The write lock on this host's existing database file before replication starts here, or nil. The lock
+	// keeps the file unchanged while its checksum is compared with data on other hosts. Guarded by the mutex
+	// Database.content.
 	frozen *frozenFile
 	// capture reads new commits from the WAL on the primary. It is nil while no capture is running. Guarded by
 	// the content mutex.
@@ -112,9 +112,9 @@ type Database struct {
 
 	writable atomic.Bool               // Set while this process, as primary, lets applications write to the file.
 	OpenedAt atomic.Pointer[time.Time] // When this process last made the database writable; nil if it never has.
-	// ClosedAt is a [Clock] time just before this node last made the read-only database writable, or 0.
-	// Application commits in the current writable period are later than this. A canceled switchover does not
-	// start a new period.
+	// ClosedAt is a [Clock] time at which the database was still read-only, or 0. This node sets it just before
+	// it lets applications write, so their commits come after that time. A canceled switchover does not change
+	// it.
 	ClosedAt atomic.Int64
 	// Record of the last switchover in which this node passed the primary role to another node, or nil.
 	// [Database.Unfence] clears it when this node makes the database writable again.
@@ -127,15 +127,15 @@ type Database struct {
 	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
 	// the file into a replica again, or the database is closed.
 	wasPrimary atomic.Bool
-	// The replacement field manages the lock on any new file at the database's path. Writes to such a file must
-	// be blocked, because they would not be replicated. The field is set on a current or former primary once
-	// the database file is removed or replaced, or its WAL is broken.
+	// The replacement field keeps writers out of any new file at the database's path, because their commits
+	// would not be replicated. A current or former primary sets the field once its file is removed or replaced,
+	// or its WAL is broken.
 	//
 	// Only the goroutine that runs this database as follower or primary accesses the field.
 	replacement *replacement
-	// lostWAL is true if this node is the only voter and the database may lack commits because its WAL was
-	// deleted or damaged. It triggers a warning, and is cleared when replication resumes. Only the primary's
-	// goroutine for this database accesses it.
+	// lostWAL is true if the database may lack commits because its WAL was deleted or damaged. It is used for a
+	// warning in one-voter clusters, and is cleared when replication resumes. Only the primary's goroutine for
+	// this database accesses it.
 	lostWAL bool
 
 	Parts
@@ -173,8 +173,8 @@ type opened struct {
 // It returns [ErrAbsent] if there is no database at the path. A placeholder file, which lsnode creates to
 // reserve the path, does not count as a database.
 //
-// The boolean argument allows Open to prepare the path for writing: to switch the file to WAL mode, or delete a
-// placeholder. If it is false, an empty file counts as missing.
+// If the convert argument is true, Open switches the file to WAL mode, or deletes a placeholder. If the
+// argument is false, Open does neither, and returns ErrAbsent for an empty file too.
 func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -311,14 +311,14 @@ func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied")
 // Fence makes the database read-only for applications, if its file exists. It waits for a write transaction in
 // progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
 //
-// Another program may have put a new file at the database's path. On a follower, Fence leaves the new file for
-// [Database.Settle] to repair. On a primary, Fence blocks writes to it. A former primary counts as a primary
-// until its database has become a replica.
+// Another program may have replaced the database with a new file. A primary blocks writes to the new file too.
+// So does a former primary, until its database has become a replica. A follower leaves the new file for
+// [Database.Settle] to repair.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
-		// If a database cannot be made read-only in the normal way, lsnode invalidates its wal-index to lock
-		// out all connections. This node's own connection then gets ErrRevoked. Retry, because the next attempt
-		// recovers the files and reopens the database.
+		// ErrRevoked means that the database could not be marked read-only, so all connections were locked out
+		// instead, including this node's own. In that case, call fenceOnce again. It recovers the files,
+		// reopens the database and tries to mark it read-only.
 		if err = d.fenceOnce(ctx); !errors.Is(err, sqlitefile.ErrRevoked) {
 			break
 		}
@@ -328,11 +328,11 @@ func (d *Database) Fence(ctx context.Context) (err error) {
 
 func (d *Database) fenceOnce(ctx context.Context) error {
 	if d.writable.Load() && d.needsLockout() {
-		// The WAL or wal-index is unusable. Repairing it is slow and the next primary is waiting, so just block
+		// The WAL or wal-index is unusable. A repair is slow and would delay the next primary, so just block
 		// writers now. A later call to d.Fence, d.Settle or d.Close does the repair.
 		//
-		// The block is not durable. Do not call d.Guard.Closed, so that the guard process still makes the file
-		// read-only if lsnode crashes.
+		// The block is not durable, so the database stays registered with the guard. That separate process
+		// makes the file read-only if lsnode crashes.
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
@@ -379,19 +379,22 @@ func (d *Database) openAndFence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// markDirty closes the database if it has to remove a stale WAL. In that case, start over to reopen it.
+	// The markDirty call above may have closed the database to remove a stale WAL. In that case, run this
+	// function again to reopen the database.
 	if !d.IsOpen() {
 		return d.openAndFence(ctx)
 	}
 	return d.fenceOpenFile(ctx)
 }
 
-// CloseDisplaced tries to make a primary's database read-only and close it, after another program has
-// overwritten the file.
+// CloseDisplaced tries to make a primary's database read-only and close it. Call it after another program has
+// overwritten the file in place.
 //
-// It returns nil without closing if the files were deleted or replaced, are damaged, or cannot be made
-// read-only. In those cases a later [Database.Fence] needs the open files to lock out applications that are
-// still connected.
+// It returns nil and leaves the database open in these cases:
+//   - The file, its -wal or its -shm was deleted, swapped for another file, or damaged.
+//   - The database cannot be made read-only.
+//
+// A later [Database.Fence] then needs the open files to lock out applications that are still connected.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
@@ -421,9 +424,9 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
-		// If the file could not be marked read-only, typically because the disk is full, this node may keep the
-		// write lock to block writers. A separate guard process kills a node that seems to hang while holding
-		// that lock. Tell the guard that the lock is deliberate.
+		// Marking the file read-only failed, typically because the disk is full. If this node blocks writers by
+		// keeping the write lock instead, tell the guard. That watchdog process could otherwise mistake the
+		// held lock for a hang and kill the node.
 		if d.Replica.Fenced() && d.writable.Load() {
 			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
 		}
@@ -440,17 +443,18 @@ func (d *Database) fenceOpenFile(ctx context.Context) error {
 //
 // If the node has neither a transaction log nor a recorded position for the file, the first matching rule
 // applies:
-//   - With the --replace flag, the file is renamed, and openReplica returns [ErrAbsent].
-//   - A corrupt former replica is renamed in the same way, even without that flag.
-//   - A database without rows is reused as the replica.
-//   - Any other file is rejected with [ErrForeign].
+//   - If lsnode was started with --replace, openReplica renames the file and returns [ErrAbsent].
+//   - It does the same if the file is corrupt and this node's metadata shows that a replica used to be there.
+//   - It reuses a database without rows as the replica.
+//   - It rejects any other file with [ErrForeign].
 func (d *Database) openReplica(ctx context.Context) error {
 	replace := d.Replace
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
 		(!d.TXLog.Last(d.Name).IsZero() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
-		// A replica must be in WAL mode, so convert the file. To avoid changing an unrelated database, do that
-		// only if the file has no rows or this node already has a transaction log for the database.
+		// A replica must be in WAL mode, but an unrelated database must stay unchanged. So convert the file in
+		// only two cases: this node has replicated the database before, as its transaction log shows, or the
+		// file has no rows to lose.
 		err = d.Open(ctx, true)
 	}
 	switch {
@@ -511,11 +515,15 @@ func (d *Database) newAsidePath() string {
 	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
-// AsidePath returns a path to which the caller can append "-wal" to move an orphaned WAL out of the way.
+// AsidePath chooses a new name for a WAL whose database file is missing. The caller appends "-wal" to the
+// result.
 //
-// After lsnode renames a database, a process that has it open still creates its WAL under the old name. An
-// orphaned WAL thus probably belongs to the most recently renamed database, so AsidePath returns that path. If
-// there is none, or it already has a -wal or -shm file, AsidePath returns an unused path.
+// lsnode sometimes renames a database to clear its path. A process that has the database open still creates its
+// WAL under the old name. To reunite the two files, AsidePath returns the path of the most recently renamed
+// database.
+//
+// AsidePath returns an unused path if no database was renamed, or if that database already has a -wal or -shm
+// file.
 func (d *Database) AsidePath() string {
 	last := ""
 	beside, err := os.ReadDir(filepath.Dir(d.Path)) // ReadDir sorts by name, so a -wal comes after its database file.

@@ -82,8 +82,8 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 	size := s.PageSize
 	sums := make([]walstream.Checksum, max(ExamineBytes/size, 1))
 	sums = sums[:s.Sums.Entries(first, sums)]
-	// The database may have become writable while the snapshot was being taken, so check again. The loop below
-	// requires the read-only flag in page 1 only if both checks agree.
+	// The database may have become writable while the snapshot was being taken, so check again. Page 1 needs
+	// the read-only flag only if the database had to be read-only both before and after the snapshot.
 	fenced = fenced && d.mustBeFenced()
 	e.Position, e.Total = s.Position, s.Sums.PageCount()
 	if err := d.prefetch(first, size, e); err != nil {

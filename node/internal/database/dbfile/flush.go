@@ -23,10 +23,11 @@ func (d *Database) OpenIfExists(ctx context.Context) error {
 }
 
 // Flush waits until all commits so far are in the transaction log, and returns the resulting position. It
-// returns [api.ErrNotServed] if this node is not reading commits from the database, or if the file was
-// replaced.
+// returns [api.ErrNotServed] if this node is not reading commits from the database, or if the file was removed
+// or swapped for another.
 //
-// If the file was changed outside SQLite, Flush keeps retrying while another goroutine deals with that.
+// A program that bypasses SQLite may also modify the file in place. Flush then retries until the primary has
+// accepted or rejected the modified file, or ctx is done.
 func (d *Database) Flush(ctx context.Context) (walstream.Position, error) {
 	pos, file, err := d.flush(ctx)
 	for errors.Is(err, capture.ErrRewritten) && ctx.Err() == nil {

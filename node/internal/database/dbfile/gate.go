@@ -70,8 +70,9 @@ func (g *Gate) Refuses(epoch walstream.Epoch) bool {
 // WithEpoch returns a context that is canceled once an election makes the given epoch outdated. The caller must
 // call cancel.
 //
-// The election calls [Gate.Promise], which waits for transactions that are being applied. Without the
-// cancellation, a stalled download could block the election.
+// Use the context when downloading transactions from another node. An election waits until the transactions in
+// progress have been applied (see [Gate.Promise]). Without the cancellation, a stalled download could block the
+// election.
 func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.Context, cancel context.CancelFunc) {
 	ctx, stop := context.WithCancelCause(ctx)
 	done := make(chan struct{})

@@ -40,16 +40,17 @@ type handoverRecord struct {
 	end walstream.Position
 	// since is the [Clock] time at which this node, as primary, began to accept writes.
 	since int64
-	// All commits made before this [Clock] time have reached the next primary. The value is 0 if no such
-	// guarantee exists, because the database's files were removed or replaced before the switchover.
+	// All commits made before this [Clock] time have reached the next primary. The value is 0 if the database's
+	// files were removed or replaced before this node stepped down, because commits to the new files were not
+	// replicated.
 	until int64
 }
 
 // IntactAt checks that no other program has removed or replaced the open database files. It returns the current
 // [Clock] time, or 0 if the check fails or the database is closed.
 //
-// Commits to a replacement file are not replicated. A switchover therefore vouches only for commits made before
-// the returned time.
+// Commits made before the returned time went to the original files. Later commits may go to a replacement file,
+// which is not replicated. A switchover uses the time to tell which commits are sure to reach the next primary.
 func (d *Database) IntactAt() int64 {
 	now := Clock()
 	d.content.Lock()
@@ -64,16 +65,20 @@ func (d *Database) IntactAt() int64 {
 	return now
 }
 
-// RecordHandover records a switchover, so that this node can still confirm its earlier commits to applications.
-// The next primary must have every commit made before the [Clock] time "until". Get that time from
-// [Database.IntactAt] while holding the database's write lock.
+// RecordHandover records a switchover. After stepping down, this node uses the record to tell applications that
+// their commits reached the next primary.
+//
+// The argument is a [Clock] time, and the next primary must have every commit made before it. Get that time
+// from [Database.IntactAt] while holding the database's write lock.
 func (d *Database) RecordHandover(until int64) {
 	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load(), until: until})
 }
 
-// HandedSince reports whether the last switchover passed a commit on to the next primary. That is known if the
-// commit's start time, "begun", falls within this node's time as primary. On success, HandedSince also returns
-// the database's position at the switchover.
+// HandedSince reports whether an application's commit reached the next primary in the last switchover. The
+// argument is the [Clock] time at which the commit began.
+//
+// A switchover transfers all commits from this node's time as primary, so HandedSince checks that the argument
+// falls within that period. If so, it also returns the database's position at the switchover.
 func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	h := d.handover.Load()
 	if h == nil || h.end.IsZero() || h.since > begun || h.until < begun {
@@ -86,9 +91,9 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 // must already have captured all commits from the WAL into the log.
 func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
-		// ErrRevoked is not a failure: writers are blocked, but only by an invalidated wal-index. That block is
-		// not durable. Return without unregistering the database from the guard, the process that blocks
-		// writers if this node dies.
+		// ErrRevoked means that writers were blocked by invalidating the wal-index, so it counts as success.
+		// That block is not durable, so return early and leave the database registered with the guard. The
+		// guard process blocks writers if this node dies.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {

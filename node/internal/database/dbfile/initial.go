@@ -112,8 +112,8 @@ func (d *Database) RecordComparison(c Comparison) error {
 	return d.updateComparisonLocked(func(r *comparisonRecord) { r.Comparison = c })
 }
 
-// EndComparison cleans up after the cluster has settled which host's file a database starts from. It deletes
-// the saved comparison state and unlocks this host's file.
+// EndComparison deletes the saved state of a comparison and unlocks this host's database file. A comparison is
+// how the cluster picks a new database's initial content from the files that its hosts already have.
 func (d *Database) EndComparison() error {
 	return errors.Join(durable.Remove(d.comparisonPath()), d.Thaw())
 }
@@ -180,11 +180,11 @@ func (d *Database) thawLocked() error {
 	return f.Close()
 }
 
-// ResolveComparison cleans up after the primary has compared several hosts' files for a new database and picked
-// another host's.
-//
-// If this host's file was among them, it becomes the replica when it matches a current or past state of the
-// database. Otherwise the file is renamed, unless it has changed since the comparison.
+// ResolveComparison deals with this host's file after the primary has picked another host's file as a new
+// database's initial content. If this host's file was a candidate too, the first matching rule applies:
+//   - A file that matches a current or past state of the database becomes the replica.
+//   - A file that has changed since the primary compared the candidates stays in place.
+//   - Any other file is renamed.
 func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
 	if err != nil || r.Version == 0 {
@@ -203,11 +203,11 @@ func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup)
 }
 
 // recogniseOrdinary tries to reuse an existing, writable database file as this node's replica. It succeeds if
-// the file equals a current or past state of the cluster's database. It also returns the file's checksum, and
-// keeps the file's write lock.
+// the file equals a current or past state of the cluster's database. It also returns the file's checksum.
 //
-// Opening the replica later releases that lock, and an application may then write before the file is read-only.
-// [Database.Settle] detects such a write and saves it in the quarantine directory.
+// The file stays write-locked until it is opened as a replica. At that point, an application may manage to
+// write before the file becomes read-only. [Database.Settle] detects such a write and copies the file to the
+// quarantine directory, where an operator can recover the data.
 func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {

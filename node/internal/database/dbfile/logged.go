@@ -140,8 +140,8 @@ func (d *Database) InLog(pages []uint32) bool {
 }
 
 // diffFromLog builds one transaction that repairs the database file, bringing it to the newest commit in the
-// transaction log. The transaction holds only the logged pages that differ from the file's. If the log lacks a
-// needed page, the error is [ErrNotInLog].
+// transaction log. The transaction holds only the logged pages that differ from the file's. If those pages
+// would not produce that commit's checksum, the error is [ErrNotInLog].
 //
 // As a side effect, diffFromLog recomputes the page checksums in d.Table.
 func (d *Database) diffFromLog(ctx context.Context) (*walstream.Txn, error) {

@@ -20,9 +20,9 @@ import (
 // avoids reading a whole database file that is probably intact.
 const samplePages = 16
 
-// An observation is the result of comparing a database file with this node's transaction log. From the embedded
-// struct, [reconcile.Decide] chooses an action, such as repairing the file. The other fields are needed to
-// carry out that action.
+// An observation is the result of comparing a database file with this node's transaction log. It embeds the
+// facts that [reconcile.Decide] needs to choose an action, such as repairing the file. The other fields are
+// needed to carry out that action.
 type observation struct {
 	reconcile.Observation
 	// Two positions in the transaction log: its end, and the newest position that is also in the cluster's
@@ -95,8 +95,8 @@ func (d *Database) matchesRecord() bool {
 // observeFile fills in s with this node's metadata about the open database file, and with whether the file is
 // read-only. For a read-only file, it goes on to inspect the content.
 //
-// For a replica, it also reads the read-only flag directly from the main file. If the file was overwritten,
-// SQLite may still find the old header in the WAL.
+// An overwritten file can look read-only, because SQLite may still find the old header in the WAL. So if the
+// metadata describes the file as unmodified, the read-only flag must also be in the main file.
 func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observation) error {
 	record := d.Replica.Record()
 	s.MatchesRecord, s.MaybeDirty, s.Tampered = record.Mine, record.Open, record.Odd
@@ -109,8 +109,8 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 		return err
 	}
 	s.Fenced = mark > sqlitefile.MarkWAL && (s.MaybeDirty || mainFileMark > sqlitefile.MarkWAL)
-	// The content of a read-only file is inspected below. lsnode marks a file read-only with a mere header
-	// flag, so also take the write lock to rule out changes during the inspection.
+	// The content of a read-only file is inspected below. The read-only mark is just a header flag, not a lock.
+	// Take the write lock too, so that no other SQLite connection can commit during the inspection.
 	if s.Fenced {
 		err = d.fenceWithin(ctx, q.limit)
 	}
@@ -128,8 +128,8 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 // file that used to be writable and is read-only now, typically on a former primary.
 //
 // It tries the cheapest method first:
-//   - Count the commits in the WAL. This requires a WAL that continues from the last logged commit, and an
-//     intact sample of pages.
+//   - Count the WAL's commits after the last logged one. The WAL does not show changes that bypassed SQLite, so
+//     also spot-check some pages of the main file.
 //   - Read the whole file and compare it with the log.
 //   - If neither the WAL nor the file matches the log, call observeUnproven to check whether the file is the
 //     same database at all.
@@ -174,9 +174,10 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 // observeUnproven gathers evidence that a changed file is the replicated database plus newer commits. The WAL
 // normally proves this, but it may have been deleted while lsnode was stopped.
 //
-// At a minimum, the file must once have contained all logged commits. That is certain in two cases:
+// The first requirement is that every logged commit reached the file. That is certain in two cases:
 //   - lsnode shut down cleanly with the file up to date.
-//   - The last logged commit was made in this file, and the host has not rebooted since.
+//   - The last logged commit was read from this very file, and the host has not rebooted since. A reboot can
+//     lose unsynced writes.
 //
 // A node that is about to become primary also checks SQLite's change counter and schema cookie, which can
 // reveal an old backup or another database.
@@ -209,14 +210,14 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	switch {
 	case s.MatchesRecord && at.IsZero():
 		s.abandoned = true
-		// The file is about to be overwritten with another node's data. Commits that a failover discarded are
-		// normally cut from the transaction log first. Skip that step if no commit would remain, because the
-		// log is then replaced too.
+		// The file is about to be overwritten with another node's data. If a failover discarded every commit in
+		// the transaction log, the log will be replaced as well. There is then no need to cut the discarded
+		// commits from it.
 		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
-	// According to its saved position, the file is behind the transaction log. Trust that position unless a
-	// full verification is due, as after a power loss. In that case the file may be ahead of its saved
-	// position, and replaying the log from there would overwrite newer pages with older ones.
+	// The file's saved position is behind the transaction log. Trust that position, unless the file needs full
+	// verification, as after a power loss. The position may then be out of date, and replaying the log from
+	// there would overwrite newer pages with older ones.
 	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
 		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil
@@ -247,11 +248,12 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	return err
 }
 
-// compareWithLog looks up the database file's checksum in the transaction log, to find out which commit the
-// file is at. It stores the result in s. Without a match, it assumes that the file has commits that the log
-// lacks.
+// compareWithLog finds out which commit the database file is at, by looking up the file's checksum in the
+// transaction log. The result goes into the observation s. A file that matches no commit is assumed to have
+// commits that the log lacks.
 //
-// Set "known" if the page checksums in d.Table are up to date. compareWithLog then also detects damaged pages.
+// Pass known=true if this node's stored page checksums are up to date. compareWithLog then also detects damaged
+// pages.
 func (d *Database) compareWithLog(ctx context.Context, s *observation, known bool) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -330,9 +332,9 @@ func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, e
 	return page1, snapshot.PageCount(), snapshot.ReadPage(1, page1)
 }
 
-// maxSchemaChanges is more schema changes than an application could plausibly make while lsnode is stopped. A
-// new primary, however, adds a large random number to the schema cookie (see [sqlitefile.RenewSchema]). So a
-// file whose cookie has grown by this much presumably comes from another primary.
+// maxSchemaChanges limits how far the schema cookie can plausibly grow while lsnode is stopped. A file with a
+// larger jump presumably comes from another primary. A new primary adds a large random number to the cookie, to
+// make connections reload the schema (see [sqlitefile.RenewSchema]).
 const maxSchemaChanges = 1 << 28
 
 // countersPlausible reports whether the database header could be a later version of the last replicated header.

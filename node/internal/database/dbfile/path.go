@@ -48,8 +48,8 @@ func (d *Database) FenceReplaced(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
 	// Another program has removed or replaced the database file. Block writes to the original file, which is
-	// still open. Even a replica needs this, because a process that opened the new file may be writing to the
-	// original WAL.
+	// still open. Even a replica needs this: SQLite finds a WAL by name, so a process that opens the new file
+	// may write to the original WAL.
 	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
 	// The file could not be marked read-only, typically because the disk is full. Only this node's write lock
 	// blocks writers, and closing the database will release it. So invalidate the wal-index, which makes SQLite
@@ -83,8 +83,8 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 		s.commits, s.exact = 1, false
 	}
 	from := d.replicatedUpTo(s.last)
-	// A failover can normally discard commits that are logged but not replicated yet, so those need saving. A
-	// cluster with one voter has no failovers, so treat all logged commits as safe.
+	// The code below saves a copy of the database if a failover could discard commits that are logged but not
+	// replicated yet. A cluster with one voter has no failovers, so its logged commits need no such copy.
 	if d.unusable != nil && d.unusable.sole {
 		from = s.last
 	}
@@ -100,10 +100,10 @@ func (d *Database) warnNotQuarantined(err error) {
 }
 
 // replicatedUpTo returns the position up to which commits are known to be replicated. A commit counts as
-// replicated once a quorum has it, or once a switchover has passed it on.
+// replicated once a quorum has it, or once the next primary has received it in a switchover.
 //
-// The "last" argument is the end of the transaction log. If nothing is known, the result is the start of the
-// log.
+// The argument is the end of the transaction log, which is the highest possible result. If nothing is known,
+// the result is the start of the log.
 func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 	synced := d.Progress.Synced()
 	if h := d.handover.Load(); synced >= last.TXID || h != nil && h.end == last {
@@ -144,8 +144,8 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	}
 	d.FenceReplaced(ctx)
 	d.RemoveStaleWAL()
-	// Another program may still be copying a new database file to this path. This node may be keeping SQLite
-	// clients out of that file, and the Close below would let them in. So wait for the copy to finish first.
+	// Another program may still be copying a new database file to this path. Wait for the copy to finish before
+	// closing the database. Closing releases any locks that keep SQLite clients out of the incomplete file.
 	waitErr := d.AwaitReplacement(ctx)
 	// Another program may have changed the file. Mark it as possibly modified first, so that it is not trusted
 	// as an intact replica when it is next opened.
@@ -158,8 +158,8 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 // CheckTampering returns an error if another program has replaced or overwritten the replica. The caller must
 // then restore the replica with [Database.Settle].
 //
-// A true result means that the check was inconclusive: a large file was touched, but a sample of its pages
-// showed no damage. The caller should then verify the whole file.
+// If a large file may have been modified, CheckTampering verifies only a sample of its pages. If the sample is
+// intact, it returns true and a nil error. The caller should then verify the whole file.
 func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if err := d.checkPath(); err != nil {
 		return false, err
@@ -192,8 +192,8 @@ func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	if err := d.Replica.Fence(ctx); err != nil {
 		return false, err
 	}
-	// Check again that the database is empty. An application may have inserted rows just before it became
-	// read-only.
+	// Check again that the application's tables have no rows. The application may have inserted some just
+	// before the database became read-only.
 	if rowless, err = d.Rowless(ctx); err != nil || !rowless {
 		_, back := d.Replica.Unfence(ctx)
 		return false, errors.Join(err, back)

@@ -38,8 +38,8 @@ type Progress struct {
 	// that the primary reports this position at 12:00. When the replica reaches it, the replica is known to
 	// have every commit made before 12:00.
 	mark walstream.Position
-	// The replica is catching up to a position that the primary reported at this time. Once it gets there, the
-	// replica is known to have every commit made before this time.
+	// markAt is when the primary reported the position that the replica is catching up to. Once the replica
+	// reaches that position, it is known to have every commit made before markAt.
 	markAt time.Time
 	// The replica is known to have every commit made before this time. Replication lag is measured from it.
 	Current     time.Time
@@ -155,9 +155,9 @@ func (p *Progress) ObservePrimary(pos walstream.Position, at time.Time) {
 		if at.After(p.Current) {
 			p.Current = at
 		}
-	// To measure lag, p.mark holds one of the primary's positions as a target for the replica. Set a new target
-	// only after the replica has reached the old one. Otherwise a replica that is always slightly behind would
-	// never reach any target.
+	// p.mark is a target position, which the primary had at time p.markAt. Once the replica reaches the target,
+	// lag is measured from that time. Set a new target only then, or a replica that is always slightly behind
+	// would never reach one.
 	case p.mark.Compare(p.visible) <= 0:
 		p.mark, p.markAt = pos, at
 	}
@@ -231,8 +231,8 @@ func (p *Progress) Position() (walstream.Position, <-chan struct{}) {
 	return p.visible, p.advanced.Next()
 }
 
-// AheadOfFor returns how long the database has been ahead of a stalled archive. Pass the last archived TXID.
-// The timer restarts whenever that TXID differs from the previous call's. Call AheadOfFor only while commits
+// The AheadOfFor method returns how long archiving has been stalled. The txid argument is the last archived
+// TXID. The duration counts from the first consecutive call with that TXID. Call the method only while commits
 // are waiting to be archived.
 func (p *Progress) AheadOfFor(txid walstream.TXID, now time.Time) time.Duration {
 	p.mu.Lock()

@@ -32,9 +32,9 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
-	// The commits in the transaction log may have reached other nodes, so do not count them as lost. If no
-	// other commits were found, count one anyway, so that the quarantine entry does not report zero. The count
-	// is an estimate.
+	// The logged commits may have reached other nodes, so do not count them as lost. That leaves the commits
+	// that were never logged. If there are none, report an estimate of one, because the saved copy may still
+	// hold lost data.
 	if logged > 0 && from != s.cut {
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}
@@ -46,8 +46,8 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err == nil {
 		err = d.Quarantine.KeepBranch(filepath.Base(path), branch)
 	}
-	// The quarantine directory already has its copy of the database, so this error is not fatal. The operator
-	// merely cannot compare that copy with the earlier state.
+	// Failing to save the database's state from before the lost commits is not fatal. The copy that contains
+	// those commits is already saved. The operator just cannot compare the two versions.
 	if err != nil {
 		d.Logger.Warn("cannot save the database's state before the quarantined commits", "database", d.Name, "error", err)
 	}
@@ -69,8 +69,9 @@ func (d *Database) lostCommits(from, last walstream.Position) uint64 {
 	return count
 }
 
-// countLost counts the application's commits in the transaction log between two positions. It skips the commits
-// that [Database.RenewSchema] makes, which it recognizes by their empty WAL location.
+// countLost counts the application's commits in the transaction log between two positions. It skips lsnode's
+// own commits, which only change the schema version (see [Database.RenewSchema]). Those do not come from the
+// WAL, so their Place field is empty.
 //
 // The count is inexact if the log is unreadable, or if one log entry may stand for several commits.
 func (d *Database) countLost(from, last walstream.Position) (count uint64, exact bool) {
@@ -130,8 +131,9 @@ func (d *Database) RefreshQuarantined() {
 	d.Progress.SetQuarantined(sums[d.Name])
 }
 
-// ReportLostCommits logs an error about unreplicated commits that cannot be saved because their database file
-// was removed while lsnode was not running. The given position is the last commit that survives.
+// ReportLostCommits logs an error if the transaction log lists unreplicated commits whose database file was
+// removed while lsnode was not running. Without the file, no copy can be saved for an operator to recover them
+// from. The argument is the last commit that survives.
 func (d *Database) ReportLostCommits(cut walstream.Position) {
 	last := d.TXLog.Last(d.Name)
 	lost := d.lostCommits(cut, last)

@@ -37,10 +37,11 @@ func (d *Database) AwaitReplacement(ctx context.Context) error {
 	return d.pollPath(ctx, sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal").Ended)
 }
 
-// pollPath waits until the callback returns true or ctx is done.
+// pollPath calls the "ended" function periodically, until it returns true or ctx is done.
 //
 // Another program may replace the database file during the wait, and writes to the new file would not be
-// replicated. Each poll therefore blocks such writes, if [Database.holdPath] has turned that protection on.
+// replicated. If [Database.holdPath] has been called, pollPath therefore also checks for a new file and locks
+// writers out of it.
 func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
 		if !backoff.Sleep(ctx, pathPollInterval) {

@@ -29,14 +29,16 @@ func (d *Database) record() (apply.Record, error) {
 	return r, err
 }
 
-// Values in the "doubt" file. Earlier versions of lsnode wrote that file to note that a database might differ
-// from its transaction log.
+// These are the possible contents of a legacy file named "doubt". Earlier versions of lsnode wrote that file to
+// note why a database might differ from its transaction log. This version reads and migrates the file, but
+// never writes it.
 const (
 	// doubtWasPrimary means that this node was primary, so the database file may have application commits that
 	// are missing from the transaction log.
 	doubtWasPrimary = "reigned"
-	// doubtRepairing means that the database file awaits repair and is safe to overwrite. Any unreplicated
-	// commits are already in the quarantine directory.
+	// doubtRepairing is a value in the legacy state file named "doubt". It means that the database file awaits
+	// repair and is safe to overwrite, because any unreplicated commits have already been saved in the
+	// quarantine directory.
 	doubtRepairing = "repairing"
 )
 
@@ -89,8 +91,9 @@ func (d *Database) LacksReplica() bool {
 // MoveUnrepairedAside renames a replica that still awaits repair. Call it after closing a database that is no
 // longer replicated.
 //
-// The node remembers the broken file by its inode. If an operator copied a good database over that file, the
-// inode would stay the same, and the node could overwrite the good data.
+// The node remembers the broken file by its inode. If the file stayed, an operator might copy a good database
+// over it, which keeps the inode. When replication resumes, the node would take the good data for the broken
+// file and overwrite it. After the rename, such a copy gets a new inode.
 func (d *Database) MoveUnrepairedAside() error {
 	if d.Missing() || !d.LacksReplica() {
 		return nil

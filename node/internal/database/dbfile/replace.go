@@ -29,7 +29,8 @@ func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, e
 // ReplaceForeign renames an unrelated file that occupies the replica's path. The database must be closed.
 //
 // The file is first made read-only, so that an application cannot keep committing to it unnoticed. After the
-// rename, the file's original write access is restored, but only if no process can still have the file open.
+// rename, ReplaceForeign asks the kernel whether any process has the file open. If none does, it restores the
+// file's original write access.
 func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := d.Thaw(); err != nil {
 		return err
@@ -97,8 +98,8 @@ func checkUnopened(path string) error {
 		case attempt == childRetries:
 			return errors.New("a process has it open")
 		}
-		// This can be a false alarm: a freshly forked child holds copies of our file descriptors until it calls
-		// exec. Wait briefly and check again.
+		// The kernel reports that the file is open elsewhere, but that may be temporary. A freshly forked child
+		// holds copies of our file descriptors until it calls exec. Wait briefly and check again.
 		time.Sleep(childRetryInterval)
 	}
 }

@@ -22,13 +22,15 @@ import (
 // A replacement tracks a file that another program has put at the database's path, such as a restored backup.
 // The node blocks writes to that file, because they would not be replicated.
 type replacement struct {
-	// lockout keeps SQLite clients out of a file that another program has put at the database's path. It is nil
-	// while the path is vacant or holds only an empty placeholder file created by lsnode.
+	// Another program may put a new file at the database's path. The lockout field keeps SQLite clients out of
+	// that file, because their writes would not be replicated. The field is nil until such a file has been
+	// found and locked.
 	lockout *sqlitedb.Lockout
 }
 
-// holdPath makes the node lock writers out of any file that replaces the open database file, because their
-// writes would not be replicated. This protection lasts until the database is closed.
+// holdPath turns on protection against a replaced database file. If another program puts a new file at the
+// path, the node locks writers out, because commits to that file would not be replicated. The protection lasts
+// until the database is closed.
 //
 // It applies only to a replicated database that this node has made writable since opening it.
 func (d *Database) holdPath(ctx context.Context) error {
@@ -39,9 +41,9 @@ func (d *Database) holdPath(ctx context.Context) error {
 }
 
 // renewHold checks whether the open database file was replaced, and if so locks writers out of the new file. If
-// the path is vacant, it creates a read-only placeholder there.
+// no file is at the path, it creates a read-only placeholder there.
 //
-// This protection is off until [Database.holdPath] turns it on.
+// Only a current or former primary does this, after enabling it with [Database.holdPath].
 func (d *Database) renewHold(ctx context.Context) error {
 	r := d.replacement
 	if r == nil || r.lockout != nil && r.lockout.Effective() || d.File.AtPath() {
@@ -72,8 +74,9 @@ func (d *Database) renewHold(ctx context.Context) error {
 	return ignore(r.lockout.Mark(), sqlitefile.ErrNotDatabase)
 }
 
-// releasePath ends the lockout of SQLite clients that began when another program replaced the database file. If
-// the new file is a valid database, it stays read-only and is recorded as possibly modified.
+// When another program replaces the database file, the node locks SQLite clients out of the new file.
+// releasePath ends that lockout. If the new file is a valid database, it stays read-only and is recorded as
+// possibly modified.
 //
 // The caller must close the old file first, because the node keeps metadata for only one file per database.
 func (d *Database) releasePath() error {
@@ -96,8 +99,9 @@ func (d *Database) releasePath() error {
 func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.holdPath(ctx); err != nil && ctx.Err() != nil || d.replacement == nil {
 		return err
-		// In the next branch, this node has failed to lock writers out of the file that replaced the database.
-		// The node tries that again later. Continue, to make at least the old file read-only.
+		// Another program has replaced the database with a new file. If locking writers out of the new file
+		// failed, only log a warning, because the node retries later. The original file is still open and must
+		// be made read-only regardless.
 	} else if err != nil {
 		d.Logger.Warn("the file that replaced the database is not fenced yet", "database", d.Name, "error", err)
 	}
@@ -106,7 +110,8 @@ func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.Replica.Fence(ctx); err != nil && ctx.Err() != nil {
 		return fmt.Errorf("fence the replaced file of database %s: %w", d.Name, err)
 	}
-	// A timeout, handled above, means that an application is still writing to the old file. Any other error
-	// from Fence is ignored, because the caller makes a second attempt to block writes.
+	// The Fence call above tried to block writes to the original database file. Only a timeout is returned as
+	// an error, because it means that an application is still writing. Other errors are ignored, because the
+	// caller tries to block writes again.
 	return nil
 }

@@ -29,15 +29,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// This type tracks the recovery of an open database whose WAL or wal-index was removed or damaged. SQLite
-// clients are locked out during the recovery.
+// A value of this type exists while an open database is unusable because its WAL or wal-index was removed or
+// damaged. It keeps SQLite clients locked out until the node has recovered the files.
 type unusable struct {
 	lockout *sqlitedb.Lockout
 	// emptied is set if the database file was truncated to zero bytes, as cp does before overwriting it. The
 	// old WAL would corrupt the new content, so that WAL must be deleted.
 	emptied bool
-	// sole is set if this node is the cluster's only voter. No failover can then discard the commits in its
-	// transaction log, so they need no copy in the quarantine directory.
+	// sole is set if this node is the cluster's only voter. Recovery normally saves a copy of the database if a
+	// failover could discard logged commits. A one-voter cluster has no failovers, so its logged commits need
+	// no such copy.
 	sole bool
 }
 
@@ -61,7 +62,8 @@ func (d *Database) lockOut(ctx context.Context) error {
 }
 
 // needsLockout reports whether an open, replicated database is still at its path but has an unusable WAL or
-// wal-index. Such a database cannot be made read-only in the normal way, so all clients must be locked out.
+// wal-index. lsnode normally stops writes by committing a read-only flag, which needs a working WAL. Without
+// one, it must lock all clients out instead.
 func (d *Database) needsLockout() bool {
 	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.checkPath() != nil
 }
@@ -109,11 +111,13 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 	return d.endLockout(u.lockout)
 }
 
-// resetUnusable discards an unusable wal-index, so that the database can be opened again. It does nothing if
-// this node has the database open.
+// resetUnusable discards the wal-index of a closed database if the index prevents reopening it. It does nothing
+// while this node has the database open.
 //
-// An index is unusable if it is damaged, was invalidated to lock writers out, or refers to a deleted WAL. In
-// the last case, that WAL's unreplicated commits are lost.
+// An index is discarded in these cases:
+//   - It is damaged.
+//   - lsnode invalidated it on purpose, to block writers.
+//   - It refers to a deleted WAL. That WAL's unreplicated commits are lost.
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
 		return nil
@@ -160,13 +164,14 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 	return d.AwaitReplacement(ctx)
 }
 
-// endLockout lets SQLite clients connect again, by removing the invalid wal-index that kept them out. This node
-// must not have the database open.
+// endLockout lets SQLite clients connect again. lsnode had locked them out by invalidating the wal-index, so
+// endLockout removes that index. This node must not have the database open.
 //
-// Two kinds of file at the database's path need handling first:
-//   - A file that is not a database is renamed.
-//   - This node's own database file is made read-only. The caller must already have recorded it as possibly
-//     modified, so that its content is not trusted later.
+// First, endLockout checks the file at the database's path:
+//   - If the file is not a database, endLockout renames it.
+//   - If it is this node's own database file, endLockout marks it read-only, so that returning clients cannot
+//     write. The caller must already have recorded the file as possibly modified, so that its content is not
+//     trusted later.
 func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if lockout.AtPath() {
 		header, err := lockout.Header()
@@ -183,16 +188,16 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if err := lockout.RemoveIndex(); err != nil {
 		return fmt.Errorf("remove the revoked wal-index of %s: %w", d.Path, err)
 	}
-	// Tell the guard, the process that blocks writers when this node's lease expires, that the database is no
-	// longer writable. Otherwise the guard would compete for the write lock, and could kill this node for
-	// holding it.
+	// Tell the guard that the database is no longer writable. That watchdog process takes the write lock of
+	// each writable database when the lease expires. If it found this node holding the lock, it could kill the
+	// node as hung.
 	return d.Guard.Closed(d.Name)
 }
 
 // readMark returns the byte of the database header that marks a file as read-only, taking the WAL into account.
 //
-// If the read fails, applications might be able to write unnoticed. To be safe, readMark then locks all clients
-// out of a replicated database, and the error wraps [sqlitefile.ErrRevoked].
+// If the read fails, lsnode cannot tell whether applications can write. To be safe, readMark then locks all
+// clients out, provided that the database is replicated. The error then wraps [sqlitefile.ErrRevoked].
 func (d *Database) readMark(ctx context.Context) (byte, error) {
 	mark, err := d.Replica.Mark()
 	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.Replica.Fenced() && d.File.Recover(ctx) == nil {

@@ -21,8 +21,9 @@ import (
 // returns "last".
 func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
 	ship func(*walstream.Txn) error) (walstream.Header, error) {
-	// Changing the schema version requires the write lock. The node normally holds that lock on a replica to
-	// keep applications from writing, but not on a database that was just reopened.
+	// Changing the schema version requires the write lock. The node normally holds that lock on a replica
+	// already. If the database was just reopened, take the lock now, unless the database is writable for
+	// applications.
 	if !d.Replica.Fenced() {
 		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
 			return last, err

@@ -1,7 +1,8 @@
 package dbfile
 
-// In a one-voter cluster, a database that differs from its transaction log is normally accepted as it is. The
-// code below handles two exceptions:
+// In a one-voter cluster, no other node can take over as primary. So if the database file differs from the
+// transaction log, lsnode normally treats the file as correct and logs the differences. The code below handles
+// two exceptions:
 //   - If the WAL was lost, its commits are restored from the log.
 //   - If the database is corrupt, its changes are neither logged nor archived.
 
@@ -21,14 +22,12 @@ import (
 // still in place and not empty.
 func (d *Database) LostWAL() bool { return d.needsLockout() && !d.File.Emptied() }
 
-// RestoreLostWAL recovers from a lost WAL on the cluster's only voter, by restoring the missing commits from
-// the transaction log. The caller must have stopped reading the WAL.
-//
-// Nothing is restored if the main database file appears to have changed too, because an operator may have put a
-// backup in place.
-//
-// Existing connections are locked out. Afterward, the database becomes writable again if the callback confirms
-// that this node may still act as primary.
+// RestoreLostWAL recovers from a lost WAL on the cluster's only voter. The caller must have stopped reading the
+// WAL. The steps are:
+//   - Lock out existing connections. Applications must reconnect.
+//   - Restore the missing commits from the transaction log. This step is skipped if the main database file
+//     appears to have changed too, because an operator may have put a backup in place.
+//   - Make the database writable again, if the callback confirms that this node may still act as primary.
 func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
 	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers)
 	if err := d.lockOut(ctx); err != nil {
@@ -48,9 +47,9 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	var err error
 	if intact {
 		if err = d.repairSole(ctx); err != nil {
-			// The failed repair may have recomputed the page checksums from the unrepaired file. Discard them.
-			// The primary finds unreplicated changes by comparing the file with these checksums, and would
-			// otherwise find none.
+			// The repair failed, so the file may still differ from the transaction log. The primary finds such
+			// differences by comparing the file with the stored page checksums. Discard those checksums,
+			// because the repair may have recomputed them from this same file.
 			d.Table.Reset()
 		}
 		d.lostWAL = err != nil
@@ -62,8 +61,9 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 // onlyWALChanged is called after a WAL is lost, and reports whether the main database file is unchanged. An
 // operator may be restoring a backup, so it watches the file for a while and then verifies the page checksums.
 //
-// If the WAL was truncated, the checksums are skipped and a file that nobody is writing counts as unchanged. A
-// checkpoint from such a WAL can itself corrupt pages.
+// A checkpoint from a truncated WAL can corrupt pages, so wrong checksums would not prove that an operator
+// changed the file. After a truncation, onlyWALChanged therefore only checks that no process is writing to the
+// file.
 func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	before, err := d.File.Written()
 	placing := sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal")
@@ -104,9 +104,9 @@ func (d *Database) repairSole(ctx context.Context) error {
 	return d.RepairFromLog(ctx)
 }
 
-// soleSink keeps a corrupt database from being logged and archived in a one-voter cluster. No other node can
-// take over as primary, so such a cluster accepts even file changes that bypassed SQLite. soleSink runs an
-// integrity check before it passes those changes on.
+// soleSink keeps a corrupt database from being logged and archived in a one-voter cluster. The primary of such
+// a cluster cannot step down when its file is changed outside SQLite, so it logs those changes. soleSink first
+// runs an integrity check on the database.
 type soleSink struct {
 	capture.Sink
 	d *Database
@@ -116,16 +116,19 @@ type soleSink struct {
 
 // malformedError reports that the database file is corrupt on the cluster's only voter.
 //
-// Callers wrap this error in text that can vary between retries. [Database.Resume] uses the type to strip that
-// text, so that every retry reports the same message.
+// Callers wrap this error in text that can vary between retries. [Database.Resume] finds the malformedError
+// with errors.AsType and returns it without the wrapping, so that the same problem always yields the same
+// message.
 type malformedError struct{ error }
 
 // Unwrap returns the underlying error.
 func (e *malformedError) Unwrap() error { return e.error }
 
-// Ship implements [capture.Sink] by forwarding txn to the wrapped sink. A transaction that was built by
-// comparing pages, rather than read from the WAL, may contain corruption. For such a transaction, Ship first
-// checks the database's integrity. Corruption yields an error that wraps [sqlitedb.ErrMalformed].
+// Ship implements [capture.Sink] by forwarding txn to the wrapped sink.
+//
+// When changes cannot be read from the WAL, lsnode builds a transaction from the pages that differ from their
+// stored checksums. Those pages may be corrupt, so Ship checks the database's integrity before forwarding such
+// a transaction. Corruption yields an error that wraps [sqlitedb.ErrMalformed].
 func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	if !txn.Uncounted {
 		return s.Sink.Ship(ctx, txn)
@@ -151,9 +154,11 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// describe looks for signs that the database file has lost commits. One sign is that the file's checksum, sum,
-// matches an earlier transaction. It returns a phrase for a warning, such as "the file was replaced", or "" if
-// there is no sign.
+// The describe method looks for signs that the database file has lost commits. It returns a phrase for a
+// warning, such as "the file was replaced", or "" if there is no sign.
+//
+// The argument is the file's checksum. If an earlier commit produced the same checksum, the file has reverted
+// to that commit.
 func (s soleSink) describe(sum walstream.Checksum) string {
 	d, place := s.d, s.last.Place
 	if at, err := d.TXLog.FindChecksum(d.Name, sum); err == nil && !at.IsZero() {

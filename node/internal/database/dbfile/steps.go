@@ -17,9 +17,9 @@ import (
 // read-only replica (see [Database.Settle]).
 type settleRequest struct {
 	line state.Line
-	// The alone callback reports whether this node has the only reachable replica. If so, unverified commits in
-	// the file may be kept as a last resort. Only a node that is ready to become primary may keep them, so
-	// other nodes leave the callback nil.
+	// The alone callback reports whether this node has the only reachable replica. If so, the node may, as a
+	// last resort, accept file changes that it cannot prove to be application commits. The callback is nil
+	// unless the node is ready to become primary.
 	alone func(context.Context) bool
 	limit time.Duration // How long to wait for an application's open write transaction; 0 means until ctx is done.
 	// waited is set after waiting for another program to finish writing the database file or its WAL. It
@@ -40,12 +40,12 @@ func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, er
 // SettleCandidate is [Database.Settle] for a node that is about to become primary. The limit bounds the wait
 // for an application's open write transaction.
 //
-// The database file may have commits that the transaction log lacks. Their fate depends on the "alone"
-// callback, which reports whether this node has the only reachable replica:
-//   - If the callback is nil, the commits are moved to the quarantine directory. Pass nil if this node needs
-//     commits from other nodes.
-//   - Otherwise the commits are kept and replicated if they pass verification.
-//   - If the callback returns true, even unverified commits may be kept as a last resort.
+// The database file may have changes that the transaction log lacks. The node keeps and replicates them if it
+// can verify that they are application commits. As a last resort, it may also keep unverified changes if it has
+// the only reachable replica. The "alone" callback reports whether that is the case.
+//
+// Pass a nil callback if this node needs commits from other nodes. All unlogged changes are then moved to the
+// quarantine directory.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})
@@ -62,8 +62,9 @@ var errKeepsChanging = errors.New("the file changed each time it was inspected")
 func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, err error) {
 	for range maxSteps {
 		s, err := d.observe(ctx, &q)
-		// The call above could not use the file, so it locked clients out by invalidating the wal-index. Retry:
-		// the next iteration detects the invalid index and resets it.
+		// ErrRevoked means that d.observe could not use the file, and invalidated the wal-index to block
+		// writers in the meantime. Retry, because the next iteration resets the index and inspects the file
+		// again.
 		if errors.Is(err, sqlitefile.ErrRevoked) {
 			continue
 		}
@@ -117,8 +118,8 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 
 // finishSettle marks the replica as up to date with the transaction log.
 //
-// It does nothing if the file was writable and may have commits that are not logged yet. That happens only on a
-// node that is about to become primary, which replicates those commits later.
+// It does nothing if the file may still have unlogged commits. A follower has removed such commits by this
+// point. A node that is about to become primary keeps them and replicates them later.
 func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	if s.MaybeDirty {
 		return nil
@@ -149,17 +150,20 @@ func (d *Database) markDirty(ctx context.Context) error {
 	return err
 }
 
-// noteOverwritten records on disk that another file was copied over the replica. Without this note, the next
-// start could mistake the new content for damage and overwrite it without saving a copy.
+// noteOverwritten records on disk that another file was copied over the replica. The new content may be data
+// that the cluster lacks. Without the record, the next start could mistake that data for damage and overwrite
+// it without saving a copy.
 func (d *Database) noteOverwritten(ctx context.Context) error {
 	var err error
 	// Another database was copied over the replica. Delete the replica's old WAL, so that SQLite does not mix
-	// its pages into the new content. But keep a WAL whose commits are not all checkpointed.
+	// its pages into the new content. Do so only if the WAL is fully checkpointed, because otherwise its newest
+	// commits would be deleted with it.
 	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
 		err = d.File.RemoveWAL()
 	}
-	// recordDirty notes in this node's metadata that the database file may have been modified. It fails if it
-	// cannot parse the file. Suspect then writes the same note without reading the file.
+	// Note in this node's metadata that the database file may have been modified. The recordDirty method does
+	// that, but fails if it cannot parse the file. The fallback, d.Replica.Suspect, writes the same note
+	// without reading the file.
 	if _, serr := d.recordDirty(ctx); serr != nil {
 		err = errors.Join(err, d.Replica.Suspect())
 	}
@@ -173,8 +177,9 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 
 // recordDirty records that an application may have written to the replica.
 //
-// If the database file was replaced, a WAL left over from the old file would corrupt the new one. recordDirty
-// deletes such a WAL and returns true. The caller must then reopen the database.
+// The file may even have been replaced, and a WAL left over from the old file would corrupt the new one. So
+// recordDirty also deletes such a WAL. The result is true if it found one, and the caller must then reopen the
+// database.
 func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	d.Logger.Warn("the file at the replica's path is not fenced; comparing it with the log",
 		"database", d.Name, "path", d.Path)
@@ -205,8 +210,9 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 // It copies the database to the quarantine directory if there is anything to save. It then marks the file for
 // repair and drops those commits from the transaction log.
 //
-// There is one exception. If the file lacks some logged commits that can still be replayed, the log stays
-// intact. [Database.Settle] then applies those commits and saves another copy.
+// Some of the commits may be only in the log, so the copy would miss them. If they can still be applied to the
+// file, the log stays intact for now. [Database.Settle] then applies them and saves a second copy, from which
+// an operator can recover them.
 func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error {
 	from, err := s.cut, error(nil)
 	if s.DivergedTail && !s.hasTail() {
@@ -226,8 +232,9 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	if err := d.Replica.Forget(ctx); err != nil {
 		return err
 	}
-	// Remove the commits that a failover discarded from the end of the transaction log. Skip this step if no
-	// commit would remain, because the node then starts a new log when it restores the replica.
+	// Remove the commits that a failover discarded from the end of the transaction log. If the failover
+	// discarded all of them, leave the log alone. The node will download the database again and start a new
+	// log.
 	if !s.DivergedTail || s.cut.IsZero() {
 		return nil
 	}
@@ -237,8 +244,9 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	return nil
 }
 
-// hasTail reports whether the database file appears to contain every commit in the transaction log. If so,
-// saving a copy of the file is enough to preserve those commits before the log is truncated.
+// hasTail reports whether the database file appears to contain every commit in the transaction log. After a
+// failover, lsnode cuts discarded commits from the log, but first saves them for the operator. If hasTail is
+// true, a copy of the file preserves them all.
 func (s *observation) hasTail() bool {
 	is := reconcile.Classify(s.Observation)
 	return !s.MaybeDirty && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.WALContinues
@@ -252,9 +260,9 @@ func (d *Database) requireFullCheck(ctx context.Context, s *observation) error {
 	return d.Replica.Sync(ctx)
 }
 
-// markClean durably records the database's position, and that all of its commits are in the transaction log.
-// Each position includes a checksum of the database. If the file turns out not to match that checksum,
-// markClean marks the file for repair instead.
+// markClean durably records two facts: the database's position, and that the file has no commits that the
+// transaction log lacks. If markClean has to recompute the file's checksum and finds that it differs from the
+// log's, it marks the file for repair instead.
 func (d *Database) markClean(ctx context.Context, s *observation) error {
 	at := s.last
 	if s.Content == reconcile.EarlierState {

@@ -14,8 +14,8 @@ import (
 // If another program has just replaced the database file, the new file is made read-only. At its next start,
 // the node checks that file for data that the cluster lacks.
 func (d *Database) CloseFenced(ctx context.Context) error {
-	// In two cases, close the database without making it read-only: it is not replicated yet, or an earlier
-	// attempt during this shutdown has already failed.
+	// In two cases, just close the database without making it read-only. Either it is not replicated yet, or it
+	// is still writable, which means that the shutdown has already tried and failed to make it read-only.
 	if d.TXLog.Last(d.Name).IsZero() || d.Unfenced() {
 		return d.Close(ctx)
 	}

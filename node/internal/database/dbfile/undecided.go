@@ -8,8 +8,9 @@ type Undecided struct {
 	// Conflict is set if the hosts start with differing copies of the database and lsnode cannot choose between
 	// them.
 	Conflict bool
-	// A new database cannot be replicated until the cluster picks one host's file as its initial content.
-	// Blocking is set if the primary must not report itself as writable until then.
+	// A new database cannot be replicated until the cluster picks one host's file as its initial content. If
+	// Blocking is set, the primary must not report itself as writable until then. That applies to a cluster's
+	// first databases, not to those added later.
 	Blocking bool
 }
 

@@ -68,8 +68,8 @@ func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, check: checkWr
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.startProbes()
-		// Call Full even if Announce is nil. Full falls back on its last measurement when a disk hangs, so keep
-		// that measurement fresh.
+		// Measure whether a disk is full, even if there is no d.Announce callback to receive the result. When a
+		// disk hangs, d.Full returns its last measurement, so that measurement needs to be recent.
 		full := d.Full()
 		if d.Announce != nil {
 			d.Announce(full)

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// While a probe hangs, Err returns the previous result, and a timeout error after hangTimeout. Once the
-// probe returns, Err returns its result.
+// While a disk probe hangs, the Err method keeps returning the previous probe's result. After hangTimeout, it
+// returns a timeout error instead. When the hung probe finally completes, Err returns that probe's result.
 func TestHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := make(chan error, 1)

@@ -56,8 +56,9 @@ type Status struct {
 	Restarts int  // how often the guard process died or failed to start
 	// Err says why the guard process last died or failed to start. It is cleared when a new process starts.
 	Err string
-	// The Late field summarizes incidents in which the guard failed to block writers in time. During such an
-	// incident, another node may already have been accepting writes. Earlier runs of the node are included.
+	// The guard is a watchdog process that must block writes before another node can become primary. The Late
+	// field summarizes incidents in which it missed that deadline, including incidents in earlier runs of the
+	// node.
 	Late Late
 }
 
@@ -116,8 +117,8 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.epoch, c.slot.deadline = epoch, deadline
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
-	// Until now, this node's lease had no deadline, as in a one-voter cluster. The guard process, which
-	// enforces the deadline, polls only rarely in that state, so wake it.
+	// The lease has just changed from unlimited, as in a one-voter cluster, to having a deadline. Wake the
+	// guard process, which enforces deadlines, because it polls only rarely while the lease is unlimited.
 	if begins {
 		c.wakeLocked()
 	}
@@ -129,19 +130,19 @@ func (c *Client) Opening(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// The Locked method reports that the node is holding a database's write lock on purpose, to block writers. The
-// node does so when it cannot mark the file read-only, typically on a full disk.
+// The Locked method tells the guard, a watchdog process, that the node is holding a database's write lock on
+// purpose. The node blocks writers this way when it cannot mark the file read-only, typically on a full disk.
 //
-// The guard process normally kills a node for holding a write lock after the lease ends. This lock is exempt.
-// If the node dies, the guard takes over the lock.
+// The guard normally kills a node for holding a write lock after the lease ends. This lock is exempt. If the
+// node dies, the guard takes over the lock.
 func (c *Client) Locked(db Database) error {
 	db.Locked = true
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Closed tells the guard process that a database is no longer writable, so the guard need not make it read-only
-// if the node fails. The node calls it after making the file read-only itself, for example, or when the file is
-// gone.
+// The Closed method tells the guard process that a database is no longer writable. For example, the node has
+// made the file read-only, or the file is gone. The guard then need not protect that database if the node
+// fails.
 func (c *Client) Closed(name string) error {
 	return c.updateTable(func(t *table) { t.Databases = t.without(name) })
 }

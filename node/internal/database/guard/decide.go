@@ -77,24 +77,24 @@ func (v view) needsGuard() bool { return len(v.table.Databases) > 0 && v.deadlin
 // nothing can be written meanwhile.
 func grace(t table) time.Duration { return t.Margin / 4 }
 
-// holdEarly returns how long before the lease deadline to start blocking writers. A healthy node is not
-// affected, because it renews its lease much earlier.
+// holdEarly returns how long before the lease deadline the guard, a watchdog process, starts to block writers.
+// A healthy node renews its lease long before that point, so its writers are not blocked.
 func holdEarly(t table) time.Duration { return t.Margin }
 
-// stoppedEarly returns the guard's lead time for a suspended node, such as one stopped by SIGSTOP. The guard
-// process starts blocking writers this long before the lease deadline. A suspended node cannot renew its lease,
-// so there is little reason to wait.
+// stoppedEarly returns how long before the lease deadline to start blocking writers if the node is suspended,
+// for example by SIGSTOP. A suspended node cannot renew its lease, so there is little reason to wait.
 func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Margin) }
 
-// killTimeout returns how long a running node may hold a write lock after its lease ends. The guard process
-// needs that lock to make the database read-only, so it kills the node after this timeout.
+// killTimeout returns how long a node may hold a write lock after its lease ends. The guard, a watchdog
+// process, then kills the node to get the lock and make the database read-only. A suspended node is killed
+// without this wait.
 //
 // The wait is safe, because the node's lock also blocks applications.
 func (v view) killTimeout() time.Duration { return v.table.Lease }
 
 // lastLease remembers the highest deadline that the node's lease has had in an epoch. The voters wait for that
-// deadline even if the node gives up its lease early. So that deadline, not the current one, determines whether
-// writers were blocked in time.
+// deadline even if the node gives up its lease early. Whether writers were blocked in time is therefore judged
+// against the highest deadline.
 type lastLease struct {
 	epoch    uint64
 	deadline time.Duration

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// When the node's lease ends, the guard process makes the node's writable databases read-only. It must handle
-// each database only once per epoch, even if the node later adds others to its list. A new epoch starts over
-// with all listed databases.
+// The node publishes a list of its writable databases, and the guard process makes them read-only when the
+// lease ends. If the list grows within an epoch, the guard must handle only the additions. In a new epoch, it
+// must handle the whole list again.
 func TestEachIsDealtWithOnce(t *testing.T) {
 	g := &guard{}
 	publish := func(epoch uint64, names ...string) (left []string) {

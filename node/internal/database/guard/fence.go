@@ -20,8 +20,8 @@ const (
 	// fencedAll means that the guard process has durably made each database read-only, or found its file
 	// missing.
 	fencedAll outcome = iota
-	// fencedByNode means that the node made one of the databases read-only before the guard process could. It
-	// is then the node's job to tell the voters that writes have stopped.
+	// fencedByNode means that the node made one of the databases read-only before the guard process could. The
+	// guard then leaves it to the node to tell the voters that writes have stopped.
 	fencedByNode
 	// unfenceable means that a database could not be made read-only because its path is not a regular file.
 	unfenceable
@@ -35,10 +35,10 @@ const (
 	superviseInterval = 5 * time.Millisecond
 	// retryInterval is the delay after a failed attempt to fence.
 	retryInterval = 200 * time.Millisecond
-	// maxFenceOps limits how many databases are opened concurrently, and separately how many are marked
-	// read-only. Each such operation occupies a thread.
+	// maxFenceOps is the concurrency limit for each of two operations: opening a database, and marking it
+	// read-only. Each operation occupies a thread.
 	//
-	// Waiting to be marked is safe, because the database's write lock is already held and blocks writers.
+	// The limit on marking cannot let writes through, because a queued database is already write-locked.
 	maxFenceOps = 32
 )
 
@@ -60,8 +60,8 @@ type job struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the job has finished
 	end  outcome       // result of the job; valid once done is closed
-	// blockedAt is when writes to the database stopped. It is valid only once done is closed, and only if the
-	// end field is [fencedAll], which means success.
+	// blockedAt is the CLOCK_BOOTTIME time at which writes to the database stopped. It is valid only after the
+	// job has finished with the outcome [fencedAll], which means success.
 	blockedAt time.Duration
 	// lockKept is set if a full disk prevented marking the database read-only. The write lock then stays held,
 	// to block writers instead.
@@ -204,12 +204,12 @@ func withToken(tokens chan struct{}, do func() error) error {
 	return do()
 }
 
-// supervise runs periodically while the guard process is making the node's databases read-only. It cancels the
-// job for any database that the node no longer lists as writable. It returns true if the node has restarted and
-// so takes over all jobs.
+// The guard process makes the node's databases read-only with one job per database. supervise runs periodically
+// during that work, and cancels a job if the node no longer lists its database as writable. It returns true if
+// the node has restarted and takes over the work.
 //
-// supervise also kills a hung node that holds a write lock. Locks that the node has reported through
-// [Client.Locked] are exempt.
+// supervise also kills a hung node that holds a write lock. It ignores locks that the node holds on purpose to
+// block writers (see [Client.Locked]).
 func (w *fenceRound) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)
@@ -268,7 +268,8 @@ func (w *fenceRound) blockedAt() (at, waited time.Duration) {
 }
 
 // nodeHung reports whether the node is suspended or has taken too long to make its databases read-only. The
-// time limit counts from the lease deadline or from the start of w, whichever is later.
+// time limit starts at the lease deadline, or when this process began making them read-only, whichever is
+// later.
 func (w *fenceRound) nodeHung(now time.Duration) bool {
 	return w.g.node.stopped() || now >= max(w.v.deadline, w.began)+w.v.killTimeout()
 }

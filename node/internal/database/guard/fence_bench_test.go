@@ -63,8 +63,9 @@ func BenchmarkFence(b *testing.B) {
 	}
 }
 
-// fenceOnce starts writing applications and a node, sends sig to the node, and returns how long it took until
-// writers were locked out. The delay counts from the signal for SIGKILL, and otherwise from the lease deadline.
+// fenceOnce starts a node and some applications that write to its databases. It sends sig to the node and
+// returns how long it took to lock the writers out. If sig is SIGKILL, the time counts from the kill. Otherwise
+// it counts from the lease deadline.
 func fenceOnce(b *testing.B, sig syscall.Signal, rng *rand.Rand) time.Duration {
 	s := &fixture{t: b, dir: b.TempDir(), ended: make(chan struct{})}
 	var paths []string

@@ -19,8 +19,9 @@ func newJob(t *testing.T, path string) (*fenceRound, *job) {
 	return newFenceRound(&guard{}, view{}), j
 }
 
-// On a full disk, the first attempt to mark the database read-only fails, but its write lock already blocks
-// writers. After a successful second attempt, blockedAt must still show the time of the first.
+// On a full disk, the first attempt to mark the database read-only fails. That attempt keeps the write lock, so
+// writers are already blocked. A successful second attempt must not change blockedAt, the recorded time at
+// which writes stopped.
 func TestBlockedAtOnFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("mounts a file system")

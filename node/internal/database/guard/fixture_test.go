@@ -52,8 +52,8 @@ func TestMain(m *testing.M) {
 var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}}
 
 // slowTiming makes the guard process block writers ten seconds before the lease deadline, which gives a test
-// time to observe them blocked. The guard waits one lease duration before it kills a running node as hung, so
-// the long lease also protects slow test nodes.
+// time to observe them blocked. Its long lease also keeps slow test nodes from being killed as hung, because
+// the guard waits one lease duration before killing.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
 // beNode runs a fake primary with one writable database. It starts a guard, the process that makes the database
@@ -247,8 +247,8 @@ func (s *fixture) openPage() {
 	s.t.Fatal("the node shares no memory")
 }
 
-// cleanup kills the node and waits for the node's guard process to exit. A guard can outlive its node, keeping
-// the databases open until the node restarts. So cleanup also fakes a restart.
+// cleanup kills the node and waits for the guard, the node's watchdog process, to exit. The guard of a dead
+// node can keep running until the node restarts. cleanup fakes a restart to make the guard exit.
 func (s *fixture) cleanup() {
 	_ = s.node.Process.Kill()
 	// If setup failed early, no goroutine is waiting for the node process. Reap it here.

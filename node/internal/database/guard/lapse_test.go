@@ -42,8 +42,8 @@ func TestLapses(t *testing.T) {
 	}
 }
 
-// lapse starts a node, waits for the first duration, and suspends the node for the second. It reports whether
-// the node's database is still writable afterwards.
+// lapse tests whether a node survives a pause, and reports whether its database is still writable. It starts a
+// node, sleeps for the duration "after", and then suspends the node for the duration "long".
 func lapse(t *testing.T, after, long time.Duration) bool {
 	s := newFixture(t, "")
 	s.eventually("the guard has the database open", s.prepared)

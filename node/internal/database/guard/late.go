@@ -44,8 +44,8 @@ func readLate(dataDir string) (Late, error) {
 	return r.Late, nil
 }
 
-// addLate durably records that the guard process blocked writers too late, and by how long. The delay counts
-// from the end of the safety margin that follows the lease deadline.
+// addLate durably records that writers were blocked too late after a lease expired, and by how long. Writes
+// must stop by the lease deadline plus a safety margin, so the delay counts from that time.
 //
 // It updates a file of statistics on such incidents. If that file is unreadable, the statistics start over.
 func addLate(dataDir string, late time.Duration, at time.Time) error {

@@ -219,8 +219,8 @@ type view struct {
 	table table
 }
 
-// newView builds a snapshot of the node's state for the guard process. The slot s provides the lease, and the
-// table t provides the writable databases. If s has timing settings, they override the defaults in t.
+// newView combines the two things that the node publishes in shared memory: its lease, in s, and its list of
+// writable databases, in t. If s has timing settings, they override the defaults in t.
 func newView(s slot, t table) view {
 	if s.lease > 0 {
 		t.Lease, t.Margin = s.lease, s.margin
@@ -249,8 +249,8 @@ func (p *page) read() (view, error) {
 			p.cached, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
-		// Reading the table of databases can fail if the node updates the shared memory at the same time. The
-		// loop then retries. If the update counter is unchanged, there was no such race, so return the error.
+		// The read above can fail if the node is updating the same data concurrently. The loop then retries.
+		// Each update changes the counter at wordTurn, so an unchanged counter means that the error is real.
 		if p.load(wordTurn) == turn {
 			return view{slot: s}, err
 		}
@@ -267,11 +267,11 @@ type tableWriter struct {
 	number  uint64
 }
 
-// write stores the node's list of databases in shared memory. It alternates between two regions, so the current
-// list stays intact.
+// write stores the node's list of databases in shared memory, for the guard process to read. It alternates
+// between two regions, so the current list stays intact.
 //
-// The new list's location and checksum go into the slot argument. Readers see the new list only after the
-// caller publishes that slot with [page.put].
+// It records the new list's location and checksum in s. The guard sees the new list only after the caller
+// publishes s with [page.put].
 func (t *tableWriter) write(p *page, s *slot, v table) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -290,8 +290,8 @@ func (t *tableWriter) write(p *page, s *slot, v table) error {
 	if _, err := p.file.WriteAt(b, region.offset); err != nil {
 		return fmt.Errorf("write table of databases: %w", err)
 	}
-	// Shared memory has two regions for the list of databases, and writes alternate between them. Switch
-	// regions only after a successful write, so that a retry cannot overwrite the last valid list.
+	// Writes alternate between two regions of shared memory. Switch only after a successful write. A failed
+	// write is then retried in the same region, and the other region keeps the last valid list of databases.
 	t.turn = turn
 	t.number++
 	s.offset, s.length, s.sum, s.number = region.offset, len(b), crc32.ChecksumIEEE(b), t.number

@@ -306,8 +306,8 @@ func TestNilClient(t *testing.T) {
 	}
 }
 
-// In a one-voter cluster the lease has no deadline, so the guard process that enforces it polls only rarely.
-// The node must wake the guard when the lease gains a deadline, but not on ordinary renewals.
+// The guard process polls only rarely while the node's lease is unlimited, as in a one-voter cluster. The node
+// must wake the guard when an unlimited lease changes to one with a deadline, but not on ordinary renewals.
 func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	c, err := Open(Config{Node: "a", DataDir: t.TempDir(), Timing: testTiming})
 	if err != nil {

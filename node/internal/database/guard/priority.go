@@ -21,11 +21,12 @@ const gcPercent = 100
 // node restarts it.
 const realTimeLimit = 1_000_000
 
-// prioritize locks the guard process's memory and raises the calling thread's priority, as far as permitted. It
-// returns a summary for the log. The caller must be locked to its thread.
+// prioritize helps this watchdog process react quickly. As far as permitted, it locks the process's memory in
+// RAM and raises the calling thread's priority. It returns a summary for the log. The caller must have called
+// runtime.LockOSThread.
 //
-// Other threads keep their normal priority for now, so that background work does not starve the node.
-// [boostThreads] raises their priority when writers must be blocked.
+// Other threads keep their normal priority, so that background work does not starve the node. [boostThreads]
+// raises their priority when writers must be blocked.
 func prioritize() string {
 	debug.SetGCPercent(gcPercent)
 	var done []string

@@ -92,8 +92,8 @@ func TestHoldIsUndone(t *testing.T) {
 	s.wantWritable("the node went on in time")
 }
 
-// A long transaction can keep writers from being blocked in time when the lease expires. The node's status must
-// report such an incident, even after a restart.
+// When the lease expires, writers cannot be blocked until an open write transaction ends, which may be too
+// late. The node's status must report such an incident, even after a restart.
 func TestLateIsKept(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "sole")
@@ -165,8 +165,8 @@ func TestOrderlyEnd(t *testing.T) {
 	s.wantWritable("the node has closed it by itself")
 }
 
-// The WAL must survive when a node is killed. SQLite deletes a WAL when the last connection closes. To prevent
-// that, the node's guard process keeps the database open after making it read-only.
+// Killing a node must not cause its database's WAL to be deleted. SQLite deletes a WAL when the last connection
+// closes. The guard, a watchdog process that outlives the node, prevents this by keeping the database open.
 func TestWALIsKeptForNextLife(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -185,9 +185,9 @@ func TestWALIsKeptForNextLife(t *testing.T) {
 	}
 }
 
-// An operator restores a backup in two steps: first the database, then its WAL. The guard process, which keeps
-// the node's databases open, must not open the new file in between. SQLite would build a wal-index for an empty
-// WAL, and then ignore the backup's commits.
+// An operator restores a backup in two steps: first the database, then its WAL. The guard, the node's watchdog
+// process, must not open the new file in between. SQLite would index an empty WAL and keep using that index, so
+// it would miss the commits in the restored WAL.
 func TestReplacedInSteps(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")

@@ -20,11 +20,11 @@ const (
 	replaceTimeout = 3 * time.Second
 )
 
-// target is a writable database that the guard process keeps open, so that it can make the database read-only
+// A target is a writable database that the guard, a watchdog process, keeps open in order to make it read-only
 // quickly.
 //
-// A target is not safe for concurrent use. It belongs to the guard's main goroutine, which hands it to a
-// dedicated goroutine when it must be made read-only. Slow steps, such as opening the files, run in the
+// A target is not safe for concurrent use. The guard's main goroutine owns it until the database must be made
+// read-only. A dedicated goroutine then takes over. Slow steps, such as opening the files, run in the
 // background, at most one at a time.
 type target struct {
 	Database
@@ -62,8 +62,9 @@ type asyncOp struct {
 
 // newTarget opens a writable database in the background, so that it can be made read-only quickly later.
 //
-// Two handles on one file in the same process would break each other's SQLite locks. So the file is not opened
-// until the "before" channel signals that the previous handle is closed.
+// This process may still be closing an earlier handle on the same file, and two handles would break each
+// other's SQLite locks. The "before" channel signals that the earlier handle is closed, and the open waits for
+// that signal.
 func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *target {
 	t := &target{Database: db, fence: apply.NewEmergencyFence(db.Path), tokens: tokens, closed: make(chan struct{})}
 	t.prepare(before)

@@ -54,9 +54,8 @@ type guard struct {
 	// process has closed that database's files.
 	closing map[string]chan struct{}
 	opening chan struct{} // semaphore that limits concurrent opens
-	// restorePriority undoes the real-time priority that all threads get while this process blocks the
-	// applications' writes. The boost keeps a busy machine from delaying them. The field is nil while no boost
-	// is in effect.
+	// To stop application writes promptly on a busy machine, this watchdog process temporarily gives all its
+	// threads real-time priority. restorePriority undoes that boost. It is nil while no boost is in effect.
 	restorePriority func()
 	// targetsKey detects changes in which databases need watching, so that most polls can skip updating them.
 	targetsKey targetsKey
@@ -277,7 +276,7 @@ func (g *guard) release() {
 }
 
 // The unhandled method returns the databases that the guard process has not yet tried to make read-only in the
-// current epoch. The node may still list the others as writable, but they need no second attempt: the node
+// current epoch. One attempt per epoch is enough, even if a database is still listed as writable. The node
 // cannot restore write access in the same epoch.
 func (g *guard) unhandled(v view) []Database {
 	if v.epoch != g.handled.epoch {
@@ -328,8 +327,9 @@ func (g *guard) unboost() {
 	}
 }
 
-// The seal method forbids the node to make any more databases writable in v's epoch, by storing that epoch in
-// shared memory. It returns v with an up-to-date list of writable databases.
+// The guard process calls seal before it makes the databases read-only. The argument is a snapshot of the
+// node's epoch and writable databases. seal stores that epoch in shared memory, which forbids the node to make
+// more databases writable in it. The result is the snapshot with an up-to-date list of databases.
 //
 // The node may be making a database writable concurrently. The node adds the database to the shared list and
 // then reads the stored epoch. seal stores the epoch and then reads the list. So at least one side sees the
@@ -346,11 +346,11 @@ func (g *guard) seal(v view) view {
 	return v
 }
 
-// fenceAll runs in the guard process and makes the node's writable databases read-only. It then notifies the
-// voters, so that they can elect a new primary without waiting for the lease to expire.
+// fenceAll makes the node's writable databases read-only. It runs in the guard, a watchdog process. It then
+// notifies the voters, so that they can elect a new primary without waiting for the lease to expire.
 //
-// The voters are notified only if the guard itself has blocked writes to every database. If the node handled
-// any of them, notifying is the node's job.
+// The guard notifies them only if it has blocked writes to every database itself. If the node made any database
+// read-only, notifying the voters is the node's job.
 func (g *guard) fenceAll(v view) {
 	began := time.Now()
 	dead := g.node.dead()

@@ -64,8 +64,8 @@ func (w *world) promote(n *node, o Observation) {
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	// The last trace of a commit that this failover discards could be in a damaged file, from which it cannot
-	// be recovered. That loss is not lsnode's fault, so do not fail the simulation for it.
+	// This failover may discard a commit that survives only in a damaged file. Such a commit cannot be
+	// recovered. That loss is not lsnode's fault, so do not fail the simulation for it.
 	w.checkCommits(true)
 	last := w.entries[n.log.end]
 	// No application can write yet, so this WAL position is a stable starting point for the new epoch.

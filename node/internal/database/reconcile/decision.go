@@ -43,9 +43,9 @@ func Classify(o Observation) Relation {
 		return Ahead
 	case o.MaybeDirty && o.WALContinues && !o.CapturedIntact && !o.ExtraCommits && o.Content == FewPagesDiffer:
 		return Damaged
-	// The file has changed, and the WAL that could prove the changes to be application commits is gone. The
-	// database header looks plausible, though. Accept the changes if an operator allowed writes with "lsnode
-	// release", or if there is no other way to restore the database.
+	// The file has changed and its header looks plausible. But the WAL is gone, so nothing proves that the
+	// changes are application commits. Accept them in two cases: an operator made the file writable with the
+	// "lsnode release" command, or the database cannot be restored any other way.
 	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible && (o.Released || o.OnlyReplica && !o.LogSuffices):
 		return Ahead
 	case !o.MaybeDirty && o.Fenced && o.MatchesRecord:
@@ -76,8 +76,9 @@ const (
 	Fence     // make the file read-only for applications
 	// Quarantine saves a copy of the database file if it has data that the cluster lacks.
 	//
-	// It also removes commits that a failover discarded from the transaction log. If some of them were never
-	// applied to the file, the removal can wait until they are applied and saved too.
+	// It also cuts from the transaction log any commits that a failover discarded. Commits that never reached
+	// the file would be missing from the copy. If they can still be applied, the cut is postponed until a copy
+	// includes them.
 	Quarantine
 	Repair    // repair the file from the log or from another node
 	MarkClean // record that the file has no commits that the log lacks
@@ -128,17 +129,18 @@ func Decide(o Observation) Action {
 	case !o.Fenced:
 		return Fence
 	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead || relation == Damaged && o.OnlyReplica && !o.LogSuffices):
-		// This node is about to become primary, so leave its database file as it is. If the file has commits
-		// that were never replicated, the node replicates them once it is primary. A damaged file is accepted
-		// only if there is no source to repair it from.
+		// This node is about to become primary, so leave its database file as it is. The node will replicate
+		// any new commits in the file once it is primary. This case also covers a damaged file that neither the
+		// log nor another node can repair.
 		return Proceed
 	case o.MaybeDirty && (relation == Equal && !o.DivergedTail || relation == Behind):
 		return MarkClean
 	case o.MaybeDirty, relation == Other:
 		return Quarantine
 	case relation != Equal && o.LogSuffices:
-		// Bring the file up to date from the local log. Apply even the commits that a failover has discarded. A
-		// later step saves a copy of the file in quarantine, and that copy should contain them.
+		// Bring the file up to date from the local log, including commits that a failover has discarded. A
+		// later step copies the file to the quarantine directory, so that an operator can recover those
+		// commits.
 		return Repair
 	case o.DivergedTail:
 		return Quarantine
@@ -160,8 +162,8 @@ func DecidePrimary(o Observation, sole bool) Action {
 	case sole && o.Path == SameFile && (relation == Damaged || relation == Unreadable):
 		return ReportDamage
 	case sole:
-		// The database file was changed or replaced unexpectedly. In this case (sole), no other node is
-		// eligible to become primary, so accept the new content instead of stepping down.
+		// The database file was changed or replaced unexpectedly. This node is the only voter, so no other node
+		// can become primary. Accept the new content instead of stepping down.
 		return Capture
 	case relation == Damaged && o.Path == SameFile:
 		return HandOver

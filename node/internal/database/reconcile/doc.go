@@ -10,12 +10,13 @@
 // again. The table in docs/guarantees.md lists the consequences for users.
 //
 // A repair overwrites data. If the cluster may lack that data, the node first saves a copy of the file, which
-// is called quarantining it. The decisions rest on three invariants:
+// is called quarantining it. A file is fenced if byte 18 of its header makes it read-only for applications.
 //
-//   - A file is fenced if byte 18 of its header makes it read-only for applications. A fenced file that the
-//     node knows as its replica holds no application data of its own. It needs quarantining only if a failover
-//     discarded some of its logged commits. Any other file that has diverged from the log is quarantined before
-//     it is changed.
+// The decisions rest on three invariants:
+//
+//   - Applications cannot write to the node's fenced replica, so all of its commits came through the log. The
+//     replica needs quarantining only if a failover discarded some of them. Any other file that has diverged
+//     from the log is quarantined before it is changed.
 //   - The WAL can prove that new commits belong to this database. Its salts and checksums must continue from
 //     the last logged commit, and the pages that were already logged must be intact.
 //   - A file is repaired only while no application can write to it.

@@ -139,8 +139,8 @@ func (w *world) atRest(n *node) bool {
 }
 
 // byOperator wraps a simulated operator mistake or disk fault, and skips it if the cluster could not be
-// expected to recover. Recovery requires intact data on other nodes: on a majority of the cluster, or on one
-// node if the cluster has a witness.
+// expected to recover. Two other nodes must have intact data. One is enough if the third node is a witness,
+// which votes but stores no data.
 func byOperator(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	return func(w *world, n *node) bool {
 		whole := 0
@@ -230,9 +230,9 @@ func (w *world) restoreBackup(n *node) bool {
 		if n.atPath.file != file {
 			return
 		}
-		// The operator has copied a backup's main file, and now copies the backup's WAL, which holds its last
-		// commit. If lsnode opened the database in between, SQLite is already using another WAL and misses that
-		// commit.
+		// The operator is restoring a backup to the database's path. The main file is in place, and the WAL
+		// with the backup's last commit follows now. If lsnode opened the database in between, SQLite is
+		// already using another WAL and misses that commit.
 		if n.atPath.wal >= 0 && n.open == n.atPath {
 			w.states[later].excused = true
 			w.fail("a backup's WAL is not seen: n%d has opened the first file", n.id)

@@ -51,8 +51,8 @@ type walFile struct {
 	// different database. The simulated node cannot see this field.
 	of int
 
-	// The disagrees flag is set if the wal-index lists frames that the WAL lacks. The simulated lsnode then
-	// cannot make the commit that marks the database read-only.
+	// The disagrees flag is set if the wal-index lists frames that the WAL lacks. The simulated lsnode cannot
+	// commit to such a WAL. It therefore cannot set the database's read-only flag, which takes a commit.
 	disagrees bool
 	revoked   bool // lsnode made the wal-index unusable, to lock all connections out
 	// fenced is set once lsnode believes that it has stopped all writes by invalidating the wal-index. If an
@@ -114,8 +114,8 @@ func (w *world) viewOf(p pair) (c content, closed bool) {
 	return view(&w.files[p.file], &w.wals[p.wal])
 }
 
-// checkpoint copies the WAL's commits into the database file, but none that is newer than an open reader's
-// snapshot. It skips pages that a later commit writes again.
+// checkpoint copies the WAL's commits into the database file. It stops at the oldest snapshot that an open
+// reader uses. It skips a page if the WAL has a newer version of it beyond that snapshot.
 func (w *world) checkpoint(p pair) bool {
 	f, l := &w.files[p.file], &w.wals[p.wal]
 	to := len(l.commits)
@@ -149,8 +149,8 @@ func differing(a, b content) (mask uint8) {
 	return mask
 }
 
-// write appends a commit to a WAL. Like SQLite, it first restarts a fully checkpointed WAL that has no readers.
-// Pass true as the last argument to prevent that restart.
+// write appends a commit to the WAL w.wals[wal]. Like SQLite, it first restarts a fully checkpointed WAL that
+// has no readers. Pass keep=true to prevent that restart.
 func (w *world) write(wal int, c commit, keep bool) {
 	l := &w.wals[wal]
 	if l.copied == len(l.commits) && l.copied > 0 && !keep && !w.hasReader(wal) {

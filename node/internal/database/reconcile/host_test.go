@@ -22,8 +22,8 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 		n.app = n.atPath
 	}
 	p := n.app
-	// The application still has an old database file open that is no longer at the path, and its WAL does not
-	// belong to that file. Disconnect instead of committing.
+	// The application has mismatched files open: a database file that is no longer at the path, and a WAL that
+	// does not belong to that file. Disconnect instead of committing.
 	if w.wals[p.wal].of != p.file && p.file != n.atPath.file {
 		n.app = nothing
 		return false

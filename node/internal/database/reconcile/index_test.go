@@ -8,9 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// The disagreement event truncates a WAL that is in use, so that it no longer matches its wal-index. lsnode
-// then cannot commit the header change that makes the database read-only. This tests lsnode's fallback for
-// stopping writers.
+// This simulated fault truncates a WAL that is in use, so that the WAL no longer matches its wal-index. lsnode
+// then cannot commit the header change that makes the database read-only, and has to stop writers another way.
 var disagreement = event{"WAL and index disagree", byOperator(func(w *world, n *node) bool {
 	if !n.up || n.open == nothing || n.open != n.atPath || w.wals[n.atPath.wal].disagrees {
 		return false
@@ -57,9 +56,9 @@ func (w *world) closeDisagreeing(n *node) {
 	}
 }
 
-// lsnode normally blocks writers by committing a read-only flag, which fails if the WAL was truncated while in
-// use. Its fallback must still keep every application from committing. All other invariants of TestNoViolation
-// must also hold.
+// lsnode normally blocks writers by committing a read-only flag. If the WAL was truncated while in use, that
+// commit fails, and lsnode invalidates the wal-index instead. No application may commit after that. All other
+// invariants of TestNoViolation must also hold.
 func TestWALAndIndexDisagree(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -44,9 +44,9 @@ func (w *world) resetFound() {
 	}
 }
 
-// markRecoverable records in w.found the commits that can be recovered from a node's database file. It includes
-// commits that replaying a transaction log onto the file would restore. That log may be another node's, if the
-// two nodes' logs overlap and have not diverged.
+// markRecoverable records in w.found the commits that are in a node's database file, or that replaying a
+// transaction log onto the file would restore. Besides the node's own log, it considers other nodes' logs that
+// overlap with it and have not diverged.
 func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if w.files[p.file].garbage {
 		return
@@ -107,10 +107,10 @@ func (w *world) checkAllFound(excuse bool) {
 	}
 }
 
-// excuseHidden exempts the commit that produced content c from the simulation's data loss check.
+// excuseHidden lets the simulation lose the database version c without reporting data loss.
 //
-// It is used when an operator copies c over a database that has a live WAL. The resulting mix of pages looks
-// like disk damage, so lsnode may overwrite c during a repair.
+// It is used when an operator copies that version over a database that has a live WAL. The WAL's pages hide
+// some of the copied pages. The mix looks like disk damage, so lsnode may overwrite it during a repair.
 func (w *world) excuseHidden(c content) {
 	if s := w.byContent[c]; s != 0 {
 		w.states[s].excused = true

@@ -47,9 +47,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Some rules for repairing a database file are not needed for safety, but reduce harm such as lost commits or
-// needless quarantined copies. With any one of these rules disabled, the simulation must count more of that
-// harm.
+// Some rules for repairing a database file are not needed for safety, but make bad outcomes rarer. Examples of
+// such outcomes are lost commits and unnecessary copies of the file. Disabling any one of these rules must make
+// its outcome more frequent in the simulation.
 func TestEachRuleHelps(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

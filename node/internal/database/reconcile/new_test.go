@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// adopt sets up a cluster that has just started to replicate a new database. The first node is primary, and the
-// others have nothing yet.
+// The adopt method sets up a cluster that has just started to replicate a new database. The first node is
+// primary. The other nodes have no database file or transaction log yet.
 func (w *world) adopt() {
 	for _, n := range w.nodes[1:] {
 		n.log, n.rec, n.atPath = logFile{}, record{file: none}, nothing

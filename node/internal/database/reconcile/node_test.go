@@ -57,14 +57,14 @@ type node struct {
 	open     pair        // files that lsnode has open
 	locked   bool        // lsnode holds SQLite's write lock on the open files
 	captured walPosition // how far the primary has copied the WAL into its log
-	// unproven is set while a new primary replicates changes found in its file without a WAL to show their
-	// origin. Such changes could be application commits, or come from an unrelated file that an operator
-	// swapped in.
+	// unproven is set while a new primary replicates changes of unknown origin in its file. Without the WAL, it
+	// cannot tell whether they are application commits or come from an unrelated file that an operator swapped
+	// in.
 	unproven        bool
 	lastQuarantined content // content most recently quarantined
 	// After the node downloads a copy of the database, repairedTo identifies the last commit in that copy.
-	// Otherwise it is 0. The node's next step clears the field, and starts a new local log at that commit if
-	// necessary.
+	// Otherwise it is 0. The next call to world.step clears the field. If the local log has not reached that
+	// commit, the call starts a new log there.
 	repairedTo int32
 	ready      bool
 	// The number of external changes to this follower's files at the time it last caught up.
@@ -132,8 +132,9 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	return w.rules.weakenObservation(o), c, marked
 }
 
-// This method checks a node's open files. The "continues" result is true if the last logged commit came from
-// the current WAL. The "below" result is true if, in addition, the main file beneath that WAL is undamaged.
+// This method checks whether a node's open files still match its transaction log. The first result is true if
+// the open WAL is the one from which the last logged commit was read. The second result is true if, in
+// addition, the main database file is undamaged.
 func (w *world) continues(n *node) (continues, below bool) {
 	f, l, at := &w.files[n.open.file], &w.wals[n.open.wal], w.capturedUpTo(n)
 	switch {
@@ -154,13 +155,13 @@ func (w *world) continues(n *node) (continues, below bool) {
 			switch {
 			case c.mask&(1<<page) == 0:
 			// This WAL commit is not in the transaction log yet, but a checkpoint may already have copied it to
-			// the main file. So accept this commit's version of the page as undamaged.
+			// the main file. So a page in the main file is not damaged if it equals this commit's version.
 			case i >= at.count:
 				right = right || f.pages[page] == c.pages[page]
 			default:
-				// This WAL commit is in the transaction log, so expect its version of the page in the main
-				// file. If the commit is not checkpointed yet, accept any version, because SQLite reads the
-				// page from the WAL.
+				// This WAL commit is in the transaction log. If it has been checkpointed, the main file should
+				// have its version of the page. If not, the main file's version does not matter, because SQLite
+				// reads the page from the WAL.
 				want, right = c.pages[page], right || i >= l.copied
 			}
 		}
@@ -179,8 +180,9 @@ func (w *world) capturedUpTo(n *node) walPosition {
 	return w.lastHere(n)
 }
 
-// lastHere returns the WAL position at which n's transaction log ends. It skips entries that change no pages
-// and were made on another host, because their positions refer to that host's WAL.
+// lastHere returns the WAL position at which n's transaction log ends. The log may end with empty entries, such
+// as the one that starts a new epoch. lastHere skips those that another host made, because their positions
+// refer to that host's WAL.
 func (w *world) lastHere(n *node) walPosition {
 	e := n.log.end
 	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
@@ -249,8 +251,8 @@ func (w *world) step(n *node) {
 	}
 }
 
-// lead simulates a primary's next action on its database file, such as making it writable, replicating new
-// commits or stepping down.
+// The lead method simulates the next action of the primary n, such as making its file writable, replicating new
+// commits or stepping down. The arguments o and c are the file's observed state and current content.
 func (w *world) lead(n *node, o Observation, c content) {
 	if is := Classify(o); o.Path == SameFile && o.Fenced && (is == Equal || is == Ahead) {
 		n.ready = false
@@ -298,7 +300,8 @@ func (w *world) lead(n *node, o Observation, c content) {
 
 // strayWAL reports whether the database file was replaced while the old file's WAL stayed behind. It concludes
 // this in either of two cases:
-//   - The WAL has lsnode's read-only flag, but none of its header pages matches the main file's header.
+//   - lsnode marked the database read-only in this WAL, which stored a copy of the database's first page there.
+//     Yet no copy of that page in the WAL matches the main file.
 //   - The last logged commit came from this WAL, but the main file is not the one that the node has on record.
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	header := w.files[n.open.file].pages[0]
@@ -319,8 +322,8 @@ func (w *world) recordOf(n *node, open bool) record {
 // The mark method sets or clears the database's read-only flag with a commit. If the WAL is too damaged for a
 // commit, it locks all connections out instead.
 //
-// The flag is also set directly in the main file. If it later vanishes from there, lsnode knows that the file
-// was overwritten.
+// When setting the flag, it also writes the flag directly to the main file. That lets lsnode detect an
+// overwritten main file, which lacks the flag while the WAL still has it.
 func (w *world) mark(p pair, closed bool) {
 	if w.wals[p.wal].disagrees {
 		w.revoke(p.wal)
@@ -360,8 +363,9 @@ func (w *world) elsewhere(n *node, c content) bool {
 	return is >= EarlierState && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)
 }
 
-// quarantineStep simulates the Quarantine action, which saves a copy of the database and then updates the
-// node's log or record. Each call performs only one step, so that the node can crash between steps.
+// quarantineStep simulates the Quarantine action. It first saves a copy of the database. It then either cuts
+// discarded commits from the node's log, or marks the file as having no unlogged commits. Each call performs
+// one step, so that the node can crash between steps.
 func (w *world) quarantineStep(n *node, o Observation, c content) {
 	is := Classify(o)
 	switch {

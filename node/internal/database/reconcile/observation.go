@@ -36,13 +36,14 @@ const (
 type Observation struct {
 	Path PathState
 	// Quiescent is normally true. It is false while another process seems to be changing the database's files.
-	// lsnode then waits before it acts on unexpected content.
+	// If the database differs from the transaction log, lsnode then waits instead of repairing it.
 	Quiescent bool
 	Readable  bool // Readable is set if SQLite can read the file as a database.
-	// Fenced is set if the database header marks the database read-only.
+	// Fenced is set if the database header marks the database read-only. SQLite reads the header page from the
+	// WAL if the WAL has a version of it.
 	//
-	// For a file recorded as an unmodified replica (MaybeDirty is false), a mark in the WAL alone does not
-	// count. Another program may have overwritten the main file and left the old WAL behind.
+	// If MaybeDirty is false, the mark must also be in the main file. Another program may have overwritten the
+	// main file and left the old WAL, with its mark, behind.
 	Fenced bool
 	// MaybeDirty is set if the state record says that applications may have written to the file. The state
 	// record is the metadata that this node stores about the file.
@@ -54,15 +55,17 @@ type Observation struct {
 	Tampered bool
 	// Released is set if an operator has made the file writable with "lsnode release".
 	Released bool
-	// HadFullLog is set if the database file is known to have received every commit in this node's transaction
-	// log. A reboot without a clean shutdown clears it, because the file may have lost unsynced writes.
+	// HadFullLog is set if every commit in this node's transaction log is known to have reached the database
+	// file. The file may have changed since. A reboot without a clean shutdown clears the flag, because the
+	// file may have lost unsynced writes.
 	HadFullLog bool
 	// WALContinues is set if the WAL is still the one from which the last logged commit was read. Its salts and
 	// checksums prove this.
 	WALContinues bool
-	// CapturedIntact is set unless a page of the database file was found to differ from its checksum as of the
-	// last logged commit. Pages that newer commits have changed are exempt. The check may cover only a sample,
-	// and is skipped if the checksums are lost.
+	// CapturedIntact is set if a check of the already logged pages found no damage. The check compares pages
+	// with their checksums as of the last logged commit, and skips pages that newer commits changed.
+	//
+	// The check may cover only a sample. If the checksums are lost, the pages are assumed to be intact.
 	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
 	// CountersPlausible is set if the file's change counter and schema cookie could follow from those of the

@@ -36,8 +36,8 @@ func (w *world) source(n *node) (best *node) {
 	return best
 }
 
-// seedPosition returns the newest log entry in the database copy that n could download from a peer or the
-// archive. It returns 0 if no copy is available.
+// seedPosition looks for a copy of the database that n could download from a peer or the archive. It returns
+// the ID of that copy's last commit, or 0 if no copy is available.
 func (w *world) seedPosition(n *node) int32 {
 	if s := w.source(n); s != nil {
 		return s.log.end
@@ -70,8 +70,8 @@ func (w *world) fetch(n *node) {
 func (w *world) repair(n *node, o Observation, c content) {
 	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.open.file].foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)]) {
 		for s := w.byContent[c]; s != w.byContent[w.end(n)]; s = w.states[s].parent {
-			// A power loss cut these commits from the local log but left them in the replica. The repair may
-			// overwrite them, so do not count that as data loss.
+			// A power loss cut these commits from the local log but left them in the replica. The code below
+			// may overwrite them when it repairs the replica. The simulation excuses that loss.
 			w.states[s].excused = true
 		}
 	}
@@ -103,9 +103,9 @@ func (w *world) apply(n *node, to, from content) {
 	w.markHealed(n)
 	mask := differing(from, to)
 	if l := &w.wals[n.open.wal]; l.copied == len(l.commits) && !w.rules.bareWAL {
-		// Start each WAL of a replica with the header page, which has the read-only flag. If the database file
-		// is later replaced, this header will not match the new file's. lsnode can then tell that the WAL is a
-		// leftover.
+		// Start each WAL of a replica with a copy of the database's header page. If another database later
+		// replaces the file, its header will differ from that copy. lsnode can then tell that the WAL belongs
+		// to the old file.
 		mask |= 1
 	}
 	w.write(n.open.wal, commit{mask: mask, pages: to, fenced: true, own: true}, false)
@@ -121,7 +121,8 @@ func (w *world) capture(n *node, c content) {
 	if !w.descendsFrom(is, was) {
 		if n.unproven && n.unnoticedChange {
 			// An operator has swapped in another database file, and lsnode has mistaken it for the original
-			// plus new commits. That is a documented limitation, so end the simulation without a violation.
+			// plus new commits. That is a documented limitation, not a violation. Count the case in
+			// w.counts.gap and end the simulation.
 			w.counts.gap++
 			w.over = true
 			return
@@ -150,8 +151,8 @@ func (w *world) proceed(n *node, o Observation) {
 	case n.role == candidate && n.log.end == w.target:
 		w.promote(n, o)
 	case n.role == candidate && !w.isAncestor(n.log.end, w.target):
-		// The candidate's log has diverged from the log that it must catch up with, so it cannot become
-		// primary. Use up its retries to end the candidacy now.
+		// A candidate must catch up to the log entry w.target before it becomes primary. This candidate cannot,
+		// because its log has diverged. Set the retry counter to its limit to end the candidacy now.
 		w.tries = 3
 		w.stuck(n)
 	case n.role == candidate:

@@ -19,7 +19,8 @@ type rules struct {
 	//   - bareWAL: start a replica's WAL without the header page that marks it read-only.
 	//   - trustDead: count on another node's replica even if that node is down.
 	//   - staleWAL: leave a replaced file's WAL next to the new file.
-	//   - closeAny: make any open file read-only, even one that the node has not recorded as possibly dirty.
+	//   - closeAny: make a file read-only without recording that applications may have changed it. The file can
+	//     then pass for an unmodified replica.
 	//   - repairOpen: repair the primary's file while applications can write to it.
 	//   - markInWALAlone: mark the database read-only in the WAL but not in the main file.
 	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool

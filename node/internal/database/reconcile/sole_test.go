@@ -8,14 +8,14 @@ import (
 // The sole type models a one-voter cluster, whose database always stays writable.
 type sole struct {
 	file, log content
-	// before holds the versions of the database that the node has replicated so far. The simulation uses them
-	// as old backups.
+	// This field holds the versions of the database that the node has replicated so far. The simulation uses
+	// them as old backups.
 	before    []content
 	images    int32
 	rotten    uint8 // bit set of pages that changed without a commit
 	committed uint8 // bit set of pages changed by commits that are not logged yet
-	// The built flag is set once an application's commit has built on a corrupt page. lsnode can then no longer
-	// tell the corruption from the commit's own changes.
+	// This flag is set once an application's commit has modified a page that was already corrupt. lsnode can
+	// then no longer tell the corruption from the commit's own changes.
 	built    bool
 	replaced bool // the file was replaced with an old backup or another database
 }
@@ -45,9 +45,9 @@ func (s *sole) happen(c chooser) {
 	}
 }
 
-// The capture method simulates one check of the primary's database file, and returns the action that
-// DecidePrimary chose. Capture copies all pages to the transaction log. ReportDamage copies only the pages that
-// commits changed, to keep corrupt pages out.
+// This method simulates one check of the primary's database file. It performs and returns the action that
+// [DecidePrimary] chooses. For the [Capture] action, it copies all pages to the transaction log. For the
+// [ReportDamage] action, it copies only committed pages, to keep corrupt pages out.
 func (s *sole) capture() Action {
 	o := Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true, ExtraCommits: s.built}
 	switch {
@@ -73,8 +73,9 @@ func (s *sole) capture() Action {
 	return a
 }
 
-// A cluster's only voter never steps down, even if its database is replaced with an older copy. When the voter
-// detects and reports corrupt pages, it must keep them out of its transaction log.
+// TestSingleVoter checks two rules for the primary of a one-node cluster:
+//   - It never steps down, even if its database is replaced with an older copy.
+//   - If it reports corrupt pages, it keeps them out of its transaction log.
 func TestSingleVoter(t *testing.T) {
 	for seed := range uint64(5000) {
 		c := random{rand.New(rand.NewPCG(seed, 7))}

@@ -84,9 +84,9 @@ func (w *world) further(a, b int32) bool {
 	return x.epoch > y.epoch || x.epoch == y.epoch && x.txid > y.txid
 }
 
-// compare classifies the database pages in c by comparing them with each state in the given transaction log.
-// The result is current, outdated, slightly damaged or unrelated. It also reports whether that log has all the
-// pages needed to make c current.
+// compare reports how the database content c relates to a transaction log. The content can match the log's last
+// commit, match an earlier commit, be slightly damaged, or be unrelated. The second result is true if the log
+// has all pages needed to bring c to the last commit.
 func (w *world) compare(log logFile, c content) (is Content, suffices bool) {
 	missing := differing(c, w.entries[log.end].after)
 	switch missing {

@@ -40,8 +40,9 @@ type world struct {
 	found        []bool
 
 	violation string
-	// over ends the simulation early. It is set when a primary replicates a file that an operator swapped in,
-	// because lsnode could not detect the swap. That case is a documented limitation, not a violation.
+	// Setting this flag ends the simulation early. That happens when lsnode fails to detect that an operator
+	// swapped the database file, and replicates the wrong file. The case is a documented limitation, not a
+	// violation.
 	over       bool
 	lastTraced [3]string
 	counts     counts
@@ -55,8 +56,8 @@ type counts struct {
 	// lost is the number of simulations after which no node could rebuild the database. An operator would then
 	// have to choose which node's file to continue with.
 	lost int
-	// gap counts how often a primary replicated the wrong database after an operator swapped the file. This is
-	// a known limitation: some swaps are undetectable.
+	// The number of times that a primary replicated the wrong database after an operator swapped the file. This
+	// is a known gap in lsnode's checks: some swaps are undetectable.
 	gap int
 	// The number of acknowledged commits missing from the cluster's final database, not counting losses excused
 	// by injected faults.

@@ -269,7 +269,7 @@ func TestSchemaConflictClause(t *testing.T) {
 }
 
 // A failover loses a DELETE, and the surviving row then gets a value in a new column. The SQL that reapplies
-// the lost commits must not delete that row.
+// the lost commits must not delete that row, because the new value would be lost.
 func TestDeleteWithAddedColumn(t *testing.T) {
 	t.Parallel()
 	now, sql, report := threeWayDiff(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'a')",

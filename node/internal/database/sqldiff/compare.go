@@ -15,14 +15,12 @@ type Options struct {
 	// in SQL comments. The default is 100.
 	Limit int
 	Still bool // Set if no process writes to the current database. It is then read without locks.
-	// Compare works on two databases: a quarantined copy and the cluster's current database. Branch is a
-	// callback that rebuilds their common ancestor in a new file at path. Its "now" argument names a scratch
-	// copy of the current database.
+	// The Branch callback rebuilds the common ancestor of the two compared databases: a quarantined copy and
+	// the cluster's current database. The first argument names a scratch copy of the current database, and the
+	// second names the file to create. If the callback is nil, the current database serves as the ancestor.
 	//
-	// The callback returns false if the ancestor is unknown. Compare then cannot tell which database changed a
-	// row, so the generated SQL does not update or delete rows.
-	//
-	// If Branch is nil, the current database serves as the ancestor.
+	// The callback returns false if the ancestor is unknown. [Compare] then cannot tell which database changed
+	// a row, so the generated SQL does not update or delete rows.
 	Branch func(now, path string) (known bool, err error)
 	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
 	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
@@ -43,16 +41,16 @@ type Report struct {
 // changes made only in the current database do not count.
 type Table struct {
 	Name string
-	// Kept counts the rows that exist in the quarantined ("kept") copy but not in the current database. If the
-	// common ancestor of the two is known, only rows that the copy has added or changed since that ancestor
-	// count.
+	// The Kept field counts rows that exist in the quarantined copy but not in the current database. If the two
+	// have a known common ancestor, it excludes rows that the current database deleted and the copy left
+	// unchanged.
 	Kept    int64
 	Now     int64 // rows only in the current database
 	Changed int64
 	LeftOut int64 // differing rows omitted because of Options.Limit
-	// Conflicts counts the row changes in the quarantined copy that cannot be reapplied to the current
-	// database. For example, a change violates a constraint, or the current database has changed the same row.
-	// Detecting the latter requires the common ancestor of the two.
+	// The Conflicts field counts row changes that a failover discarded and that cannot be reapplied. For
+	// example, a change violates a constraint, or the current database has changed the same row. Competing
+	// changes are detected only if the state before the failover is known.
 	Conflicts int64
 	Err       error // why the comparison of this table is incomplete
 }
@@ -119,9 +117,9 @@ type comparison struct {
 	tables   []*Table
 	notes    []string // comments about differences that no statement resolves
 	steps    []*step
-	// The generated SQL restores rows from the quarantined copy. The taken map holds the keys of rows that
-	// cannot be restored, because an unrelated row now has the key or the row's own parent was skipped. Rows
-	// with a foreign key to them are skipped too, to avoid a wrong or missing parent.
+	// The generated SQL restores rows that a failover discarded. This map holds the keys of rows that cannot be
+	// restored, for example because an unrelated row now has the key. Their child rows are skipped and added
+	// too, to avoid a wrong or missing parent.
 	taken             map[reference]bool
 	suspendedTriggers []object // triggers that the SQL drops and recreates
 }

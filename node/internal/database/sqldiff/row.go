@@ -28,12 +28,13 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	default:
 		f.Changed++
 	}
-	// Without a primary key, the quarantined copy and the current database can give the same rowid to unrelated
-	// new rows. In that case, insert the quarantined row into the current database under a new rowid.
+	// This code restores rows that a failover discarded. In a table without a primary key, the current database
+	// may have reused such a row's rowid for an unrelated new row. In that case, insert the discarded row under
+	// a new rowid.
 	rowidCollision := t.implicitRowid && was == nil && now != nil && !t.baseUnknown
 	adds := kept != nil && was == nil && now == nil || rowidCollision
-	// Only the columns that all versions of the table share are compared. If the current table has additional
-	// columns, deleting the row is unsafe: they may hold data written after the failover.
+	// A failover discarded the deletion of this row. Repeating the deletion is unsafe if the current table has
+	// columns that the comparison does not cover. Those columns may hold data written after the failover.
 	blindDelete := kept == nil && t.currentRow != nil && !t.allColumns
 	if t.dropped || blindDelete || !adds && (t.baseUnknown || !sameRow(was, now)) {
 		if kept != nil && was == nil && now != nil {
@@ -106,7 +107,7 @@ func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 // reference identifies a row by table and key, as a foreign key does.
 type reference struct{ table, key string }
 
-// The row method returns the reference by which a foreign key would point to the row with the given key. It
+// The row method returns the table name and key value that identify a row as the target of a foreign key. It
 // returns the zero value for a composite key or an implicit rowid.
 func (t *tableDiff) row(key []any) reference {
 	if len(key) != 1 || t.implicitRowid {

@@ -35,17 +35,19 @@ func withoutShadows(all []object) []object {
 	})
 }
 
-// compareSchemas generates CREATE statements for schema objects that were created only in the quarantined copy
-// of the database. Other differences become SQL comments.
+// compareSchemas compares the schema of the current database with that of the quarantined copy, which holds
+// commits that a failover discarded. It generates CREATE statements for objects that only the copy has created.
+// Other differences become SQL comments.
 //
-// If a common ancestor is known, changes made only in the current database are ignored.
+// If the last state that both databases shared is known, changes made only in the current database are ignored.
 func (c *comparison) compareSchemas() {
 	for _, o := range c.kept.schema {
 		now, there := find(c.now.schema, o.kind, o.name)
 		before, was := find(c.branch.schema, o.kind, o.name)
 		switch {
-		// Skip the object in two cases. Either the quarantined copy and the current database define it
-		// identically, or the copy has not changed it since their common ancestor.
+		// The schema object o comes from a copy of the database that was saved after a failover. There is
+		// nothing to restore if the current database defines o identically, or if the copy has not changed o
+		// since the two diverged.
 		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now:
 			continue
 		case there:
@@ -90,8 +92,10 @@ func (c *comparison) tableNames() (names []string) {
 
 // selectSuspendedTriggers chooses the triggers that the generated SQL drops and later recreates, so that its
 // changes do not fire them. Two kinds of trigger stay in place:
-//   - Triggers that mention a virtual table, because nothing else would update that table.
-//   - Triggers with unprintable characters, because their CREATE statements would be displayed to the user.
+//   - Triggers that mention a virtual table. The generated SQL does not write to virtual tables, so it relies
+//     on these triggers to update them.
+//   - Triggers that contain unprintable characters. Recreating them would put those characters into the SQL,
+//     which is shown on the user's terminal.
 func (c *comparison) selectSuspendedTriggers() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {

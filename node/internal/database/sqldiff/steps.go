@@ -34,10 +34,11 @@ type step struct {
 	parents  []reference // rows that the written row references through foreign keys
 }
 
-// dropMisdirectedChildren replaces a statement with a comment if the statement would attach a row to the wrong
-// parent. For example, the quarantined copy and the current database may each have added a different parent row
-// under the same key. A restored child's foreign key would then point to the current database's row. If a
-// child's insert is skipped, the statements for its own children are skipped too.
+// dropMisdirectedChildren edits the generated SQL, which restores rows that a failover discarded. It turns a
+// statement into a comment if the statement would attach a row to the wrong parent. For example, the current
+// database may have reused the key of a discarded parent for an unrelated row.
+//
+// If a child's insert is skipped, the statements for its own children are skipped too.
 func (c *comparison) dropMisdirectedChildren() {
 	for before := -1; before != len(c.steps); {
 		before = len(c.steps)
@@ -201,11 +202,11 @@ func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 // missingExtension matches SQLite's errors for features that the application provides and lsnode does not.
 var missingExtension = regexp.MustCompile("no such (module|function|collation|tokenizer)|unknown (function|tokenizer)")
 
-// swap replaces UPDATE statements with deletes followed by inserts. This helps when two rows exchange values in
-// a UNIQUE column.
+// The swap method rewrites the given UPDATE statements as deletes followed by inserts. This helps when two rows
+// exchange values in a UNIQUE column.
 //
-// It runs the new statements on the trial database and returns them. If any is rejected, it changes nothing and
-// returns nil.
+// It runs the new statements on a temporary copy of the database and returns them. If any is rejected, it
+// changes nothing and returns nil.
 func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error) {
 	var reinserts []*step
 	for _, s := range left {

@@ -22,22 +22,22 @@ type tableDiff struct {
 	// database. Only then can the generated SQL delete and reinsert a row without losing column values.
 	allColumns bool
 	dropped    bool // the table is missing from the current database
-	// baseUnknown is set if the two compared databases have no known common ancestor of this table. It is then
-	// impossible to tell which of them changed a row. Either the ancestor could not be reconstructed, or both
-	// databases created the table after they diverged.
+	// baseUnknown is set if there is no telling which of the two compared databases changed a row. That
+	// requires the table's content from before they diverged. Either that content could not be reconstructed,
+	// or the table did not exist yet.
 	baseUnknown bool
 	// currentRow looks up a row by key in the current database. It is nil unless this is a three-way
 	// comparison.
 	currentRow  *sql.Stmt
 	foreignKeys map[string]string // maps a foreign key column to the referenced table
-	// orAbort is inserted after INSERT and UPDATE. It is " OR ABORT" if the table may have an ON CONFLICT
-	// clause, which could silently replace a row or skip a change. Otherwise it is empty, because OR ABORT also
-	// overrides the conflict handling inside triggers.
+	// orAbort is the text that follows the INSERT or UPDATE keyword. It is " OR ABORT" if the table may have an
+	// ON CONFLICT clause, which could silently replace a row or skip a change. Otherwise it is empty, because
+	// OR ABORT would break triggers that rely on their own conflict handling.
 	orAbort string
 	// statements counts the rows that need an SQL statement, including rows omitted because of Options.Limit.
 	statements int
-	// comments counts the differing rows for which only an SQL comment is generated, because changing them is
-	// unsafe. It includes rows not shown because of Options.Limit.
+	// The number of differing rows that get an SQL comment instead of a statement, for example because both
+	// databases changed the row. It includes rows not shown because of Options.Limit.
 	comments int
 }
 
@@ -188,7 +188,7 @@ func (h sideTable) each(ctx context.Context, columns []string, do func(row []any
 }
 
 // byRowid finds the rows that differ between two versions of a table, by scanning both in rowid order. The
-// "kept" version has the changes that were lost in a failover, and "before" is the baseline.
+// first version includes commits that a failover discarded, and the second does not.
 func (t *tableDiff) byRowid(ctx context.Context, kept, before sideTable) error {
 	a, err := t.walk(ctx, kept)
 	if err != nil {
@@ -255,8 +255,8 @@ func (w *walker) next() error {
 	return nil
 }
 
-// byKey finds the rows that differ between two versions of a table, matching them by primary key. The "kept"
-// version has the changes that were lost in a failover, and "before" is the baseline.
+// byKey finds the rows that differ between two versions of a table, matching them by primary key. The first
+// version includes commits that a failover discarded, and the second does not.
 func (t *tableDiff) byKey(ctx context.Context, kept, before sideTable) error {
 	err := t.lookUp(ctx, kept, before, func(key, a, b []any) error { return t.compareRow(ctx, key, a, b) })
 	if err != nil {
@@ -309,8 +309,9 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 	return scanRow(rows, len(t.columns))
 }
 
-// compareRow compares a row in the quarantined copy ("kept") with its baseline version ("was"). If they differ,
-// it decides how to apply that change to the current database. A missing row is nil.
+// compareRow checks whether the commits that a failover discarded changed a row. If so, it decides how to apply
+// that change to the current database. The "kept" argument is the row with those commits, and "was" is the row
+// without them. A missing row is nil.
 func (t *tableDiff) compareRow(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil

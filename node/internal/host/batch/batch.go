@@ -14,9 +14,9 @@ type Group[T any] struct {
 	// Overlap is how long one execution of the work function may last before the next may start alongside it.
 	// If Overlap is zero, executions never overlap.
 	Overlap time.Duration
-	// Gather makes a batch wait briefly for more callers before its work starts. This helps goroutines that
-	// call [Group.Do] in a loop. Without the wait, the callers of one batch just miss the next, so they form
-	// two groups that take turns.
+	// If Gather is set, a batch waits briefly for more callers before its work starts. This helps goroutines
+	// that call [Group.Do] in a loop. Without the wait, the next batch starts just before they can call again,
+	// so they catch only every second batch.
 	Gather bool
 
 	mu sync.Mutex
@@ -24,11 +24,12 @@ type Group[T any] struct {
 	next *run[T]
 	// The most recently started batch of Do calls, or nil. Guarded by mu.
 	last *run[T]
-	// failedGathers counts how many batches in a row waited for more callers but gained too few. The higher the
-	// count, the more batches skip that wait. It is capped at maxFailedGathers. Guarded by mu.
+	// A batch of Do calls can wait for more callers before it starts. failedGathers counts consecutive waits
+	// that attracted too few callers, up to maxFailedGathers. A higher count makes more of the following
+	// batches start without waiting. Guarded by mu.
 	failedGathers int
-	// skipGathers is how many upcoming batches start without waiting for more callers, because recent waits
-	// gained too few. Guarded by mu.
+	// A batch of Do calls can wait for more callers before it starts. When a wait attracts too few callers,
+	// some of the following batches do not wait. skipGathers is how many such batches remain. Guarded by mu.
 	skipGathers int
 }
 
@@ -52,14 +53,14 @@ const (
 	// maxGather caps how long a batch waits for more calls to Do. The wait scales with the previous batch's
 	// duration, which an outage can make very long.
 	maxGather = 10 * time.Millisecond
-	// A batch can wait for more callers before it starts (see [Group.Gather]). After n useless waits in a row,
-	// the next 2^n-1 batches do not wait. maxFailedGathers is the upper limit for n.
+	// maxFailedGathers caps the exponent of a backoff. A batch can wait for more callers before it starts (see
+	// [Group.Gather]). If n waits in a row attract too few callers, the next 2^n-1 batches do not wait.
 	maxFailedGathers = 6
 )
 
-// Do groups concurrent callers into a batch, runs the work once, and returns the result to all of them. Each
-// caller passes a work function, but only that of the batch's first caller runs. It starts after every caller
-// in the batch has called Do, so the result is never older than the call.
+// Do groups concurrent callers into a batch. It runs the first caller's work function once and returns the
+// result to the whole batch. The work starts only after all these callers have called Do, so no caller gets a
+// result from before its call.
 //
 // The first caller ignores its ctx. The others return ctx's error if their ctx is canceled while they wait.
 func (s *Group[T]) Do(ctx context.Context, work func() (T, error)) (T, error) {
@@ -113,8 +114,9 @@ func (s *Group[T]) finish(current *run[T]) {
 	close(current.done)
 }
 
-// gather delays a batch so that the previous batch's callers can call Do again and join it. The delay ends once
-// the batch has previous.demand callers.
+// gather delays a batch so that more callers can join it. Callers often call Do in a loop, so those of the
+// previous batch are likely to return. The delay ends once the batch reaches its expected size,
+// previous.demand.
 //
 // The delay never exceeds maxGather. It is also no longer than the previous batch took, because that is about
 // how long a latecomer would wait for the next batch.
@@ -142,10 +144,9 @@ func (s *Group[T]) gather(current, previous *run[T]) {
 	s.skipGathers = 1<<s.failedGathers - 1
 }
 
-// planGather reports whether a batch should wait for more calls, and if so sets its target size.
-//
-// The "half" result is the midpoint between the batch's current size and that target. The wait counts as useful
-// if the batch grows at least that large.
+// planGather reports whether a batch of Do calls should wait for more callers. If so, it sets the batch's
+// target size and returns the size halfway to that target. If the batch stays below the halfway size, later
+// batches skip the wait.
 func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
