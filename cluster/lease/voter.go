@@ -11,9 +11,9 @@ import (
 // A Voter forgets its promises when it restarts, so it then waits out the longest lease that it could have
 // granted. The caller keeps that maximum on disk; see [Voter.NextRecord].
 type Voter struct {
-	// The timing field is the configured timing. A restarted voter has forgotten its grants, so it waits at
-	// least timing.Lease before it supports a candidate. Leases up to that length are therefore always safe to
-	// grant.
+	// The timing field holds the configured lease settings. A restarted voter has forgotten its grants, so it
+	// supports no candidate for timing.Lease or longer. Any lease up to that length expires during the wait,
+	// and is therefore safe to grant.
 	timing   Timing
 	promised uint64        // highest epoch of any candidate that this voter has accepted; lower epochs are refused
 	started  time.Duration // reading of the node's monotonic clock when the process started
@@ -24,11 +24,13 @@ type Voter struct {
 	// primaryEpoch is this node's epoch while it is primary, and 0 otherwise.
 	primaryEpoch uint64
 
-	// The record field is the longest lease that this voter may grant now. It exceeds the configured lease
-	// duration only once the longer value is on disk, where it tells a restarted voter how long to wait.
+	// The record field is the maximum lease duration that this voter may grant now. A restarted voter must know
+	// how long its earlier leases can last. A maximum above the configured duration is therefore saved to disk
+	// before it is set here.
 	record time.Duration
-	// The needed field maps each lease duration above timing.Lease to the expiry time of the last lease of that
-	// length. Until that time, [Voter.NextRecord] returns at least that duration.
+	// The needed field tracks leases that are longer than the configured duration. Each key is a lease
+	// duration, and its value is when the last such lease expires. Until then, [Voter.NextRecord] does not
+	// lower the saved maximum duration below that key.
 	needed map[time.Duration]time.Duration
 }
 
@@ -47,15 +49,16 @@ func (v *Voter) Restore(record time.Duration) {
 	v.hold(v.started, v.record)
 }
 
-// The Record method returns the longest lease that the voter may grant now. That is the configured lease
-// duration, or a longer one that is recorded on disk.
+// The Record method returns the maximum lease duration that the voter may grant now. This is at least the
+// configured duration. A higher maximum applies only once it is on disk, so that a restarted voter knows how
+// long its earlier leases can last.
 func (v *Voter) Record() time.Duration { return v.record }
 
-// After a restart, this node waits a limited time for old leases to expire, so a longer lease would be unsafe.
-// Limit shortens the given lease duration to that limit. Call it for each renewal that this node receives or
-// sends.
+// The Limit method returns the given lease duration, capped at this voter's maximum. The cap ensures that a
+// restarted voter waits long enough for its earlier leases to expire.
 //
-// Limit also remembers the full duration, so that [Voter.NextRecord] can raise the limit for later renewals.
+// Call the method for each renewal that this node receives or sends. It remembers the uncapped duration, so
+// that [Voter.NextRecord] can propose a higher maximum.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	covered := min(lease, v.record)
 	v.need(now, lease)
@@ -63,12 +66,12 @@ func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	return covered
 }
 
-// NextRecord returns the maximum lease duration that the caller should save to disk. A restarted voter waits
-// that long for its earlier leases to expire. The result covers every lease that may still be running, and is
-// at least floor and the configured lease duration.
+// NextRecord computes a new maximum lease duration for the caller to save to disk. A restarted voter waits that
+// long for its earlier leases to expire. The result is the largest of the floor argument, the configured
+// duration and the duration of any unexpired lease.
 //
-// If the result is below the current maximum, it limits new leases immediately. To raise the maximum, save the
-// result and then call [Voter.Recorded]. Only one save may be in progress at a time.
+// A decrease takes effect immediately. To apply an increase, save the result and then call [Voter.Recorded].
+// Only one save may be in progress at a time.
 func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	maps.DeleteFunc(v.needed, func(_, until time.Duration) bool { return now >= until })
 	next := max(v.timing.Lease, floor)
@@ -79,12 +82,13 @@ func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	return next
 }
 
-// Call Recorded after saving the latest duration from [Voter.NextRecord] to disk. The voter may then grant
-// leases of up to that duration, because after a restart it will know how long to wait for them to expire.
+// The Recorded method sets the maximum lease duration that the voter may grant. First save that maximum to
+// disk, so that a restarted voter knows how long its earlier leases can last. The argument is the latest result
+// of [Voter.NextRecord].
 func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
 
-// The need method notes that a lease of the given duration may be starting now. Until that lease expires,
-// [Voter.NextRecord] keeps the saved maximum lease duration at least that high.
+// The voter saves a maximum lease duration to disk, so that it can wait out old leases after a restart. The
+// need method keeps that maximum from being lowered below the given duration until now+lease.
 func (v *Voter) need(now, lease time.Duration) {
 	if lease > v.timing.Lease {
 		v.needed[lease] = max(v.needed[lease], now+lease)
@@ -114,20 +118,23 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 	return true
 }
 
-// BecomePrimary records that this node is primary in the given epoch. From then on, v supports no candidate.
-// Calling [Voter.Deposed] ends that state. So does calling [Voter.Fenced] with this epoch or a higher one.
+// BecomePrimary records that this node is primary in the given epoch. The voter then withholds its vote from
+// all candidates until one of these calls:
+//   - [Voter.Deposed]
+//   - [Voter.Fenced], with this epoch or a higher one
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryEpoch = epoch }
 
-// Call Deposed when this node stops being primary but its databases may still be writable. Candidates must then
-// wait for this node's old lease to expire, so v withholds its support for the maximum lease duration,
-// [Voter.Record].
+// Call Deposed when this node stops being primary but its databases may still be writable. The voter then makes
+// candidates wait until this node's old lease has certainly expired. The wait lasts as long as the longest
+// possible lease, which [Voter.Record] returns.
 func (v *Voter) Deposed(now time.Duration) {
 	v.primaryEpoch = 0
 	v.hold(now, v.record)
 }
 
 // Call Fenced when a primary reports that writes have stopped permanently in the given epoch and all lower
-// ones. The voter then stops renewing those epochs' leases, and need not wait for them to expire.
+// ones. The voter then rejects lease renewal requests from those epochs. It may also vote for a new primary
+// before their leases expire.
 func (v *Voter) Fenced(epoch uint64) {
 	v.fenced = max(v.fenced, epoch)
 	if v.primaryEpoch <= epoch {
@@ -152,12 +159,14 @@ type Decision struct {
 	Wait time.Duration
 }
 
-// Ask decides whether the voter may support a candidate that wants to become primary in the given epoch. The
-// term argument is the previous primary's epoch, or zero if there was none. If that primary is known to have
-// stopped writing, the candidate need not wait for its lease to expire.
+// Ask decides whether the voter may support a candidate that wants to become primary in the given epoch.
 //
-// After agreeing, the voter refuses lease renewals for lower epochs. To make that survive a restart, the caller
-// must save the candidate's epoch to disk before responding.
+// Despite its name, the term argument is an epoch: the previous primary's, or zero if there was none. If
+// [Voter.Fenced] has reported that writes in that epoch have stopped, the candidate need not wait for the old
+// lease to expire.
+//
+// After agreeing, the voter refuses lease renewals for epochs below the candidate's. To make that survive a
+// restart, the caller must save the candidate's epoch to disk before responding.
 func (v *Voter) Ask(now time.Duration, epoch, term uint64) Decision {
 	if epoch < v.promised {
 		return Decision{Refuse: true}

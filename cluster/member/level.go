@@ -17,9 +17,9 @@ func (m *Member) Timing() Timing {
 	return m.config.Timing.At(lease.Level(m.adopted.Load()))
 }
 
-// AdoptLease makes a node that runs with --timing auto match its timeouts to the lease duration that the
-// primary requests. This is a fallback, for example in a cluster with older binaries. It has no effect once the
-// leader has recorded a cluster-wide lease duration in Raft.
+// With --timing auto, a node normally takes its timeouts from a cluster-wide setting in Raft. That setting can
+// be missing, for example in a cluster with older binaries. AdoptLease sets the fallback for that case:
+// timeouts that match the given lease duration.
 func (m *Member) AdoptLease(length time.Duration) {
 	if level := int32(lease.LevelOf(length)); m.adopted.Swap(level) != level {
 		m.changed.Notify()

@@ -53,8 +53,9 @@ type Member struct {
 	removed   chan struct{}                // closed once this node cannot continue as a member
 	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
 	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
-	// The adopted field holds the preset of lease and Raft timeouts (a lease.Level) that [Member.AdoptLease]
-	// chose last. It applies only until the leader records a cluster-wide preset in Raft.
+	// The adopted field is this node's fallback preset of lease and Raft timeouts, a lease.Level. It applies
+	// until the leader records a cluster-wide preset in Raft. [Member.AdoptLease] derives the fallback from a
+	// lease duration, such as the one that the primary requests.
 	adopted atomic.Int32
 	// rejoined tracks the nodes that have come back after "lsnode recover" rebuilt the cluster without them.
 	rejoined rejoined
@@ -70,8 +71,9 @@ type Member struct {
 	stop      context.CancelFunc // stops the RPC server
 
 	mu sync.Mutex
-	// The confirmed field holds the cluster's progress, as last passed to [Member.Confirm], or nil. This node's
-	// replicated state counts as up to date once it has reached that point. Guarded by mu.
+	// The confirmed field holds the epochs that this node's copy of the Raft state must reach to count as up to
+	// date. It is nil until [Member.Confirm] sets it, typically from a response of the Raft leader. Guarded by
+	// mu.
 	confirmed  *Progress
 	removalErr error // set when removed is closed; guarded by mu
 }
@@ -223,8 +225,8 @@ func (m *Member) Removal() error {
 	return m.removalErr
 }
 
-// A two-host cluster can emulate a third voter in its archive. The Silence method returns how long a host waits
-// for its unresponsive peer before it turns to that voter.
+// The Silence method returns how long a host in a two-host cluster waits for its unresponsive peer. After that
+// time, the host seeks a quorum with the archive, which serves as a tie-breaking voter.
 func (m *Member) Silence() time.Duration { return 2 * m.Timing().Renewal }
 
 // Token returns the cluster token that this node authenticates with.
@@ -247,8 +249,9 @@ func (m *Member) Tokens() []secure.Token {
 // Notify wakes the goroutines that are waiting on [Member.Changed].
 func (m *Member) Notify() { m.changed.Notify() }
 
-// JoinBy records the peers through which this node joins, for [Member.Acquaintances]. Until the node receives
-// the Raft configuration, they may be the only members that it knows. It could be removed before then.
+// JoinBy adds the peers through which this node joins to the addresses that [Member.Acquaintances] returns. The
+// cluster could remove this node before sending it the Raft configuration. Those peers may then be the node's
+// only way to contact the cluster.
 func (m *Member) JoinBy(peers []string) { m.joinedBy.Store(&peers) }
 
 // Belong sets the ID of the cluster that this node belongs to.

@@ -15,9 +15,8 @@ import (
 // forwards the request.
 const methodPropose = "cluster.propose"
 
-// MethodAbsent names an RPC for two-host clusters. In place of an absent third host, they emulate a voter whose
-// state is an object in the archive. The primary calls this RPC to check that the other host can use that
-// object.
+// MethodAbsent names the RPC with which the primary of a two-host cluster checks the other host's access to the
+// archive. Both hosts need that access, because the archive votes in place of an absent third host.
 //
 // Older versions lack this RPC, so it also serves as a version check.
 const MethodAbsent = "cluster.absent"

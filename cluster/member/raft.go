@@ -38,20 +38,21 @@ func (m *Member) ArchiveVoter() string {
 	return ""
 }
 
-// Dropped reports whether "lsnode recover" rebuilt the cluster without the given node. It returns false once
-// the local Raft state shows that the node has rejoined.
+// Dropped reports whether "lsnode recover" removed the given node, and the local Raft state does not show it as
+// rejoined.
 //
-// A dropped node may still lead the old cluster, so it must not be accepted as Raft leader.
+// That command builds a new cluster from one surviving node. A removed node may still lead the original
+// cluster, so it must not be accepted as Raft leader.
 func (m *Member) Dropped(id string) bool {
 	_, dropped := m.State().Dropped[id]
 	return dropped
 }
 
-// Confirm sets the point that this node's Raft state must reach before [Member.Current] reports it as up to
-// date.
+// The Confirm method sets r as the target for this node's copy of the Raft state. Once the copy reaches the
+// epochs in r, [Member.Current] reports it as up to date.
 //
-// The caller must have obtained r during this process's lifetime, for example from the Raft leader. A value
-// from before a restart could be outdated.
+// Pass a value obtained since this process started, for example from the Raft leader. An older value could make
+// a stale copy appear up to date.
 func (m *Member) Confirm(r Progress) {
 	m.mu.Lock()
 	m.confirmed = &r
@@ -62,7 +63,7 @@ func (m *Member) Confirm(r Progress) {
 // Current returns this node's copy of the Raft state, and reports whether the copy has caught up with the
 // cluster since this process started.
 //
-// Commits are checked against the state's history of primaries. An outdated copy may lack the latest primaries,
+// Do not use the copy to validate commits until it has caught up. A stale copy may lack the latest primaries,
 // so their valid commits would appear to have been lost in a failover.
 func (m *Member) Current() (*state.State, bool) {
 	m.mu.Lock()

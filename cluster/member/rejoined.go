@@ -13,20 +13,21 @@ const (
 	// methodRecovered is the RPC method that asks a node for the epoch of the last quorum-loss recovery that it
 	// knows of. The response is zero if there was none.
 	methodRecovered = "cluster.recovered"
-	// The local state may still list a node as removed after it has rejoined, so this node asks it directly.
-	// rejoinCheckTimeout limits that RPC. After a timeout, the node's next Raft connection triggers a retry.
+	// rejoinCheckTimeout limits the RPC that asks a removed node whether it has rejoined the cluster. The RPC
+	// is needed because the local Raft state may be stale. After a timeout, the next Raft connection from the
+	// removed node triggers a retry.
 	rejoinCheckTimeout = 5 * time.Second
 )
 
-// rejoined tracks which nodes have come back after "lsnode recover" removed them, so that their Raft
+// The rejoined type tracks which nodes have come back after "lsnode recover" removed them, so that their Raft
 // connections are accepted again.
 //
-// This node asks them by RPC instead of waiting for the Raft log. A returning node may now be the leader, and
-// while its connections are rejected, no log entries arrive.
+// The information comes from an RPC to each removed node. Waiting for the Raft log could take forever: if the
+// rejected node is now the leader, no log entries arrive.
 type rejoined struct {
-	// The recovery map caches, by node ID, the epoch of the last "lsnode recover" that each removed node knows
-	// of. A removed node gets that epoch by rejoining this cluster, so a match with this node's own value shows
-	// that it is back.
+	// The recovery map caches, by node ID, the recovery epoch that each removed node reports. That epoch
+	// identifies a run of "lsnode recover". A removed node learns the latest one by rejoining. So a node that
+	// reports this cluster's recovery epoch has rejoined.
 	recovery sync.Map
 	// checking holds the IDs of the nodes for which a checkRejoined call is running, so that each node has at
 	// most one.
@@ -55,9 +56,9 @@ func (m *Member) rejectsRaft(id string) bool {
 	return true
 }
 
-// checkRejoined helps to detect that a node removed by "lsnode recover" has come back. It asks the node for the
-// epoch of its last known recovery, and caches the answer. Until the node rejoins, its Raft state lacks the
-// recovery that removed it.
+// checkRejoined asks a node that "lsnode recover" removed for the epoch of its last known recovery, and caches
+// the answer. If the answer matches this cluster's latest recovery, the node has rejoined, because only
+// rejoining puts that recovery in its Raft state.
 func (m *Member) checkRejoined(id, address string) {
 	defer m.rejoined.checking.Delete(id)
 	ctx, cancel := context.WithTimeout(context.Background(), rejoinCheckTimeout)

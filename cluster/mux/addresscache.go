@@ -116,8 +116,8 @@ func (m *Mux) dialWithFallback(ctx context.Context, id, hostport, alpn string) (
 		found <- conn
 	})
 	conn, err := m.dialNode(directCtx, id, hostport, alpn)
-	// If the timer has not fired yet, the cached addresses are still untried. Try them now if the direct dial
-	// failed.
+	// The fallback timer dials the cached addresses if dialing hostport takes too long. If the dial to hostport
+	// failed before the timer fired, try the cached addresses now.
 	if fallback.Stop() {
 		if err != nil {
 			conn = m.dialCached(ctx, id, hostport, alpn)

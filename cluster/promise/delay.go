@@ -10,16 +10,16 @@ import (
 // delays measures how late the renewals of the primary's lease are, compared with the renewal interval.
 type delays struct {
 	deadline time.Duration // the latest lease deadline; zero before the first one and for a sole voter
-	timing   lease.Timing  // duration, margin and renewal interval of the most recently granted lease
+	timing   lease.Timing  // duration, margin and renewal interval of the lease that ends at the latest deadline
 	// The slow field is the longest delay among recent slow lease renewals, as defined by [lease.Timing.Slow].
 	// The value expires one lease duration after the last slow renewal.
 	slow   time.Duration
 	slowAt time.Duration // when the last slow renewal completed
 }
 
-// pending returns how overdue the next lease renewal is. It returns false if there is no lease deadline. It
-// also returns false if the lease settings have changed since the last renewal, because the delay cannot be
-// computed across such a change.
+// The pending method returns how overdue the next lease renewal is. It infers the time of the last renewal from
+// the lease deadline and the lease settings. It therefore returns false if there is no deadline, or if the
+// settings have changed since that renewal.
 func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration, bool) {
 	if d.deadline == 0 || d.timing != current {
 		return 0, false
@@ -44,8 +44,8 @@ func (d *delays) recent(now time.Duration) time.Duration {
 func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d, now := &k.delays, clock.Now()
 	switch deadline {
-	// There is no lease now. Keep the previous deadline, because [Keeper.Stall] needs it to determine whether a
-	// late renewal cost this primary its lease.
+	// Zero means that this primary has no lease now. Leave the last lease's expiry time in d.deadline.
+	// [Keeper.Stall] computes from that time whether a late renewal caused the loss of the lease.
 	case 0:
 		return
 	case lease.Forever:

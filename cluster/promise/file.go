@@ -28,17 +28,18 @@ const (
 	// promiseVersion is the normal file format: two lines of JSON, each with a checksum. Version 1 had a single
 	// JSON object and no checksum.
 	promiseVersion = 2
-	// raisedVersion is the file format used while this node may grant leases longer than its configured
+	// raisedVersion is the file format used while this node's maximum lease duration exceeds the configured
 	// duration, as on a slow network.
 	//
-	// Older binaries refuse to load this format. If they accepted it, they could help elect a new primary
-	// before those leases expire.
+	// Older binaries refuse to load this format. They do not know the raised maximum, so they could help elect
+	// a new primary while an earlier lease is still valid.
 	raisedVersion = 3
 	promiseLine   = 128
 )
 
-// promise is one line of promise.json. It stores the lowest epoch that this node still accepts from a primary.
-// It may also store an upper limit on lease durations.
+// The promise type is one line of promise.json. It stores this node's promise to reject primaries below a given
+// epoch. It may also store a maximum lease duration, so that a restarted node knows how long to wait for old
+// leases to expire.
 //
 // The file has two lines that are overwritten in turn, so a torn write leaves one intact.
 type promise struct {

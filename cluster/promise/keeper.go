@@ -37,8 +37,8 @@ type Keeper struct {
 	// Publish is an optional callback that receives each new lease deadline. It runs with locks held. Set it
 	// before the first call to SetMembers.
 	//
-	// If this node is the only voter, no other node can take over, so the databases can safely stay writable.
-	// The deadline is then [lease.Forever], even after this node steps down.
+	// If this node is the only voter, the callback receives [lease.Forever]. No other node can take over, so
+	// the databases can safely stay writable even after this node steps down.
 	Publish func(epoch uint64, deadline time.Duration)
 	// PublishTiming is an optional callback that receives each new lease deadline, along with the lease's
 	// duration and safety margin. It runs with the Keeper's mutex held. Set it before the first call to
@@ -60,11 +60,13 @@ type Keeper struct {
 	// by mu.
 	voters  func() ([]string, bool)
 	members []string // IDs of the nodes that receive lease renewals; guarded by mu
-	// unheardSince is the initial estimate of this node's last contact with another voter. [Keeper.HeardOther]
-	// returns it until another voter grants this primary a lease renewal. Guarded by mu.
+	// unheardSince is the assumed time of the last contact with another voter, until such a voter grants a
+	// lease renewal. It starts as the Keeper's creation time, and [Keeper.Unheard] moves it back.
+	// [Keeper.HeardOther] uses it to help detect outages. Guarded by mu.
 	unheardSince time.Duration
-	// archiveIgnored excludes the archive, the third voter of a two-host cluster, from the lease's quorum.
-	// [Keeper.Strike] sets it before the primary erases its lease from the archive. Guarded by mu.
+	// In a two-host cluster, a lease written to the archive counts as a third voter's grant. archiveIgnored
+	// stops that grant from counting. [Keeper.Strike] sets the flag when the primary no longer needs the grant
+	// and is about to erase it. Guarded by mu.
 	archiveIgnored bool
 
 	// published is the lease deadline that was last reported to the Publish callbacks. It is valid if
@@ -153,8 +155,8 @@ func (k *Keeper) Run(ctx context.Context) {
 
 func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	warned := false
-	// Track the lease timing that the voter last granted. A shorter lease than requested expires sooner, so
-	// this loop must then send renewal requests more often.
+	// The given node may grant a shorter lease than requested, because each voter has its own maximum. Track
+	// the timing of that node's last grant, so that a shorter lease is renewed more often.
 	granted := k.timing()
 	for {
 		sent, asked := clock.Now(), k.timing()
@@ -177,8 +179,8 @@ func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	}
 }
 
-// pace returns how long to sleep between lease renewals or lease checks. It doubles the given interval if this
-// node is the only voter, because nothing is urgent while the lease cannot expire.
+// The pace method returns how long to sleep between lease renewals or lease checks, normally the given
+// interval. If this node is the only voter, its lease cannot expire, so the method doubles the interval.
 func (k *Keeper) pace(renewal time.Duration) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -202,7 +204,8 @@ func (k *Keeper) recordGrant(node string, sent time.Duration, timing lease.Timin
 // HeardOther returns the time of this primary's last contact with another voting node, on CLOCK_BOOTTIME.
 // Contact means a granted lease renewal, dated by when the primary sent the request.
 //
-// Before the first such renewal, it returns an initial estimate; see [Keeper.Unheard].
+// Before the first contact, it returns the Keeper's creation time, minus any duration that [Keeper.Unheard] has
+// subtracted.
 func (k *Keeper) HeardOther() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -215,20 +218,19 @@ func (k *Keeper) HeardOther() time.Duration {
 	return last
 }
 
-// The Unheard method backdates this node's last contact with the other voters by length, but at most by one
-// lease duration. A new primary calls it so that silence from before its promotion counts toward detecting an
-// outage.
+// A new primary calls the Unheard method to report how long the other voters were already silent before its
+// promotion. The method moves the assumed time of last contact back by that long, so that an outage is detected
+// sooner. The shift is capped at one lease duration.
 func (k *Keeper) Unheard(length time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.unheardSince -= min(length, k.timing().Lease)
 }
 
-// The ArchivePromised method starts counting the archive as a voter for the primary's lease. [Keeper.Strike]
-// undoes this.
+// In a two-host cluster, the primary can write its lease to the archive to block a takeover. The
+// ArchivePromised method makes such writes count as a voter's grants, until [Keeper.Strike] is called.
 //
-// In a two-host cluster, the primary can renew its lease by writing to the archive. After each renewal there,
-// call the returned function with the new expiry time.
+// After each write, call the returned function with the lease's new expiry time.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
 	k.archiveIgnored = false
@@ -242,10 +244,10 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	}
 }
 
-// The Strike method stops counting the archive, the third voter of a two-host cluster, toward the lease's
-// quorum. This can shorten or end the lease immediately.
+// In a two-host cluster, a lease written to the archive counts as a third voter's grant. The Strike method
+// stops counting that grant, which can shorten or end the lease immediately.
 //
-// Call it before erasing the lease from the archive. Once the lease is erased, the other host can get elected.
+// Call it before erasing the grant from the archive, because the other host can then get elected.
 func (k *Keeper) Strike(id string) {
 	k.change(func() {
 		k.archiveIgnored = true

@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// recordInterval is how often a voter recomputes and saves its limit on lease durations. After a restart, the
-// saved limit determines how long the voter waits for earlier leases to expire.
+// Voters grant leases to the primary, up to a maximum duration that changes with demand. recordInterval is how
+// often a voter recomputes and saves that maximum. A restarted voter uses the saved value to wait out its
+// earlier leases.
 const recordInterval = time.Second
 
 // The Record method returns this voter's current upper limit on the duration of a primary's lease.
@@ -21,11 +22,11 @@ func (v *Voter) Record() time.Duration {
 	return v.core.Record()
 }
 
-// The Limit method caps a lease duration at the time that this voter would wait after a restart for old leases
-// to expire. Granting a longer lease would be unsafe.
+// The Limit method returns the given lease duration, capped at this voter's maximum. The cap ensures that a
+// restarted voter waits long enough for its earlier leases to expire.
 //
-// Limit never waits for the disk. If length exceeds the cap, [Voter.KeepRecord] raises the cap in the
-// background.
+// Limit never waits for the disk. If the request exceeds the maximum, [Voter.KeepRecord] raises the maximum in
+// the background.
 func (v *Voter) Limit(length time.Duration) time.Duration {
 	v.mu.Lock()
 	covered := v.core.Limit(clock.Now(), length)
@@ -36,8 +37,9 @@ func (v *Voter) Limit(length time.Duration) time.Duration {
 	return covered
 }
 
-// KeepRecord maintains the maximum lease duration that this voter may grant, until ctx is done. The maximum
-// tracks the durations that primaries request, and is at least floor().
+// KeepRecord adjusts the maximum lease duration that this voter may grant, until ctx is done. It raises the
+// maximum when a primary requests longer leases, and lowers it after they expire. The floor callback supplies a
+// lower bound.
 //
 // An increase is saved to disk before it takes effect, so that a restarted voter knows how long old leases may
 // last.
@@ -46,8 +48,9 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 		short := v.recordTooShort.Next()
 		err := v.StoreRecord(floor())
 		if err != nil {
-			// Saving the maximum lease duration failed. Requests for a longer lease normally wake this loop to
-			// save again. Ignore them for one recordInterval, so that they do not each cause a failing write.
+			// Saving the maximum lease duration failed. The channel named "short" wakes this loop whenever a
+			// requested lease exceeds that maximum. Ignore the channel for one recordInterval, so that each
+			// such request does not cause another failing write.
 			short = nil
 			if !failing {
 				logger.Warn("this node cannot grant a longer lease until its data directory is writable", "error", err)
@@ -64,8 +67,8 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 }
 
 // StoreRecord recomputes and saves the maximum lease duration that this voter may grant. After a restart, the
-// voter waits that long for old leases to expire. The maximum is at least floor, and no unexpired lease is
-// longer.
+// voter waits that long for old leases to expire. The maximum covers every unexpired lease, and the floor
+// argument is its lower bound.
 //
 // A decrease takes effect immediately, an increase only once saved.
 func (v *Voter) StoreRecord(floor time.Duration) error {
@@ -76,9 +79,9 @@ func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.mu.Unlock()
 	next := record{lease: length, raised: length > v.configured}
 	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
-		// The saved lease duration tells a restarted voter how long to wait for old leases to expire. Every
-		// built-in timing already waits at least the lan lease duration, so a value up to that need not be
-		// saved.
+		// A restarted voter uses the saved duration to wait out its old leases. Even with nothing saved, it
+		// waits for the lease duration of its timing preset. LevelLAN is the shortest preset, so a duration up
+		// to LevelLAN's need not be saved.
 		next = record{}
 	}
 	if err := v.saved.setRecord(next); err != nil {

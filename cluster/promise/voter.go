@@ -21,9 +21,9 @@ type Voter struct {
 	// The changed notifier fires when a primary reports that it has stopped writing, or when this node stops
 	// being primary. It wakes the [Voter.Ask] calls that are waiting for a lease to expire.
 	changed notify.Notifier
-	// recordTooShort fires when a primary requests a longer lease than this voter may grant. It wakes
-	// [Voter.KeepRecord], which raises the maximum lease duration in the background, because the new maximum
-	// may have to be saved to disk first.
+	// The recordTooShort notifier fires when a requested lease exceeds this voter's maximum lease duration.
+	// Raising the maximum can require a disk write. The notifier wakes [Voter.KeepRecord] to do that work in
+	// the background.
 	recordTooShort notify.Notifier
 	configured     time.Duration // the configured lease duration
 
@@ -70,8 +70,8 @@ func (v *Voter) BecomePrimary(epoch uint64) {
 }
 
 // The Deposed method records that this node is no longer primary, but that its databases may still be writable.
-// This voter then withholds its vote until the node's old lease expires or [Voter.Fenced] reports that writes
-// have stopped.
+// This node then votes for no candidate until its own lease expires or [Voter.Fenced] reports that writes have
+// stopped.
 func (v *Voter) Deposed() {
 	v.mu.Lock()
 	v.core.Deposed(clock.Now())

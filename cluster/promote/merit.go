@@ -24,7 +24,7 @@ func (m Merit) Compare(other Merit) int {
 	return cmp.Or(cmp.Compare(other.Behind, m.Behind), cmp.Compare(m.Priority, other.Priority))
 }
 
-// YieldsTo reports whether m's node has a full disk while the other node has free space. This outweighs
-// priority and replication lag when a primary is chosen. If the other node could be primary, even an operator's
-// switchover to m's node is rejected.
+// YieldsTo reports whether m has a full disk while "other" has free space. Free space outweighs priority and
+// replication lag when a primary is chosen. Even an operator cannot switch over to a full node while an
+// eligible node has free space.
 func (m Merit) YieldsTo(other Merit) bool { return m.Full && !other.Full }

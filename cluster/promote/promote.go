@@ -57,9 +57,9 @@ type Input struct {
 	// Chosen is true if the previous primary picked this node as its successor in a switchover. Another node's
 	// higher priority is then no reason to hand over leadership.
 	Chosen bool
-	// Former is the ID of the previous primary. A candidate with a full disk tries to pass the primary role to
-	// a node with free space. After a switchover, that search skips the previous primary, which may be shutting
-	// down.
+	// Former is the ID of the previous primary, which may be shutting down after a switchover. If its chosen
+	// successor has a full disk, the successor looks for a node with free space to take over instead. This
+	// field excludes the previous primary from that search.
 	Former string
 	// Excluded lists the nodes that must not be chosen as the next candidate, for example because they failed
 	// to become primary after an earlier leadership transfer.

@@ -16,7 +16,8 @@ import (
 // calls it periodically. The members slice is the Raft configuration, and the ready slice lists the non-voters
 // that can become voters.
 //
-// If done is true, the caller must not add or remove voters until the next call.
+// A true result means that Adjust has decided the set of voters for this round. The caller must then not add or
+// remove voters until the next call.
 func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.Member) (done bool, err error) {
 	vote, id := t.member.State().ArchiveVoter(), t.member.ArchiveVoter()
 	hosts := slices.DeleteFunc(member.VotersBut(members, ""), archivevoter.Is)
@@ -29,12 +30,14 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 		case len(hosts) == 1 || allReachable:
 			return true, t.removeArchiveVoter(ctx, id)
 		}
-		// The archive should be removed from the Raft voters, but a host is unreachable. Postpone the removal,
-		// because the cluster may need the archive's vote for a quorum.
+		// The archive acts as a tie-breaking Raft voter, but is no longer wanted or usable in that role.
+		// Postpone its removal while a host is unreachable, because the cluster may need the archive's vote for
+		// a quorum.
 		return true, nil
 	}
-	// The archive is not a Raft voter now, but a failed membership change may have left a voter ID for it in
-	// the replicated state. Delete that ID if the archive should not vote, or if this node cannot use the ID.
+	// The archive gets a voter ID before it is added to Raft as a tie-breaker. A failed membership change can
+	// leave that ID behind in the replicated state. Delete the ID if no tie-breaker is wanted, or if this node
+	// cannot access the voter's stored state.
 	unneeded := len(hosts)+len(ready) != 2
 	if vote.ID != "" && (!wanted || unneeded || t.vote.lost(vote.ID)) {
 		return true, t.deleteArchiveVoter(ctx, vote.ID)
@@ -57,8 +60,9 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 	return err == nil, nil
 }
 
-// archiveRetryInterval is the delay after a failed attempt to make the archive the tie-breaking voter of a
-// two-host cluster. It is also the minimum time between checks of the follower's access to the archive.
+// A two-host cluster emulates a third voter, whose state both hosts access in the archive. archiveRetryInterval
+// is the delay after a failed attempt to add that voter. It is also the minimum time between checks that the
+// follower can still access that state.
 const archiveRetryInterval = 5 * time.Second
 
 // addArchiveVoter gives a two-host cluster a third voter. The hosts run that voter's logic themselves, and
@@ -66,8 +70,8 @@ const archiveRetryInterval = 5 * time.Second
 //
 // To prove that both hosts use the same archive, the other host makes a test write and this host reads it back.
 //
-// The other host may still be a non-voter, because a cluster avoids having exactly two voters: either failure
-// would stop it. If so, that host becomes a voter just before the archive does.
+// If the other host is still a non-voter, it becomes a voter just before the archive does. It was not added
+// earlier because a cluster with exactly two voters tolerates no failure.
 func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, ready []consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -104,9 +108,9 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 			return err
 		}
 	}
-	// The next membership change makes the archive a Raft voter. Block Raft's requests to the archive
-	// meanwhile, so that the change needs acknowledgements from both hosts to commit. Either host then knows
-	// about the new voter if the other fails.
+	// The next membership change adds a third Raft voter, which is emulated in the archive. Both hosts must
+	// learn of this voter, so that either can use it if the other fails. Block Raft's requests to the new voter
+	// for now, so that the change commits only when both hosts have it.
 	t.vote.muted.Store(true)
 	t.vote.Speak()
 	err = t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
@@ -128,8 +132,9 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 	return nil
 }
 
-// otherHosts merges the current voters and the nodes that are about to become voters into one list of IDs. It
-// omits this node.
+// otherHosts returns the IDs from both arguments, except this node's ID. The hosts slice lists the machines
+// that vote now, which excludes the archive voter. The ready slice lists the nodes that are about to become
+// voters.
 func (t *ArchiveSession) otherHosts(hosts []string, ready []consensus.Member) (ids []string) {
 	ids = slices.DeleteFunc(slices.Clone(hosts), func(id string) bool { return id == t.member.Self() })
 	for _, m := range ready {
@@ -170,11 +175,12 @@ func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) erro
 	return nil
 }
 
-// otherHostLostRecord asks the follower whether it has lost access to the archive voter's record, which is
-// stored in the archive. Without that access, the follower cannot take over from a failed primary.
+// otherHostLostRecord asks the follower whether it can no longer use the archive voter's record. That record
+// holds the state of a two-host cluster's third voter, whose vote the follower needs to replace a failed
+// primary.
 //
-// It asks at most once per archiveRetryInterval, and only while all hosts are reachable. Without a response, it
-// returns false.
+// The method asks at most once per archiveRetryInterval, and only while all hosts are reachable. Without a
+// response, it returns false.
 func (t *ArchiveSession) otherHostLostRecord(ctx context.Context, hosts []string, allReachable bool) bool {
 	if !allReachable || time.Since(t.lastHostCheck) < archiveRetryInterval {
 		return false

@@ -7,12 +7,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// otherHostRequest asks the follower of a two-host cluster whether it can access the archive voter's record,
-// the object that holds the third voter's state. The primary sends this request.
+// A two-host cluster emulates a third voter, whose state is stored in the archive. The primary sends an
+// otherHostRequest to ask whether the follower can access that state.
 type otherHostRequest struct {
 	ID string `json:"id,omitempty"`
-	// If the Sign field is true, the receiving host proves its access to the archive by making a test write
-	// with a random ID.
+	// The Sign field asks the follower to write a random ID to the archive. The primary reads the ID back, to
+	// verify that both hosts use the same archive.
 	Sign bool `json:"sign,omitempty"`
 }
 
@@ -26,11 +26,11 @@ type otherHostResponse struct {
 	Mark string `json:"mark,omitempty"`
 }
 
-// handleOtherHost tells the primary whether this host can access the archive voter's record, the object that
-// holds the third voter's state.
+// A two-host cluster emulates a third voter, whose state is stored in the archive. handleOtherHost tells the
+// primary whether this host can access that state.
 //
-// If r.Sign is set, this host makes a test write to the record. The primary reads that write back to verify
-// that both hosts use the same archive.
+// The request's Sign field asks for a test write. The primary reads that write back to verify that both hosts
+// use the same archive.
 func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHostRequest) (otherHostResponse, error) {
 	if !r.Sign {
 		return otherHostResponse{Lost: a.lost(r.ID)}, nil

@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// While its only follower is unreachable, a primary renews its lease by writing to the archive. If it remains
-// primary after such an outage, it waits at least releaseDelay before it erases that lease entry. It waits as
-// long again before retrying a failed erase.
+// While its only follower is unreachable, a primary writes its lease to the archive to block a takeover. That
+// entry is obsolete once the follower is back. releaseDelay is the minimum time from then until the primary
+// erases the entry. It is also the delay before retrying a failed erase.
 const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig holds the dependencies of an [ArchiveSession], and the epoch and Raft term of the
@@ -44,17 +44,17 @@ type ArchiveSession struct {
 	voters *Voters
 	copies Copies
 
-	// The began flag is set once this node is primary and has every acknowledged commit. The archive may hold
-	// recent commits for the previous primary. Overwriting those commits before the flag is set could lose
-	// data.
+	// The began flag is set once this node is primary and has every acknowledged commit. Only then may it
+	// replace the recent commits in the archive voter's record with its own. Doing so earlier could lose
+	// commits that the previous primary stored there.
 	began atomic.Bool
-	// A two-host primary normally relies on the archive's tie-breaking vote only while the follower is
-	// unreachable. A positive demand counter forces the primary to use that vote anyway. The counter is raised
-	// when the follower is too slow or about to be removed.
+	// In a two-host cluster, the archive serves as a tie-breaking voter, normally only while the follower is
+	// unreachable. The demand field counts requests to use that voter anyway. Such requests are made when the
+	// follower is too slow or about to be removed.
 	demand atomic.Int32
-	// mayHoldClaim is true if the archive might contain this primary's lease. In a two-host cluster, a lease
-	// stored there stops the follower from taking over. The flag is set before the lease is written, and
-	// cleared when claimState.release has erased it.
+	// A claim is a lease that the primary of a two-host cluster writes to the archive, to block a takeover.
+	// mayHoldClaim is true if the archive might contain this primary's claim. The flag is set before the claim
+	// is written, and cleared after the claim is erased.
 	mayHoldClaim   atomic.Bool
 	lastAddFailure time.Time // when making the archive a voter last failed; used only by Adjust
 	// lastHostCheck is the time of Adjust's last check that the follower can still access the archive, as a
@@ -65,8 +65,8 @@ type ArchiveSession struct {
 // NewSession creates the [ArchiveSession] that manages the archive's tie-breaking vote during one term of this
 // node as primary.
 //
-// It also stores the session in config.Voters, for use in membership changes. Call NewSession first, and then
-// enable membership changes with [Voters.Within].
+// Membership changes need the session, so NewSession also attaches it to config.Voters. Call NewSession before
+// [Voters.Within], which enables those changes.
 func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	t := &ArchiveSession{vote: a, member: a.member, logger: a.logger, epoch: config.Epoch, term: config.Term,
 		keeper: config.Keeper, voters: config.Voters, copies: config.Copies}
@@ -74,12 +74,14 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	return t
 }
 
-// The Begin method records that this node is now primary and has every acknowledged commit. The archive may
-// hold recent commits for the previous primary. This node does not overwrite them until Begin is called.
+// The Begin method records that this node is now primary and has every acknowledged commit. From then on, the
+// node replaces the recent commits in the archive voter's record with its own. Doing so earlier could lose
+// commits that the previous primary stored there.
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
-// The Holds method reports whether the archive might contain this primary's lease. In a two-host cluster, the
-// primary stores its lease there to stop an unreachable follower from taking over.
+// The Holds method reports whether the archive might contain this primary's lease. If the hosts of a two-host
+// cluster lose contact, the primary writes its lease to the archive. The follower checks there, and does not
+// take over while that lease is valid.
 func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 
 // claimState holds the variables of the loop in [ArchiveSession.Keep]. While the follower of a two-host cluster
@@ -89,22 +91,24 @@ type claimState struct {
 	// v is the client for the archive voter, which casts the third vote in a two-host cluster. It is nil if the
 	// cluster has no such voter, or if this node cannot access the voter's record in the archive.
 	v *archivevoter.Voter
-	// In a two-host cluster, a lease stored in the archive stops the follower from taking over, and so counts
-	// as a third voter's grant. The claims field is true while this primary renews its lease that way.
+	// The claims field is true while this primary renews its lease by writing it to the archive. The follower
+	// of a two-host cluster checks there before taking over. Each write is therefore as good as a lease grant
+	// from a third voter.
 	claims bool
-	// lastNeeded is the last time that this primary had to renew its lease through the archive instead of the
-	// follower, or zero. The step method waits at least releaseDelay from then before it erases the lease from
-	// the archive.
+	// A primary that cannot rely on its follower renews its lease by writing to the archive. lastNeeded is the
+	// last time that this was necessary, or zero. The written lease is erased no sooner than releaseDelay after
+	// that time.
 	//
-	// A failure to erase the lease resets lastNeeded, to delay the retry.
+	// A failed erase sets lastNeeded to the current time, to delay the retry.
 	lastNeeded time.Duration
 }
 
-// The Keep method maintains a two-host primary's lease while the follower is unreachable. It runs until ctx is
-// done.
+// The Keep method maintains the primary's lease while the two hosts of a cluster cannot reach each other. It
+// runs until ctx is done.
 //
-// During an outage, Keep regularly writes the lease to the archive, where the follower checks before taking
-// over. Once the follower has caught up, Keep erases that entry and relies on the follower's renewals again.
+// During such an outage, the method regularly writes the lease to the archive. The follower reads the lease
+// there and does not take over. Once the follower is back and has caught up, the method erases the lease from
+// the archive.
 func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &claimState{t: t}
 	silent := t.member.Silence()
@@ -130,11 +134,11 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 	}
 }
 
-// The step method runs one iteration of [ArchiveSession.Keep], and returns how long to sleep. The parameter
-// "quiet" is the time since the follower last responded.
+// The step method runs one iteration of the loop in [ArchiveSession.Keep], and returns how long to sleep. The
+// parameter "quiet" is the time since the follower last responded.
 //
-// After a long silence, step writes the primary's lease to the archive. The follower checks there for a valid
-// lease before taking over.
+// If the follower has been silent for too long, the primary cannot count on it for lease renewals. The method
+// then writes the lease to the archive, where the follower checks before taking over.
 func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duration {
 	silent := h.t.member.Silence()
 	needed := quiet >= silent || h.t.demand.Load() > 0
@@ -153,8 +157,9 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive's vote is needed; holding the lease with the archive", "epoch", h.t.epoch, "silent", quiet)
-		// Skip the explicit lease renewal while this node is being promoted. The archive is a Raft voter, so
-		// Raft is about to write log entries to it. Each of those writes also renews the lease.
+		// Skip the explicit lease renewal while this node is being promoted. The promotion adds Raft log
+		// entries, which Raft also writes to the archive, its third voter. Each of those writes renews the
+		// lease.
 		if !h.t.began.Load() {
 			return silent / 8
 		}
@@ -188,9 +193,9 @@ func (h *claimState) renew(ctx context.Context) {
 	}
 }
 
-// The release method erases this primary's lease from the archive, which allows the other host of a two-host
-// cluster to be elected. The caller must already have stopped relying on the erased lease; see
-// [promise.Keeper.Strike].
+// The primary of a two-host cluster can store its lease in the archive to block a takeover. The release method
+// erases that entry, so the other host can be elected again. Before the call, use [promise.Keeper.Strike] to
+// stop counting the entry toward the lease's quorum.
 func (h *claimState) release(ctx context.Context) {
 	if h.t.vote.release(ctx, h.v, h.t.epoch) {
 		h.t.mayHoldClaim.Store(false)
@@ -200,27 +205,28 @@ func (h *claimState) release(ctx context.Context) {
 	h.lastNeeded = clock.Now()
 }
 
-// The Release method tries to erase any lease that this primary has stored in the archive, so that a successor
-// need not wait for the lease to expire. Call it when the primary's term has ended and its databases reject
-// writes.
+// The primary of a two-host cluster can store its lease in the archive to block a takeover. The Release method
+// tries to erase that lease, so that a successor need not wait for it to expire. Call the method once the term
+// has ended and the databases reject writes.
 func (t *ArchiveSession) Release(ctx context.Context) {
 	if v := t.vote.voting(); v != nil && t.mayHoldClaim.Load() {
 		t.vote.release(context.WithoutCancel(ctx), v, t.epoch)
 	}
 }
 
-// Await prepares a two-host cluster for the removal of its follower. Afterward, the primary can renew its lease
-// only through the archive, the tie-breaking voter. Await therefore waits for such a renewal to succeed.
+// Call Await before removing the follower of a two-host cluster. It waits until the primary has renewed its
+// lease through the archive, the tie-breaking voter. Once the follower is removed, that is the only way to
+// renew the lease.
 //
-// It does nothing if the remaining voters include another host, or if the archive is not a voter.
+// Await does nothing if the remaining voters include another host, or if the archive is not a voter.
 func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	id := t.member.ArchiveVoter()
 	if id == "" || slices.ContainsFunc(remaining, func(v string) bool { return v != t.member.Self() && v != id }) {
 		return nil
 	}
 	t.demand.Add(1)
-	// The follower is about to be removed, so the primary must renew its lease through the archive. Withdraw
-	// that demand after ExpectAtMost.
+	// The increment above forces the primary to renew its lease through the archive, in preparation for the
+	// follower's removal. That override is temporary, so undo it after ExpectAtMost.
 	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) })
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
@@ -228,8 +234,8 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	return nil
 }
 
-// heldNow returns the recent commits that are not archived yet. A two-host cluster stores these commits in the
-// archive voter's record, so that they survive a failover.
+// heldNow returns the recent commits that regular archiving has not uploaded yet. A two-host cluster stores
+// these commits with the state of its tie-breaking voter, so that they survive a failover.
 //
 // Until this node is primary, heldNow returns nil, which leaves the stored commits unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
@@ -245,11 +251,12 @@ func (t *ArchiveSession) othersCaughtUp() bool {
 	return !slices.ContainsFunc(t.member.VotingHosts(), behind)
 }
 
-// AwaitNeeded blocks until the primary must make commits durable in the archive because its follower is
-// unreachable. Canceling the "urgent" context forces the same fallback for a follower that is merely slow.
-//
-// AwaitNeeded also waits until [ArchiveVoter.Held] can list the commits already stored, and until the object
-// store's rate limit allows a write.
+// AwaitNeeded blocks until the primary can and must make commits durable in the archive instead of on its
+// follower. It waits for all of these conditions:
+//   - The follower is unreachable, or the caller has canceled the "urgent" context because the follower is
+//     slow.
+//   - This node knows which commits the archive voter already stores; see [ArchiveVoter.Held].
+//   - The object store's rate limit allows a write.
 //
 // It fails if the archive is not available as a tie-breaking voter.
 func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
@@ -277,9 +284,11 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 }
 
 // The Hold method writes this primary's latest commits to the archive, so that they survive a failover even if
-// the follower lacks them. The same write renews the primary's lease. Hold returns the commits now stored.
+// the follower lacks them. The written object also contains the primary's lease, which is thereby renewed. Hold
+// returns the commits now stored.
 //
-// Hold may first call enough() with the commits already stored. If that returns true, nothing is written.
+// The "enough" callback may be asked whether the commits already stored are sufficient. If it returns true, the
+// write is skipped.
 func (t *ArchiveSession) Hold(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	v := t.vote.voting()
 	if v == nil {

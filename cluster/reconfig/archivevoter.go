@@ -20,21 +20,21 @@ import (
 // process: its state is one record in the object store (package archivevoter). Implementations must be safe for
 // concurrent use.
 type Archive interface {
-	// The Place method returns a string that identifies the configured object store, so that the node notices
-	// when the archive moves. The archive holds the state of a tie-breaking voter. A copy of that state at a
-	// new location may be outdated, and must not be used.
+	// The Place method returns a string that identifies the archive's location. A node compares it with the
+	// saved location to detect a move. After a move, the node must not use the tie-breaking voter's state in
+	// the archive, because that state may be an outdated copy.
 	Place() string
 	// Open returns the object store that holds the archive voter's record. An error explains why the archive
 	// cannot vote, permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
 	// The Ready method returns nil if the archive can become the tie-breaking voter of a two-host cluster. This
-	// node must be primary, and every database with commits must already be archived. The voter's state then
-	// needs to hold only the commits made since.
+	// node must be primary, and every database with commits must already be archived. The voter stores only the
+	// recent commits that regular archiving has not uploaded yet.
 	Ready() error
-	// The Held method returns the recent commits that are not archived yet. The caller stores them in the
-	// archive voter's record, replacing the set passed as "old".
+	// The Held method returns the recent commits that are not archived yet, for the tie-breaking voter to
+	// store. The argument holds the commits that this voter stores now, which the result replaces.
 	//
-	// For each database, the result must not end at an earlier position than that set. Held must not block.
+	// No database's position may be earlier in the result than in the argument. The method must not block.
 	Held(old archivevoter.Held) archivevoter.Held
 	// Drop deletes the stored state of a former archive voter, the third voter of a two-host cluster. The id
 	// parameter identifies that voter.
@@ -60,15 +60,15 @@ type ArchiveVoter struct {
 	config ArchiveConfig
 	logger *slog.Logger
 
-	// The muted flag blocks Raft's requests to the archive while the archive is being added as a tie-breaking
-	// voter. That membership change then needs acknowledgements from both hosts to commit, so both learn of the
-	// new voter.
+	// The muted flag blocks Raft's requests to the archive while a two-host cluster adds the archive as its
+	// third voter. Without the archive's acknowledgement, that change needs both hosts for a quorum. This
+	// ensures that both learn of the new voter.
 	muted atomic.Bool
 
 	mu sync.Mutex
-	// The voter field is the client for the archive voter, which casts the third vote in a two-host cluster. It
-	// is nil if this node knows of no such voter, or if the voter's record is lost or in another archive.
-	// Guarded by mu.
+	// A two-host cluster emulates a third voter, whose state is stored in the archive. This field is the client
+	// for that voter. It is nil if this node knows of no such voter, or if the state is lost or in a different
+	// archive. Guarded by mu.
 	voter *archivevoter.Voter
 	// A two-host cluster stores the state of a tie-breaking voter in the archive. The local file voter.json
 	// holds that voter's ID, encryption key and location. This field caches the file. Guarded by mu.
@@ -93,9 +93,9 @@ func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, er
 	return a, nil
 }
 
-// The adopt method creates the client for the archive voter, which casts the third vote in a two-host cluster.
-// The argument holds the voter's ID, key and location. The client is nil if the voter's record is unusable, for
-// example because the archive has moved.
+// A two-host cluster emulates a third voter, whose state is stored in the archive. The adopt method sets
+// a.voter to a client for that voter, using the given ID, key and location. It sets nil if the stored state is
+// unusable, for example because the archive has moved.
 func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -128,11 +128,11 @@ func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	return a.voter
 }
 
-// The Speak method connects Raft to the archive voter, the third voter of a two-host cluster. That voter has no
-// process: Raft's requests to it become reads and writes in the archive.
+// A two-host cluster emulates a third voter, whose state is stored in the archive. The Speak method makes
+// Raft's requests to that voter run as reads and writes of that state.
 //
-// While the cluster has such a voter, Speak also keeps the election timeout long enough for the object store to
-// respond.
+// While the cluster has such a voter, the method also keeps the election timeout long enough for the object
+// store to respond.
 func (a *ArchiveVoter) Speak() {
 	if err := a.member.Raft.Unhurried(a.member.ArchiveVoter() != ""); err != nil {
 		a.logger.Warn("cannot adjust the election timeout for the archive voter", "error", err)
@@ -157,8 +157,9 @@ func (a *ArchiveVoter) setObstacle(err error) {
 	a.obstacle = err
 }
 
-// The voting method returns the client for the archive voter, which casts the third vote in a two-host cluster.
-// It returns nil if Raft currently has no such voter, or if this node cannot access the voter's record.
+// A two-host cluster emulates a third voter, whose state is stored in the archive. This method returns the
+// client for that voter. It returns nil if Raft currently has no such voter, or if this node cannot use the
+// stored state.
 func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	if id := a.member.ArchiveVoter(); id != "" {
 		return a.get(id)
@@ -166,11 +167,10 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	return nil
 }
 
-// The learn method gives this node access to the archive voter's record, the encrypted object that holds the
-// third voter's state. It waits for the encryption key to arrive through Raft, and saves the key for use after
-// a restart.
+// A two-host cluster emulates a third voter, whose encrypted state is stored in the archive. The learn method
+// waits for the encryption key to arrive through Raft, and saves the key for use after a restart.
 //
-// Both hosts must call it before the voter is added to Raft.
+// Both hosts must call this method before that voter is added to Raft.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	if a.config.Archive == nil {
 		return fmt.Errorf("%w: node %s has no archive that can vote; start it with the same --archive", member.ErrInvalid,
@@ -204,8 +204,9 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 		id := a.member.ArchiveVoter()
 		a.Speak()
 		v := a.get(id)
-		// Read the archive voter's record once per voter ID, to notice early if it was deleted or replaced
-		// (ErrLost). If the read fails for another reason, retry in the next iteration.
+		// A two-host cluster stores the state of a third voter in the archive. Read that state once for each
+		// new voter, to notice early if it was deleted or replaced (ErrLost). After any other error, retry in
+		// the next iteration.
 		if v != nil && checked != id {
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
 				checked = id
@@ -222,15 +223,16 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	}
 }
 
-// Each write to the archive voter's record increments a sequence number. Each node saves that number locally,
-// to detect a rollback of the record after a restart. To limit disk writes, a saved number is not updated until
-// it is maxNumberLag behind.
+// The archive stores a tie-breaking voter's state with a sequence number, which each write increments. Each
+// node saves that number to disk, so that even after a restart it notices if the state reverts to an older
+// version. To limit disk writes, the node saves only after maxNumberLag increments.
 const maxNumberLag = 100
 
-// persist updates the local file voter.json, or deletes it once the cluster has removed the archive voter.
+// A two-host cluster stores the state of a third voter in the archive. The persist method saves a recent
+// sequence number of that state to the local file voter.json. A restarted node can then detect that the state
+// was deleted or rolled back.
 //
-// That voter's state is a record in the archive. The file stores a recent sequence number of the record, so
-// that a restarted node can detect a deletion or rollback.
+// The method deletes the file once the cluster has removed that voter.
 func (a *ArchiveVoter) persist() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -251,8 +253,8 @@ func (a *ArchiveVoter) persist() error {
 	if errors.Is(status.Err, archivevoter.ErrLost) {
 		next.Lost = true
 	}
-	// If the archive voter's record was lost, log an error. Skip this while that voter is still being added to
-	// Raft, because the primary reports such failures.
+	// Log an error if the archive has lost the state of the cluster's tie-breaking voter. Skip the message if
+	// that voter is not in Raft yet, because the primary already reports a failed attempt to add it.
 	if next.Lost && a.member.ArchiveVoter() == next.ID {
 		a.logger.Error("the archive is no longer a voter because its record was deleted or replaced with an older version; "+
 			"a new record is created when both hosts are available",
@@ -279,10 +281,11 @@ func (a *ArchiveVoter) lost(id string) bool {
 }
 
 // The Ask method requests the archive's tie-breaking vote for this node, a candidate for primary in a two-host
-// cluster. The answer reports how far the commits stored with that voter reach.
+// cluster. The answer gives each database's latest position among the commits that this voter stores.
 //
-// The request erases any earlier lease from the archive, possibly this node's own. The local databases must
-// therefore be read-only first, and Ask waits until the caller closes the channel "closed".
+// A previous primary, possibly this node, may have stored its lease in the archive. The request erases that
+// lease, so the local databases must be read-only first. Ask waits for the caller to signal this by closing the
+// channel argument.
 //
 // If the other host is reachable, Ask also waits up to hostResponseWait, because that host's vote makes the
 // request unnecessary.
@@ -314,13 +317,14 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	return promote.Answer{Node: id, Positions: held.Positions(), NoPromote: true}, nil
 }
 
-// hostResponseWait is how long a candidate for primary waits for the other host's database positions, while
-// that host is reachable. After that, the candidate reads positions from the archive instead.
+// In a two-host cluster, a candidate for primary needs a second vote, from either the other host or the
+// archive. While the other host is reachable, the candidate waits up to hostResponseWait for that host's vote
+// before it asks the archive.
 const hostResponseWait = 3 * time.Second
 
-// In a two-host cluster, the hosts record leases and votes in the archive. The Quiet method returns true if the
-// archive shows no valid lease or ongoing election of the other host. It returns false if the read fails. Call
-// it before starting an election.
+// The Quiet method reports whether the archive has no objection to an election in a two-host cluster. It reads
+// the leases and votes that both hosts record there. It returns false if the other host may hold the lease, if
+// that host has just won an election, or if the read fails.
 func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -332,10 +336,10 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	return err == nil && !claimed
 }
 
-// A two-host cluster stores recent commits in the archive voter's record, an object in the archive. The Held
-// method returns a cached copy of those commits, or nil if the cache is not from the current Raft term.
+// A two-host cluster emulates a third voter in the archive, and stores recent commits there. The Held method
+// returns a cached copy of those commits, or nil if the cache is not from the current Raft term.
 //
-// Call it only on the Raft leader, during promotion or while the leader relies on that voter.
+// Call it only on the Raft leader, during promotion or while the leader needs the third voter for a quorum.
 func (a *ArchiveVoter) Held() archivevoter.Held {
 	v := a.voting()
 	if v == nil {
@@ -360,7 +364,8 @@ type ArchiveStatus struct {
 }
 
 // Status reports on the archive voter, which casts the third vote in a two-host cluster. Pass true if this node
-// is primary and might need that voter to keep its lease. The argument affects only [ArchiveStatus.Needed].
+// is primary and might be renewing its own lease through that voter. The argument affects only
+// [ArchiveStatus.Needed].
 func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	id := a.member.ArchiveVoter()
 	vote := ArchiveStatus{Wanted: a.member.State().ArchiveVoter().Wanted, Votes: id != "", Needed: id != "" && needed}

@@ -42,8 +42,8 @@ func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consen
 // awaitEligible checks that a member can safely become a voter. The member must have recently granted the
 // primary a lease, and must have every acknowledged commit.
 //
-// A witness stores no commits, so a quorum of the witness and lagging voters could elect a primary that lacks
-// data. For a witness, awaitEligible therefore waits until enough of the existing voters have caught up.
+// A witness stores no commits, so it could help lagging voters elect a primary that lacks data. For a witness,
+// awaitEligible therefore waits until every possible quorum includes an up-to-date node.
 func (vs *Voters) awaitEligible(ctx context.Context, id string) error {
 	switch {
 	case !vs.keeper.Fresh(id):

@@ -25,9 +25,11 @@ type Copies interface {
 	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
 	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
-	// A sync request normally returns once a quorum has stored all earlier commits. The Expect method makes
-	// syncs also wait for the given nodes, except those that are down or far behind. The returned function ends
-	// this requirement, and is safe to call twice.
+	// A client's sync request normally waits until a quorum has stored all earlier commits. The Expect method
+	// makes it wait for the given nodes too, so that they can catch up. Nodes that are down or far behind are
+	// ignored.
+	//
+	// The returned function ends this requirement, and is safe to call twice.
 	Expect(nodes []string) (release func())
 }
 
@@ -56,11 +58,12 @@ type Voters struct {
 	termCtx context.Context
 	mu      sync.Mutex // held during a membership change
 	// The leaving flag suspends most automatic voter changes while this node hands over the primary role. Such
-	// a change could demote the successor: for example, a cluster with exactly two voters demotes its follower.
+	// a change could make the successor a non-voter. For example, two voters are normally reduced to one,
+	// because two tolerate no failure.
 	leaving atomic.Bool
-	// The primary sometimes delays commit acknowledgements, so that lagging nodes can catch up and become
-	// voters. lastCatchUp is the start time of the last such delay, and is used for rate limiting. Only Run's
-	// goroutine uses it.
+	// A node can become a voter only when it has every acknowledged commit. The primary sometimes delays new
+	// acknowledgements so that lagging nodes can reach that point. lastCatchUp is when the last such delay
+	// started, for rate limiting. Only Run's goroutine uses it.
 	lastCatchUp time.Time
 }
 
@@ -91,9 +94,9 @@ func (vs *Voters) Settle() (resume func()) {
 	return vs.mu.Unlock
 }
 
-// The Leave method suspends most automatic voter changes during a switchover, until the returned function is
-// called. Such a change could demote the successor: for example, a cluster with exactly two voters demotes its
-// follower.
+// A primary calls the Leave method before a switchover. It suspends most automatic voter changes until the
+// returned function is called. Such a change could make the successor a non-voter. For example, two voters are
+// normally reduced to one, because two tolerate no failure.
 func (vs *Voters) Leave() (stay func()) {
 	vs.leaving.Store(true)
 	return func() { vs.leaving.Store(false) }
@@ -178,12 +181,12 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 	}
 }
 
-// The MajorityOf method returns nil if the cluster can switch to the given voters without losing data. Every
-// possible quorum must include a node that has all acknowledged commits. Otherwise the error wraps
+// The MajorityOf method checks that every majority of the given voters includes a node with all acknowledged
+// commits. The cluster can then switch to those voters without losing data. If the check fails, the error wraps
 // [member.ErrNotCaughtUp].
 func (vs *Voters) MajorityOf(voters []string) error {
-	// Ignore the tie-breaking voter that two-host clusters keep in the archive. Every quorum also includes a
-	// host, so it is enough to check that the hosts are caught up.
+	// Ignore the tie-breaking voter that two-host clusters keep in the archive. That voter cannot form a quorum
+	// without a host. So if the hosts have all acknowledged commits, every quorum has them too.
 	voters = slices.DeleteFunc(slices.Clone(voters), archivevoter.Is)
 	have, keepers := 0, vs.member.State().Keepers(voters)
 	var behind []string
@@ -306,9 +309,9 @@ func (vs *Voters) adjust(ctx context.Context) error {
 
 // collectReady returns the members that can become voters now, because they have every acknowledged commit.
 //
-// Under continuous writes, a member may always be slightly behind. collectReady therefore makes commit
-// acknowledgements wait briefly for lagging members. Calling the returned function ends that wait. Because
-// clients are delayed, this happens at most once per catchUpInterval.
+// Under continuous writes, a member may always be slightly behind. To let it catch up, collectReady briefly
+// stops acknowledging commits that the member lacks. Calling the returned function ends that pause. Pauses
+// delay clients, so there is at most one per catchUpInterval.
 func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) (ready []consensus.Member, release func()) {
 	ready, lagging := vs.ready(members)
 	if len(lagging) == 0 || time.Since(vs.lastCatchUp) < catchUpInterval {
@@ -331,9 +334,9 @@ func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) 
 	return ready, release
 }
 
-// The Expect method makes commit acknowledgements wait for the given nodes, in addition to a quorum. A
-// membership change needs nodes that have every acknowledged commit. Without this wait, continuous writes could
-// keep them slightly behind forever.
+// The Expect method makes commit acknowledgements wait for the given nodes, in addition to a quorum. The given
+// nodes can then catch up with every acknowledged commit, even under continuous writes. A membership change
+// requires that.
 //
 // The wait ends when the returned function is called, or after [ExpectAtMost], so that a dead node cannot block
 // clients for long.
@@ -351,8 +354,8 @@ const (
 	// voters. catchUpInterval is the minimum time between such waits.
 	catchUpTimeout  = 250 * time.Millisecond
 	catchUpInterval = 2 * time.Second
-	// ExpectAtMost limits how long [Voters.Expect] makes commit acknowledgements wait for lagging nodes. The
-	// limit keeps a dead node from blocking clients for long.
+	// Before a membership change, [Voters.Expect] delays commit acknowledgements so that lagging nodes can
+	// catch up. ExpectAtMost limits that delay, so that a dead node cannot block clients for long.
 	ExpectAtMost = time.Second
 )
 
@@ -376,8 +379,8 @@ func (vs *Voters) ready(members []consensus.Member) (ready []consensus.Member, o
 // AddVoter makes a member a voter. The member must have recently granted the primary a lease, and must have
 // every acknowledged commit.
 //
-// A witness stores no commits. Adding a witness instead requires that every new quorum include a voter with all
-// acknowledged commits.
+// A witness stores no commits, so it is exempt from the second condition. It can be added if every resulting
+// quorum includes a voter with all acknowledged commits.
 func (vs *Voters) AddVoter(ctx context.Context, m consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.member.Patience())
 	defer cancel()
@@ -429,14 +432,15 @@ func (vs *Voters) refresh() {
 	vs.keeper.SetMembers(vs.Counting, all)
 }
 
-// The Counting method returns the voters from which lease and commit quorums are formed. The list includes Raft
+// The Counting method returns the voters that count toward lease and commit quorums. The list reflects Raft
 // configuration changes that are not committed yet.
 //
-// It returns false once a newer Raft term has started. The caller must then trust no quorum, because a newer
-// leader may have changed the voters and discarded this primary's commits.
+// The ok result is false once a newer Raft term has started. The caller must then trust no quorum. Another node
+// may have become primary, changed the voters and continued without this node's latest commits.
 func (vs *Voters) Counting() (ids []string, ok bool) {
-	// The order of these two reads matters. A newer leader raises this node's Raft term before it can change
-	// the voters. Checking the term last therefore detects any voter list that came from a newer leader.
+	// Read the voters first and the Raft term second, so that a voter list from a newer leader is never
+	// trusted. Such a leader raises this node's term before it changes the voters, so the term check then
+	// fails.
 	ids = vs.member.Raft.Voters()
 	return ids, vs.member.Raft.Status().Term == vs.term
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// A node can learn from the archive that "lsnode recover" was run on another host. missedFile stores the epoch
-// of that recovery.
+// missedFile stores the epoch of a run of "lsnode recover" on another host, which this node learned of from the
+// archive.
 //
-// A later recovery on this node starts the cluster at a higher epoch, because the archive would reject a lower
-// one.
+// If the command is later run on this node, it picks an epoch above the stored one. The archive would reject a
+// lower epoch.
 const (
 	missedFile    = "missed-recovery.json"
 	missedVersion = 1

@@ -107,8 +107,8 @@ func (r *Recovery) State() *state.State { return r.state }
 // Voters returns the IDs of the voters as far as this node knows.
 func (r *Recovery) Voters() []string { return member.VotersBut(r.members, "") }
 
-// The Promised method returns the higher of two epochs: the last one in which this node voted for a primary,
-// and the current one in the replicated state.
+// By voting in an election, a node promises to reject lower epochs. The Promised method returns the epoch of
+// this node's last such promise or the replicated state's current epoch, whichever is higher.
 func (r *Recovery) Promised() uint64 { return max(r.promised, r.state.Epoch) }
 
 // CallParts makes an RPC to another member. If the response is streamed, the callback receives each part as it

@@ -60,8 +60,8 @@ type Keys struct {
 	// The held field caches the node's saved progress in a token rotation: the last step that the node applied,
 	// and the tokens that peers may authenticate with. After Load, only Run's goroutine uses it.
 	held secure.Held
-	// This field is true if Load copied the configured token into a new node's data directory. That token might
-	// be wrong, so the copy should be deleted if the cluster rejects it.
+	// This field is true if the node is new and Load saved the user-supplied cluster token in its data
+	// directory for later starts. That token might be wrong, so it should be deleted if the cluster rejects it.
 	given bool
 }
 
@@ -88,8 +88,8 @@ func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 // token might be wrong. If the cluster rejects it, the caller should delete the copy.
 func (k *Keys) Given() bool { return k.given }
 
-// The Answer method registers a no-op RPC handler. Other nodes call it to test whether this node is new enough
-// to support token rotation.
+// The Answer method registers a no-op RPC. Other nodes send that RPC to test whether this node is new enough to
+// support token rotation.
 func (k *Keys) Answer() { k.member.Know(methodTokens) }
 
 // loadToken returns the token that this node uses, and ensures that it is stored in the data directory.

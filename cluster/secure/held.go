@@ -83,10 +83,11 @@ func (h Held) Save(dataDir string) error {
 // WasUsed reports whether t is one of the node's former tokens.
 func (h Held) WasUsed(t Token) bool { return slices.Contains(h.Former, t.KeyID()) }
 
-// withFormer returns a copy of h whose list of former tokens includes the one being replaced. The list is
-// limited to the newest maxFormer entries.
+// A node remembers its former tokens so that it can recognize an outdated token in its configuration.
+// withFormer returns a copy of h with the token "old" added to that list, which keeps the newest maxFormer
+// entries.
 //
-// A cluster can switch back to an earlier token, so the incoming token is removed from the list.
+// The token "next" is removed from the list, because a cluster can switch back to an earlier token.
 func (h Held) withFormer(old, next Token) Held {
 	h.Former = slices.DeleteFunc(slices.Clone(h.Former),
 		func(id string) bool { return id == next.KeyID() || id == old.KeyID() })
@@ -95,12 +96,12 @@ func (h Held) withFormer(old, next Token) Held {
 	return h
 }
 
-// The Take method saves one step of a token rotation in dataDir, and returns the new state. The step replaces
-// the token "old" with the token "use", if they differ. The accept slice lists other tokens that peers may
-// present.
+// A token rotation consists of numbered steps. The Take method saves one step in dataDir, and returns the new
+// state. The node's own token changes from "old" to "use", if they differ. The accept slice lists other tokens
+// that peers may present.
 //
-// The step's serial number is saved last. If the node crashes while replacing its token, it accepts both tokens
-// and repeats the step.
+// Before replacing the token, the method saves both tokens as accepted. It saves the step's serial number last.
+// After a crash in between, the node therefore accepts both tokens and repeats the step.
 func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64) (Held, error) {
 	if !old.Equal(use) {
 		both := h.withFormer(old, use)

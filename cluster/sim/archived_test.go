@@ -35,9 +35,9 @@ type archiveWorld struct {
 	// the simulated clusters use the same epoch.
 	terms  map[uint64]*life
 	before map[state.Position]state.Position // maps each commit to its predecessor
-	// epochRanges holds the starting epochs that are already taken. To get unique epochs, a restored cluster
-	// computes its starting epoch from a hash of its first node's ID. The simulation uses this set to avoid
-	// hash collisions.
+	// A restored cluster derives its starting epoch from a hash of its first node's ID, so that no two clusters
+	// use the same epochs. epochRanges holds the hash results of all node IDs generated so far. The simulation
+	// rejects a new ID whose hash collides.
 	epochRanges map[uint64]bool
 
 	counts    lifeCounts
@@ -111,7 +111,8 @@ func (a *archiveWorld) tracef(format string, args ...any) {
 // checkOwnership checks whether cluster l may write to the archive, which several clusters compete for. The
 // last cluster to claim the archive must be allowed, and all others refused. Anything else is a violation.
 //
-// Like a real primary, l caches a success. The next three calls reuse it, unless l's epoch or members change.
+// A real primary caches a successful check. To model this, the three calls after a success skip the check,
+// unless the cluster's epoch or members change.
 func (a *archiveWorld) checkOwnership(l *life) error {
 	var members []owner.Member
 	for _, id := range l.members() {
@@ -157,9 +158,9 @@ func (a *archiveWorld) archive(l *life) {
 	f.log, l.archivedLog = slices.Clone(l.acked[f.branch:]), l.acked
 }
 
-// The branch method creates the archive directory for a new epoch of cluster l. The directory is incremental:
-// it inherits l's acknowledged commits from a parent. The parent is the latest earlier epoch with such commits
-// in the archive, if there is one.
+// The branch method creates the archive directory for a new epoch of cluster l. The new directory inherits
+// commits from a parent directory, if there is one. The parent is the latest earlier epoch that contains
+// commits acknowledged by this cluster.
 func (a *archiveWorld) branch(l *life, epoch uint64) *epochDir {
 	for _, parent := range a.epochs() {
 		log := a.content(parent)

@@ -12,11 +12,11 @@ import (
 // a tie-breaking voter. Such a node stores commits but never becomes primary.
 func (n *node) archiveVoter() bool { return n.w.archiveNode.has(n.i) }
 
-// nextVoterChange returns the index of the node to add or remove as a voter, or n.i for no change. Normally it
-// returns picked, the caller's random choice.
+// nextVoterChange returns the index of the node to add or remove as a voter, normally the caller's random pick.
+// A primary never removes itself here, so its own index, n.i, means no change.
 //
 // One simulated node represents the archive, which may vote only as a tie-breaker between exactly two hosts.
-// With any other number of voting hosts, nextVoterChange removes that node and refuses to add it.
+// With any other number of voting hosts, the archive node is chosen for removal and is never added.
 func (n *node) nextVoterChange(voters set, picked int) int {
 	two := (voters &^ n.w.archiveNode).size() == 2
 	switch {
@@ -37,14 +37,14 @@ func (s set) only() (i int) {
 	return i
 }
 
-// shipsTo decides whether the primary sends its log to the given node this time. One simulated node represents
-// the archive, and is skipped half the time. A real primary uses the archive's vote for commits only when
-// needed, for example while the follower is unreachable or slow.
+// shipsTo decides whether the primary sends its log to the given node this time. One node represents the
+// archive, the tie-breaking voter of a two-host cluster. A real primary sends commits to that voter only when
+// needed, so the simulation skips it half the time.
 func (n *node) shipsTo(to int) bool { return !n.w.archiveNode.has(to) || n.w.chance(0.5) }
 
-// One simulated node represents the tie-breaking voter that two-host clusters keep in the archive. enrol erases
-// that node just before it becomes a voter, because the real one also starts empty. For other voter changes,
-// enrol does nothing.
+// enrol runs before a voter change. It acts only if the change adds the node that represents the archive, a
+// two-host cluster's tie-breaking voter. It then erases that node's state, because the real tie-breaking voter
+// also starts empty.
 func (w *world) enrol(voters set, node int, epoch uint64) {
 	if n := w.nodes[node]; n.archiveVoter() && !voters.has(node) {
 		n.wipe()
@@ -55,8 +55,9 @@ func (w *world) enrol(voters set, node int, epoch uint64) {
 	}
 }
 
-// The replace method sometimes erases a host that was just removed from the voters, to simulate new hardware.
-// It does so only in simulations that can use the archive as a tie-breaking voter.
+// The replace method simulates new hardware: with 50% probability, it erases a host that was just removed from
+// the voters. A host that is still writable is spared. Only the simulations with a tie-breaking voter in the
+// archive model such replacements.
 func (w *world) replace(before set, node int) {
 	if n := w.nodes[node]; w.archiveNode != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
 		w.counts.replaced++

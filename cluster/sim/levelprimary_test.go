@@ -47,9 +47,9 @@ func (n *levelNode) campaign() {
 	}
 }
 
-// collect counts one voter's vote for this node to become primary in the given epoch. It promotes the node once
-// a quorum, including the node itself, has voted. It ignores the vote if any node has since campaigned in a
-// higher epoch.
+// The collect method counts one voter's vote for this node to become primary in the given epoch. It promotes
+// the node once a quorum, including the node itself, has voted. It ignores the vote if any node has campaigned
+// in an epoch above the given one.
 func (n *levelNode) collect(epoch uint64, voter int) {
 	if n.epoch != epoch || n.w.epoch != epoch || n.holder != nil {
 		return
@@ -119,8 +119,8 @@ func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked le
 // The publish method makes the databases writable once this node holds the lease, and records when writes will
 // stop.
 //
-// In production, a separate guard process stops writes after the lease deadline, and may wait a quarter of the
-// safety margin. The recorded time includes that wait.
+// The lease deadline is earlier than the real expiry by a safety margin. In production, the guard process may
+// let writes continue for a quarter of that margin past the deadline. The recorded time includes this delay.
 func (n *levelNode) publish() {
 	if !n.holder.Valid(n.clock()) || !n.open && n.voter.Promised() > n.epoch {
 		return
@@ -162,8 +162,8 @@ func (n *levelNode) endTerm() {
 }
 
 // In a two-host cluster, the primary can renew its lease by writing to the archive. archiveTiming returns the
-// duration and safety margin of such a lease. They are fixed, so that both hosts agree, unless a test injects a
-// bug.
+// duration and safety margin of such a lease. Both hosts must agree on these values, so they are constants. The
+// injected bug archiveFollows makes them vary.
 func (n *levelNode) archiveTiming() archivevoter.Timing {
 	if t := n.level.Timing(); n.w.without.archiveFollows {
 		return archivevoter.Timing{Lease: t.Lease, Margin: t.Margin}

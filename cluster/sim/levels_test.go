@@ -25,8 +25,8 @@ type levelRules struct {
 	// creditMargin injects a bug: the primary's safety margin for clock drift does not grow with the lease
 	// duration. The primary may then stop writing too late.
 	creditMargin bool
-	// grantEarly injects a bug: a voter raises its limit on lease durations before the new limit is on disk.
-	// After a crash, it may then underestimate how long its earlier leases last.
+	// A voter saves the maximum lease duration that it may grant, so that it can wait out old leases after a
+	// crash. grantEarly injects a bug: the voter grants longer leases before the raised maximum is on disk.
 	grantEarly bool
 	// grantUnstored injects a bug: a voter raises its limit on lease durations although saving the new limit
 	// failed. After a crash, it may then underestimate how long its earlier leases last.
@@ -37,8 +37,9 @@ type levelRules struct {
 	grantLowering bool
 	// settingUnsaved injects a bug: a lease duration set with --timing is not stored on disk.
 	settingUnsaved bool
-	// shortStartWait injects a bug: a restarted voter helps elect a new primary while a lease that it granted
-	// before the restart may still be valid. It wrongly assumes that no lease exceeds its configured duration.
+	// On a slow network, a voter may grant leases longer than its configured lease duration. shortStartWait
+	// injects a bug: a restarted voter waits only for the configured duration. It can then help elect a new
+	// primary while an earlier lease is still valid.
 	shortStartWait bool
 	// shortDeposed injects a bug: a deposed primary waits only for its configured lease duration before it
 	// votes for a successor. Adaptive timing may have given it a longer lease, which is then still valid.
@@ -49,21 +50,21 @@ type levelRules struct {
 	// lowerPromised injects a bug: a voter lowers the maximum lease duration stored on its disk while longer
 	// leases that it granted are still valid.
 	lowerPromised bool
-	// lowerStarting injects a bug: just after a restart, a voter lowers the maximum lease duration stored on
-	// its disk. After a second restart, it may vote for a new primary before the long leases that it granted
-	// have expired.
+	// A restarted voter waits out its old leases, using a maximum duration stored on disk. lowerStarting
+	// injects a bug: the voter lowers that maximum before the wait is over. After a second restart, it may then
+	// vote while an old lease is still valid.
 	lowerStarting bool
 	// guardMargin injects a bug into the guard, the process that stops writers shortly after a lease expires.
-	// The guard's delay should depend on the duration of the expiring lease. With the bug, it depends on the
-	// node's current timing level, and can be too long.
+	// The guard's delay should match the expiring lease's duration. With the bug, it matches the node's current
+	// lease setting, which may have been raised since that lease was granted.
 	guardMargin bool
-	// archiveFollows injects a bug into two-host clusters, where the primary can store its lease in the
-	// archive. That lease should have a fixed duration. With the bug, each host uses its own adaptive duration,
-	// so the follower may take over too early.
+	// In a two-host cluster, the primary can write its lease to the archive to block a takeover. Both hosts
+	// must assume the same duration for that lease. This flag injects a bug: each host uses its own current
+	// lease setting, so the follower may take over too early.
 	archiveFollows bool
-	// oldStarts injects a bug: a voter that has granted unusually long leases may restart with an older lsnode
-	// binary. That binary ignores the lease duration saved on disk, and helps elect a new primary before those
-	// leases expire.
+	// An older lsnode binary ignores the maximum lease duration saved on disk, so it must refuse to start while
+	// that maximum is raised. oldStarts injects a bug: the binary starts anyway. It can then help elect a new
+	// primary before earlier leases expire.
 	oldStarts bool
 }
 
@@ -83,8 +84,8 @@ type levelWorld struct {
 	without levelRules
 	hosts   []*levelNode
 	voters  set
-	// The archive field models the object with which a two-host cluster simulates a tie-breaking voter. It is
-	// nil for other cluster sizes.
+	// The archive field models the file in object storage that serves as a two-host cluster's tie-breaking
+	// voter. It is nil for other cluster sizes.
 	archive *levelArchive
 	// level selects the cluster's lease duration. Hosts learn of a change late or never.
 	level  lease.Level

@@ -6,9 +6,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// levelNode is a host in the simulation of changing lease durations, [levelWorld]. It runs the real lease.Voter
-// and lease.Holder, and models the disk, the network and the guard process that stops writers. This file
-// implements the host's role as a voter.
+// levelNode is a host in [levelWorld], a simulation in which the lease duration changes at run time. The host
+// runs the real lease.Voter and lease.Holder. It simulates the disk, the network and the guard, which stops
+// writers when a lease expires.
+//
+// This file implements the host's role as a voter.
 type levelNode struct {
 	w      *levelWorld
 	i      int
@@ -30,8 +32,8 @@ type levelNode struct {
 	// different one.
 	level lease.Level
 	voter *lease.Voter
-	// The stored field is the limit on lease durations that this voter last saved to its simulated disk. It is
-	// zero while the disk's content is uncertain: during a write, and after a failed one.
+	// A voter saves the maximum lease duration that it may grant. The stored field is the value now on the
+	// simulated disk. It is zero while that value is uncertain: during a write, and after a failed write.
 	stored time.Duration
 	// writing holds the data of the disk write in progress, or nil if there is none.
 	writing *levelRecord
@@ -51,9 +53,9 @@ type levelNode struct {
 // granted.
 type levelRecord struct {
 	lease time.Duration
-	// The raised flag is true if this record's lease duration exceeded the node's configured one when the
-	// record was written. It models a newer file format, which older binaries refuse to load. They would
-	// otherwise vote before the longer leases expire.
+	// The raised flag is true if the saved lease duration was above the node's configured duration when it was
+	// written. Older binaries ignore the saved duration, so they could vote while a long lease is still valid.
+	// The flag models a newer file format that they refuse to load.
 	raised bool
 }
 
@@ -62,8 +64,8 @@ type levelRecord struct {
 type levelSetting struct {
 	fixed bool
 	base  lease.Level
-	// old means that the node runs an older binary with --timing lan. That binary cannot adapt its lease
-	// duration, and rejects requests for longer leases.
+	// This field is true if the node runs an older lsnode binary with the shortest lease preset, --timing lan.
+	// That binary cannot adapt its lease duration, and rejects requests for longer leases.
 	old bool
 }
 
@@ -100,9 +102,9 @@ func (n *levelNode) chooseSetting() levelSetting {
 	case 0:
 		return levelSetting{fixed: true}
 	case 1:
-		// Simulate a downgrade to an older binary. Skip it if the disk still holds a lease duration from
-		// --timing wan. The older binary would vote before such long leases expire, a risk that this model
-		// leaves out.
+		// Simulate a downgrade to an older binary, unless the node may still have long leases outstanding from
+		// a run with --timing wan. The older binary would not know about those leases, and could vote before
+		// they expire. This model leaves out that risk.
 		if n.record.raised || n.record.lease <= timing.Lease {
 			return levelSetting{fixed: true, old: true}
 		}
@@ -194,9 +196,9 @@ func (n *levelNode) maintainRecord() {
 	})
 }
 
-// finishWrite runs after a voter's attempt to save a new maximum lease duration. A restarted voter relies on
-// the saved value to wait out old leases. An increase therefore takes effect only if the write succeeded,
-// unless a test injects a bug.
+// finishWrite applies a voter's new maximum lease duration after an attempt to save it. If the write failed,
+// the maximum is not raised, unless a test injects a bug. Otherwise the voter could grant long leases and
+// forget their duration in a restart.
 func (n *levelNode) finishWrite(before, next time.Duration) {
 	switch {
 	case n.diskFails:

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The life type is one of several simulated clusters that share an archive. It models a failover as a single
-// event, because other tests cover elections, leases and Raft.
+// A value of this type simulates one of several clusters that share an archive. It models a failover as a
+// single event, because other tests cover elections, leases and Raft.
 type life struct {
 	number int
 	state  *state.State
@@ -62,9 +62,9 @@ func (l *life) apply(c state.Command) {
 
 func (l *life) members() []string { return slices.Sorted(maps.Keys(l.logs)) }
 
-// newNodeID returns a random node ID, avoiding hash collisions with earlier IDs. To get unique epochs, a
-// restored cluster offsets its first epoch by a hash of its first node's ID. A collision could give two
-// clusters the same epochs.
+// newNodeID returns a random node ID whose hash differs from that of every earlier ID. A restored cluster
+// derives its starting epoch from the hash of its first node's ID. Clusters that share an archive must use
+// different epochs, because the archive stores data by epoch.
 func (a *archiveWorld) newNodeID() string {
 	for {
 		id := fmt.Sprintf("n%08x", a.rand.Uint32())

@@ -13,12 +13,13 @@ type lifeRules struct {
 	// bootstrapped from it. Normally the new cluster stores a minimum epoch in the archive, which excludes the
 	// old cluster's lower epochs.
 	noFloor bool
-	// The newest flag injects a bug: the archive goes to whichever cluster has the higher current epoch. It
-	// should go to the cluster that was created later, so that a replaced cluster cannot take it back.
+	// If a cluster is replaced by one restored from its archive, both may try to write to that archive. The
+	// replacement must always win. This flag injects a bug: the cluster with the higher current epoch wins
+	// instead.
 	newest bool
-	// A recovered or restored cluster offsets its first epoch by a hash of a node ID, to make its epochs
-	// unique. sameEpochs injects a bug by omitting the ID. Independent recoveries or restores can then use the
-	// same epochs.
+	// sameEpochs injects a bug: two clusters that were recovered or restored independently can use the same
+	// epoch numbers, which makes their commits ambiguous. Normally each cluster mixes a hash of a node ID into
+	// its starting epoch. The bug omits that ID.
 	sameEpochs bool
 	// A cluster proves that it owns the archive with a secret key. anyProof injects a bug: a former owner can
 	// still replace that key.

@@ -43,13 +43,14 @@ type node struct {
 	// floor is the highest epoch reported by a voter that rejected this node's candidacy. The next candidacy
 	// must exceed it.
 	floor uint64
-	// This field is true once the node has learned the cluster's latest epoch since starting. A follower
-	// truncates its log to match the cluster state. It waits for this flag first, because a stale state could
-	// make it discard valid commits.
+	// This field is true once the node has learned the cluster's latest epoch since starting. Until then, the
+	// node's cluster state may be stale, so valid commits could appear lost in a failover. The node therefore
+	// does not truncate its log before this field is set.
 	confirmed bool
-	// This node treats its copy of the cluster state as stale until both of these hold:
-	//   - State.Epoch, the newest candidate's epoch, is at least minState[0].
-	//   - State.Primary.Epoch, the newest primary's epoch, is at least minState[1].
+	// minState holds two epochs that the Raft leader reported after this node started. The node's copy of the
+	// cluster state counts as stale until it has reached both:
+	//   - minState[0] is the minimum for State.Epoch, the newest candidate's epoch.
+	//   - minState[1] is the minimum for State.Primary.Epoch, the newest primary's epoch.
 	minState [2]uint64
 	settling uint64 // epoch of the newest primary that this node has started to follow
 	// This field is the epoch of the primary that the node follows. It is set when the node has checked its log
@@ -195,10 +196,10 @@ func onLine(line state.Line, log []state.Position) []state.Position {
 	return log[:slices.Index(log, cut)+1]
 }
 
-// The announce method contacts the Raft leader to learn how far the cluster state has advanced, so that this
-// node can tell when it has caught up. It retries until it gets a response.
+// The announce method introduces this node to the Raft leader, retrying until there is a response. The response
+// carries the cluster's latest epochs. The node compares them with its own state to tell when it has caught up.
 //
-// The leader commits an empty entry before it responds, to prove that it has not been deposed.
+// Before responding, the leader commits an empty entry to prove that it has not been deposed.
 func (n *node) announce() {
 	if n.confirmed {
 		return
@@ -274,8 +275,9 @@ func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
 		return
 	}
 	if to == n && n.soleVoter() {
-		// If this node is the only voter, no other node can be writing. Mark all earlier leases as ended, so
-		// that n.voter.Ask below grants the vote without waiting for them to expire.
+		// A voter normally withholds its vote until the previous primary's lease expires. If this node is the
+		// only voter, no other node can be writing. Mark the earlier leases as ended, so that n.voter.Ask below
+		// does not wait.
 		n.voter.Fenced(line.Newest())
 	}
 	d := n.voter.Ask(n.clock(), epoch, line.Newest())

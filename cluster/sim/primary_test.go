@@ -288,11 +288,11 @@ func (n *node) promises(epoch uint64) bool {
 	return true
 }
 
-// serve makes the database writable once this new primary holds the lease.
+// The serve method makes the database writable once this new primary holds the lease.
 //
-// The cluster state must first have the database's start position for this epoch, or a later failover would
-// discard the epoch's commits. If no voter had any data, that position is missing. serve then records that the
-// database starts empty.
+// A later failover keeps an epoch's commits only if the cluster state records where the database started in
+// that epoch. An election in which no voter had data records no such position. In that case, the method first
+// records that the database starts empty.
 func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -492,10 +492,11 @@ func (n *node) toggle(epoch uint64, node int) {
 	n.after(n.w.between(10*ms, []time.Duration{100 * ms, 4000 * ms}[n.w.rand.IntN(2)]), over)
 }
 
-// mayChange reports whether a node can be added or removed as a voter without risking acknowledged commits.
-//
-// A regular node can be added if it is responsive and has every acknowledged commit. For a removal, or to add a
-// voter without data such as a witness, every resulting quorum must include an up-to-date node.
+// mayChange reports whether a node can be added or removed as a voter without risking acknowledged commits. The
+// condition depends on the change:
+//   - Adding a regular node: the node must be responsive and have every acknowledged commit.
+//   - Adding a voter without data, such as a witness: every resulting quorum must include an up-to-date node.
+//   - Removing a voter: every resulting quorum must include an up-to-date node.
 func (n *node) mayChange(voters set, node int) bool {
 	if n.w.rules.anyVoter {
 		return true

@@ -71,8 +71,8 @@ type raft struct {
 type change struct {
 	toggle int
 	term   int // Raft term of the requesting primary
-	// This field is the Raft log index of the voter configuration that the primary saw when it requested this
-	// change.
+	// This field is the Raft log index of the voter configuration at the time when the primary asked to add or
+	// remove a voter. Raft drops the request if the configuration has changed since then.
 	based int
 	done  func()
 }

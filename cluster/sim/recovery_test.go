@@ -17,14 +17,17 @@ type recoveryRules struct {
 	// noArchiveCheck injects a bug. Hosts that return after "lsnode recover" ran elsewhere should learn of it
 	// from the archive. With the bug, they skip that check and elect a primary of their own.
 	noArchiveCheck bool
-	// epochDecides injects a bug: hosts that "lsnode recover" removed from the cluster can take over its
-	// archive just by reaching a higher epoch.
+	// "lsnode recover" builds a new cluster from one host and removes the others. The removed hosts must lose
+	// write access to the archive. epochDecides injects a bug: they regain access just by reaching a higher
+	// epoch than the new cluster.
 	epochDecides bool
-	// If "lsnode recover" is run on a host by mistake, the archive rejects that host's writes until all other
-	// hosts have joined its cluster. refusalStays injects a bug: the rejection never ends.
+	// "lsnode recover" builds a new cluster from one host. If the original cluster is still working, the
+	// archive rejects the new cluster's writes until the original hosts have joined the new cluster.
+	// refusalStays injects a bug: the rejection never ends.
 	refusalStays bool
-	// ignoreLived injects a bug: hosts accept their removal by "lsnode recover" even if their cluster never
-	// stopped working. They should treat the command as a mistake.
+	// "lsnode recover" rebuilds a failed cluster from one host and removes the others. If the cluster never
+	// stopped working, those other hosts should ignore their removal as a mistake. ignoreLived injects a bug:
+	// they accept the removal anyway.
 	ignoreLived bool
 	// "lsnode recover" must choose an epoch above that of any known earlier recovery on another host.
 	// forgetMissed injects a bug by ignoring the earlier recovery. The two recovered clusters can then use the

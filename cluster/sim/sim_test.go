@@ -89,10 +89,11 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		"a witness is no copy":                           {3, false, 0, rules{witnessCounts: true}},
 		"a witness comes once the others have caught up": {5, true, 352, rules{witnessAtOnce: true}},
 		"a sync waits for a majority of copies":          {4, true, 77, rules{fewCopies: true}},
-		// This case reproduces the lost commit in figure 8 of the Raft paper. It disables both of lsnode's
-		// defenses, because either is enough:
+		// This case reproduces the lost commit in figure 8 of the Raft paper. Either of these rules alone
+		// prevents the loss, so the case disables both:
 		//   - A primary acknowledges only commits of its own epoch.
-		//   - Elections ignore commits that an earlier failover discarded.
+		//   - Elections ignore commits that an earlier failover discarded. The case's name calls the remaining
+		//     commits "on the line".
 		"only the epoch's own positions are counted, or only what is on the line competes": {3, false, 746, rules{olderEpochs: true, noLine: true}},
 	} {
 		t.Run(name, func(t *testing.T) {

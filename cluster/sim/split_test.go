@@ -25,9 +25,10 @@ type split struct {
 	store  *store.Memory
 	counts *recoveryCounts
 
-	// These fields are the two clusters: "old" has the hosts that "lsnode recover" removed, and "recovered" has
-	// the host that last ran the command. A field becomes nil when its cluster merges into the other. A second
-	// recovery also sets "old" to nil.
+	// "lsnode recover" splits a cluster in two: "recovered" has the host that ran the command, and "old" has
+	// the other hosts. A field becomes nil when its cluster merges into the other.
+	//
+	// If an old host later runs the command too, its new cluster replaces "recovered", and "old" becomes nil.
 	old, recovered *side
 	// mistake is true if this simulation runs "lsnode recover" unnecessarily, while the original cluster still
 	// has a working primary.
@@ -54,15 +55,15 @@ type side struct {
 	up      bool
 	primary bool
 	heard   time.Time // time of the last contact with this cluster's primary; zero after a restart
-	// This field describes a run of "lsnode recover" on a host outside this cluster, as last read from the
-	// archive. It is zero if this cluster knows of no such run.
+	// This field describes a run of "lsnode recover" that excluded this cluster's hosts, as last read from the
+	// archive. Such a run can keep them from electing a primary. The field is zero if they know of no such run.
 	missed state.Recovery
 	// If this field is true, the hosts run an older release of lsnode. They may elect a primary without
 	// checking whether "lsnode recover" has removed them from the cluster.
 	released bool
-	// epochOnly simulates an older lsnode version, in which the cluster with the higher epoch always gets the
-	// right to write to the archive. Such hosts can gain that right even after "lsnode recover" has removed
-	// them.
+	// After "lsnode recover", the old and the recovered cluster compete for write access to the archive.
+	// epochOnly makes this cluster run an older lsnode version, which takes that access whenever its epoch is
+	// higher. It does so even if the recovery removed its hosts.
 	epochOnly bool
 }
 
@@ -84,9 +85,9 @@ func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recover
 		s.advanceTime()
 	}
 	s.recovered = s.recover("recovered", s.old, hosts[0], 0)
-	// Sometimes simulate hosts with an older lsnode version. They do not check whether "lsnode recover" has
-	// removed them, either before an election or before writing to the archive. In half of those runs, they do
-	// check before writing to the archive, as if they were upgraded after the election.
+	// Sometimes simulate an older lsnode version, whose hosts hold elections without checking whether "lsnode
+	// recover" has removed them. In half of those runs, the hosts also skip that check before writing to the
+	// archive. The other half models an upgrade after the election.
 	s.old.released = s.rand.IntN(3) == 0
 	s.old.epochOnly = s.old.released && s.rand.IntN(2) == 0
 	s.recovered.released = s.old.released && s.rand.IntN(2) == 0
@@ -145,8 +146,8 @@ func (s *split) heal() {
 	}
 }
 
-// elect simulates an election in cluster x, as after a restart or failover. No primary is elected if the hosts
-// discover that "lsnode recover" has removed them.
+// The elect method simulates an election in cluster x, as after a restart or failover. If x's hosts discover
+// that "lsnode recover" has rebuilt the cluster without them, they elect no primary.
 func (s *split) elect(x *side) {
 	x.up, x.primary = true, false
 	var floor uint64
@@ -157,8 +158,9 @@ func (s *split) elect(x *side) {
 			if reachable {
 				floor = r.state.Epoch
 			}
-		// The removed hosts run an older version, which cannot detect a removal by "lsnode recover". The model
-		// assumes that they fail to elect a primary while they can reach the recovered host.
+		// These hosts run an older version, which cannot detect that "lsnode recover" has rebuilt the cluster
+		// without them. The model does not simulate their election in detail. It simply assumes that the
+		// election fails while the host that ran the command is reachable.
 		case x.released && reachable && !s.mistake:
 			return
 		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):
@@ -180,8 +182,8 @@ func (s *split) elect(x *side) {
 	s.promote(x, floor)
 }
 
-// waitsForArchived reports whether cluster x must wait instead of electing a primary, because "lsnode recover"
-// has removed its hosts. The hosts learn of a recovery from the archive's ownership record.
+// waitsForArchived reports whether cluster x must refrain from electing a primary, because "lsnode recover" has
+// rebuilt the cluster without x's hosts. The hosts learn of this from the archive's ownership record.
 //
 // If the archive is down, the function uses the result of x's last successful read.
 func (s *split) waitsForArchived(x *side) bool {
@@ -208,11 +210,10 @@ func (s *split) droppedBy(x *side, r state.Recovery) bool {
 	return x.state.DroppedBy(r, x.heard, s.now)
 }
 
-// "lsnode recover" creates a new cluster without the other hosts. tellDropped simulates that cluster contacting
-// the removed hosts, which normally join it.
+// "lsnode recover" splits a cluster into a new one-host cluster and the old remainder. tellDropped simulates
+// the new cluster contacting the old one. Normally the old cluster then merges into the new one.
 //
-// If the old cluster never stopped working, the recovery was a mistake. The recovered host then rejoins the old
-// cluster.
+// If the old cluster never stopped working, the recovery was a mistake, and the merge goes the other way.
 func (s *split) tellDropped() {
 	switch old, r := s.old, s.recovered; {
 	case !s.linked || !r.primary:
@@ -224,8 +225,9 @@ func (s *split) tellDropped() {
 	}
 }
 
-// merge reunites the two clusters that "lsnode recover" left behind: the hosts of cluster "from" join cluster
-// "to". A host's epoch must never decrease, so "to" first starts a higher epoch if necessary.
+// "lsnode recover" splits a cluster in two. The merge method reunites the parts by moving the source cluster's
+// hosts into the destination cluster. A host's epoch must never decrease, so the destination first raises its
+// epoch if necessary.
 func (s *split) merge(from, to *side) {
 	s.tracef("the %s side joins the %s side", from.name, to.name)
 	if from == s.old && s.mistake {
@@ -249,11 +251,10 @@ func (s *split) merge(from, to *side) {
 	}
 }
 
-// recoverAgain simulates the permanent loss of the host that ran "lsnode recover". The operator then runs the
-// command on a host of the old cluster.
+// recoverAgain simulates a second run of "lsnode recover", after the host of the first run is permanently lost.
+// The second run happens on a host of the original cluster.
 //
-// This models only a second recovery that knows of the first. It does nothing until the old cluster has read
-// about the first recovery in the archive.
+// The method does nothing until the original cluster has learned of the first run from the archive.
 func (s *split) recoverAgain() {
 	if s.old.missed.Epoch == 0 {
 		return
@@ -302,15 +303,17 @@ func (s *split) archive(x *side) {
 	}
 }
 
-// After "lsnode recover", the old and the recovered cluster compete for the archive. recoveryOf returns cluster
-// x's input to package owner, which decides which of them may write there.
+// After "lsnode recover", the old and the recovered cluster compete for write access to the archive. recoveryOf
+// returns the facts about cluster x that decide this contest: its last recovery, whether it kept working, and
+// which hosts have joined it.
 func (s *split) recoveryOf(x *side) owner.Recovery {
 	return owner.Recovery{
 		Epoch: x.state.Recovered, At: x.state.RecoveredAt,
 		Lived: func(at time.Time) bool { return x.state.LivedThrough(at, x.heard) },
 		Joined: func(names []string, since time.Time) bool {
-			// Package owner passes a zero time if the archive has rejected this cluster in favor of the hosts
-			// in the names slice. The rejection ends once all those hosts are members of this cluster.
+			// A zero time means that the archive has denied this cluster write access, because a rival cluster
+			// owns the archive. The names slice lists the rival's hosts. The denial ends once they have all
+			// joined this cluster.
 			if since.IsZero() {
 				return !s.rules.refusalStays && x.state.HasJoined(names, since)
 			}
@@ -335,8 +338,8 @@ func (s *split) promote(x *side, floor uint64) {
 	s.tracef("the %s side has a primary in epoch %d", x.name, x.state.Epoch)
 }
 
-// crash stops all hosts of cluster x. If x is the original cluster, crash also clears s.mistake. A run of
-// "lsnode recover" counts as a mistake only while the original cluster keeps working.
+// The crash method stops all hosts of cluster x. The s.mistake flag means that "lsnode recover" was unnecessary
+// because the original cluster still works. Crashing the original cluster therefore clears that flag.
 func (s *split) crash(x *side) {
 	s.tracef("the %s side stops", x.name)
 	x.up, x.primary, x.heard = false, false, time.Time{}

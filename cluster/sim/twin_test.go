@@ -13,11 +13,12 @@ import (
 // copy of its disk.
 type twins struct {
 	copy *node
-	// home is the process whose address the cluster has on record for the duplicated node ID. It can be the
-	// original or the copy.
+	// A node and its clone run under the same ID, but the cluster records only one address per ID. The home
+	// field is whichever of the two has that address.
 	home *node
-	// generation is the original node's start count at the time its disk was cloned. The test expects the
-	// cluster to detect the clone only until the original restarts. Zero means that detection is not expected.
+	// The generation field is the original node's start count when its disk was cloned. A different count later
+	// shows that the original has restarted, after which the test no longer expects the clone to be detected.
+	// Zero means that detection is never expected.
 	generation int
 }
 
@@ -124,10 +125,11 @@ func (n *node) watchLeader() {
 	})
 }
 
-// checkCloneVote is called when n votes or grants a lease. It reports a violation if n is a clone of another
-// node and should have been detected and stopped.
+// checkCloneVote is called when n votes or grants a lease. It reports a violation if n is a clone that the
+// cluster failed to stop.
 //
-// Detection is expected only if both of these hold:
+// Nodes detect a clone by finding the original still running under the same ID. Detection is therefore expected
+// only if both of these hold:
 //   - The original has not restarted since it was cloned.
 //   - A third node can reach the original and the clone.
 func (n *node) checkCloneVote(what string) {
@@ -200,9 +202,9 @@ func (w *world) split() {
 	w.after(w.between(1000*ms, 4000*ms), w.split)
 }
 
-// TestSecondBodyIsRefused checks that a clone of a running node neither votes nor grants leases. A third node
-// can always reach both the original and the clone, so the clone is detectable. The guarantee applies only
-// until the original restarts.
+// TestSecondBodyIsRefused checks that a clone of a running node neither votes nor grants leases. Detection
+// relies on finding the original still running. The test therefore keeps a third node connected to both
+// processes, and stops checking once the original restarts.
 func TestSecondBodyIsRefused(t *testing.T) {
 	t.Parallel()
 	try := func(r rules, n int) (violation string, total counts) {

@@ -25,8 +25,8 @@ func (w *world) enoughReplicas(have, voters set) bool {
 // mayVote reports whether the given set of voters is safe to use. Every quorum of that set must include a host
 // that has all acknowledged commits. The caughtUp argument is the set of nodes that have those commits.
 func (w *world) mayVote(caughtUp, voters set) bool {
-	// Ignore the tie-breaking voter that two-host clusters keep in the archive. Every quorum also includes a
-	// real host, so the commits are safe if the hosts have them.
+	// Leave out the tie-breaking voter that two-host clusters keep in the archive. That voter cannot form a
+	// quorum without a host. So if the hosts have all acknowledged commits, every quorum has them too.
 	voters &^= w.archiveNode
 	return (caughtUp & voters).size() >= state.Caught(voters.size(), (w.witnesses&voters).size())
 }

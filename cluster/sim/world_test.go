@@ -46,9 +46,9 @@ type rules struct {
 	// A voter's log may still hold commits that an earlier failover discarded. The voter must leave them out
 	// when it reports its log position to a candidate. noCut injects a bug by including them.
 	noCut bool
-	// Nodes normally remove the commits that a failover discarded. If noLine is set, those commits stay in the
-	// logs and count in later elections. The log with the highest epoch and transaction ID then wins, as in
-	// Raft.
+	// noLine disables a safety rule: that nodes drop commits that are off the cluster's timeline because a
+	// failover discarded them. Those commits then count in later elections. The log with the highest epoch and
+	// transaction ID wins, as in Raft.
 	noLine bool
 	// anyCandidacy injects a bug: a candidate can be promoted although another has since campaigned in a higher
 	// epoch.
@@ -68,8 +68,9 @@ type rules struct {
 	// anyVoter injects a bug: the primary adds and removes voters without checking that enough of them are up
 	// to date.
 	anyVoter bool
-	// The unguarded flag injects a bug: Raft applies a pending voter change even if another one took effect
-	// first. The primary's safety check for the pending change is then outdated.
+	// The primary checks a voter change for safety against the current voters. Raft normally drops the change
+	// if the voters have changed since that check. The unguarded flag injects a bug: Raft applies the change
+	// anyway.
 	unguarded bool
 	// laterVoters injects a bug: a primary keeps renewing its lease and acknowledging commits after its Raft
 	// term has ended. It counts quorums among the voters in its Raft log, which a newer leader may have
@@ -87,13 +88,13 @@ type rules struct {
 	// witnessAtOnce injects a bug: a witness becomes a voter before the other voters have caught up. A witness
 	// stores no data, so it can then help elect a node that lacks acknowledged commits.
 	witnessAtOnce bool
-	// archiveAtOnce injects a bug: a two-host cluster adds its tie-breaking voter before both hosts have every
-	// acknowledged commit. That voter is stored in the archive and starts empty, so it could help elect the
-	// lagging host.
+	// archiveAtOnce injects a bug: a two-host cluster adds the archive as a tie-breaking voter while one host
+	// still lacks acknowledged commits. The new voter has no commits yet either, so it could help elect that
+	// host.
 	archiveAtOnce bool
-	// A two-host cluster has a tie-breaking voter, whose record in the archive holds recent commits.
-	// recordFirst injects a bug into the removal of that voter: the record is erased first, while the voter
-	// still counts toward quorums.
+	// A two-host cluster's tie-breaking voter stores recent commits in the archive. recordFirst injects a bug:
+	// the primary erases that data before it has removed the voter from Raft. A quorum with the emptied voter
+	// can then lose acknowledged commits.
 	recordFirst bool
 	// sameHost injects a bug: after an empty host replaces an old one, the primary assumes that the new host
 	// has the old host's commits.
@@ -186,9 +187,9 @@ type world struct {
 	committed []entry
 	states    []*state.State
 	results   []result
-	// This flag is set if the old primary has reset the database to empty during the current election. The
-	// reset discards the commits that the candidate may plan to continue from. Rejecting the candidate's
-	// promotion is then correct, and not a violation.
+	// A new primary without any data declares the database empty, which discards all earlier commits. This flag
+	// is set if that happened while the next election was already running. The candidate may then have chosen a
+	// discarded commit, so rejecting its promotion is not a violation.
 	reinitialized bool
 
 	acked     map[state.Position]bool

@@ -25,8 +25,8 @@ type MakeVoter struct {
 	Key []byte `json:"key,omitempty"`
 }
 
-// ArchiveVoter returns the settings for using the archive as the third Raft voter, or the zero value if they
-// were never set.
+// A two-host cluster can break ties by emulating a third Raft voter, whose state is stored in the archive.
+// ArchiveVoter returns the settings for that voter, or the zero value if they were never set.
 func (s *State) ArchiveVoter() ArchiveVote {
 	if s.ArchiveVote == nil {
 		return ArchiveVote{}

@@ -86,16 +86,19 @@ type RemoveNode struct {
 	ID string `json:"id"`
 }
 
-// AddDatabase is the command that registers a database. With a File but no Epoch, it only records the file name
-// and registers nothing.
+// AddDatabase is the command that registers a database or records its file name. The effect depends on the
+// fields:
+//   - If File is set and Epoch is zero, the command only records the file name.
+//   - Otherwise the command registers the database, along with any file name.
 //
-// A nonzero Epoch must be the current primary's epoch. It records that the database starts empty in that epoch.
-// A start position already recorded for the epoch is left unchanged.
+// A nonzero Epoch must be the current primary's epoch. The command then also records that the database starts
+// empty in that epoch, unless a starting position is already recorded.
 type AddDatabase struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch,omitempty"`
-	// File is the database's file name on every node. Older binaries ignore this field, and treat every
-	// AddDatabase command as a request to register the database.
+	// File is the database's file name on every node. If File is set and Epoch is zero, the command records the
+	// name without registering the database. Older binaries ignore this field, so they register the database
+	// even then.
 	File string `json:"file,omitempty"`
 }
 
@@ -114,8 +117,8 @@ type Candidacy struct {
 // Promote is the command that turns the current candidate into the primary. The Start field gives the position
 // from which the new primary continues each database. Any later commits by previous primaries are discarded.
 //
-// A zero position is not recorded if the database already has a history, so the earlier commits stay valid. An
-// empty replica thus cannot wipe out the other nodes' data.
+// An empty replica has the zero position, and starting there would discard every commit. A zero position is
+// therefore ignored if the database already has a history.
 type Promote struct {
 	Epoch uint64              `json:"epoch"`
 	Node  string              `json:"node"`
@@ -337,12 +340,12 @@ func (s *State) addDatabase(c AddDatabase) error {
 	return nil
 }
 
-// startDatabase records that a database starts empty in the current primary's epoch. Commits from earlier
-// epochs then count as discarded. A start position already recorded for the epoch is left unchanged. Any other
-// epoch gets ErrStaleEpoch.
+// startDatabase records that a database starts empty in the given epoch, which discards the commits of earlier
+// epochs. It changes nothing if the epoch already has a starting position for the database. It returns
+// ErrStaleEpoch unless the epoch is the current primary's.
 //
-// This is safe during an election, because a [Promote] command that starts from a discarded commit fails with
-// ErrOffLine.
+// This is safe during an election. If the candidate planned to continue from a discarded commit, its [Promote]
+// command fails with ErrOffLine.
 func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
@@ -410,9 +413,11 @@ func (s *State) promote(c Promote) error {
 	return nil
 }
 
-// trimHistory drops the oldest entries from the history of primaries. Each entry holds one primary's start
-// position for each database. The limits are MaxHistory entries and MaxStarts positions in total. An entry with
-// a database's newest start position is always kept.
+// trimHistory drops the oldest entries from the history of primaries. Each entry lists the positions from which
+// one primary continued the databases.
+//
+// The history is limited to MaxHistory entries and to MaxStarts positions in total. The newest entry for each
+// database is kept regardless of these limits.
 func trimHistory(history []Term) []Term {
 	// Count how many of the newest history entries fit within the size limits.
 	keep, starts := 0, 0

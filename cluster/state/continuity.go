@@ -4,18 +4,18 @@ import "time"
 
 const (
 	// maxInterruption is the longest time that a cluster can be without a primary and still count as working.
-	// "lsnode recover" on one host removes all other members. If their cluster kept working, they treat the
-	// removal as a mistake and carry on.
+	// This matters when "lsnode recover" rebuilds the cluster without some members. If those members still form
+	// a working cluster, they ignore the recovery as a mistake.
 	maxInterruption = time.Minute
 	// ClocksDiffer is the clock skew that is tolerated when times from two hosts are compared.
 	ClocksDiffer = 2 * time.Second
 )
 
-// LivedThrough reports whether the cluster is known to have had a primary throughout the interval [at,
-// lastContact]. Failovers that took at most maxInterruption do not count as interruptions.
+// LivedThrough reports whether the cluster is known to have had a primary from the first given time until
+// lastContact, when this node last heard from the primary. Failovers that took at most maxInterruption do not
+// count as interruptions.
 //
-// lastContact is when this node last heard from the primary. The two times can come from different clocks, so
-// the result is false unless the interval is longer than [ClocksDiffer].
+// The two times can come from different clocks. An interval of [ClocksDiffer] or less therefore yields false.
 func (s *State) LivedThrough(at, lastContact time.Time) bool {
 	if s.Primary.Since.IsZero() {
 		return false

@@ -22,11 +22,12 @@ func (s *State) LastRecovery() Recovery { return Recovery{Epoch: s.Recovered, At
 // starting.
 //
 // The result is false in these cases:
-//   - s already includes r or a later recovery.
-//   - r was unnecessary: this member's cluster has kept working, and lastContact is within maxInterruption.
-//   - r.At and lastContact are both only seconds old, so clock skew hides which came first.
+//   - This state already includes the recovery or a later one.
+//   - The recovery was unnecessary. This member's cluster kept working, and its primary was heard within the
+//     last maxInterruption.
+//   - The recovery and the last contact both happened seconds ago. Clock skew then hides which came first.
 //
-// The last two cases require a nonzero r.At.
+// The last two cases apply only if the recovery's time, r.At, is set.
 func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	switch {
 	case r.Epoch <= s.Recovered:
@@ -39,15 +40,15 @@ func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	return now.Sub(lastContact) >= maxInterruption || !s.LivedThrough(r.At, lastContact)
 }
 
-// FromRecovery reports whether a voter's epoch ("promised") probably results from a run of "lsnode recover"
-// that a candidate has missed. An election normally raises the epoch by one. A recovery jumps at least to the
-// next multiple of a million above the candidate's epoch ("own").
+// FromRecovery reports whether a candidate for primary has probably missed a run of "lsnode recover". The first
+// argument is a voter's epoch, and the second is the candidate's. An election normally raises the epoch by one,
+// but a recovery skips at least to the next multiple of a million.
 func FromRecovery(promised, own uint64) bool { return promised >= nextStep(own) }
 
 // HasJoined reports whether all the named nodes have joined this cluster at or after the given time.
 //
-// A name never counts as joined while it is in s.Dropped, the nodes removed by "lsnode recover". A new member
-// that reuses the name does not change this.
+// A node that "lsnode recover" removed stays in s.Dropped until it rejoins with the same ID. Until then, its
+// name does not count as joined, even if a different node joins under that name.
 func (s *State) HasJoined(names []string, since time.Time) bool {
 	for _, n := range s.Dropped {
 		if slices.Contains(names, n.Name) {

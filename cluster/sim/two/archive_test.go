@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// This method encodes a list of transactions as an [archivevoter.Held], for writing to the simulated object
-// store. For simplicity, the encoding identifies only the last transaction. Readers look up the full list in
-// w.contents.
+// This method converts a list of transactions to an [archivevoter.Held], the format in which the object store
+// keeps recent commits. For simplicity, the result identifies only the last transaction. The full list is saved
+// in w.contents under that transaction's ID.
 func (w *world) held(data []txn) archivevoter.Held {
 	if len(data) == 0 {
 		return archivevoter.Held{}
@@ -26,8 +26,10 @@ func (w *world) contentsOf(r archivevoter.Record) []txn {
 }
 
 // askArchive sends this host's next request to the cluster's third voter, whose state is kept in the object
-// store. During a Raft election, it requests a vote. As a candidate for primary, it asks which commits are
-// stored. Otherwise it replicates the Raft log.
+// store. The request depends on the host's phase:
+//   - While campaigning for Raft leader, the host requests a vote.
+//   - Having won, the host prepares to become primary by asking which commits the voter stores.
+//   - In the other phases, the host replicates its Raft log.
 func (h *host) askArchive(now time.Duration) {
 	if h.busy || now < h.archiveNext {
 		return
@@ -74,9 +76,9 @@ func (h *host) askArchive(now time.Duration) {
 		if !h.selfYes && h.handlePositionRequest(epoch, h.newest()) {
 			h.selfYes = true
 		}
-		// The request below erases any earlier primary's lease from the object store. That lease may be this
-		// host's own, and a host must not be writable without its lease. So wait until this host's databases
-		// are read-only.
+		// The updateRecord call below erases the previous primary's lease from the object store. This host may
+		// itself be that primary, and must not stay writable without its lease. So wait until this host's
+		// databases are read-only.
 		if !h.selfYes && !rules.askEarly {
 			return
 		}
@@ -108,10 +110,11 @@ func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	return &free
 }
 
-// write sends this leader's Raft log to the cluster's third voter, whose state is kept in the object store.
+// The write method sends this leader's Raft log to the cluster's third voter, whose state is kept in the object
+// store.
 //
-// While the host is being promoted to primary, the request also renews its lease. After the promotion, the
-// request renews the lease and carries the host's durable transactions.
+// From the start of this host's promotion to primary, each write also renews the host's lease. Once the
+// promotion is complete, each write includes the host's durable transactions too.
 func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, archivevoter.Record) bool) {
 	rules := &h.w.rules
 	term, epoch, log, was, attempt := h.term, h.epoch, h.log, h.phase, h.attempt
@@ -176,11 +179,11 @@ func (h *host) writeUnconditionally(data []txn, attempt int) {
 	})
 }
 
-// The cluster's third voter has no process, only a Raft log and other state in the object store. If that log is
-// newer than this host's, lift copies it.
+// The cluster's third voter is only a Raft log and other state in the object store. A host with an older log
+// cannot win its vote. The lift method then replaces the host's log with the voter's, so that the host can
+// campaign again.
 //
-// Raft accepts entries only from a leader, so the host pretends that the third voter has won a new term. The
-// host then campaigns again.
+// Raft accepts entries only from a leader, so the host pretends that the third voter has won a new term.
 func (h *host) lift() {
 	rules := &h.w.rules
 	own, index, last := h.term, uint64(0), uint64(0)
@@ -193,8 +196,9 @@ func (h *host) lift() {
 	},
 		func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 			term := max(own, r.Raft.Term) + 1
-			// The third voter's Raft log has just been read from the object store. Check again that it is newer
-			// than this host's log. This host's term and log may have advanced during the request.
+			// This host is about to replace its Raft log with the one just read from the object store. Its own
+			// term and log may have advanced during that read. Check again, so that a newer log is not
+			// overwritten.
 			if !ok || v != archivevoter.Write || h.term >= term || atLeastAsNew(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
 				return
 			}

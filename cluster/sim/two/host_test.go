@@ -92,8 +92,9 @@ type host struct {
 	peerMatch    int // Raft entries replicated to the other host in this term
 	archiveMatch int
 	best         []txn
-	// mayHoldClaim is true if the object store might contain this host's lease, so that the host knows to
-	// release the lease later. It is set before the lease is written, and cleared by a release or a restart.
+	// A primary writes its lease to the object store to block a takeover. mayHoldClaim is true if this host may
+	// have such an entry to erase. The flag is set before the write and cleared after the erase. It is not
+	// persistent, so a restart also clears it.
 	mayHoldClaim bool
 	// archiveSent is when this host, as Raft leader, last sent its log to the object store.
 	archiveSent time.Duration
@@ -237,9 +238,9 @@ func (h *host) newest() uint64 {
 	return 0
 }
 
-// handlePositionRequest reports whether this host supports a candidate for primary, by revealing its log
-// position. That position must be final, so the host also promises to reject commits from epochs below the
-// candidate's.
+// handlePositionRequest reports whether this host votes for a candidate for primary. A vote tells the candidate
+// this host's log position. That position must be final, so the host also promises to reject commits from
+// epochs below the candidate's.
 func (h *host) handlePositionRequest(epoch, term uint64) bool {
 	if h.phase == collecting && h.clock() < h.ready || !h.voter.Ask(h.clock(), epoch, term).Answer {
 		return false

@@ -87,12 +87,12 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	})
 }
 
-// updateRecord changes the archive voter's record, which holds the state of the cluster's third voter. It uses
-// compare-and-swap on the simulated object store, and retries after a conflict or timeout. It does nothing if
-// this host already has an update in progress.
+// A two-host cluster emulates a third voter, whose state is one record in the object store. updateRecord
+// changes that record by compare-and-swap, and retries after a conflict or timeout. It does nothing if this
+// host already has an update in progress.
 //
-// The "decide" callback computes the new record from the current one. The "then" callback receives the outcome,
-// the previous record and the time at which the write was sent.
+// The first callback computes the new record from the current one. The second receives the outcome, the
+// previous record and the time at which the write was sent.
 func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return
@@ -165,10 +165,10 @@ func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Rec
 	step(8, "", 0, archivevoter.Record{})
 }
 
-// observe caches r, the third voter's state, after a read or write of the object store.
+// The observe method caches r, the record that this host has just read from or written to the object store.
 //
-// That state includes the primary's lease. If the lease has changed, observe records the current time. This
-// host measures the lease's expiry from that time.
+// The record includes the primary's lease. Hosts do not trust each other's clocks, so this host times the lease
+// from when it first sees each renewal. The method notes that time.
 func (h *host) observe(r register, own bool) {
 	h.rival.See(&r.record, own, h.clock(), timing)
 	if h.reg.version == 0 || h.reg.record.Lease != r.record.Lease {
@@ -177,8 +177,8 @@ func (h *host) observe(r register, own bool) {
 	h.reg, h.known = r, true
 }
 
-// claimBlocks reports whether the other host may still be primary, judging by its last lease renewal in the
-// object store. If so, this host must not take over.
+// A primary can write its lease to the object store to block a takeover. claimBlocks reports whether r contains
+// such a lease from the other host that may still be valid. If so, this host must not take over.
 func (h *host) claimBlocks(r *archivevoter.Record) bool {
 	seen := h.clock() - h.claimed
 	switch {

@@ -189,10 +189,10 @@ func (h *host) askPeer() {
 	}
 }
 
-// beat sends the leader's heartbeat, with its Raft log, to the other host.
+// The beat method sends the leader's heartbeat, with its Raft log, to the other host.
 //
-// While the sender is being promoted to primary, the heartbeat also renews its lease. After the promotion, the
-// heartbeat renews the lease and carries database transactions.
+// From the start of the leader's promotion to primary, each heartbeat also renews the leader's lease. Once the
+// promotion is complete, each heartbeat carries database transactions too.
 func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.Entry, answer func(*host, func())) {
 	renews, ships := h.phase >= promoting, h.phase == leading
 	commit, data := h.commit, slices.Clip(h.data)

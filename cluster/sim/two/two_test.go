@@ -76,9 +76,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 // TestSecondLine checks that each safety rule listed below is only a second line of defense. Disabling just one
 // of them must not cause a violation.
 //
-// For example, a primary should become read-only before it erases its lease from the object store. But a lease
-// also needs a grant from a host, and those grants expire quickly. Writes therefore stop soon even without that
-// rule.
+// For example, a primary's lease needs two grants, and one can be an entry in the object store. The primary
+// should become read-only before erasing that entry. But the other grant comes from a host and expires quickly,
+// so writes stop soon even without that rule.
 func TestSecondLine(t *testing.T) {
 	for name, r := range map[string]rules{
 		"nobody's written time counts":                   {storeClock: true},

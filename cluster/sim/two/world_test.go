@@ -37,8 +37,8 @@ type rules struct {
 	// replyTime injects a bug: a lease renewal counts from when the object store responded, instead of from
 	// when the request was sent.
 	replyTime bool
-	// A primary stores its lease in the object store to keep the other host from taking over. countFreed
-	// injects a bug: the primary erases that lease but keeps relying on it.
+	// countFreed injects a bug: the primary still counts the object store's lease grant toward its quorum after
+	// erasing that grant. The other host sees no grant in the store, and can take over.
 	countFreed bool
 	// A primary stores its lease in the object store to keep the other host from taking over. openFreed injects
 	// a bug: when stepping down, the primary erases that lease while its databases are still writable.
@@ -61,9 +61,9 @@ type rules struct {
 	dropEarly bool
 	// anyOne injects a bug: a candidate becomes primary without learning the log position of any other voter.
 	anyOne bool
-	// The two hosts share a tie-breaking vote, which is kept in the object store. noBackoff injects a bug: a
-	// host takes that vote even if the other host has just won an election. The two can then disrupt each
-	// other's elections repeatedly.
+	// noBackoff injects a bug: a host does not back off when the other host has just won an election. It
+	// requests the tie-breaking vote from the object store anyway. The two hosts can then disrupt each other's
+	// elections repeatedly.
 	noBackoff bool
 	// wildClocks makes the hosts' clock rates differ by more than the lease's safety margin allows.
 	wildClocks bool
@@ -117,8 +117,9 @@ type world struct {
 	cut      [3]bool // links that are down: host to host, host 0 to store, host 1 to store
 	loss     float64
 	slow     bool // the store has high latency
-	// The closing field delays every attempt to become primary. It simulates the time that a candidate needs to
-	// stop any writers left over from an earlier term.
+	// A candidate for primary must first stop local applications from writing, because it may have been primary
+	// before. The closing field is how long that step takes in the simulation. It delays every attempt to
+	// become primary.
 	closing time.Duration
 	calmAt  time.Duration // when faults stopped, or 0 while they continue
 	mark    uint64
