@@ -88,8 +88,9 @@ func TestOwnershipDestinationHangsLater(t *testing.T) {
 	})
 }
 
-// Ownership.Renew locks the old cluster out of the archive after a restore. It must fail if it cannot write to
-// the destination that holds the archive, even if a new, empty destination is writable.
+// When a new cluster is restored from an archive, Ownership.Renew writes to the archive to lock out the old
+// cluster. This test has two destinations: one holds the archive but rejects writes, and the other is empty and
+// writable. Renew must fail.
 func TestRenewNeedsOneWrite(t *testing.T) {
 	key := []byte(strings.Repeat("k", 32))
 	stores := map[string]*store.Memory{"owned": store.NewMemory(nil), "new": store.NewMemory(nil)}

@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 )
 
-// A follower shows an archive destination's health as "unknown" unless the current primary has recently
-// reported on the same URL. If both nodes have just one destination, the URLs need not match.
+// A follower learns each archive destination's health from the current primary. Without a recent report for a
+// destination, the follower shows "unknown". Reports are matched by URL, unless the follower and the primary
+// each have a single destination.
 func TestVerdictNeedsEvidence(t *testing.T) {
 	now, primary := time.Now(), state.Primary{Node: "n1", Epoch: 3}
 	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {

@@ -100,9 +100,10 @@ func (a *Archives) recovery() owner.Recovery {
 	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}
 }
 
-// syncEpochFloor makes the archive destinations agree on the epoch floor, which tells nodes from before a
-// restore to stop writing. A destination that was unreachable during the restore still has the old floor.
-// syncEpochFloor raises the floor in st to the highest one that this node has seen.
+// syncEpochFloor raises the epoch floor in st to the highest floor that this node has seen.
+//
+// A restore sets the floor to lock out the old cluster: a cluster that started below that epoch may not write
+// to the archive. A destination that was unreachable during the restore still has the old floor.
 func (a *Archives) syncEpochFloor(ctx context.Context, st store.Store) error {
 	if len(a.destinations) < 2 {
 		return nil

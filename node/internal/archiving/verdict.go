@@ -74,8 +74,8 @@ func summarize(p api.ArchivePlace) verdict {
 // forDestination looks up one archive destination's health in v, the primary's report. The result is "unknown"
 // if v is nil, is outdated or does not cover that destination.
 //
-// Destinations are normally matched by URL. The count parameter is the number of destinations on this node. If
-// both nodes have just one, the URLs need not match.
+// The count parameter is the number of destinations on this node. If this node and the primary each have a
+// single destination, it is assumed to be the same. Otherwise destinations are matched by URL.
 func (v *verdicts) forDestination(url string, count int, primary state.Primary, now time.Time) verdict {
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary; run lsnode status there")

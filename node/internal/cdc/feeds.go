@@ -231,11 +231,11 @@ func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 // CanPause implements [changelog.Database]. It reports whether this node may postpone recording row changes, to
 // give priority to the application's writes.
 //
-// Only a primary with a live follower may pause. If the primary then fails, the follower has the commits and
-// can record their changes.
+// Only a primary with a live follower may pause. If the primary fails during the pause, the follower can record
+// the changes instead.
 //
-// Recording must resume before those commits are trimmed from the transaction log. The pause therefore ends
-// once that log has grown by a quarter of its size limit.
+// Row changes are computed from the transaction log, which drops old commits. So that no unrecorded commit is
+// dropped, the pause ends once that log has grown by a quarter of its size limit.
 func (f feedSource) CanPause(at walstream.Position) bool {
 	n := f.feeds
 	return n.Session() != nil && len(n.LiveDataPeers()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4

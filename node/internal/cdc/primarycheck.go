@@ -26,8 +26,8 @@ type sinksResponse struct {
 	Sinks map[string][]string `json:"sinks"`
 }
 
-// This method returns the command-line option that the primary lacks for delivering db's row changes to the
-// named receiver. It returns "" if the primary has all the required options.
+// This method checks whether the primary is configured to send db's row changes to the named receiver, such as
+// a webhook. It returns the command-line option that the primary lacks, or "" if none is missing.
 func (r sinksResponse) missing(receiver, db string) string {
 	patterns, configured := r.Sinks[receiver]
 	switch {
@@ -66,9 +66,10 @@ type primaryCheck struct {
 	since map[sink.Pair]time.Time
 }
 
-// The problem method returns an error if the last check found that the primary is not configured to send db's
-// row changes to the named receiver. It also returns when this was first noticed. A check from another epoch is
-// ignored.
+// The problem method returns an error if the primary is not configured to send db's row changes to the named
+// receiver. The returned time is when this node first noticed the problem.
+//
+// The method uses the result saved by [primaryCheck.record], and ignores a result from another epoch.
 func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,8 +82,9 @@ func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, er
 		c.name, c.response.missing(receiver, db))
 }
 
-// record notes which of this node's configured deliveries the primary does not perform. A delivery is a pair of
-// a database and a receiver of its row changes.
+// The record method compares this node's sink configuration with the primary's, because only the primary
+// delivers row changes. It remembers each pair of receiver and database that is configured here but not on the
+// primary.
 //
 // It returns true if it finds a mismatch that the previous call did not find.
 func (c *primaryCheck) record(epoch uint64, name string, response sinksResponse, pairs []sink.Pair) (worse bool) {

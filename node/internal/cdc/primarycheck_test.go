@@ -9,8 +9,8 @@ import (
 )
 
 // Only the primary delivers row changes to sinks such as webhooks. If a sink is configured only on a follower,
-// primaryCheck.problem must return an error that names the option the primary lacks. The error must disappear
-// once there is a new primary.
+// primaryCheck.problem must return an error that names the missing option. A new primary may have different
+// options, so the error must not outlast the epoch.
 func TestPrimaryCheck(t *testing.T) {
 	var c primaryCheck
 	pairs := []sink.Pair{{Receiver: "crm", Database: "app"}}

@@ -16,8 +16,8 @@ func TestBranchPointIsKept(t *testing.T) {
 		name string
 		cut  walstream.TXID
 		want string
-		// Whether the test empties the transaction log. The test undoes commits that a failover discarded,
-		// which requires the old pages. With an empty log, those must come from another copy of the database.
+		// If base is true, the test empties the transaction log. The old pages for undoing lost commits must
+		// then come from a copy of the database instead of from the log.
 		base bool
 	}{
 		{"logged and not captured", 3, "1 2", false},

@@ -31,8 +31,10 @@ func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, mov
 	return d
 }
 
-// A sync waits until a quorum has a database's commits on disk. While one is running, new requests are batched
-// into the next sync to save round trips. syncOverlap is the delay after which that next sync may start anyway.
+// syncOverlap is how long a sync must have been running before the next sync may start alongside it.
+//
+// A sync waits until a quorum has a database's commits on disk. Requests that arrive meanwhile are batched into
+// the next sync, to save round trips.
 const syncOverlap = time.Millisecond
 
 // ErrNoSource indicates that no other reachable node has any data for a database.

@@ -24,9 +24,11 @@ func displaced(err error) bool {
 	return errors.Is(err, capture.ErrReplaced) || errors.Is(err, capture.ErrRewritten)
 }
 
-// handleDisplaced reacts to database files that were replaced, removed, damaged or modified outside SQLite. The
-// reason argument is the error that stopped the capture of commits from the WAL. [reconcile.DecidePrimary]
-// chooses the reaction. handleDisplaced returns nil if capture can continue.
+// handleDisplaced runs on the primary when a database file was replaced, removed, damaged or modified outside
+// SQLite. The reason argument is the error that interrupted the capture of commits from the WAL.
+//
+// [reconcile.DecidePrimary] chooses how to recover, for example by stepping down. handleDisplaced returns nil
+// if capture can resume.
 func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reason error) error {
 	d := r.Database
 	wrong, rewritten := errors.AsType[*capture.Rewritten](reason)
@@ -36,8 +38,8 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
-	// No other node can take over, so accept whatever the database file now contains. The errors returned here
-	// make [Primary.Run] reopen the file.
+	// The database's files were changed outside SQLite, but no other node can take over as primary. Accept
+	// whatever they now contain. The errors returned here make [Primary.Run] reopen the database.
 	case reconcile.Capture:
 		if rewritten {
 			d.MarkOverwritten(ctx)
@@ -57,8 +59,8 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
-	// A switchover would have to read the last commits through this node's open handles on the old database and
-	// WAL. If those files are damaged, that is impossible, so step down immediately.
+	// The database file or its WAL was removed or replaced, but this node still has the originals open. A
+	// switchover must read the last commits from them. If they are damaged, step down immediately instead.
 	if d.File.Check() != nil {
 		return r.refuse(reason)
 	}
@@ -109,12 +111,13 @@ func (r *Primary) refuse(reason error) error {
 // handOver tries a switchover because the database file has damaged pages. A node can repair its file only
 // after it stops being primary.
 //
-// The result is an error, which ends this node's term, if a repair will be possible from the new primary or
-// from the local transaction log. Otherwise this node stays primary and tolerates the damage.
+// A repair is possible if the switchover succeeds, or if the local transaction log has those pages. handOver
+// then returns an error to end this node's term. Otherwise this node stays primary and tolerates the damage.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
-	// Reading commits from the WAL has stopped because wrong.Pages are damaged. Make the reader ignore that
-	// damage, so that new commits still reach the followers during the switchover.
+	// The capture of commits from the WAL stopped when it found damaged pages in the database file. Make it
+	// ignore those pages, so that new commits still reach the followers during the switchover. The damage is
+	// reported below.
 	if err := c.Ignore(ctx, wrong.Pages); err != nil {
 		return err
 	}
@@ -144,15 +147,15 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 		switch _, ferr := c.Flush(ctx); {
 		case errors.Is(ferr, capture.ErrRewritten):
 			return errors.Join(err, ferr, d.Replica.NoteOdd())
-		// The database file was replaced, so the remaining commits may be corrupt. Give up instead of passing
-		// them to another node.
+		// The database file was replaced, so the commits not yet read from the WAL may be corrupt. Abandon the
+		// switchover, which would pass them to another node.
 		case errors.Is(ferr, capture.ErrReplaced):
 			return errors.Join(err, ferr)
 		}
 		if time.Since(began) > cmp.Or(r.Session.HandOverWithin, handOverWithin) {
-			// The database file was deleted or replaced, and no other node took over in time. Applications may
-			// still have the old file open. Append its last commits to the transaction log and make it
-			// read-only, so that further writes fail instead of being lost.
+			// No other node became primary in time. Applications may still be writing to the deleted or
+			// replaced database file. Append that file's last commits to the transaction log. Then make the
+			// file read-only, so that further writes fail instead of being lost.
 			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {
 				d.Logger.Warn("an application may still be writing to the deleted database file", "database", d.Name,
 					"path", d.Path)

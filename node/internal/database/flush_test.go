@@ -52,8 +52,8 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 // TestBackupUnderAnApplicationWithoutItsWAL checks that a primary stops replicating once an operator copies a
 // backup over its database file. Later commits could mix pages of two databases.
 //
-// The test first deletes the WAL. A primary reacts to that by looking for a successor. Once the backup is
-// copied, it must abandon the search and step down.
+// The test first deletes the WAL, which makes the primary attempt a switchover. The backup is copied during
+// that attempt. The primary must then step down without passing on any more commits.
 func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -39,9 +39,9 @@ const inboxSize = 256
 type Upstream struct {
 	Epoch walstream.Epoch
 	Line  state.Line
-	// The Now function returns the cluster's current timeline, which records where each epoch starts in each
-	// database. Unlike the Line field, it covers databases that were added during this term. If Now is nil,
-	// Line is used.
+	// Now is a callback that returns the cluster's current timeline, which records the position at which each
+	// epoch starts. The Line field holds the timeline from the start of this term, and lacks databases added
+	// since. Line is used if the callback is nil.
 	Now     func() state.Line
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
@@ -53,11 +53,11 @@ type Upstream struct {
 	Archive func(ctx context.Context, name string) (*restore.Point, error)
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
-	// The Last function, if not nil, returns the primary's last position for a database, or false if that is
-	// unknown.
+	// Last is an optional callback that returns the primary's newest position for a database, or false if that
+	// is unknown.
 	//
-	// A stale result is harmless. This node subscribes to the primary's commits before it requests the
-	// position, so newer commits arrive through that subscription.
+	// The primary may commit again right after responding. The follower does not miss those commits, because it
+	// subscribes to new commits before it calls Last.
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
@@ -87,9 +87,9 @@ type Follower struct {
 	missed          chan struct{}
 	lastTip         atomic.Pointer[walstream.Position] // The position that the primary last announced; see ObserveTip.
 	repairRequested chan struct{}                      // signaled when a request is added to pendingRepairs
-	// A follower may find an unknown file at its replica's path, and checks whether that is an old version of
-	// the database. This flag records that the check is done, because it is expensive. Only [Follower.Run] uses
-	// it.
+	// lookedUp is set once the follower has checked whether an unknown file at its replica's path is an old
+	// version of the database. The check is expensive, so the flag keeps it from being repeated. Only
+	// [Follower.Run] uses the flag.
 	lookedUp bool
 
 	repairMu       sync.Mutex
@@ -171,9 +171,9 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	}
 	release()
 	if forceRepair {
-		// Force the requested repair. Overwriting the file loses nothing, because the Settle call above has
-		// saved any unreplicated commits in the quarantine directory. If the file is unusable, rename it and
-		// download a new replica.
+		// A caller has requested a repair, so run one even if no damage was found. Overwriting the file loses
+		// nothing, because any unreplicated commits were quarantined above. If the file is unusable, rename it
+		// and download a new replica.
 		repair, err = true, f.Database.replaceUnopenable(ctx, err)
 	}
 	switch {
@@ -303,8 +303,11 @@ func (f *Follower) fillGap(ctx context.Context) error {
 	return err
 }
 
-// handleMessage logs and applies a transaction that the primary has pushed. It ignores duplicates and messages
-// from other epochs. It returns errGap or errAnnounced if the follower must fetch the data itself.
+// handleMessage appends a transaction from the primary to the transaction log, and applies it. It ignores
+// duplicates and messages from other epochs.
+//
+// It returns errGap if earlier transactions are missing, and errAnnounced if the message only announces a large
+// transaction. In both cases the follower must pull the data.
 func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	h := &m.Header
 	if h.Post.Epoch != f.Upstream.Epoch {

@@ -226,8 +226,9 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	}
 }
 
-// TestNothingIsShippedWithoutLease checks that a cluster's only voter does not log commits made after its lease
-// has expired. If the node later becomes a follower, it must save those commits in the quarantine directory.
+// TestNothingIsShippedWithoutLease checks that a primary adds no commits to its transaction log after its lease
+// has expired, even as the only voter. The test then simulates a failover. The node must quarantine those
+// commits, which means saving them in a separate directory.
 func TestNothingIsShippedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -26,8 +26,8 @@ func (s *testNode) holdOpen() (isOpen func() bool) {
 	}
 }
 
-// If another database occupies a replica's path, lsnode can rename it. If an application still has that file
-// open, lsnode leaves it read-only to prevent lost writes.
+// lsnode can rename an unrelated database that occupies a replica's path. If an application still has the
+// renamed file open, the file stays read-only, so that the application cannot write to it unnoticed.
 //
 // TestReplaceClosesPooledConnections checks that the renamed file is writable if only lsnode's own connections
 // had it open.

@@ -55,8 +55,8 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 // Fence makes the databases read-only, durably. [handover.Drain] must have locked them. After an error, some
 // may be read-only while the others remain locked.
 //
-// Pass replicated=true if the next primary has all their commits. Fence records that fact, so that this node
-// can still confirm those commits to applications.
+// Pass replicated=true if the next primary has every commit of these databases. Fence records that fact. Even
+// after stepping down, this node can then tell an application that its commit was replicated.
 func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)

@@ -97,9 +97,9 @@ func TestHandoverFails(t *testing.T) {
 	}
 }
 
-// TestHandoverCoversOnlyCapturedCommits checks which commits are reported as having reached the next primary in
-// a switchover. Commits made before the database became read-only qualify, and later ones do not. If the
-// database file was replaced on disk, none qualify.
+// TestHandoverCoversOnlyCapturedCommits checks HandedSince, which uses a commit's start time to determine
+// whether a switchover passed the commit to the next primary. A time before the database became read-only must
+// qualify, and a later time must not. If the database file was replaced, neither qualifies.
 func TestHandoverCoversOnlyCapturedCommits(t *testing.T) {
 	t.Parallel()
 	for _, replace := range []bool{false, true} {

@@ -41,11 +41,11 @@ type Session struct {
 	// database is being opened.
 	OnWrite func()
 	Sole    func() bool // reports whether this node is the only voter, so that no other node can become primary
-	// The Newest function, if not nil, verifies that this node has a database's latest data. If it returns an
-	// error, the node must not accept writes to that database.
+	// Newest is an optional callback that verifies that this node has a database's latest data. If it returns
+	// an error, the node must not accept writes to that database.
 	//
-	// Winning the election is normally proof enough. It is not if a removed database rejoins the cluster after
-	// the election.
+	// Winning the election normally proves this. But the election does not cover a removed database that
+	// rejoins the cluster afterward.
 	Newest func(ctx context.Context, db string) error
 	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
 	// can take over.
@@ -125,8 +125,8 @@ func (r *Primary) Run(ctx context.Context) error {
 		why := err.Error()
 		if r.notCreated(err) {
 			err = fmt.Errorf("%w: %w", dbfile.ErrNotCreated, err)
-			// A database that is being created is first missing and then empty. Give both states the same
-			// reason, so that only one message is logged.
+			// An error is logged below whenever "why" changes. A database that is being created is first
+			// missing and then empty. Use one value for both errors, so that only one message is logged.
 			why = "unmade"
 		}
 		r.Database.Progress.SetState(api.StateRefused, err)
@@ -134,8 +134,8 @@ func (r *Primary) Run(ctx context.Context) error {
 			r.logRefused(err)
 			last = why
 		}
-		// Detecting a malformed database takes a read of the whole file. To limit that load, add the duration
-		// of the failed attempt to the retry delay.
+		// Each retry reads the whole file before it finds that the database is malformed. To limit that load,
+		// extend the retry delay by the time that this attempt took.
 		if errors.Is(err, sqlitedb.ErrMalformed) {
 			backoff.Sleep(ctx, time.Since(began))
 		}
@@ -145,8 +145,10 @@ func (r *Primary) Run(ctx context.Context) error {
 }
 
 // fencedBySwitchover is called after the primary has found its database read-only. It reports whether a
-// switchover was the cause. That is assumed if one is running, or if the database is writable again, as it is
-// after a failed switchover.
+// switchover was the cause.
+//
+// It returns true while a switchover is running. It also returns true if the database has since become
+// writable, because a failed switchover restores write access.
 func (r *Primary) fencedBySwitchover() bool {
 	if r.Session.HandingOver.Load() {
 		return true
@@ -258,11 +260,11 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 }
 
 // drainAndFence runs when this node stops being primary. It copies the last commits from the WAL to the
-// transaction log, because elections compare only the logs. It then makes the database read-only. If that
-// fails, it is done later.
+// transaction log, because elections compare only the logs. It then makes the database read-only. A failure is
+// only logged, because the node fences the database again later.
 //
-// It does nothing during a switchover or clean shutdown, because both do this work themselves. It also does
-// nothing if this node is the only voter.
+// A switchover and a clean shutdown do this work themselves, so drainAndFence does nothing during either. It
+// also does nothing if this node is the only voter.
 func (r *Primary) drainAndFence(c *capture.Capture) {
 	if r.Session.HandingOver.Load() || r.Session.Sole() {
 		return
@@ -309,8 +311,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	} else if err := r.checkNewest(ctx); err != nil {
 		return nil, err
-		// The database has a log but is not in the cluster state. The node created the log earlier, and then
-		// crashed or failed to register the database.
+		// Register a database that has a transaction log but is not in the cluster state. This happens if the
+		// node created the log earlier, and then crashed or failed to register the database.
 	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) {
 		if err := r.Session.Register(ctx, d.Name); err != nil {
 			return nil, fmt.Errorf("register %s: %w", d.Name, err)
@@ -347,8 +349,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		last.Place = place
 	}
 	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
-	// Durably record that applications may write to this file. For a file that may hold unlogged commits, that
-	// step was postponed until d.Resume had checked the file's content.
+	// Durably record that applications may write to this file. Normally that is recorded earlier. But if the
+	// file may hold commits that the transaction log lacks, d.Resume must check its content first.
 	if err == nil && written {
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
@@ -401,9 +403,10 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
-	// This empty database was made read-only while waiting for data from another node. No reachable node has
-	// any, so make it writable again with Unfence. Unfence needs the write lock, and the call to Fence is only
-	// there to acquire it.
+	// This empty database was made read-only while it waited for data from another node. No reachable node has
+	// data for it, so make it writable again.
+	//
+	// Unfence requires the write lock. Fence is called first only to acquire that lock.
 	if err := d.Replica.Fence(ctx); err != nil {
 		return err
 	}
@@ -428,10 +431,12 @@ func (r *Primary) findReplica(ctx context.Context) error {
 	return nil
 }
 
-// openEpoch logs and publishes a record that marks the start of this primary's epoch.
+// openEpoch appends a record to the transaction log to mark the start of this primary's epoch, and publishes
+// the record.
 //
-// Pass written=true if the WAL may hold commits that are not logged yet. Replication then continues after the
-// last logged commit. Otherwise it starts at the WAL's current end.
+// The record also stores the WAL location at which replication continues. By default that is the WAL's current
+// end. Pass written=true if the WAL may hold commits that the transaction log lacks. The location of the last
+// logged commit is then kept, so that no commit is skipped.
 func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written bool) (walstream.Header, error) {
 	h := last
 	h.Kind, h.Time, h.Pre, h.Post.Epoch = walstream.KindEpoch, r.Database.Now(), last.Post, r.Session.Epoch

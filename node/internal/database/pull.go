@@ -34,10 +34,11 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	return err
 }
 
-// timeline returns the cluster's history of epochs. A follower uses it to find local commits that a failover
-// has discarded.
+// The timeline method returns the cluster's history of epochs. A follower uses it to find local commits that a
+// failover has discarded.
 //
-// If a newer epoch than t.Epoch has started, timeline returns t.Line, the history as it was when t.Epoch began.
+// An [Upstream] serves a single epoch, so the result never includes a later one. Once a later epoch has
+// started, the method returns the history saved at the start of the Upstream's epoch.
 func (t *Upstream) timeline() state.Line {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {
@@ -98,12 +99,12 @@ var errQuiet = errors.New("nothing more to pull")
 const followLinger = 20 * time.Millisecond
 
 // PullFrom catches up from another node. It fetches the transactions that the local log lacks, logs them and
-// applies them. It fails if the other node sends a commit that is not on the given timeline, such as one lost
+// applies them. It fails if the other node sends a commit outside the given cluster history, such as one lost
 // in a failover.
 //
-// The primary pushes small transactions over NATS, but large ones must be fetched. To avoid a request for each
-// large one, set query.Follow. PullFrom then keeps fetching until a transaction is small enough for NATS, or
-// none arrives for a short time.
+// The primary pushes small transactions over NATS, but large ones must be fetched. Set query.Follow to fetch a
+// series of large ones with one request. PullFrom then returns at the first small transaction, because NATS can
+// take over again. It also returns if none arrives for a short time.
 func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
@@ -123,9 +124,9 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	defer quiet.Stop()
 	buffer := new(pull.RecordBuffer)
 	for pulled, err := range client.Since(pullCtx, query) {
-		// The download has been idle for too long, so end it. It is safe to drop a transaction that arrived
-		// just now. The primary also announces each transaction over NATS, which makes this node fetch it
-		// again.
+		// The idle timer has fired, so end the download. A transaction may have arrived at the same moment, but
+		// dropping it is safe. The primary also announces each transaction over NATS, which makes this node
+		// fetch it again.
 		if errors.Is(err, errQuiet) || !quiet.Stop() {
 			return nil
 		}

@@ -19,8 +19,8 @@ func (s *testNode) wipeDataDir() {
 	s.open()
 }
 
-// A host that has lost its data directory reuses its old replica and catches up. A replica of another
-// cluster is left unchanged.
+// A replica is stored outside lsnode's data directory, so it can survive the loss of that directory. The host
+// must then reuse the replica and catch up. A replica of another cluster must be left unchanged.
 func TestOldCopyIsRecognised(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

@@ -86,14 +86,15 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 }
 
 // checkSource checks that this node may replace its replica with a version of the database from another node or
-// the archive. That version is at the given position. It must not contain commits that a failover discarded. It
-// must contain all of this node's other commits.
+// the archive. That version is at the given position, and must meet two conditions:
+//   - It has no commit that a failover discarded.
+//   - It has every commit of this node that no failover discarded.
 func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it is at %s", errOffTimeline, at)
 	}
-	// Reject the offered version of the database if it is older than this node's last surviving commit. Using
-	// it would lose commits that this node has acknowledged.
+	// Find this node's last commit that no failover has discarded. The replacement database must include that
+	// commit. Otherwise this node would lose commits that it has acknowledged.
 	own := d.LastOnTimeline(line)
 	if at.Compare(own) < 0 {
 		return fmt.Errorf("%w: it is at %s, and this node's log is at %s", errBehind, at, own)

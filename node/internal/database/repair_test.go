@@ -142,8 +142,8 @@ func TestSourceOffTheLine(t *testing.T) {
 	old, next, stop := promoted(t)
 	defer stop()
 	s := newTestNode(t)
-	// The source node is in epoch 2. Build a cluster history that skips epoch 2, so that the source's data is
-	// not part of it.
+	// The node to copy from is in epoch 2. Build a cluster history that skips epoch 2, so that RestoreReplica
+	// must reject that node's data.
 	line := timelineOf(walstream.Position{Epoch: 1, TXID: 2, Checksum: dbtest.At(1, 2).Checksum})
 	line.Terms[1].Epoch = 3
 	if err := s.d.RestoreReplica(t.Context(), 3, next.dial(), line); !errors.Is(err, errOffTimeline) {

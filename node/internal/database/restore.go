@@ -71,9 +71,9 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// This node must not change its data after it has reported its position to an election candidate. Enter
-		// fails if that has happened, and otherwise delays such reports until the restore is complete. Call it
-		// after the slow download, to keep that delay short.
+		// Once this node has reported its position to an election candidate, its data must not change.
+		// Gate.Enter fails after such a report. On success, it blocks new reports until the restore is
+		// complete. Call it after the slow download, to block them only briefly.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave
@@ -156,8 +156,8 @@ func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
 		return free, nil
 	}
 	if _, err := os.Stat(d.AppliedPath()); err != nil {
-		// A restore writes a state file at d.AppliedPath. That file is missing, so no earlier restore created
-		// the database at d.Path. Report the database as someone else's.
+		// Every restore writes a state file at d.AppliedPath. There is none, so the database at d.Path did not
+		// come from an earlier restore.
 		return Foreign, nil
 	}
 	if err := d.Open(ctx, false); err != nil {

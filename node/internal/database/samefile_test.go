@@ -94,8 +94,8 @@ func recreateWithSameInode(t *testing.T, path string) {
 		f, err := os.CreateTemp(aside, "")
 		dbtest.Must(t, err)
 		dbtest.Must(t, f.Close())
-		// The new file did not get the original's inode number. Keep the file under another name, so that its
-		// number stays in use and the next attempt gets a different one.
+		// The loop creates files until one reuses the deleted file's inode number, and this one did not. Rename
+		// it instead of deleting it, so that the next attempt cannot get the same wrong number.
 		dbtest.Must(t, os.Rename(path, f.Name()))
 	}
 	t.Skip("this file system gives no inode's number again")

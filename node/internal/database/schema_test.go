@@ -58,8 +58,9 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	}
 }
 
-// After a failover, lsnode commits a new schema version, so that connections reload their cached schema. That
-// commit holds no user data. If a second failover discards it, it must not be reported as lost.
+// A failover can undo a schema change that connections have cached. The new primary therefore commits a new
+// schema version, to make them reload. That commit holds no user data. If a second failover discards it, the
+// quarantine must not count it as a lost commit.
 func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 	t.Parallel()
 	for _, commits := range []uint64{0, 2} {

@@ -61,8 +61,9 @@ func (s *testNode) at(txid walstream.TXID) walstream.Position {
 	return pos
 }
 
-// A deposed primary quarantines the commits that the cluster lacks: those that are only in its WAL, and those
-// that it logged but the new primary did not take over. It then truncates its log.
+// A deposed primary must quarantine the commits that the new primary lacks, by saving them in a separate
+// directory. Here one such commit is in lsnode's transaction log, and two are only in SQLite's WAL. The node
+// must then truncate its transaction log.
 func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -407,8 +408,9 @@ func TestReplaceSparesOwnCopies(t *testing.T) {
 	}
 }
 
-// If a follower's data directory is lost, its replica file can survive. A node that starts a new cluster must
-// refuse to use that file. Otherwise both clusters would accept writes to the same data.
+// A follower's replica file can survive the loss of its data directory. The file still belongs to the
+// follower's cluster, so a node must refuse to start a new cluster from it. Otherwise two clusters would accept
+// writes to the same data.
 func TestFencedFileIsNotAdopted(t *testing.T) {
 	t.Parallel()
 	_, follower, _, stop := followed(t)
@@ -465,9 +467,9 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4")
 }
 
-// If the WAL is deleted before lsnode reads it, lsnode replicates the changed pages as one transaction. It
-// cannot know how many commits that covers. If a failover discards the transaction, the quarantine entry's
-// commit count must be marked as inexact.
+// SQLite can checkpoint and delete the WAL before lsnode reads it. lsnode then replicates the changes in the
+// database file as one transaction, which covers an unknown number of commits. If a failover discards that
+// transaction, the count of lost commits must be marked as inexact.
 func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
 	t.Parallel()
 	for _, uncounted := range []bool{false, true} {

@@ -80,9 +80,9 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 			if got := s.d.TXLog.Last("app"); got != last {
 				t.Errorf("the log stands at %s, not at %s", got, last)
 			}
-			// The test overwrote the database with another file. The node must save that file in its quarantine
-			// directory. The exception is an older copy of the same database, with rows "1 2", which holds no
-			// new data.
+			// The node must save the file that overwrote the database in its quarantine directory. It need not
+			// save an older copy of the same database, because that holds no new data. The older copy is the
+			// one with rows "1 2".
 			if want != "1 2" {
 				if _, copied := s.quarantineEntry(); dbtest.Rows(t, copied) != want {
 					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)

@@ -40,8 +40,8 @@ func TestSoleVoterRestoresLostWAL(t *testing.T) {
 			s.spoil(script)
 			s.until("the loss", func() bool { return s.status().State == api.StateRefused })
 			s.until("capture", func() bool { return s.status().State == api.StatePrimary })
-			// The application still has the WAL open that the test removed or emptied. Closing the
-			// application's connection must not corrupt the recovered database.
+			// The node has now rebuilt the database, but the application still has the old WAL open. Closing
+			// the application's connection must not corrupt the rebuilt database.
 			app.Quit()
 			if last := s.d.TXLog.Last("app"); last != before || s.status().Warning != "" {
 				t.Errorf("the log went from %s to %s: %+v", before, last, s.status())

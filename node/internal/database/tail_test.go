@@ -8,9 +8,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// TestLastCommitsOfATermAreLogged checks a primary that steps down after its lease has expired. It must add its
-// last commits to the transaction log, so that the next election counts them. If it has already reported its
-// log position to a candidate, the log must not change.
+// TestLastCommitsOfATermAreLogged checks a primary that steps down after its lease has expired. There are two
+// cases:
+//   - Normally it must add its last commits to the transaction log, so that the next election counts them.
+//   - If it has already reported its log position to a candidate, it must not add them, because the election
+//     relies on that report.
 func TestLastCommitsOfATermAreLogged(t *testing.T) {
 	t.Parallel()
 	for _, promised := range []bool{false, true} {

@@ -43,8 +43,9 @@ func TestLapseEndsNoCapture(t *testing.T) {
 	s.reach(before + 2)
 }
 
-// An application can commit just after the primary's lease expires, and the primary then cannot log that
-// commit. If the lease is renewed, a later switchover must still add the commit to the transaction log.
+// An application commits just after the primary's lease expires, so the commit is not added to the transaction
+// log. The test then renews the lease and starts a switchover. The switchover must log the commit, or the next
+// primary would lack it.
 func TestHandoverAfterLapse(t *testing.T) {
 	t.Parallel()
 	s, before, renew := lapse(t)

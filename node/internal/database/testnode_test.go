@@ -132,8 +132,9 @@ func (s *testNode) leadAs(term *Session) (stop func()) {
 	return stop
 }
 
-// begin runs the node as primary in the background, without waiting until the database is writable. The first
-// returned function stops it. The second waits until it has stopped, and returns its error.
+// The begin method runs the node as primary in the background, without waiting until the database is writable.
+// It returns two functions: cancel stops the primary, and "ended" waits for the primary to exit and returns its
+// error.
 func (s *testNode) begin(term *Session) (cancel func(), ended func() error) {
 	s.t.Helper()
 	broker, err := stream.NewBroker(stream.BrokerConfig{})

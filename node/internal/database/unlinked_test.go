@@ -37,8 +37,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 				return
 			}
 			entry, copied := s.quarantineEntry()
-			// The node cannot know whether its last two commits reached another node. It reports one lost
-			// commit as an estimate, and marks that count as inexact.
+			// The node's last two commits may have reached another node, so it does not count them as lost. To
+			// avoid a quarantine entry with zero commits, it reports one, and marks the count as inexact.
 			if entry.Commits() != 1 || entry.Exact || entry.Uncaptured != 0 || entry.From != s.at(2).String() {
 				t.Errorf("kept %+v", entry)
 			}

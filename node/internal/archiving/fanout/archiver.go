@@ -87,11 +87,11 @@ func (a *Archiver) Status(name string) (all []archiver.Status) {
 	return all
 }
 
-// PinRestorePoint asks every archive destination to create a restore point at txid, which must be the newest
-// transaction in the log.
+// PinRestorePoint asks every archive destination to make the database restorable to exactly txid, which must be
+// the newest transaction in the log. It does not wait for txid to be uploaded.
 //
-// Each destination remembers only one pending restore point per database, so a new request replaces the
-// previous one. Call [Archiver.Flush] first to upload the previous restore point to at least one destination.
+// Until that upload, another call for the same database replaces the request. To avoid losing an earlier
+// request, first call [Archiver.Flush], which waits for the upload to one destination.
 func (a *Archiver) PinRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
 	for _, p := range a.destinations {
 		if err := p.Keep(ctx, name, txid); err != nil {

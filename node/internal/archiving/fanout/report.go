@@ -20,8 +20,8 @@ func ID(url string) string {
 
 // progressRecord is one database's archive progress as stored in the replicated state.
 type progressRecord struct {
-	// The embedded Report holds a database's upload progress for the first archive destination. The Others
-	// field covers the remaining destinations, but earlier lsnode versions ignore it.
+	// The embedded Report holds a database's upload progress for the first archive destination. Earlier lsnode
+	// versions read only this report. They ignore the Others field, which covers the remaining destinations.
 	archiver.Report
 	// The Place field identifies the archive destination that the embedded Report describes. Earlier lsnode
 	// versions support only one destination and leave the field empty.
@@ -53,8 +53,9 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 		return other
 	case t.Place == id, t.Place == "" && id == ids[0]:
 		return t.Report
-	// This node has a single archive destination, and the saved progress also covers just one. Assume that they
-	// are the same even if the IDs differ, because IDs come from URLs that can vary between hosts.
+	// This node has a single archive destination, and t records upload progress for a single destination.
+	// Assume that both are the same destination even if the IDs differ, because IDs come from URLs that can
+	// vary between hosts.
 	case len(ids) == 1 && len(t.Others) == 0:
 		return t.Report
 	}
@@ -93,9 +94,11 @@ func (r *Reports) Get(db string, index int) (archiver.Report, error) {
 	return t.reportFor(r.ids, r.ids[index]), err
 }
 
-// Publish saves a database's upload progress for one archive destination, selected by index, in the replicated
-// state. The saved progress of the other destinations is preserved, but only for those in this node's
-// configuration.
+// Publish saves a database's upload progress for one archive destination in the replicated state. The index
+// selects one of this node's configured destinations.
+//
+// The other configured destinations keep their saved progress. Progress for any destination that this node does
+// not have is dropped.
 func (r *Reports) Publish(ctx context.Context, db string, index int, report archiver.Report) error {
 	last := r.slot(db)
 	var prev progressRecord
@@ -123,8 +126,9 @@ func (r *Reports) Publish(ctx context.Context, db string, index int, report arch
 	if err == nil {
 		err = r.save(ctx, db, raw)
 	}
-	// The channel "last" acts as this database's lock, so sending the record unlocks it. Send the updated
-	// record even if saving failed, so that the next Publish saves it.
+	// The channel named "last" holds this database's progress record and doubles as its lock. Put the updated
+	// record back, which releases the lock. Do so even if saving failed, so that the next Publish saves this
+	// update too.
 	last <- next
 	return err
 }
@@ -151,8 +155,8 @@ func (t progressRecord) encode() (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The encoded record needs a format version, but only Report.Encode sets that field, and only in its
-	// output. Decode the output back into t.Report to copy the version over.
+	// The JSON for t must include a format version. Report.Encode writes the version into its output, but does
+	// not set it in t.Report. Decode that output into t.Report to fill in the version.
 	if err := json.Unmarshal(head, &t.Report); err != nil {
 		return nil, fmt.Errorf("encode archive report: %w", err)
 	}

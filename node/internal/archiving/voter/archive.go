@@ -47,9 +47,10 @@ func (v *Archive) Start(r *role.Roles, a *archiving.Archives) {
 	close(v.ready)
 }
 
-// rawStore returns the object store of the archive's first destination, and opens it on first use. A two-host
-// cluster uses that store as a tiebreaking voter, by saving votes and recent commits in it. Those objects have
-// their own encryption, so the store is opened without the archive's.
+// rawStore returns the object store of the archive's first destination, and opens it on first use.
+//
+// A two-host cluster uses that store as a tiebreaking voter, and saves votes and recent commits there. The
+// voter's data has its own encryption, so rawStore does not apply the archive's encryption.
 func (v *Archive) rawStore(ctx context.Context) (store.Store, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

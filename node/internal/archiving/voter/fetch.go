@@ -21,11 +21,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Fetch advances a database to the target position. It downloads recent commits from the archive voter, an
-// object store where a previous primary saved them.
+// Fetch advances a database to the target position. It downloads the recent commits that a previous primary
+// saved in the archive voter, an area of the object store that is separate from the archive.
 //
-// If those commits do not continue from this node's position, or if *repair is true, Fetch first rebuilds the
-// replica from the archive plus those commits. It then sets *repair to false.
+// The caller sets *repair if the replica must be rebuilt. Fetch then rebuilds it from the archive plus those
+// commits, and clears *repair. Fetch also rebuilds the replica if the commits do not continue from this node's
+// position.
 func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, timeline state.Line,
 	target promote.Target, repair *bool) error {
 	source := &voterlog.Source{

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// errNotOpen postpones the upload of a database snapshot. It means that a new primary has not yet opened the
-// database or learned how much of it is archived. If enough is archived, no snapshot is needed.
+// errNotOpen postpones the upload of a database snapshot. A new primary returns it until it has opened the
+// database and learned the last archived position. That position may show that no snapshot is needed.
 var errNotOpen = errors.New("the database is not writable yet")
 
 // snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a

@@ -34,14 +34,16 @@ func (v *Archive) ApplyConfig(ctx context.Context) {
 }
 
 // Status reports whether the archive's object store votes in elections, so that a two-host cluster can survive
-// the loss of one host. It returns nil if the feature is off and does not apply to this cluster.
+// the loss of one host. It returns nil if there is nothing to report: the store's vote is neither enabled nor
+// worth suggesting for this cluster.
 func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	if v.Config.Archive == "" {
 		return nil
 	}
 	vote, hosts := v.Cluster.ArchiveVote(), v.Cluster.VotingHosts()
-	// Two voters have no majority once one of them fails. Count the nodes that may vote, so that the status can
-	// suggest a third vote for the archive's object store. A cluster with a witness gets no such suggestion.
+	// Two voters have no majority once one of them fails. The status then suggests adding the archive's object
+	// store as a third voter, unless the cluster has a witness. Count the nodes that may vote, to detect that
+	// case.
 	able, alive, witness := 0, 0, false
 	for _, m := range v.Cluster.State().Nodes {
 		witness = witness || m.Witness

@@ -10,9 +10,9 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// In a cluster of two hosts, the archive's object store can act as third voter. The status must report that one
-// host may fail if both hosts are alive and the store is reachable. In the other cases it must report that no
-// host may fail.
+// In a cluster of two hosts, the archive's object store can act as third voter. If both hosts are alive and the
+// store is reachable, the status must report that the cluster tolerates one host failure. Otherwise it must
+// report that none is tolerated.
 func TestVoting(t *testing.T) {
 	for name, c := range map[string]struct {
 		vote cluster.ArchiveVote

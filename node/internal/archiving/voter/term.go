@@ -16,9 +16,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archivedPosition returns the position of a database's last archived commit. It checks only the archive's
-// first destination, because that one acts as a voter. It returns zero if no archiver is running, or if this
-// node's transaction log does not contain that position.
+// archivedPosition returns the position of a database's last commit that is archived in the first archive
+// destination. The other destinations are ignored, because only the first can be the archive voter.
+//
+// The result is zero if no archiver is running, or if this node's transaction log does not contain that
+// position.
 func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Position {
 	if r.Archiver == nil {
 		return walstream.Position{}
@@ -31,16 +33,16 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 	return at
 }
 
-// tailStart returns the position after which the primary uploads its transaction log to the archive voter, an
-// object store that counts toward a quorum. Normally that is the last archived position.
+// tailStart returns the position after which the primary uploads its transaction log to the archive voter. The
+// archive voter is an object store that counts toward a quorum.
 //
-// If another host is further behind, the upload starts at that host's position where possible. The host can
-// then catch up from the uploaded records.
+// Normally the result is the last archived position. If another host has not reached that position, the result
+// is that host's position where possible. The host can then catch up from the uploaded records.
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
-	// A log record that only starts a new epoch is never archived, so it must be uploaded with the unarchived
-	// commits. Move the upload's starting position back to include such records.
+	// The archive omits log records that only start a new epoch, so the archive voter must store them instead.
+	// If the archived position is such a record, move back so that the upload to the voter includes it.
 	for !at.IsZero() && at.Epoch > 0 {
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
@@ -67,8 +69,9 @@ type termState struct {
 	mu      sync.Mutex
 	builder *voterlog.Builder // prepares commits for the current archive voter; nil until needed; guarded by mu
 	sweptAt time.Time         // when sweep last started deleting unreferenced objects; guarded by mu
-	// The listed field holds the keys of the archive voter's objects that the last sweep found unused. The next
-	// sweep may delete only these, which gives a running restore time to finish reading them. Guarded by mu.
+	// The listed field holds the keys of the objects that the last cleanup, [termState.sweep], found unused.
+	// The next cleanup may delete only these objects. The delay lets a running restore finish reading them.
+	// Guarded by mu.
 	listed []string
 
 	raceChecked bool  // whether raceErr holds a conclusive result of checkConditionalWrites
@@ -120,8 +123,9 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 			}
 			return create(ctx, st, key, body)
 		},
-		// Publish uploads the key with which a restore decrypts unarchived commits. The key is secret, so write
-		// it through the archive's encryption, if any is configured.
+		// The Publish callback uploads a secret, passed in the reader parameter. A restore needs that secret to
+		// decrypt the commits in the archive voter. Protect the secret with the archive's encryption, if any is
+		// configured.
 		Publish: func(ctx context.Context, key string, reader []byte) error {
 			st, err := h.archives.OpenStore(ctx, h.Config.Archive)
 			if err != nil {
@@ -155,15 +159,14 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 // from the archive voter, an object store that counts toward a quorum.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes obsolete chunks of the transaction log from the archive voter's object store, in the
-// background. It keeps the chunks listed in the held parameter. It runs at most once per sweepInterval for a
-// given voter ID.
+// sweep deletes obsolete chunks of the transaction log from the object store, in the background. It keeps the
+// chunks listed in the held parameter. It runs at most once per sweepInterval for a given voter ID.
 //
 // A chunk is deleted only after two consecutive sweeps have found it unused. The delay lets a running restore
-// finish reading it.
+// finish reading the chunk.
 //
-// The delay also keeps a deposed primary from deleting its successor's uploads, because its term ends before
-// the second sweep.
+// The delay also protects a new primary's uploads, which look unused to a deposed primary. The deposed primary
+// steps down before its second sweep is due.
 func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
@@ -204,11 +207,11 @@ func (h *termState) awaitWritable(ctx context.Context) error {
 	return h.Cluster.AwaitArchive(ctx, urgent)
 }
 
-// requestDurable writes each database's commits, up to its entry in positions, to the archive voter. That is an
-// object store that counts toward a quorum like a follower.
+// requestDurable writes commits to the archive voter, an object store that counts toward a quorum like a
+// follower. The positions map gives the target position for each database.
 //
-// It then passes the stored positions to onDurable, even if some fall short. The caller must call
-// [termState.awaitWritable] first.
+// After the write, onDurable receives the positions that the voter has reached, even if some are behind their
+// targets. The caller must call [termState.awaitWritable] first.
 func (h *termState) requestDurable(ctx context.Context, positions map[string]walstream.Position,
 	onDurable func(map[string]walstream.Position)) error {
 	notReady := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
@@ -236,11 +239,12 @@ func (h *termState) requestDurable(ctx context.Context, positions map[string]wal
 	return nil
 }
 
-// prepare calls [voterlog.Builder.Prepare] concurrently for the named databases, to get their new commits ready
-// for the object store. It returns an error for each database that has failed or is still in progress.
+// prepare calls [voterlog.Builder.Prepare] concurrently for the named databases. Each call splits a database's
+// new commits into chunks and uploads the large chunks. The result has an error for each database that has
+// failed or is still in progress.
 //
-// Once one database has succeeded, the others get at most batchDelay, so that a slow upload does not hold up
-// the rest. Unfinished uploads continue in the background for a later call.
+// After the first success, prepare waits at most batchDelay longer, so that one slow upload does not delay the
+// other databases. Unfinished uploads continue in the background for a later call.
 func (h *termState) prepare(ctx context.Context, names []string) (notReady map[string]error) {
 	type result struct {
 		db  string
@@ -289,9 +293,11 @@ var errSlow = errors.New("the upload to the archive voter is still in progress")
 // voter.
 const slowDiskTimeout = time.Second
 
-// BeginTerm sets up a new term as primary. It returns two functions for reaching a quorum:
-//   - request asks a voter to make commits durable. A voter is a host or the archive's object store.
-//   - await blocks until a voter is ready for a request. For a host, it returns immediately.
+// BeginTerm sets up a new term as primary. It returns two functions with which the primary reaches a quorum of
+// voters. A voter is a host or the archive's object store.
+//   - The first function asks a voter to make commits durable.
+//   - The second blocks until the primary should send a voter the next such request. For a host, it returns
+//     immediately.
 func (v *Archive) BeginTerm(r *role.Session) (request quorum.RequestFunc, await func(context.Context, string) error) {
 	hosts, h := quorum.HostRequester(v.Cluster, r.Epoch), &termState{Archive: v, term: r}
 	v.current.Store(h)

@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// An uploaded chunk of the transaction log must survive the first sweep that finds it unused, because a restore
-// may still be reading it. The second sweep must delete it.
+// The sweep method deletes uploaded chunks of the transaction log that are no longer referenced. A restore that
+// started earlier may still be reading such a chunk. The first sweep must therefore keep the chunk, and the
+// second must delete it.
 func TestSweepKeepsJustDroppedObject(t *testing.T) {
 	st, key := store.NewMemory(nil), archivevoter.Folder("voter-x")+"app/part"
 	if err := st.Put(t.Context(), key, store.Bytes(nil), nil); err != nil {

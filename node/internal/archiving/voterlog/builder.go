@@ -29,9 +29,9 @@ type Config struct {
 	Log Log
 	// Put durably writes a chunk of encrypted log records to the object store.
 	Put func(ctx context.Context, key string, body store.Body) error
-	// The From callback returns a position in db's transaction log. The Builder uploads the records after it,
-	// so all commits up to it must already be archived. If the log has no such position, the callback returns
-	// zero, and the Builder uploads the full database.
+	// The From callback returns the position in db's transaction log after which the Builder starts uploading.
+	// The callback must choose a position whose commit is already archived. If the log has none, the callback
+	// returns zero, and the Builder uploads the full database.
 	From func(db string) walstream.Position
 	// Snapshot returns the full database as one transaction that writes every page. The implementation must
 	// ensure that the commits in the snapshot are durable in the local log. The Builder calls done after
@@ -39,34 +39,37 @@ type Config struct {
 	Snapshot func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
 	// Archived returns the position of the database's last commit that is known to be archived.
 	Archived func(db string) walstream.Position
-	// Publish uploads, under the given object name, the secret that a restore needs to decrypt the log records.
-	// The implementation must protect the secret with the archive's own encryption.
+	// Publish uploads the secret that a restore needs to decrypt the log records. The "reader" parameter is the
+	// secret, and "key" is the name of the object to create. The implementation must protect the secret with
+	// the archive's own encryption.
 	Publish func(ctx context.Context, key string, reader []byte) error
 	ID      string // the archive voter's ID
 	// Key encrypts the log records that are written to the object store.
 	Key []byte
 }
 
-// Size limits for uploading the transaction log in chunks to the archive voter. That is an object store that
-// counts toward a two-host cluster's quorum when the follower is down or slow.
+// Size limits for the chunks of the transaction log that are uploaded to the archive voter. The archive voter
+// is an object store that stands in for a slow or unavailable follower in a two-host cluster's quorum.
 const (
 	// maxInline is the size in bytes above which a chunk of log records always gets its own object. Smaller
 	// chunks can be embedded in the archive voter's record, the object that holds its state. That saves an
 	// upload.
 	maxInline = 32 << 10
-	// alwaysInline is the size in bytes up to which a chunk of log records is never worth a separate upload.
+	// alwaysInline is a size in bytes. A batch of new log records up to this size does not get its own object.
+	// It is embedded in the object that holds the archive voter's state, which saves an upload.
 	alwaysInline = 1 << 10
-	// maxTotalInline limits the total bytes of transaction log chunks that are stored inline, across all
-	// databases. Inline chunks are embedded in the archive voter's record, the object that holds its state.
-	// Beyond this limit, a new chunk gets its own object, unless it fits in alwaysInline bytes.
+	// maxTotalInline limits the total bytes of log chunks that are embedded in the archive voter's state
+	// object, across all databases. Beyond the limit, each new chunk larger than alwaysInline is uploaded as a
+	// separate object.
 	maxTotalInline = 256 << 10
 	// maxPart is the uncompressed size at which a chunk of log records is uploaded and the next chunk starts.
 	maxPart = 4 << 20
 	// maxRetainedParts is a soft limit on the number of transaction log chunks retained per database. Above it,
 	// the oldest chunks are dropped, but only those whose commits are already archived.
 	maxRetainedParts = 100
-	// maxRetainedBytes is a soft limit on the total size of one database's uploaded transaction log chunks.
-	// Above it, the oldest chunks are dropped, but only if the archive has its own copy of their commits.
+	// maxRetainedBytes is a soft limit on the size of one database's log chunks in the archive voter, which
+	// stores recent commits separately from the archive. Above the limit, the oldest chunks are dropped once
+	// their commits are archived.
 	maxRetainedBytes = 64 << 20
 )
 
@@ -76,16 +79,17 @@ type Builder struct {
 	cfg Config
 
 	mu sync.Mutex
-	// tails maps each database name to its recent transaction log records, as of its last successful
-	// [Builder.Prepare]. Large records are in the object store, and their uploads are complete. Guarded by mu.
+	// The tails map lists each database's chunks of recent log records. [Builder.Prepare] adds a large chunk
+	// only after uploading it, so the map never refers to an unfinished upload. Guarded by mu.
 	tails map[string]archivevoter.Tail
 	// locks holds one lock per database; see lockDatabase. The map is guarded by mu.
 	locks         map[string]chan struct{}
 	snapshotSlots chan struct{} // semaphore that limits concurrent uploads of full databases
 
 	publishMu sync.Mutex
-	// Name of the uploaded object that contains the key with which a restore decrypts recent commits. It is ""
-	// until the upload succeeds. Guarded by publishMu.
+	// restoreKeyObject names the object in which the Builder has stored the restore key. A restore needs that
+	// key to decrypt the commits in the archive voter. The name is "" until the upload succeeds. Guarded by
+	// publishMu.
 	restoreKeyObject string
 }
 
@@ -98,10 +102,11 @@ func NewBuilder(cfg Config) *Builder {
 // Voter returns the ID under which the archive votes in the cluster.
 func (m *Builder) Voter() string { return m.cfg.ID }
 
-// Prepare splits db's new, durable log records into chunks. It uploads large chunks to the object store, and
-// keeps small ones in memory for [Builder.Held]. The held parameter lists the chunks that are already stored.
+// Prepare gets db's new, durable log records ready for the archive voter by splitting them into chunks. It
+// uploads large chunks and keeps small ones in memory. The [Builder.Held] method later returns both kinds. The
+// "held" argument lists the chunks that the voter already has.
 //
-// Canceling ctx only aborts the wait for a concurrent call. The work itself is canceled by the term context.
+// Canceling "term" aborts the work. Canceling ctx aborts only the wait for a concurrent call.
 func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
 	release, err := m.lockDatabase(ctx, db)
 	if err != nil {
@@ -157,10 +162,11 @@ func (m *Builder) lockDatabase(ctx context.Context, db string) (release func(), 
 }
 
 // initialTail returns a new primary's starting list of db's transaction log chunks. To avoid repeating uploads,
-// it normally returns the held parameter, which lists the chunks already in the object store.
+// it normally returns the "held" argument, which lists the chunks already in the object store.
 //
-// It returns an empty list if the local log does not continue from those chunks. It also does so if an
-// unarchived chunk lacks the second copy that restores read.
+// It returns an empty list in two cases:
+//   - The local log does not continue from those chunks.
+//   - An unarchived chunk was uploaded without the extra copy that a restore needs.
 func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
 	lacksRestoreCopy := slices.ContainsFunc(m.unarchived(db, held).Parts,
@@ -182,9 +188,9 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 		}
 		size += p.Size
 	}
-	// Drop the oldest archived chunks of the log until the limits are met. A large transaction spans several
-	// chunks with the same To position. The last condition drops all of them, so that no partial transaction
-	// remains.
+	// Drop the oldest archived chunks until the limits are met. Never keep part of a transaction: all of its
+	// chunks have the same end position, To. So also drop a chunk if it has the same end position as the last
+	// one dropped.
 	for done > 0 && (len(t.Parts) > maxRetainedParts || size > maxRetainedBytes || t.Parts[0].To == t.Archived) {
 		size -= t.Parts[0].Size
 		t.Archived, t.Parts = t.Parts[0].To, t.Parts[1:]
@@ -193,9 +199,8 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// inlineBytes returns the total size of the transaction log chunks that are stored inline, across all
-// databases. An inline chunk has no object of its own. It is embedded in the archive voter's record, the object
-// that holds the voter's state.
+// inlineBytes returns the total size of the inline log chunks of all databases. To save an upload, an inline
+// chunk carries its data in its Data field instead of in a separate object.
 func (m *Builder) inlineBytes() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -207,8 +212,9 @@ func (m *Builder) inlineBytes() (n int) {
 	return n
 }
 
-// buildParts splits the durable log records after the given position into chunks and uploads them. If the last
-// chunk is small, its data may be returned in the result instead of being uploaded.
+// buildParts splits the durable log records after the given position into chunks, and uploads them to the
+// object store. To save an upload, it may instead return a small final chunk with the records in its Data
+// field.
 func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Position) (parts []archivevoter.Part, err error) {
 	goal := m.cfg.Log.Durable(db)
 	if goal.Compare(after) <= 0 {
@@ -237,9 +243,8 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 		if !record.Last {
 			continue
 		}
-		// A transaction has just ended. The log chunks that were uploaded while it was being read have no end
-		// position yet. Give them all the position after this transaction, because no position can point inside
-		// a transaction.
+		// This record ends a transaction. Each chunk needs an end position, but positions exist only between
+		// transactions. Use this transaction's end for all chunks that do not have one yet.
 		for ; finished < len(parts); finished++ {
 			parts[finished].To = record.Post
 		}
@@ -280,9 +285,9 @@ func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (ar
 	return part, group.Wait()
 }
 
-// The Held method returns a copy of the old map, updated with the transaction log chunks that [Builder.Prepare]
-// has produced for each database. A database's last position never moves backward. The method does not wait for
-// I/O.
+// The Held method returns the log chunks that the archive voter should store, by database. It copies its
+// argument, the voter's current list, and merges in the results of [Builder.Prepare]. A database's last
+// position never moves backward. The method does not wait for I/O.
 func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -296,8 +301,9 @@ func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	return next
 }
 
-// Unneeded returns the keys of the objects that can safely be deleted from the object store. It leaves out:
-//   - transaction log chunks that are listed in the held parameter or retained by the Builder
+// Unneeded filters the given object keys, and returns those that can safely be deleted. These objects must
+// stay:
+//   - log chunks that the "held" argument or the Builder still refers to
 //   - all objects of a database whose [Builder.Prepare] is in progress
 //   - the decryption key for restores
 //   - objects that package archivevoter deletes itself; see [archivevoter.IsContent]
@@ -316,9 +322,9 @@ func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	})
 }
 
-// Covers reports whether the archive voter has each database's commits up to positions[db]. The commits that
-// the voter stores are listed in held[db]. The last one must be in the same epoch as positions[db], with an
-// equal or higher TXID.
+// Covers reports whether the stored commits of each database reach positions[db]. The first argument lists the
+// stored commits. A database's last stored commit must be in the same epoch as positions[db], and have an equal
+// or higher TXID.
 func Covers(held archivevoter.Held, positions map[string]walstream.Position) bool {
 	for db, pos := range positions {
 		if end := held[db].End(); end.Epoch != pos.Epoch || end.TXID < pos.TXID {

@@ -4,28 +4,28 @@
 // as a third voter, called the archive voter. A commit then reaches a quorum once the remaining host and the
 // archive voter both have it.
 //
-// The voter's data is separate from the archive in the same store, which receives the commits later. For each
-// database the voter stores a tail: the primary's recent log records, which the archive may lack. Three types
-// handle tails:
+// The voter and the archive are separate areas of the same store. A commit reaches the voter first and the
+// archive later. For each database the voter stores a tail: the primary's recent log records, which the archive
+// may lack. Three types handle tails:
 //   - [Builder] creates them from the primary's transaction log.
 //   - [Source] serves them to the next primary, so that it can catch up.
 //   - [Restorer] adds them to a restore, for example after all hosts are lost. It returns an [Overlay], a view
 //     of the archive in which a tail looks like ordinary archive segments.
 //
-// The data flows as follows:
+// A tail is split into chunks, called parts. The voter keeps its state in one object, called its record. Small
+// parts are embedded in that record, and larger parts are separate objects. The data flows as follows:
 //
 //	log ── Builder.Prepare ──▶ parts ── Builder.Held ──▶ the voter's record (cluster/archivevoter)
 //	                                                         │
 //	log of the next primary ◀── pull ◀── Source ◀────────────┤ on top of the archived state
 //	restore without hosts ◀── Overlay ◀── Restorer ◀─────────┘ as additional archive segments
 //
-// A tail is split into chunks, called parts. Small parts are embedded in the voter's record, the object that
-// holds the voter's state. Larger parts are separate objects. Parts that are already archived are retained for
-// a while, so that a host that was briefly down can catch up without reading the whole database.
+// Parts that are already archived are retained for a while. A host that was briefly down can then catch up
+// without reading the whole database.
 //
 // If the primary's log no longer has all unarchived commits, the tail starts with a snapshot of the database.
-// The primary cannot wait for the archive to catch up instead. A commit is archived only after it reaches a
-// quorum, and it needs the tail to reach that quorum.
+// Waiting for the archive instead would deadlock: archiving requires a quorum, and the quorum requires the
+// tail.
 //
 // Tails are encrypted with a key that only the hosts have. A restore must work without any host, so each
 // unarchived part has a second copy, encrypted with a separate restore key. The restore key is derived from the

@@ -25,9 +25,8 @@ import (
 type Overlay struct {
 	store.Store
 	segments []segment // sorted by key
-	// virtualDir is the key prefix of a simulated archive directory, or "" if the archive has a real one for
-	// the database. A restore needs the simulated directory if all of the database's data is in the overlay's
-	// temporary files.
+	// If the archive has no directory for the database, the [Overlay] simulates one, so that a restore can find
+	// the added segments. virtualDir is the key prefix of that directory, or "" if none is simulated.
 	virtualDir string
 }
 
@@ -38,11 +37,12 @@ type segment struct {
 	file *ltxfile.File // the content, in temporary storage that lives as long as the Overlay
 }
 
-// addTail converts source's commits after the given position into temporary files in the archive's segment
-// format. A zero position means that the archive lacks the database, so the first segment is a snapshot.
+// addTail reads the archive voter's commits from the source argument, starting after the given position. It
+// writes them to temporary files in the archive's segment format. A zero position means that the archive lacks
+// the database, so the first segment is a snapshot.
 //
-// The primary uploaded the commits in batches. The end of each batch also ends a segment, so that a restore can
-// stop there.
+// A restore can stop only at the end of a segment. addTail ends a segment after each batch of commits that the
+// primary wrote to the voter.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {
@@ -116,10 +116,11 @@ func (s *Overlay) put(o store.Object, f *ltxfile.File) {
 	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
 }
 
-// The manifest method returns the metadata of the archive directory in which s shows its extra segment files.
-// Normally that is the directory of the database's newest epoch.
+// The manifest method chooses the archive directory to which the [Overlay] adds its segments, and returns that
+// directory's metadata. Normally it chooses the directory of the database's newest epoch.
 //
-// A zero position means that the archive lacks the database. In that case the method simulates a directory.
+// The "at" argument is the last archived position. If it is zero, the archive lacks the database, and the
+// method simulates a directory.
 func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Position,
 	dir string) (m layout.Epoch, err error) {
 	if !at.IsZero() {

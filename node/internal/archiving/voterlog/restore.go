@@ -28,9 +28,11 @@ type Restorer struct {
 	Warn func(error)
 }
 
-// Places returns a copy of the given archive destinations, each wrapped with [Restorer.Open]. A restore from
-// the wrapped destinations also includes the unarchived commits that a two-host cluster stored in its archive
-// voter.
+// The Places method wraps each of the given archive destinations with [Restorer.Open], and returns them in a
+// new slice.
+//
+// A two-host cluster can store its latest commits next to the archive, before they are archived. A restore from
+// the wrapped destinations includes those commits.
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -45,19 +47,20 @@ func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds reports whether the archive voter in st has recent commits of db. A two-host cluster can use the store
-// as this third voter, and writes commits to it when the follower is unavailable. The archive may by now have
-// the same commits.
+// Holds reports whether the archive voter has any commits of db, whether or not they have since been archived.
+//
+// The archive voter is an area of st that is separate from the archive. A two-host cluster writes commits there
+// when its follower is unavailable.
 func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
 	held, _, err := newestTail(ctx, st, db)
 	return held != nil, err
 }
 
-// Open returns a view of st in which db's unarchived commits appear as ordinary archive segments. The commits
-// come from the archive voter, a separate area of st. A two-host cluster writes there to reach a quorum when
-// its follower is unavailable.
+// Open returns a view of st in which db's unarchived commits appear as ordinary archive segments. If it finds
+// no usable commits, it returns st unchanged.
 //
-// If it finds no usable commits, Open returns st unchanged.
+// When its follower is unavailable, a two-host cluster reaches a quorum by writing commits to st, outside the
+// archive. That part of st is the archive voter, and Open reads the commits from there.
 func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
 	// The store has two areas: the archive, and the archive voter, which holds recent commits for a while. Read
 	// the voter first. In the other order, a commit could move from the voter to the archive between the two
@@ -122,8 +125,8 @@ func Databases(ctx context.Context, places []restore.Place) (names []string, err
 
 // newestTail returns the list of db's recent commits that a primary uploaded to st, or nil if there is none.
 //
-// The store gets an ID when it joins a cluster as a voter, and can hold one list per ID. newestTail returns the
-// list with the newest commit, and that list's ID.
+// Over time, st may have served as a voter under several IDs, each with its own list. newestTail picks the list
+// with the newest commit, and also returns the voter ID under which it is stored.
 func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTail, id string, err error) {
 	err = eachVoter(ctx, st, func(voter string, tails map[string][]byte) error {
 		if tails[db] == nil {
@@ -141,9 +144,10 @@ func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTa
 	return best, id, err
 }
 
-// An object store can act as a cluster's third voter, and may have done so under several voter IDs over time.
-// eachVoter calls the callback for each ID found in st. It also passes the recent commits stored under that ID,
-// as one JSON [restoreTail] per database.
+// eachVoter calls the callback for each archive voter in st. An archive voter stores a cluster's recent commits
+// so that they reach a quorum, and st may have had several over time.
+//
+// The callback receives the voter's ID and its commits, as one JSON [restoreTail] per database.
 func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map[string][]byte) error) error {
 	for o, err := range st.List(ctx, archivevoter.Prefix, "", true) {
 		if err != nil {
@@ -172,8 +176,8 @@ func (o *restoreTail) end() walstream.Position {
 	return walstream.Position{Epoch: walstream.Epoch(o.Epoch), TXID: walstream.TXID(o.TXID)}
 }
 
-// The source method decrypts a stored log of recent commits and returns a [Source] that serves them. It reads
-// the decryption key from the given store.
+// The source method decrypts o.Sealed, a list of db's recent commits, and returns a [Source] for reading those
+// commits. The decryption key is downloaded from st.
 func (o *restoreTail) source(ctx context.Context, st store.Store, id, db string) (*Source, error) {
 	s := &Source{Database: db, Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
 		return st.Get(ctx, key, 0, -1)

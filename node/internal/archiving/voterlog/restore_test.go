@@ -20,16 +20,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// lonePrimary simulates the primary of a two-host cluster whose other host is down. It uses an in-memory object
-// store both for the archive and, in place of the missing host, for its latest commits.
+// lonePrimary simulates the primary of a two-host cluster whose other host is down. The primary writes its
+// latest commits to an in-memory object store instead of to that host. The same store holds the archive.
 type lonePrimary struct {
 	t       *testing.T
 	world   *archivetest.World
 	log     *txlog.Log
 	plain   *store.Memory
 	archive store.Store // the same store as plain, wrapped with the archive's encryption if there is any
-	// archived is the last TXID that the simulated primary believes to be archived. The value 0 makes the
-	// primary upload a complete copy of the database.
+	// The archived field is the last TXID that the simulated primary believes to be archived. If it is 0, later
+	// commits have nothing to build on, so the primary uploads a full snapshot to the object store.
 	archived walstream.TXID
 	voter    *archivevoter.Voter
 	key      []byte
@@ -156,8 +156,8 @@ func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (
 	return warned
 }
 
-// A restore must recover the commits that a primary has uploaded but not yet archived. It must work after all
-// hosts are lost, so it cannot use the hosts' encryption key.
+// A restore must recover commits that have reached the archive voter but not yet the archive. It must work
+// after all hosts are lost, so it decrypts them with a key from the archive instead of the hosts' key.
 func TestRestoresWhatIsHeld(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
@@ -188,8 +188,9 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 	}
 }
 
-// A primary can upload recent commits to the archive voter before they are archived. If there is a gap between
-// the last archived commit and those commits, a restore must ignore them and report a warning.
+// A primary can store its latest commits next to the archive, in the archive voter. If commits are missing
+// between the end of the archive and the voter's first commit, a restore must ignore the voter's commits and
+// report a warning.
 func TestDiscontinuousTail(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.world.Run("raw 4-6")

@@ -11,11 +11,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// restoreTail holds a database's most recent commits, so that they can be restored after all hosts are lost.
-// Its JSON encoding is stored in [archivevoter.Tail.Open].
+// restoreTail holds a database's most recent commits, so that they can be restored after all hosts are lost. It
+// is stored as JSON in the Open field of [archivevoter.Tail].
 //
-// The commits are encrypted with a dedicated restore key, which is stored in the archive. The archive voter's
-// main key, which only the hosts have, must stay out of the archive because it also decrypts the Raft state.
+// The commits are encrypted with a dedicated restore key. That key is stored in the archive, protected by the
+// archive's encryption, if any. The hosts' own key cannot be stored there, because it also decrypts the Raft
+// state.
 type restoreTail struct {
 	// Epoch and TXID identify the last stored commit. They are not encrypted. The commit's checksum is left
 	// out, because an unencrypted checksum would leak information about the database's content.
@@ -32,8 +33,8 @@ type restoreTail struct {
 // high because the list keeps growing while archiving is stalled.
 const maxRestoreTail = 256 << 20
 
-// deriveRestoreKey returns the key with which a restore decrypts commits that are uploaded but not yet
-// archived. The result is derived from voterKey, a secret of the cluster, and does not reveal that secret.
+// deriveRestoreKey returns the key that a restore needs to decrypt the commits in the archive voter. The result
+// is derived from voterKey, a secret of the cluster, and does not reveal that secret.
 func deriveRestoreKey(voterKey []byte) []byte {
 	key, err := hkdf.Key(sha256.New, voterKey, nil, "lsnode: who restores the archive", archivevoter.KeySize)
 	if err != nil {
@@ -52,8 +53,8 @@ func (m *Builder) unarchived(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// encodeRestoreTail returns t's unarchived commits as an encrypted list in JSON, or nil if all of them are
-// archived. A restore reads this list to recover the commits that the archive lacks.
+// encodeRestoreTail takes a list of db's recent commits and encrypts the unarchived part, so that a restore can
+// recover those commits. It returns a [restoreTail] encoded as JSON, or nil if all the commits are archived.
 func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevoter.Tail) ([]byte, error) {
 	t = m.unarchived(db, t)
 	if len(t.Parts) == 0 {
@@ -96,8 +97,8 @@ func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (str
 	return m.restoreKeyObject, nil
 }
 
-// Referenced returns the names of the objects in the object store that the held parameter refers to. These
-// objects contain chunks of the transaction log, or a key for decrypting them.
+// Referenced takes each database's list of stored commits, and returns the names of the objects that those
+// lists refer to. Each object contains a chunk of the transaction log, or a key for decrypting chunks.
 func Referenced(held archivevoter.Held) map[string]bool {
 	named := map[string]bool{}
 	for _, t := range held {
@@ -113,7 +114,7 @@ func Referenced(held archivevoter.Held) map[string]bool {
 	return named
 }
 
-// associatedData returns the additional authenticated data for encrypting a database's commits. The commits are
-// stored under a voter ID and a database name. Including both makes decryption fail if the ciphertext is moved
-// elsewhere.
+// associatedData returns the additional authenticated data for encrypting a database's commits. It binds the
+// ciphertext to the archive voter's ID and the database name, so that decryption fails for any other voter or
+// database.
 func associatedData(id, db string) []byte { return []byte(id + " " + db) }

@@ -10,12 +10,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// An [archivevoter.Tail] lists the recent commits that a primary has uploaded to an object store. Normally they
-// continue from the archived database. If the Archived field is zero, the list starts with its own snapshot of
-// the database instead.
+// A primary uploads its recent commits to an object store, and lists them in an [archivevoter.Tail]. Normally
+// these commits apply on top of the archived database. If Tail.Archived is zero, the first one is a full
+// snapshot instead.
 
-// ErrTooLarge reports that a database snapshot exceeds the upload limit, maxSnapshotParts. The primary of a
-// two-host cluster uploads a snapshot when its transaction log no longer has all unarchived commits.
+// ErrTooLarge reports that a database snapshot exceeds maxSnapshotParts, so it cannot be uploaded to the
+// archive voter. The primary normally uploads just the unarchived commits. It needs a snapshot if its
+// transaction log no longer has them all.
 var ErrTooLarge = errors.New("the database is not archived and is too large for the archive voter; " +
 	"bring the other host back or wait for the archive to catch up")
 
@@ -24,8 +25,9 @@ const (
 	// snapshotPartSize is the approximate size, before compression, of the pieces in which a database snapshot
 	// is uploaded.
 	snapshotPartSize = 8 << 20
-	// maxSnapshotParts limits the number of chunks in a database snapshot. Chunks that are already prepared for
-	// other databases count toward the limit. A snapshot that needs more fails with [ErrTooLarge].
+	// maxSnapshotParts limits the total number of chunks when a database snapshot is uploaded. The total covers
+	// the snapshot's chunks and all chunks that the Builder already has for other databases. A snapshot that
+	// does not fit fails with [ErrTooLarge].
 	maxSnapshotParts = 500
 	// snapshotConcurrency limits how many databases are uploaded concurrently, and also the concurrent uploads
 	// per database. The limits bound memory use.
@@ -41,8 +43,8 @@ func firstPosition(t archivevoter.Tail) walstream.Position {
 	return t.Archived
 }
 
-// snapshotTail starts a new list of commits by uploading a snapshot of the database. The snapshot is stored as
-// one transaction that writes every page.
+// snapshotTail uploads a snapshot of the database, encoded as one transaction that writes every page. It
+// returns the list of uploaded chunks, to which the caller appends later commits.
 func (m *Builder) snapshotTail(ctx context.Context, db string) (t archivevoter.Tail, err error) {
 	select {
 	case m.snapshotSlots <- struct{}{}:

@@ -116,8 +116,8 @@ func TestHoldsFullDatabase(t *testing.T) {
 	l.checkRestore(16, restore.Target{})
 }
 
-// A restore must work even if the archive has no files for the database. It then uses only the snapshot and
-// commits that the primary uploaded to the archive voter to reach a quorum.
+// A restore must work even if the archive has no files for the database. To reach a quorum, the primary has
+// written a snapshot and later commits elsewhere in the same object store. The restore must use those.
 func TestRestoresUnarchived(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {
@@ -134,8 +134,8 @@ func TestRestoresUnarchived(t *testing.T) {
 	}
 }
 
-// Trimming a list of stored commits to its size limit must not leave part of a transaction behind. Here a
-// transaction is stored in three pieces, and all three must go.
+// Builder.trim drops the oldest log chunks to meet a size limit, but must not keep part of a transaction. Here
+// one transaction spans three chunks. Dropping two would meet the limit, but trim must drop all three.
 func TestTrimsWhole(t *testing.T) {
 	b := newFixture(t)
 	b.commit(1)

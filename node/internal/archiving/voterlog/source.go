@@ -30,8 +30,8 @@ type Source struct {
 	Get func(ctx context.Context, key string) (io.ReadCloser, store.Object, error)
 	// Archived returns the newest archived state of the database.
 	Archived func(ctx context.Context) (*TempDatabase, error)
-	// Dir is the directory for a temporary database file. It is used only if the Tail field starts with a full
-	// snapshot of the database.
+	// Dir is the directory for a temporary file in which the Source rebuilds the database from a stored
+	// snapshot. It is unused if the stored commits continue from the archived database.
 	Dir string
 }
 
@@ -77,10 +77,11 @@ type TempDatabase struct {
 	Table *pagesum.Table
 }
 
-// snapshot builds the newest state of the database by applying the commits in s.Tail to the archived state.
+// The snapshot method builds the newest version of the database for a node that is replacing its replica. It
+// applies the archive voter's recent commits on top of the archived database.
 //
-// The requesting node replaces its database with the result. With the archived state alone, that node could
-// lose commits that it has already acknowledged.
+// The archived database alone is not enough, because it may lack commits that the node has already
+// acknowledged.
 func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	c, err := s.base(ctx)
 	if err != nil {
@@ -122,8 +123,8 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	return pull.SnapshotIn(c.File, c.Header, c.Table), nil
 }
 
-// base returns the database to which the transactions in s.Tail are applied. Normally that is the archived
-// database. If the first transaction is a full snapshot, base returns an empty database.
+// The base method returns the database to which the archive voter's recent commits are applied. Normally that
+// is the archived database. If those commits start with a full snapshot, it is an empty database.
 func (s *Source) base(ctx context.Context) (*TempDatabase, error) {
 	if s.Tail.Archived.IsZero() {
 		return newTempDatabase(s.Dir)

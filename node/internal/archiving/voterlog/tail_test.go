@@ -141,8 +141,8 @@ func TestHoldsLog(t *testing.T) {
 	}
 	b := newFixture(t)
 	at := []walstream.Position{b.archived}
-	// The sizes cover three cases: a commit too small for an upload of its own, one that needs a single upload,
-	// and one that is split into several.
+	// These page counts produce three kinds of commit: small enough to embed in the archive voter's state,
+	// stored as one separate object, and split across several objects.
 	for _, pages := range []int{1, 2, 30, 1, 2500, 1, 1} {
 		b.commit(pages)
 		at = append(at, b.log.Last("app"))
@@ -172,8 +172,8 @@ func TestHoldsLog(t *testing.T) {
 	}
 }
 
-// The archive voter has a list of the commits that a primary has uploaded to reach a quorum. The next primary
-// must keep that list. When the list grows too long, that primary must drop commits that have since been
+// A primary uploads commits to an object store to reach a quorum. A change of primary must not lose any of
+// those commits. Later, when too many have accumulated, the new primary must drop old commits that are already
 // archived.
 func TestTailNeverShrinks(t *testing.T) {
 	b := newFixture(t)

@@ -87,8 +87,9 @@ func sameContent(p, q walstream.Position) bool { return p.TXID == q.TXID && p.Ch
 // The error is [errBehind] if the change log does not reach back that far. It is [errUnknownPosition] if find
 // cannot determine which changes the client has, for example after a failover.
 //
-// The change log can omit commits that changed no rows. To recognize such a commit, find calls logged, which
-// reports whether the node's transaction log contains it.
+// The change log can omit commits that changed no rows, so find may need to look elsewhere for the client's
+// last commit. The callback must report whether a commit is in the node's transaction log, which is separate
+// from the change log.
 func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, error) {
 	pos, within := from.at, from.event > 0
 	c := cursor{store: l, no: l.segmentFor(pos, within)}
@@ -119,21 +120,22 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 			return c, errCorrupt
 		}
 		switch {
-		// The client stopped partway through this transaction, so resume at its start. Exclude a merged
-		// transaction, which combines several commits: its event numbers would not match the client's.
+		// The client stopped partway through this transaction, so resume at its start. The client's position
+		// counts events from that start. The count is not valid for a merged transaction, which combines
+		// several commits.
 		case within && kind == entryHead && h.Post == pos && !h.Merged:
 			return here, nil
 		case h.Post.Compare(pos) <= 0:
 			matched = sameContent(h.Post, pos)
 		case within:
 			return c, errUnknownPosition
-		// The change log was reset at this entry, so some changes may be missing. Return this entry's location
-		// anyway. When the reader processes the entry, it sends the client all rows again.
+		// The next entry marks a reset of the change log, so some changes may be missing. Resume there anyway,
+		// because reading a reset entry makes the client receive all rows again.
 		case kind == entryReset:
 			return here, nil
-		// The client was reading from a node that had merged several transactions into one, and stopped partway
-		// through. This node recorded those transactions separately, so it cannot determine which changes the
-		// client already has.
+		// The client stopped partway through a merged transaction, in which another node had recorded the net
+		// effect of several commits. This node recorded those commits separately, so it cannot determine which
+		// changes the client already has.
 		case from.mergedEvent > 0 && !h.Merged:
 			return c, errUnknownPosition
 		case matched || h.follows(kind, pos, logged):
@@ -162,8 +164,9 @@ func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 // follows reports whether a client that stopped at pos can continue with h without missing any row changes. h
 // must be the first change log entry that ends after pos.
 //
-// h may start later than pos, because commits that change no rows can lack an entry. follows then requires
-// logged(pos), which proves that no failover lost the client's last commit.
+// h may start later than pos, because commits that change no rows can lack an entry. But a failover may also
+// have discarded the commit at pos. To rule that out, the callback must confirm that pos is in the node's
+// transaction log.
 func (h *head) follows(kind byte, pos walstream.Position, logged func(walstream.Position) bool) bool {
 	start := h.Pre
 	if kind == entryMark {

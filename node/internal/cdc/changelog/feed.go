@@ -39,18 +39,18 @@ type Database interface {
 	// Final returns the position of the last commit known to be durable on a quorum, which no failover can
 	// undo. The returned channel is closed when that position advances.
 	Final() (walstream.Position, <-chan struct{})
-	// CanPause reports whether recording row changes may pause at the given position while no client is reading
-	// them.
+	// CanPause reports whether recording row changes may pause while no client is reading them. The argument is
+	// the last position recorded.
 	//
-	// If this node fails during the pause, another node must record the changes. So return true only while
-	// transactions are being replicated to another node. This node's transaction log must also retain them
-	// until recording resumes.
+	// Return true only if the later transactions are safe in two ways:
+	//   - This node's transaction log retains them until recording resumes.
+	//   - They are being replicated to another node, which can record them if this node fails.
 	CanPause(at walstream.Position) bool
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
 	// Clone makes the given file a copy-on-write clone of the database file, if the file system supports that.
-	// The feed uses a clone to save disk space for its own copy of the database. The clone may be inconsistent,
-	// because the feed corrects its pages afterward.
+	// A [Feed] uses the clone to save disk space for its own copy of the database. The clone need not be
+	// consistent: the Feed corrects its pages afterward.
 	Clone(to *os.File) error
 }
 
@@ -85,8 +85,8 @@ type Feed struct {
 	// at is the position of the last transaction applied to the feed's private copy of the database. Guarded by
 	// mu.
 	at walstream.Position
-	// Normally the time of the last processed commit. When a reader requests all existing rows, each row's
-	// event carries this timestamp. Guarded by mu.
+	// The time field is the timestamp for events that carry existing rows rather than changes. It is normally
+	// the time of the last processed commit. After a restart, it starts at the current time. Guarded by mu.
 	time  time.Time
 	store *store // the change log on disk; set once, before ready is closed
 
@@ -346,8 +346,8 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 
 // flush makes the buffered row changes durable, and deletes expired events.
 //
-// It also updates the copy of the database that f keeps for computing row changes. It syncs that copy only
-// occasionally, unless force is set.
+// It also writes buffered pages to f's private copy of the database. It fsyncs that copy only occasionally,
+// unless force is set.
 func (f *Feed) flush(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -156,8 +156,10 @@ func (c truncatedLog) Since(db string, after walstream.Position) iter.Seq2[*wals
 }
 
 // TestLogTooShort checks change data capture when commits are missing from a node's transaction log. The node
-// records their net effect as one transaction. A consumer that has none of those commits continues normally. A
-// consumer that has only some must start over with all rows.
+// records their net effect as one transaction.
+//
+// A consumer that stopped before those commits continues normally. A consumer that has read some of them from
+// another node must start over with all rows.
 func TestLogTooShort(t *testing.T) {
 	w := newFixture(t)
 	w.Commit(cdctest.Tables, false)
@@ -174,9 +176,9 @@ func TestLogTooShort(t *testing.T) {
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
 	}
-	// This consumer reads 30 commits from the second node. The first node's transaction log will lack these
-	// commits and the next 30, so that node records only their combined effect. The consumer therefore cannot
-	// resume there.
+	// This consumer reads 30 commits from the second node. The first node will merge these and the next 30 into
+	// one transaction, because its transaction log will lack them. The consumer's position falls inside that
+	// transaction, so it cannot resume on the first node.
 	there.followUntil(other, w.At())
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
@@ -211,8 +213,10 @@ func (l *laggingDB) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 }
 
 // If a transaction is too large for the change log, clients get all rows again from a database snapshot.
-// TestBeginsOnce checks that this happens only once, even if a lagging follower's first snapshots predate the
-// transaction.
+// TestBeginsOnce checks that this happens only once.
+//
+// The test simulates a lagging follower, whose first snapshots lack the transaction. Using one would hit the
+// same transaction again.
 func TestBeginsOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -164,15 +164,15 @@ func (f *Feed) logged(pos walstream.Position) bool {
 	return ok && floor == pos
 }
 
-// startSnapshot prepares to send the reader all rows. It moves the reader to the end of the change log and
-// sends a Begin event with the given reason. [reader.run] then sends the rows.
+// startSnapshot prepares to send the client all existing rows of the database. It skips to the end of the
+// change log and sends a Begin event with the given reason. [reader.run] then sends the rows.
 func (r *reader) startSnapshot(reason string) error {
 	r.at.close()
 	r.at = r.feed.store.end()
 	r.id = id{at: r.feed.store.position(), scan: &scanPos{}}
 	r.skip, r.sent, r.event = 0, 0, 0
-	// A client that asked only for new events skips the commits made before it connected. Cancel that skipping.
-	// The rows about to be sent come from a copy of the database that may not include those commits yet.
+	// Clear r.after, which makes a new client skip the commits made before it connected. The snapshot that is
+	// about to be sent may not include those commits yet, so skipping them would lose their changes.
 	r.after = walstream.Position{}
 	data, err := json.Marshal(map[string]string{"reason": reason})
 	if err != nil {
@@ -276,8 +276,8 @@ func (r *reader) sendPart(data []byte) error {
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {
-			// The client got past this event before it reconnected. Count the event anyway. If r.sent stayed
-			// zero, the transaction would look empty, and the client would never get its end-of-transaction
+			// Skip this event, because the client got past it before reconnecting. Still count it as sent.
+			// Otherwise the transaction could look empty, and the client would never get its end-of-transaction
 			// event.
 			r.sent++
 			continue
@@ -290,8 +290,9 @@ func (r *reader) sendPart(data []byte) error {
 		decoded = names
 		event, err := r.route(string(kind), table[0], table[1], event)
 		if errors.Is(err, errRestart) {
-			// The client must start over with all rows. Do not send this event first. If the client then
-			// disconnected, it could resume from this event's ID and miss the restart.
+			// The current event forces the client to start over with all rows. Do not send the event itself. A
+			// client that disconnected right after receiving it would resume from its ID, and would never start
+			// over.
 			return r.startSnapshot(fmt.Sprintf("%s was altered while rows were being read", table[0]))
 		} else if err != nil {
 			return err

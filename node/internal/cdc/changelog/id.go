@@ -40,8 +40,9 @@ import (
 type id struct {
 	at    walstream.Position
 	event int // event number within the transaction, or 0
-	// mergedEvent is the event number within a merged transaction, which records the net effect of several
-	// commits. It is 0 otherwise. If it is nonzero, id.at is the position before those commits.
+	// mergedEvent numbers the events of a merged transaction, starting at 1. A merged transaction is the net
+	// effect of several commits, and id.at is then the position before them. For an ordinary transaction,
+	// mergedEvent is 0.
 	mergedEvent int
 	// scan records how far the client is in receiving the existing rows of tables. It is nil if the client is
 	// receiving only changes.

@@ -17,8 +17,8 @@ import (
 // expressed as events, for example because it is too large, clients must start over with all rows.
 func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 	if f.cfg.Log.Last(f.cfg.Name).Epoch < committed.Epoch {
-		// This node's transaction log has not reached the latest epoch yet. A failover may have discarded the
-		// last transactions in it, so emit no change events for now.
+		// This node's transaction log has not reached the latest epoch yet, so the log may end with
+		// transactions that a failover has discarded. Emit no change events for now.
 		return nil
 	}
 	err := f.ingestLogged(ctx, committed)

@@ -23,8 +23,9 @@ const chunkBytes = 1 << 20
 // reset makes the change log start over from a new snapshot of the database. Clients get a Begin event with the
 // given reason, and then all rows.
 //
-// If the position argument is nonzero, reset waits for a snapshot newer than that position. Callers use this to
-// get past a transaction that cannot be processed, even if a follower's database file does not contain it yet.
+// To skip a transaction that cannot be processed, pass the position before that transaction. reset then waits
+// for a snapshot past that position, because a follower's database file can lag behind its transaction log.
+// With a zero position, any snapshot is accepted.
 func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, reason string) error {
 	s, err := f.snapshot(ctx, after)
 	if err != nil {

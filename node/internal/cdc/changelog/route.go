@@ -26,8 +26,8 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 		// The client will later get all rows of this table, with this change already applied, so skip the
 		// event.
 		//
-		// A DROP TABLE during a backfill is the exception. A backfill resends tables that the client may
-		// already have, so the client must be told to delete its copy.
+		// During a backfill, however, send a DROP TABLE event. A backfill resends tables, so the client may
+		// have an older copy that it must delete.
 		if p.backfill && kind == Schema && debezium.IsDrop(event) {
 			return event, nil
 		}

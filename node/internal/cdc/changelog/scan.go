@@ -17,8 +17,10 @@ type scanPos struct {
 	table string // Lower-case name of the current table; empty before the first table.
 	begun bool   // some rows of the table have been read
 	rowid int64  // last rowid read
-	// key is the last primary key sent to the client from a WITHOUT ROWID table. Event IDs from older lsnode
-	// versions have no key. If such an ID has the begun flag, all rows of that table count as sent.
+	// The key field is the last primary key sent to the client from a WITHOUT ROWID table.
+	//
+	// Event IDs from older lsnode versions have no key, so they cannot resume mid-table. If such an ID shows
+	// that rows were read, the whole table counts as sent.
 	key rows.Cursor
 
 	backfill bool
@@ -27,13 +29,13 @@ type scanPos struct {
 	queue []string
 }
 
-// maxQueueBytes limits the total length of the table names that are queued for resending to a client. The limit
-// keeps event IDs short, because each ID includes the queue so that the client can resume. Beyond the limit,
-// all tables are resent.
+// maxQueueBytes limits the total length of the table names in a backfill, which resends selected tables to a
+// client. Each event ID includes the names of the waiting tables, so the limit keeps IDs short. Beyond the
+// limit, all tables are resent.
 const maxQueueBytes = 160
 
-// The pending method reports whether a snapshot has yet to start sending the table's rows to the client. The
-// client needs no change events for such a table, because those rows will be up to date. p may be nil.
+// The pending method reports whether the table is still waiting for its rows to be sent to the client. Change
+// events for such a table can be skipped, because the rows will already include those changes. p may be nil.
 func (p *scanPos) pending(table string) bool {
 	if p == nil {
 		return false
@@ -54,10 +56,11 @@ func (p *scanPos) enter(table string) *scanPos {
 	return &scanPos{table: table, backfill: p.backfill, queue: queue}
 }
 
-// This method adds a table to the set of tables that are being copied to a client. It returns the updated
-// progress and leaves p unchanged. A nil p is an empty set.
+// This method returns a scan position like p that also schedules the table's rows to be sent to the client. p
+// is not modified, and is nil if no scan is running.
 //
-// It returns false if the table cannot be added. The client must then start over with all tables.
+// It returns false if a full snapshot has already reached the table, or if the queued names would exceed
+// maxQueueBytes. The client must then start over with all tables.
 func (p *scanPos) including(table string) (*scanPos, bool) {
 	if p.pending(table) {
 		return p, true
@@ -79,11 +82,11 @@ func (p *scanPos) including(table string) (*scanPos, bool) {
 	return &next, size <= maxQueueBytes
 }
 
-// move summarizes the rows of one table that a transaction, such as VACUUM, moved to lower rowids without
-// changing their values.
+// A move summarizes the rows of one table that a transaction, such as VACUUM, gave lower rowids without
+// changing their values. This produces no change events.
 //
-// Such moves produce no change events. A scan in rowid order would miss a row that moves into the part already
-// scanned.
+// A client that is copying the table in rowid order could miss those rows. The move shows how far its scan must
+// go back.
 type move struct {
 	Table string `json:"table"`
 	// From is the highest old rowid among the rows whose rowid a transaction decreased.

@@ -63,9 +63,9 @@ func (r *reader) sendChunk(ctx context.Context) error {
 		return err
 	}
 	if r.id.scan != scan {
-		// Processing the change log has moved or restarted the table scan, for example because a table was
-		// altered. The rows already read from the old scan position are obsolete. Discard them; the next call
-		// reads from the new position.
+		// The drain call above changed the client's position in the snapshot, for example because a table was
+		// altered. The batch was read from the old position, so discard it. The next call reads from the new
+		// position.
 		return nil
 	}
 	for _, e := range next.events {
@@ -99,8 +99,8 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	out := &snapshotChunk{end: f.store.end(), scan: from}
 	source := &debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
 	tables := slices.DeleteFunc(f.tracker.Tables(), func(t *rows.Table) bool { return t.Internal || !filter.Wants(t.Name) })
-	// The scan tracks its progress in only one table at a time. Finish the partly read table before the loop
-	// below starts another.
+	// The previous batch may have ended in the middle of a table. Finish that table before starting another,
+	// because a scanPos can track only one partly read table.
 	if i := slices.IndexFunc(tables, func(t *rows.Table) bool { return from.reading(t.Name) }); i >= 0 {
 		if err := f.readTable(out, source, tables[i]); err != nil || out.full() {
 			return out, err

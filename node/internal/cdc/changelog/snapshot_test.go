@@ -108,9 +108,9 @@ func TestSnapshotWhileRowsMove(t *testing.T) {
 	}
 }
 
-// TestSnapshotAcrossOldEntries checks that a table scan restarts after a transaction recorded by an older
-// lsnode version. Such a transaction may have moved unread rows behind the scan without listing them. A listed
-// move must not affect the scan unless it crosses the scan's position.
+// TestSnapshotAcrossOldEntries checks how a table scan handles transactions that may have given rows lower
+// rowids. Older lsnode versions did not record such moves, so the scan must restart after their transactions. A
+// recorded move must affect the scan only if it crosses the scan's position.
 func TestSnapshotAcrossOldEntries(t *testing.T) {
 	p := &scanPos{table: "s", begun: true, rowid: 50}
 	if got := p.after(head{}); got.begun || got.table != "s" {
@@ -144,9 +144,9 @@ func TestSnapshotWithoutRowid(t *testing.T) {
 	if len(c.Stream) != 1203 || len(ids) != 1203 {
 		t.Errorf("%d events with %d IDs, want 1203", len(c.Stream), len(ids))
 	}
-	// Event IDs from older lsnode versions must still work. Resuming from the first ID must send all 1200 rows
-	// of table "tag", and resuming from the second must send none. The map values count those rows plus one
-	// Complete event.
+	// Event IDs from older lsnode versions must still work. The first ID marks the start of table "tag", so
+	// resuming must send all 1200 rows. The second marks the table as already read, so resuming must send none.
+	// Each count includes one Complete event.
 	for suffix, want := range map[string]int{"-0-746167-": 1201, "-0-746167-8000000000000000": 1} {
 		c.last, c.Stream = w.At().Bookmark()+suffix, nil
 		if c.read(f, Filter{}, nth(1, Complete)); len(c.Stream) != want {
@@ -229,8 +229,8 @@ func TestWithBackfill(t *testing.T) {
 	for _, c := range []struct{ since, table, want string }{
 		{Start, "a", Start},
 		{at + "-3", "A", at + "-3---b_61"},
-		// The event ID suffix "-0-62-" means that the client is copying all tables in name order and has
-		// reached "b" (hex 62). Table "c" will be sent anyway, so WithBackfill must return the ID unchanged.
+		// WithBackfill changes an event ID so that a table is resent. This ID shows a copy of all tables, in
+		// name order, that has reached "b" (hex 62). Table "c" is still to come, so the ID must not change.
 		{at + "-0-62-", "c", at + "-0-62-"},
 		{at + "-0-62-", "a", Start},
 		{at + "-0-62-8000000000000001-b_63", "b", at + "-0---b_63_62"},

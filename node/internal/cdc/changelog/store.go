@@ -27,8 +27,8 @@ import (
 // Recovery truncates an incomplete transaction at the end of the last segment.
 //
 // Some transactions, such as VACUUM, move rows to lower rowids. A client that is copying a table in rowid order
-// could miss those rows, so the moves must be recorded. They are known only after all events are written. An
-// entryHead just before the entryEnd therefore lists them:
+// could miss those rows, so an entryHead must list the moves. The first entryHead is written before the moves
+// are known, so a second one follows the events. A transaction without events needs only one:
 //
 //	entryHead entryPart... entryHead entryEnd    events and moved rows
 //	entryHead entryEnd                           moved rows only
@@ -63,13 +63,13 @@ type head struct {
 	Merged bool   `json:"merged,omitempty"`
 	Reason string `json:"reason,omitempty"` // why the change log was reset
 
-	// TracksMoves is false in entries from older lsnode versions, which did not fill in the Moves field. Such a
-	// transaction may have moved rows to lower rowids even though Moves is empty.
+	// TracksMoves reports whether the Moves field can be trusted. Older lsnode versions set neither field, so
+	// an empty Moves in their entries does not prove that all rows kept their rowids.
 	TracksMoves bool `json:"tracks_moves,omitempty"`
-	// Moves summarizes, per table, the unchanged rows that the transaction moved to lower rowids. A client that
-	// is copying a table in rowid order could miss those rows.
+	// Moves summarizes, per table, the rows that got lower rowids but kept their values, as can happen in a
+	// VACUUM. A client that is copying a table in rowid order could miss those rows.
 	//
-	// A transaction can have two entryHeads. Moves is set only in the one directly before its entryEnd.
+	// Moves is known only at the end of a transaction, so it is written in an extra entryHead there.
 	Moves []move `json:"moves,omitempty"`
 }
 

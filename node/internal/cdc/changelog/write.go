@@ -177,10 +177,10 @@ func (w *writer) flush() error {
 	return err
 }
 
-// end commits the transaction to the change log. A transaction without events is normally left out.
+// The end method commits the transaction to the change log. A transaction without events is normally left out.
 //
-// The exception is one that only moved rows to lower rowids, as VACUUM can. A client that is copying a table in
-// rowid order must then go back for those rows.
+// It is still recorded if it moved rows to lower rowids, as VACUUM can. A client may be copying the table in
+// rowid order, and the entry makes that copy go back for the moved rows.
 func (w *writer) end() error {
 	if err := w.endTable(); err != nil || !w.begun && w.moves == nil {
 		return err

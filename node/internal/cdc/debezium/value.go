@@ -21,8 +21,8 @@ const (
 	Unavailable = "__debezium_unavailable_value"
 )
 
-// form describes how a value is encoded when its JSON alone is ambiguous, such as a blob written as a
-// base64 string. The zero form means that no description is needed.
+// A form is a hint that tells a client how to decode a value whose JSON is ambiguous, such as a blob written as
+// a base64 string. The zero value means that no hint is needed.
 type form struct {
 	// base64 is set if the value is base64-encoded, because it is a blob or text that is not valid UTF-8.
 	base64 bool

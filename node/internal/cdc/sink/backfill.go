@@ -41,9 +41,9 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	d.mu.Lock()
 	held := d.err
 	d.mu.Unlock()
-	// Delivery is paused because an excluded table or column may have been renamed, which could leak it under
-	// the new name. Refuse the backfill. It would skip the table's pending events, including the rename that
-	// keeps delivery paused.
+	// Delivery is paused because an excluded table or column may have been renamed, and could leak under its
+	// new name. Refuse to resend tables now. Resending skips a table's pending events, including the rename, so
+	// delivery would resume and leak the data.
 	if errors.Is(held, errExclusion) {
 		return fmt.Errorf("%w: %w", ErrBackfill, held)
 	}

@@ -31,9 +31,8 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	// The flag is true from the time an event is withheld until an event is sent again. An event is withheld if
-	// it might reveal a table or column that the sink's options exclude. Only eventHandler's callback uses the
-	// flag.
+	// The blocked flag is set when an event is withheld because it might reveal an excluded table or column. It
+	// is cleared once any event other than a heartbeat is sent. Only eventHandler's callback uses the flag.
 	blocked bool
 
 	mu      sync.Mutex
@@ -82,10 +81,10 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 	}
 }
 
-// The follow method sends change events to the receiver, starting after the given position in the change log.
+// The follow method sends change events to the receiver, starting after the given offset in the change log.
 //
-// It first saves that position in the cluster state, because message IDs are derived from it. After a failover,
-// the next primary then resends messages with the same IDs.
+// The offset also holds values that go into message IDs, such as a random tag. The method first saves the
+// offset in the cluster state, so that the next primary resends messages with the same IDs after a failover.
 func (d *delivery) follow(ctx context.Context, at offset) error {
 	if err := d.persistOffset(ctx, at); err != nil {
 		return err
@@ -102,14 +101,15 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 // eventHandler returns a callback that sends change events to the receiver in batches. A batch never spans two
 // transactions, so changes that are resent after a failover form the same batches.
 //
-// After a failover, the next primary resumes from the last saved progress. While whole tables are copied to the
-// receiver, the callback must therefore save its progress at three points:
-//   - Before the "begin" event, which makes the receiver discard its data. The next primary must know that the
-//     data needs replacing.
-//   - Before each table's first row. Changes to a table are skipped until its copy starts, so the next primary
-//     must know that it has started.
-//   - Before the "complete" event, which ends the copying. Message IDs include the copy's progress, so the next
-//     primary must know that it has ended. Otherwise resent changes would get new IDs and escape deduplication.
+// Sometimes the receiver gets a copy of whole tables, between a "begin" and a "complete" event. After a
+// failover, the next primary resumes from the last saved progress. The callback therefore saves its progress at
+// three points:
+//   - Before "begin", which makes the receiver discard its data. The next primary must know that the data needs
+//     replacing.
+//   - Before each table's first row. Otherwise the next primary would skip changes to that table, as it does
+//     for tables not yet copied.
+//   - Before "complete". Message IDs have a different form during a copy. If the next primary were still
+//     copying, it would resend changes under new IDs, defeating deduplication.
 func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.Event) error {
 	var batch []message
 	size, keys := 0, keyGenerator{receiver: d.to.Name, database: d.database}
@@ -156,9 +156,10 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		// Clear the error in the status, because sending succeeded. The exception is a heartbeat, which has no
-		// Type, while d.blocked is set. Each retry gets a heartbeat before it fails on the blocked event again,
-		// so the error would flicker.
+		// Sending succeeded, so clear the error in the status.
+		//
+		// While an event is being withheld, do not count a heartbeat, which has no Type, as success. Each retry
+		// gets a heartbeat and then fails again, so the error would flicker.
 		if e.Type != "" || !d.blocked {
 			d.blocked = false
 			d.recordResult(nil)
@@ -183,8 +184,9 @@ func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	want := at.String()
 	saved := func() bool { return d.sender.cfg.Node.Offset(Pair{d.to.Name, d.database}) == want }
 	for failed := 0; !saved(); failed++ {
-		// Back off after an error. One save stores at most maxOffsetsPerSave offsets, so it can succeed without
-		// storing this one. If that happens on a retry, back off as well, to avoid a busy loop.
+		// Back off after an error. A save can also succeed without storing this delivery's offset, because it
+		// covers at most maxOffsetsPerSave deliveries. Retry that case immediately the first time, and back off
+		// afterward to avoid a busy loop.
 		if err := d.sender.saveOffsetsUnless(ctx, saved); err != nil || failed > 0 && !saved() {
 			d.waitToRetry(ctx, failed, err)
 		}

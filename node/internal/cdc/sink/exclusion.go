@@ -20,11 +20,11 @@ const ifExists = "-if-exists"
 // For example, a hidden column may have been renamed.
 var errExclusion = errors.New("delivery is held to protect excluded values")
 
-// exclusion names a table or column that must be left out of the change stream. It comes from an exclude-table
-// or exclude-column option without the -if-exists suffix.
+// An exclusion names a table or column that must be left out of the change stream. A mistyped or outdated name
+// would let the data leak, so delivery pauses if the name matches nothing.
 //
-// If the name is mistyped or outdated, it excludes nothing and the data would leak. Delivery therefore pauses
-// if the name matches nothing.
+// The options exclude-table and exclude-column create exclusions. Their -if-exists variants do not, because
+// they allow a name that matches nothing.
 type exclusion struct {
 	table, column string // in lower case; column is empty for exclude-table
 }
@@ -60,10 +60,11 @@ func (x exclusion) checkSchema(tables map[string][]string) error {
 // checkEvent returns an error if e suggests that an excluded column was renamed. Columns are excluded by name,
 // so the values would leak under the new name.
 //
-// Dropping the column's table is also suspect, because a table rename can appear as a drop and a create.
+// It also returns an error if e drops the column's table, because a table rename can appear as a drop and a
+// create.
 //
-// checkEvent uses only the event, because the current schema may be much newer. It checks only columns that are
-// excluded from one specific table.
+// checkEvent uses only the event, because the current schema may be much newer. It checks an exclusion only if
+// that exclusion names both the column and its exact table.
 func checkEvent(required []exclusion, e changelog.Event) error {
 	drop := e.Type == changelog.Schema && debezium.IsDrop(e.Data)
 	if e.Type != changelog.Change && !drop || !slices.ContainsFunc(required, func(x exclusion) bool { return x.column != "" }) {
@@ -115,8 +116,9 @@ type exclusionCheck struct {
 
 // check returns an error if sending e might reveal a table or column that the sink's options exclude.
 //
-// For example, an excluded table name may be missing from the schema, which suggests a typo. check then rejects
-// row changes. It accepts other events, so that a database without any tables yet is not an error.
+// For example, if an excluded name matches no table, it may be a typo, and the intended table would be sent.
+// check then rejects row changes. It accepts other events, so that a database without any tables yet is not an
+// error.
 func (c *exclusionCheck) check(e changelog.Event) error {
 	s := c.to.selection
 	if len(s.required) == 0 && len(s.tables) == 0 {
@@ -134,9 +136,9 @@ func (c *exclusionCheck) check(e changelog.Event) error {
 	return nil
 }
 
-// inspectSchema verifies the names that the sink's options exclude from delivery. If it finds that a name
-// matches nothing, or cannot read the schema, it stores an error in c.hold. That error pauses row changes, so
-// that a typo cannot leak data.
+// inspectSchema checks that the tables and columns excluded by the sink's options exist. A mistyped name would
+// exclude nothing and leak data. If a name matches nothing or the schema is unreadable, it stores an error in
+// c.hold, which pauses row changes.
 //
 // It also warns about requested tables that do not exist.
 func (c *exclusionCheck) inspectSchema() {

@@ -65,9 +65,9 @@ func TestMigrationHoldsDelivery(t *testing.T) {
 	}
 }
 
-// TestRenameDuringSnapshotHoldsDelivery renames a column that is excluded from a webhook, just before its table
-// is first copied. Delivery must pause, or the column would leak under its new name. This must work although
-// the stream contains no rename event.
+// TestRenameDuringSnapshotHoldsDelivery sends a table's existing rows to a webhook, with one column excluded.
+// The column is renamed just before the rows are sent, so no rename event is delivered. Delivery must still
+// pause, or the column would leak under its new name.
 func TestRenameDuringSnapshotHoldsDelivery(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, hiddenRows)
 	started, renamed := make(chan struct{}, 1), make(chan struct{})

@@ -182,9 +182,9 @@ type webhookBody struct {
 func (s *shop) apply(id string, body []byte) {
 	if had, again := s.applied[id]; again {
 		s.repeated++
-		// A resent request must equal the original, with two exceptions. If its events have no commit time, the
-		// request's timestamp can change, so compare only the "data" field. If it copies existing rows, they
-		// may be batched differently, so skip the comparison.
+		// A resent request must equal the original, with two exceptions:
+		//   - Requests without a commit time can get a new timestamp, so compare only their "data" field.
+		//   - Requests with existing rows ("op":"r") can be batched differently, so do not compare them.
 		if strings.HasSuffix(id, "/begin") || strings.HasSuffix(id, "/complete") || bytes.Contains(body, []byte(`"ts_ms":-`)) {
 			had, body = had[bytes.Index(had, []byte(`"data"`)):], body[bytes.Index(body, []byte(`"data"`)):]
 		}

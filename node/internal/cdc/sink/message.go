@@ -47,9 +47,9 @@ type keyGenerator struct {
 	receiver, database string
 
 	last string // ID of the previous event
-	// Number of row events so far that have the same ID as the event before them. It restarts at 0 with each
-	// new ID. [keyGenerator.next] appends it to the key, so that a receiver does not drop those rows as
-	// duplicates.
+	// Consecutive row events can share an ID. The repeated field counts the repeats, and restarts at 0 with
+	// each new ID. [keyGenerator.next] appends the count to an event's deduplication key, so that a receiver
+	// does not drop those rows as duplicates.
 	repeated int
 }
 

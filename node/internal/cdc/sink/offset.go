@@ -8,18 +8,20 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 )
 
-// offset records how far a database's row changes have been delivered to one receiver. The cluster state stores
-// it as a string, in which each uppercase word stands for one of the struct's fields:
+// An offset records how far a database's row changes have been delivered to one receiver. The cluster state
+// stores it as a string of the struct's fields:
 //
-//	ID[/BEGINS[/TAG;EPOCH;SELECTION][/complete]]
+//	id[/begins[/tag;tagEpoch;selection][/complete]]
 //
-// EPOCH is the tagEpoch field. The suffix is present if the complete field is true.
+// The text "/complete" is literal, and is present if the complete field is true.
 //
-// Older lsnode versions do not write the TAG;EPOCH;SELECTION part. If it is present, they misread the BEGINS
-// counter as zero, but still resume at the right event.
+// Older lsnode versions do not write the part with semicolons. If they read that part, they take the begins
+// field to be zero, but still resume at the right event.
 type offset struct {
-	// id identifies the last change event that was acknowledged. Before the first event, "" means to send only
-	// new changes, and [changelog.Start] means to send all existing rows first.
+	// id identifies the last change event that the receiver acknowledged. Until there is one, id selects where
+	// delivery starts:
+	//   - An empty string sends only new changes.
+	//   - [changelog.Start] sends all existing rows first.
 	id string
 	// Number of times that a full copy of some or all tables was started. It is part of each message ID, so
 	// that resent rows are not dropped as duplicates.
@@ -28,13 +30,12 @@ type offset struct {
 	// delivered.
 	complete bool
 
-	// tag is a random string that is included in message IDs, so that new messages are not dropped as
-	// duplicates. It distinguishes this subscription from others, including a deleted one with the same name.
-	// Older lsnode versions wrote no tag.
+	// The tag is a random string that makes this subscription's message IDs unique. Receivers drop messages
+	// whose ID they have seen. Without the tag, another subscription could have used the same IDs, even a
+	// deleted one with the same name. Older lsnode versions wrote no tag.
 	tag string
-	// Message IDs include a random tag that makes them unique, but only for events whose epoch is at least
-	// tagEpoch. An older lsnode version may have sent earlier events without a tag, and a resent event must
-	// keep its ID.
+	// tagEpoch is the first epoch whose events get the random tag in their message IDs. An older lsnode version
+	// may have sent earlier events without a tag, and those events must keep their IDs if they are resent.
 	tagEpoch uint64
 	// selection records the sink's table and column options, encoded by [selection.String]. Comparing it with
 	// the current options shows which tables the user has added since.
@@ -70,8 +71,8 @@ func parseOffset(s string) (p offset) {
 	return p
 }
 
-// untagged reports whether p is delivery progress that originates from an older lsnode version. Such progress
-// has an event ID, but lacks the random tag that gives each receiver different message IDs.
+// The untagged method reports whether the offset originates from an older lsnode version. Such an offset has an
+// event ID but no tag. The tag is a random string that newer versions add to message IDs to make them unique.
 func (p offset) untagged() bool { return p.id != "" && p.tag == "" }
 
 func newTag() string { return strings.ToLower(rand.Text()[:8]) }
@@ -82,8 +83,9 @@ func (p offset) withBackfill(tables []string) (_ offset, err error) {
 	if p.id, err = changelog.WithBackfill(p.id, tables...); err != nil {
 		return offset{}, err
 	}
-	// Message IDs include p.begins, so increment it. Otherwise the receiver could drop the requested rows as
-	// duplicates. Clear p.complete too, because it would tell the receiver that all rows have arrived.
+	// The receiver drops messages whose ID it has seen. Increment the "begins" counter, which is part of each
+	// ID, so that the resent rows get new IDs. Also clear the "complete" flag, which would announce that all
+	// rows have arrived.
 	p.begins, p.tagEpoch, p.complete = p.begins+1, 0, false
 	if len(p.String()) > maxOffsetLen {
 		p.id = changelog.Start
@@ -94,12 +96,13 @@ func (p offset) withBackfill(tables []string) (_ offset, err error) {
 // resumeFacts holds the inputs that decide from which offset a database's changes are sent to a receiver.
 type resumeFacts struct {
 	saved offset // from the cluster state; zero if there is none
-	// startAtEnd is true if this is a newly configured sink, such as a webhook, and the database was already in
-	// the cluster. The sink then gets only new changes, unless it has the option from=start.
+	// startAtEnd is true if a new sink, such as a webhook, is being added to a database that the cluster
+	// already replicates. The sink then skips the existing rows and gets only new changes, unless it has the
+	// option from=start.
 	startAtEnd bool
-	// True if another receiver of this database's changes still uses the message ID format of older lsnode
-	// versions. That format is the same for all receivers, so this receiver must switch formats to avoid
-	// colliding IDs.
+	// True if another receiver of this database's changes still gets message IDs in the format of older lsnode
+	// versions. Those IDs do not identify the receiver. If this receiver used that format too, both would get
+	// the same ID for an event.
 	shared bool
 	epoch  uint64 // epoch in which this node is primary
 	// tag is a random string with which message IDs can be made unique.
@@ -107,10 +110,12 @@ type resumeFacts struct {
 }
 
 // firstOffset returns the point from which row changes are sent to this receiver:
-//   - With saved progress, delivery continues from there. The option from=start also sends the existing rows of
-//     newly subscribed tables.
-//   - Without saved progress, all existing rows are sent first. A receiver that was just added to an existing
-//     database skips them, unless it has from=start.
+//   - With saved progress, delivery continues from there.
+//   - A receiver that was just added to an existing database gets only new changes.
+//   - Any other receiver gets all existing rows first.
+//
+// The option from=start requests existing rows in the first two cases as well. With saved progress, it applies
+// to newly subscribed tables.
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
 	at.selection = r.selection.String()
@@ -120,9 +125,9 @@ func (r *Receiver) firstOffset(f resumeFacts) offset {
 		}
 		return at
 	}
-	// Older lsnode versions give an event the same message ID for every receiver. If several receivers use that
-	// format, add a tag to make the IDs unique. Otherwise keep the format, so that an older version can take
-	// over as primary and resend events with matching IDs.
+	// An untagged offset comes from an older lsnode version, whose message IDs do not identify the receiver. If
+	// another receiver is also untagged, their IDs would collide, so add a tag. Otherwise stay untagged, so
+	// that an older version can take over as primary and resend events with matching IDs.
 	if at.untagged() && f.shared {
 		at.tag, at.tagEpoch = f.tag, f.epoch
 	}

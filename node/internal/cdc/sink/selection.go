@@ -21,9 +21,9 @@ type selection struct {
 	excluded []string // excluded tables
 	columns  []string // excluded columns, each as returned by columnKey
 
-	// The excluded table and column names that must exist in the schema. If one is missing, it may have been
-	// renamed and would no longer be filtered out, so delivery of row changes pauses. [selection.String] omits
-	// this list.
+	// The required field lists the tables and columns to hide from the receiver whose names must match the
+	// schema. A name without a match suggests a rename, which would defeat the filter, so delivery of row
+	// changes pauses. [selection.String] omits this list.
 	required []exclusion
 }
 

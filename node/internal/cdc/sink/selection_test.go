@@ -36,8 +36,10 @@ func TestAddedSince(t *testing.T) {
 }
 
 // TestExclusion checks that a webhook never sees the values of excluded tables and columns, even if a column is
-// renamed. Once the exclusions are removed, the webhook must get those values without being told to discard the
-// data that it already has.
+// renamed.
+//
+// Once the exclusions are removed, the webhook must get those values. It must not get a second "begin" event,
+// which would make it discard all its data.
 func TestExclusion(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO loose VALUES('hidden')")
 	receiver += "&from=start"

@@ -41,9 +41,9 @@ type Config struct {
 	Logger    *slog.Logger  // required
 	Wait      time.Duration // delay before the first retry; default 1s
 	Epoch     uint64        // epoch in which this node is primary
-	// StartAtEnd holds the new subscriptions that get only future changes, not a database's existing rows. It
-	// has no effect on a receiver with the option from=start. The Sender deletes each entry when that
-	// subscription starts.
+	// StartAtEnd lists the pairs of receiver and database for which delivery skips the existing rows and sends
+	// only new changes. The receiver's from=start option overrides it. The Sender deletes a pair from the map
+	// when its delivery starts.
 	StartAtEnd map[Pair]bool
 }
 
@@ -132,9 +132,8 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 			ctx, stop := context.WithCancel(t.ctx)
 			d := &delivery{to: t, database: db, sender: s, stop: stop, done: ctx.Done(),
 				backfills: make(chan backfillRequest), offset: t.firstOffset(s.resumeFacts(pair))}
-			// A StartAtEnd entry makes a new subscription skip the database's existing rows. Delete the entry
-			// now that it has been used. If the database is later removed and added again, all its rows must be
-			// sent.
+			// A StartAtEnd entry makes a delivery skip the database's existing rows, and must apply only once.
+			// If the entry stayed, rows would also be skipped after the database is removed and added again.
 			delete(s.cfg.StartAtEnd, pair)
 			s.all[pair] = d
 			deliveries.Go(func() { d.run(ctx) })
@@ -194,9 +193,10 @@ func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error
 type Status struct {
 	Receiver string
 	URL      string // the receiver's address, without the parts that may be secret
-	// Offset is normally the ID of the last change event that the receiver acknowledged. It may be ahead of the
-	// progress saved in the cluster state. It is [changelog.Start] if delivery is about to start with a copy of
-	// all rows, and "" if there is no position yet.
+	// Offset is the ID of the last change event that the receiver acknowledged. It may be ahead of the progress
+	// saved in the cluster state. There are two special values:
+	//   - [changelog.Start]: all existing rows are about to be sent.
+	//   - "": delivery has no position yet.
 	Offset  string
 	Err     error
 	Since   time.Time // when the failures started, if Err is set

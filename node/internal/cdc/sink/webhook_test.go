@@ -65,8 +65,8 @@ func TestWebhook(t *testing.T) {
 }
 
 // TestDeathAfterAllRows simulates a failover just after a webhook has received all existing rows. The next
-// primary must not send those rows again. Any later change that it resends must keep its ID, so that the
-// webhook can drop it.
+// primary must not send those rows again. It may resend later changes, but only under their original IDs, so
+// that the webhook can drop the duplicates.
 func TestDeathAfterAllRows(t *testing.T) {
 	for _, delivered := range []bool{true, false} {
 		w := cdctest.New(t)

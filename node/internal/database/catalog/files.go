@@ -28,8 +28,8 @@ func (s *Set) ArchivedName(name string) string {
 //
 // It also warns if a local replica has the wrong file name. It runs until ctx is done.
 func (s *Set) NameFiles(ctx context.Context) error {
-	// This node asks each primary only once to add a database's file name to the cluster state. The "tried" map
-	// holds the last primary that was asked, by database name.
+	// The "tried" map holds, for each database, the last primary that this node asked to record the file name.
+	// The request is repeated only after the primary changes.
 	tried, warned := map[string]string{}, map[string]bool{}
 	for {
 		changed, started := s.Cluster.Changed(), time.Now()
@@ -48,8 +48,9 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			if s.Registry.File(name) != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
 				continue
 			}
-			// Ask each primary only once to record this database's file name. A primary that runs an older
-			// lsnode version never records it, so retries could go on forever.
+			// Remember this request to add the file name to the cluster state, and repeat it only after the
+			// primary changes. A primary that runs an older lsnode version never adds the name, so retries
+			// could go on forever.
 			tried[name] = primary
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
 				s.Shared.Logger.Warn("cannot publish a database's file name to the cluster", "database", name, "path", at,

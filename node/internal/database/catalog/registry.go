@@ -289,9 +289,9 @@ func (r *Registry) Register(name, path string) error {
 	}
 	for i, known := range []map[string]string{r.remembered, r.flags, r.added, r.found} {
 		for other, at := range known {
-			// A name or path that is already in use is normally rejected. The exception is the first map,
-			// r.remembered. It holds only paths that were used in the past, so it does not stop a database from
-			// moving to a new path.
+			// Reject a name that is in use for another path, or a path that is in use for another name. A
+			// database may still move away from a path that it only used in the past. Such paths are in
+			// r.remembered, where i is 0.
 			moved := i == 0 && other == name
 			if (other == name) != (at == path) && !moved {
 				return fmt.Errorf("%w: database %s is at %s", api.ErrRefused, other, at)
@@ -382,8 +382,9 @@ func (r *Registry) ScannedDirs() []string {
 	return r.folders
 }
 
-// rankLocked returns a sort key for files that compete for one database name. It is 0 if this node has recorded
-// f's path for that database before, so that f wins. Otherwise it is 1.
+// rankLocked returns a sort key for choosing among files that map to the same database name, such as app.db and
+// app.sqlite. The key is 0 if this node has already used f for that database, so that f wins. Otherwise it is
+// 1.
 func (r *Registry) rankLocked(f foundFile) int {
 	if r.remembered[f.name] == f.path {
 		return 0

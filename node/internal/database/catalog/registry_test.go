@@ -125,9 +125,10 @@ func TestVacantNames(t *testing.T) {
 	vacant(false)
 }
 
-// The registry must remember across a restart that a database was removed from replication. The removal also
-// frees the database's name for another file. After app.db is renamed to app.sqlite3, a directory scan must
-// list the new file as "app".
+// The registry must remember across a restart that a database was removed from replication.
+//
+// The removal also frees the database's name for another file. To check that, the test removes "app" and
+// renames app.db to app.sqlite3. A directory scan must then list the new file as "app".
 func TestLeftDatabases(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	r := registryAt(t, cfg)
@@ -271,8 +272,9 @@ func TestFilesAreCalledAlike(t *testing.T) {
 	}
 }
 
-// Both app.db and app.sqlite map to the database name "app". If app.db is unregistered and then renamed to
-// app.sqlite, the registry must not report the file for "app" as missing.
+// Both app.db and app.sqlite map to the database name "app". The test unregisters app.db and renames it to
+// app.sqlite. Although the original file is gone, Vacant must return false, because the new file has taken over
+// the name.
 func TestNameTakenOverIsNotVacant(t *testing.T) {
 	dir := t.TempDir()
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir})

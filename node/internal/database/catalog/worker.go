@@ -31,9 +31,9 @@ const inUse = time.Minute
 func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
 	var used, idle []string
 	for _, name := range names {
-		// A database counts as in use if an application wrote its last transaction recently. lsnode also logs
-		// records itself, for example to start an epoch. Those have a different Kind or no location in the WAL
-		// (Place).
+		// A database counts as in use if its last log record is a recent commit by an application. Such a
+		// record contains pages and has a location in the WAL, h.Place. Records that lsnode creates itself, for
+		// example to start an epoch, fail this test.
 		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.Place{}) && now.Sub(h.Time) < inUse {
 			used = append(used, name)
 		} else {
@@ -43,11 +43,11 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	return append(used, idle...)
 }
 
-// KeepOnly stops replicating the databases that are not in names, which must be sorted. For each one, it stops
-// the goroutine in the workers map, calls the forget callback, and closes the database with [Set.Drop]. The
+// KeepOnly stops replicating the databases that are not in names, which must be sorted. It stops their workers,
+// removes those from the map, and closes the databases. The callback receives each stopped database's name. The
 // files stay on disk.
 //
-// It also closes any database that was removed from the cluster and has no such goroutine.
+// KeepOnly also closes any database that was removed from the cluster and has no worker.
 func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*Worker, forget func(name string)) {
 	for name, w := range workers {
 		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
@@ -78,18 +78,17 @@ func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) 
 	}
 }
 
-// Reregistered returns the databases that this node has recorded as removed from replication, but that the
-// cluster state lists as replicated. Either they were added back, or this node's view of the cluster state is
-// stale.
+// Reregistered returns the databases that are marked as removed in this node's local registry, but still appear
+// in the cluster state. Either they were added back, or this node's view of the cluster state is stale.
 func (s *Set) Reregistered() []string {
 	return slices.DeleteFunc(slices.Clone(s.Cluster.State().Databases),
 		func(name string) bool { return !s.Registry.Detached(name) })
 }
 
-// Reclaim handles databases that were removed from the cluster and then added back. This node has marked them
-// as removed, which keeps it from replicating them. Reclaim clears those marks.
+// Reclaim lets this node replicate databases again after they are added back to the cluster. It clears the
+// local "removed" mark of each database that the cluster state lists.
 //
-// The cluster state must be current. A stale state could still list a database that was removed.
+// The cluster state must be current. With a stale state, Reclaim could revive a database that is still removed.
 func (s *Set) Reclaim() {
 	for _, name := range s.Reregistered() {
 		if err := s.Registry.Reattach(name); err != nil {
