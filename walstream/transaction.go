@@ -60,9 +60,11 @@ type Page struct {
 	Data []byte // exactly one page long
 }
 
-// Pages iterates over the pages of a transaction in ascending order of page number. A page's Data is valid
-// only until the next iteration step. Iteration stops after an error. A Pages may be iterated more than once,
-// unless its source documents otherwise, as package pull does for pages read from a connection.
+// Pages iterates over the pages of a transaction in ascending order of page number. A page's Data is valid only
+// until the next iteration step. Iteration stops after an error.
+//
+// The iterator can be reused unless its source documents otherwise. For example, package pull documents that
+// pages streamed from a connection can be read only once.
 type Pages = iter.Seq2[Page, error]
 
 // Txn is a transaction, the unit of replication. It consists of complete images of the changed pages and the

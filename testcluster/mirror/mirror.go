@@ -105,8 +105,9 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 		if errors.Is(err, errReached) {
 			return nil
 		}
-		// A node may merge several transactions into one change log entry, whose event IDs contain "-0.". Other
-		// nodes may not know such an ID, so request a full snapshot instead of resuming from it.
+		// An event ID contains "-0." if the node merged several transactions into one change log entry. Other
+		// nodes may not have merged the same transactions, and then cannot resume from that ID. Request a full
+		// snapshot instead.
 		if m.Moves++; strings.Contains(m.lastID, "-0.") {
 			m.lastID = ""
 		}
@@ -145,16 +146,16 @@ type row struct {
 	CRC         uint32
 }
 
-// At returns the database position from the last event ID that was a plain bookmark. Such an ID marks the end
-// of a transaction.
+// At returns the database position that the mirror has reached. The position comes from the ID of the last
+// event that ended a transaction.
 func (m *Mirror) At() walstream.Position { return m.at }
 
 // Apply applies the next event. It returns an error if the event is malformed or inconsistent with the
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	// An event ID that is a plain bookmark marks the end of a transaction and encodes the database position.
-	// Other event IDs have a suffix and do not parse as bookmarks, so they leave m.at unchanged.
+	// If an event ends a transaction, its ID is a bookmark: a string that encodes the database position. Save
+	// that position in m.at. The IDs of other events do not parse as bookmarks.
 	if at, err := walstream.ParseBookmark(c.ID); err == nil {
 		m.at = at
 	}

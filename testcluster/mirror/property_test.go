@@ -236,8 +236,9 @@ func (w *world) migrate(d *database, t *table, s step) {
 	}
 }
 
-// readInto starts a consumer's initial download of all rows, and interrupts it after the given number of rows
-// of one table. If the consumer does not subscribe to that table, the download completes.
+// readInto leaves consumer c partway through its initial snapshot. It starts the download and interrupts it
+// after the given number of rows from the named table. If c does not subscribe to that table, the download
+// completes.
 func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {

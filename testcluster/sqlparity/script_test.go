@@ -158,8 +158,9 @@ func (g generator) statement() statement {
 	return g.stmt("SELECT ?, ?, ?", g.value(), g.value(), g.value())
 }
 
-// script generates groups of SQL statements: first the schema, and then the given number of random groups. The
-// bool limits each group to one statement.
+// The script method generates a test script, as a list of groups of SQL statements. The schema comes first,
+// followed by the given number of random groups. If the argument named "single" is true, each group has only
+// one statement.
 func (g generator) script(units int, single bool) (all []unit) {
 	for _, s := range g.schema() {
 		all = append(all, unit{s})

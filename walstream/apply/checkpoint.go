@@ -116,15 +116,19 @@ func (r *Replica) walFrames() uint32 {
 }
 
 // checkpoint copies the WAL into the database file, restarts the WAL if possible, and saves the replica's
-// position to disk. It does nothing unless the Replica holds the write lock. It returns true if it had to
-// postpone some of this work, usually because of readers.
+// position to disk. It does nothing unless the Replica holds the write lock.
+//
+// The blocked result is true in two cases:
+//
+//   - The checkpoint was skipped, because the database file may have been overwritten.
+//   - An idle or oversized WAL could not be restarted, usually because of readers.
 func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err error) {
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Another program may have copied a different database over the replica. A checkpoint would write the
-	// replica's WAL pages into that database, which the node must save intact for the operator. Postpone the
-	// checkpoint, unless the WAL has reached a size limit.
+	// Another program may have copied a different database over the replica. The node should save that database
+	// for the operator, but a checkpoint would corrupt it with the replica's WAL pages. Postpone the checkpoint
+	// for as long as the WAL stays below a size limit.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
 		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -135,8 +139,8 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 		return false, err
 	}
 	restarted, pause := false, idle || r.walFrames() >= 4*r.c.CheckpointFrames
-	// Many uncopied frames suggest a long-running reader, which would prevent a WAL restart. Try the restart
-	// only if few frames remain.
+	// The WAL can restart only when all its frames are in the database file. If the checkpoint above left many
+	// frames uncopied, a long-running reader is probably in the way, so do not try.
 	if behind <= max(r.c.CheckpointFrames, r.walFrames()/25) {
 		restarted, err = r.restart(ctx, pause)
 	}
@@ -187,11 +191,13 @@ func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
 	return err
 }
 
-// restart tries to reset the WAL to its first frame, and reports whether it succeeded. All frames must be
-// checkpointed, and no reader may still need them. No transactions can be applied meanwhile.
+// The restart method tries to reset the WAL to its first frame, and reports whether it succeeded. Success
+// requires that all frames are checkpointed and that no reader still needs them. The Apply method is blocked
+// during the call.
 //
-// If the pause argument is true, restart tries harder: it checkpoints the remaining frames and waits briefly
-// for readers to finish. New readers do not prolong the wait, because they read the latest commit.
+// If the pause argument is true, restart also checkpoints the remaining frames and waits briefly for existing
+// readers to finish. New readers do not prolong the wait: they read the latest commit, so they do not hold back
+// the checkpoint.
 func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	r.apply.Lock()
 	defer r.apply.Unlock()

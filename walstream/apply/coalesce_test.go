@@ -130,9 +130,9 @@ func TestCoalesceRefuses(t *testing.T) {
 	}
 }
 
-// Coalesce merges a sequence of transactions into one, and must ignore transactions that are appended after it
-// returns. The test sets a low memory limit, so that the merged pages are not buffered and must be read from
-// the sequence again.
+// Coalesce merges a sequence of transactions into one. With a low memory limit, the result does not buffer its
+// pages, but reads the sequence again on demand. The test extends the sequence after Coalesce returns, and the
+// result must ignore the added transaction.
 func TestCoalesceGrowingInput(t *testing.T) {
 	txns := script(words("1a", "2a", "=2"), words("1b", "=2"))
 	n := 1

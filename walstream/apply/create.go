@@ -52,9 +52,10 @@ type CreateOptions struct {
 	StatePath string
 }
 
-// Create creates a new replica: a database of h.PageCount pages that is fenced, so SQLite treats it as
-// read-only. Pages that the iterator does not yield are filled with zeros. The file is built under a temporary
-// name, verified against h.Post.Checksum, synced, and atomically moved to path.
+// Create creates a new replica with h.PageCount pages. The replica is fenced, so SQLite treats it as read-only.
+// Its content comes from the iterator argument, pages; any page that the iterator omits is filled with zeros.
+// The file is built under a temporary name, verified against h.Post.Checksum, synced, and atomically moved to
+// path.
 //
 // Create replaces only two kinds of file. One is the read-only placeholder from [CreatePlaceholder]. The other
 // is an unlocked zero-length file, which many clients create when they open a database that does not exist yet.
@@ -178,8 +179,8 @@ func replaceEmpty(name, path string) (err error) {
 	if err != nil {
 		return fmt.Errorf("exchange with an empty file: %w", err)
 	}
-	// The rename above exchanged the replica with the file at path. Another process may have replaced that file
-	// after we opened it. Undo the exchange unless the displaced file is the one that we locked and is still
+	// The rename above was meant to swap the replica with the empty file f. However, another process may have
+	// replaced or written to f in the meantime. Undo the swap unless the swapped-out file is f and is still
 	// empty.
 	locked, err := f.Stat()
 	if err != nil {
@@ -193,12 +194,14 @@ func replaceEmpty(name, path string) (err error) {
 	return errors.Join(err, os.Remove(name))
 }
 
-// replaceLocked renames a newly built replica over the empty file at path, which the caller has opened and
-// locked. It is the fallback for file systems without RENAME_EXCHANGE, such as NFS and many FUSE file systems.
+// replaceLocked renames a new replica over the empty file at path. The caller has opened that file as f and
+// holds SQLite's locks on it. This is the fallback for file systems without RENAME_EXCHANGE, such as NFS and
+// many FUSE file systems.
 //
-// It first turns the empty file into a read-only database without tables. Clients that have that file open then
-// cannot write to it, and a crash leaves a valid database. One race remains: if another process moves a file to
-// path just before the rename, that file is overwritten.
+// An application may also have the empty file open, so replaceLocked first turns it into a read-only database
+// without tables. The application then cannot write to it, and a crash leaves a valid database.
+//
+// One race remains: if another process moves a file to path just before the rename, that file is overwritten.
 func replaceLocked(f *os.File, name, path string) error {
 	locked, err := f.Stat()
 	if err != nil {

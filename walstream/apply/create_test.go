@@ -64,8 +64,8 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// A newly created replica counts as cleanly shut down, so it needs no full check for damage. If its node were
-// promoted to primary, writers would have to wait for such a check.
+// A newly created replica must count as cleanly shut down. Otherwise it would need a full check for damage,
+// which would delay writers if its node were promoted to primary.
 func TestCreatedInThisBoot(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k)")
 	c, err := tryOpen(create(t, t.TempDir(), first), nil)

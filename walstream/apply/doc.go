@@ -5,11 +5,12 @@
 // takes the write lock and sets a read-only flag in the database header. The lock ends with the process, but
 // the flag persists. Unfencing makes the database writable again.
 //
-// The calls are made in this order. Run works in the background and keeps the WAL short.
+// The diagram shows the order of the calls. The Run method works in the background: it checkpoints the WAL,
+// restarts it to keep it short, and saves the replica's position.
 //
 //	Create ─▶ a new replica, built under a temporary name, fenced
 //	                                            ┌──────────── Run ────────────┐
-//	Open ─▶ Fence ─▶ Apply, Apply, … ─▶ -wal ─▶ │ checkpoint, restart, record │
+//	Open ─▶ Fence ─▶ Apply, Apply, … ─▶ -wal ─▶ │ checkpoint, restart, save   │
 //	          ▲                                 └─────────────────────────────┘
 //	          └── Unfence ─▶ WAL location at which the applications' commits start
 //
@@ -29,14 +30,14 @@
 // transactions.
 //
 // Apply does not fsync. The WAL is fsynced in [Replica.Sync], in a checkpoint, and before a new position is
-// saved in the state file. Saving a position takes four steps, so that each depends only on data that is
-// already on disk:
+// saved in the state file. Saving a position takes four steps. Their order ensures that the saved position
+// refers only to data that is already on disk:
 //
 //  1. Sync the caller's transaction log up to the position (Config.SyncLog).
 //  2. Sync the WAL. The database file was synced before the WAL last restarted, so all visible data is now on
 //     disk.
 //  3. Flush the table of page checksums. Apply may have run in the meantime, so the table may be ahead of the
-//     position.
+//     position. The log is synced again first, so that the table on disk is never ahead of the log.
 //  4. Write the position to the state file.
 //
 // After a crash the replica is therefore at the saved position or later (see [Replica.Start]). The caller takes

@@ -24,12 +24,13 @@ type EmergencyFence struct {
 	path string
 	db   *sqlitedb.DB // nil if not open
 	w    *sqlitefile.Writer
-	// lockHeld is true while this struct holds SQLite's write lock directly and must release it. It becomes
-	// false when the Fence method hands the lock over to the writer w.
+	// lockHeld is true while the EmergencyFence itself is responsible for releasing SQLite's write lock. The
+	// Fence method passes that responsibility to the WAL writer in field w, and sets lockHeld to false.
 	lockHeld bool
 
-	// former lists the -shm files of old database files, which were replaced at path after we opened them.
-	// Existing connections can keep writing to an old file until the Fence method invalidates its -shm file.
+	// When the database file is replaced, existing connections can keep writing to the old file. The "former"
+	// field holds the -shm files of such old databases. The Fence method invalidates those -shm files to stop
+	// the writes.
 	former []*os.File
 	// lockout keeps writers out of a database file that Fence could not open, for example because the file is
 	// damaged. It is nil until Fence meets such a file.
@@ -122,9 +123,9 @@ func (e *EmergencyFence) Fence(ctx context.Context) error {
 }
 
 func (e *EmergencyFence) fence(ctx context.Context) error {
-	// The database file was replaced, but existing connections can still write to the old file. Lock them out
-	// before e.open switches to the new file, because that call releases any write lock that we hold on the old
-	// file.
+	// If the database file was replaced, existing connections can still write to the old file. Lock those
+	// connections out now. The e.open call below switches to the new file and releases any write lock that we
+	// hold on the old one.
 	if e.Stale() {
 		if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 			return err
@@ -160,8 +161,9 @@ func (e *EmergencyFence) fence(ctx context.Context) error {
 	return e.revoke(ctx, err)
 }
 
-// revoke locks clients out of the open database by making its wal-index unusable. It is the fallback when
-// committing the read-only flag to page 1 fails, and its result wraps that failure.
+// The revoke method locks clients out of the open database by making its wal-index unusable. Fence falls back
+// on it if the database cannot be made read-only through a flag in page 1. The returned error wraps cause, the
+// reason for the fallback.
 //
 // After the lockout, revoke releases the write lock, so that lsnode can acquire it to repair the database.
 func (e *EmergencyFence) revoke(ctx context.Context, cause error) error {
@@ -217,12 +219,14 @@ func sameFile(a, b *os.File) bool {
 }
 
 // lockOut keeps SQLite clients away from a file that failed to open as a database, for example a damaged file.
-// The cause argument is the error from opening it. The result depends on the case:
+// The cause argument is the error from opening the file. Even a successful lockout returns an error, which
+// wraps cause and [sqlitefile.ErrRevoked].
 //
-//   - After a successful lockout, the error wraps both cause and [sqlitefile.ErrRevoked].
-//   - A file from [CreatePlaceholder] is already read-only, so lockOut returns nil.
-//   - If the file is missing, not regular or exclusively locked, lockOut only returns cause. The same applies
-//     to any error other than a [*sqlitedb.Refusal], which reports an unsuitable file.
+// No lockout is attempted in these cases:
+//
+//   - The file is missing, not regular or exclusively locked. lockOut returns cause.
+//   - The cause is not a [*sqlitedb.Refusal], the error type for unsuitable files. lockOut returns cause.
+//   - The file comes from [CreatePlaceholder] and is already read-only. lockOut returns nil.
 func (e *EmergencyFence) lockOut(ctx context.Context, cause error) (err error) {
 	switch sqlitedb.Refused(cause) {
 	case "", sqlitedb.NotFound, sqlitedb.NotRegular, sqlitedb.Exclusive:
@@ -271,8 +275,9 @@ func (e *EmergencyFence) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// retire closes a database whose file was replaced. It saves a separate descriptor for the old -shm file, so
-// that Fence can still block applications that write to the old database.
+// The retire method closes a database whose file was replaced. Applications may still be writing to the old
+// file, so retire keeps a descriptor for the old -shm file. The Fence method later stops those writes by
+// invalidating that -shm file.
 func (e *EmergencyFence) retire() error {
 	shm, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", e.db.Shm().Fd()), os.O_RDWR, 0)
 	if err != nil {

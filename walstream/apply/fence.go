@@ -153,9 +153,9 @@ func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 		return nil
 	}
 	if _, err := sqlitefile.ParseDBHeader(buf); err != nil {
-		// Page 1 is invalid, perhaps because another program is still writing the file. Do not commit our copy
-		// of the page to the WAL. Readers would see that copy instead of the page that the program finally
-		// writes.
+		// Page 1 is invalid, perhaps because another program is still writing the file. Give up instead of
+		// committing buf to the WAL. Otherwise, readers would see the invalid page even after that program has
+		// finished.
 		return err
 	}
 	sqlitefile.SetMark(buf, mark)

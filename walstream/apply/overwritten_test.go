@@ -9,7 +9,8 @@ import (
 )
 
 // TestRepairBelowTheWAL checks that Repair restores pages that were overwritten in the database file after a
-// checkpoint. This damage is easy to miss, because reads still find the correct pages in the WAL.
+// checkpoint. This damage is easy to miss: the checkpointed frames stay in the WAL until it restarts, so reads
+// can still return the correct pages.
 func TestRepairBelowTheWAL(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	c := open(t, create(t, t.TempDir(), first), nil)

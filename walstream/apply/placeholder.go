@@ -23,8 +23,9 @@ func CreatePlaceholder(path string, mode os.FileMode) error {
 	return createPlaceholder(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, durable.DatabaseMode())) })
 }
 
-// CreatePlaceholderLike is like [CreatePlaceholder], but copies the mode of an earlier file and, if permitted,
-// its owner and group. By default, a replica later created at path inherits them.
+// CreatePlaceholderLike creates a read-only stand-in for a future replica, as [CreatePlaceholder] does. The
+// stand-in gets the mode of the old file and, if permitted, its owner and group. By default, the replica later
+// inherits these attributes.
 func CreatePlaceholderLike(path string, old os.FileInfo) error {
 	return createPlaceholder(path, func(f *os.File) error { return durable.TakeOver(f, old) })
 }

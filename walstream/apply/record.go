@@ -17,8 +17,8 @@ type Record struct {
 	// Mine is true if the saved information belongs to the current database file, and not to an earlier file at
 	// the same path. Otherwise the other fields are zero.
 	Mine bool
-	// Open is true if applications may have written to the database. In that case the Position field may be out
-	// of date.
+	// The Open field is true if the database may have been writable for applications since its position was
+	// saved. The Position field may then be out of date.
 	Open bool
 	// Odd is true if a program was found to have modified the database file without using SQLite.
 	Odd bool
@@ -69,8 +69,9 @@ func ignoreAbsent(err error) error {
 	return err
 }
 
-// ExpectWriters sets a flag in the replica's state file, which says that applications may have written to the
-// database. [Replica.Unfence] must set that flag too, so calling ExpectWriters in advance saves it an fsync.
+// ExpectWriters records in the replica's state file that applications may start writing to the database.
+// [Replica.Unfence] needs the same flag on disk. If ExpectWriters is called in advance, Unfence needs one fsync
+// less.
 //
 // The flag is cleared when the replica next saves its position.
 func (r *Replica) ExpectWriters() error {
@@ -113,8 +114,9 @@ func (r *Replica) Forget(ctx context.Context) error {
 	return r.invalidatePosition(func(s *state) { *s = state{} })
 }
 
-// invalidatePosition marks the replica's position as unknown. The change callback edits the record in the state
-// file to match. If that record cannot be saved, the position in memory stays as it was.
+// invalidatePosition marks the replica's position as unknown, first in the state file and then in memory. The
+// function argument makes the necessary edit to the state file's content. If the file cannot be saved, the
+// position in memory stays as it was.
 func (r *Replica) invalidatePosition(change func(*state)) error {
 	r.record.Lock()
 	defer r.record.Unlock()

@@ -28,9 +28,11 @@ var (
 	ErrPageSize = errors.New("page size differs")
 	// ErrMalformed means that the transaction has an invalid kind, size or page.
 	ErrMalformed = errors.New("malformed transaction")
-	// ErrUnsettled means that the replica's position is unknown; set it with [Replica.Settle] or
-	// [Replica.Repair] first. It wraps ErrChecksum because callers handle both errors alike: they check which
-	// content the replica really has.
+	// ErrUnsettled means that the replica's position is unknown. Set the position with [Replica.Settle] or
+	// [Replica.Repair] first.
+	//
+	// The error wraps ErrChecksum, because a caller reacts to both errors by checking the replica's actual
+	// content.
 	ErrUnsettled = fmt.Errorf("replica content is unknown: %w", ErrChecksum)
 	// ErrNotFenced means that the Replica does not hold the write lock, or that Fence did not complete.
 	ErrNotFenced = errors.New("database is not fenced by this node")
@@ -63,9 +65,9 @@ type Config struct {
 	//
 	// If readers keep preventing restarts, the timeout grows gradually to 40*MaxPause.
 	MaxPause time.Duration
-	// KeepWAL limits the size in bytes of the -wal file. A WAL restart truncates the file to zero if it exceeds
-	// a threshold. The threshold grows with the WAL's current length, from KeepWAL/2 up to KeepWAL. The default
-	// is the size of 8*CheckpointFrames frames.
+	// KeepWAL is the maximum size in bytes that the -wal file keeps after a WAL restart. A larger file is
+	// truncated to zero. A file larger than KeepWAL/2 may be truncated too, if it is much larger than its
+	// frames require. The default is the size of 8*CheckpointFrames frames.
 	KeepWAL int64
 
 	// Checkpointed, if set, is called by Run after each checkpoint attempt, and must not block. Its argument is
@@ -181,8 +183,9 @@ type Replica struct {
 		// marked is true if the database's read-only flag is known to be on disk. It is reset when the Replica
 		// releases the write lock, because another process could then clear the flag.
 		marked bool
-		// clean is true while the state file still records the previous process's clean shutdown. Apply rejects
-		// transactions until that record is cleared, because a crash would otherwise go undetected.
+		// The clean field is true while the state file still records the previous process's clean shutdown.
+		// Apply rejects transactions until Fence has cleared that record. Otherwise, a crash of this process
+		// would look like a clean shutdown at the next start.
 		clean bool
 		doubt Doubt // verification needed before the applied position can be trusted
 	}
@@ -370,8 +373,8 @@ func (r *Replica) overwrittenLocked() bool {
 		return false
 	}
 	touched, err := r.c.DB.StillTouched()
-	// The file lacks the read-only flag of a replica. Report it as overwritten, unless it is untouched and its
-	// content needs no verification.
+	// The file lacks the read-only flag of a replica. Report it as overwritten if another process may have
+	// modified it, or if its content has yet to be verified against the replica's position.
 	return err != nil || touched || r.Doubt() != DoubtNothing
 }
 
@@ -410,11 +413,11 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	if err := r.files.SyncWAL(); err != nil {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 	}
-	// If another database was copied over the replica, do not set its read-only flag. The node recognizes
-	// replicas by that flag, so it would overwrite a flagged database instead of quarantining it.
+	// If another database was copied over the replica, do not flag that database as read-only. The node would
+	// mistake a flagged database for its own replica, and would overwrite it instead of quarantining it.
 	if !overwritten {
-		// Set the read-only flag in the main database file, not only in the WAL. A missing flag then reveals
-		// that someone has overwritten the file.
+		// Set the read-only flag in the main database file, not only in the WAL. If someone later overwrites
+		// that file with a writable database, the flag disappears from it, which reveals the overwrite.
 		if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 			return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 		}

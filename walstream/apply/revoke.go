@@ -50,8 +50,8 @@ func (r *Replica) revokeInsteadLocked(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w; %w", cause, sqlitefile.ErrRevoked)
 }
 
-// Check is like [sqlitedb.DB.Check], but also returns an error if the wal-index header is invalid while this
-// Replica holds the write lock. Readers cannot recover the index then, because recovery needs that lock.
+// Check is like [sqlitedb.DB.Check], with one more error case: the wal-index header is invalid while this
+// Replica holds the write lock. A reader normally repairs an invalid header, but needs the write lock to do so.
 func (r *Replica) Check() error {
 	r.apply.Lock()
 	defer r.apply.Unlock()

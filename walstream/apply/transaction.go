@@ -74,8 +74,9 @@ func (r *Replica) rewriteOverwrittenLocked() error {
 func (r *Replica) checkLocked(t *walstream.Txn, repair bool) error {
 	at := r.Applied()
 	switch {
-	// Reject the transaction if we do not hold the write lock. Also reject it while the state file still says
-	// "shut down cleanly", because a crash would then go undetected.
+	// Reject the transaction if we do not hold the write lock. Also reject it until Fence has cleared the
+	// previous run's clean-shutdown flag from the state file. Otherwise, a crash during this write would later
+	// look like a clean shutdown.
 	case !r.apply.w.Held(), r.apply.clean:
 		return ErrNotFenced
 	case !repair && at.IsZero():
@@ -123,9 +124,9 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 				t.PageCount)
 		}
 		if last == 0 && p.No != 1 && r.apply.w.Header().MaxFrame == 0 {
-			// Start each WAL with page 1, which carries the replica's read-only flag. Someone may later copy a
-			// writable database over the replica. The flag then lets [sqlitefile.Stray] detect that this WAL
-			// does not belong to the new database.
+			// Start each WAL with page 1, which carries the replica's read-only flag. If someone later copies a
+			// writable database over the replica, the WAL has the flag but the database file does not.
+			// [sqlitefile.Stray] detects the overwrite by that mismatch.
 			if err := r.rewritePage1Locked(); err != nil {
 				return err
 			}

@@ -166,11 +166,11 @@ type commitScan struct {
 	// that flag through the write version in the SQLite file header.
 	marked bool
 
-	// prevPage1Sum is the checksum of page 1 before the first scanned frame, or 0 if unknown. It is compared
-	// with the first frame that holds page 1, and then reset to 0.
+	// prevPage1Sum is the checksum of page 1 before the first scanned frame, or 0 if unknown. It helps
+	// recognize the commit in which lsnode clears the read-only flag in page 1. Checksums ignore that flag, so
+	// such a commit leaves the checksum unchanged.
 	//
-	// Checksums ignore lsnode's read-only flag, so equal checksums suggest that the frame only cleared that
-	// flag.
+	// The field is reset to 0 after the first frame that holds page 1.
 	prevPage1Sum walstream.Checksum
 }
 
@@ -179,8 +179,9 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		// A commit in which lsnode only clears the read-only flag must not count as an application commit.
-		// Checksums ignore that flag, so assume such a commit if the checksum of page 1 is unchanged.
+		// lsnode makes a database writable by clearing a read-only flag in page 1. That commit must not count
+		// as an application commit. Page checksums ignore the flag, so an unchanged checksum suggests that this
+		// frame only cleared the flag.
 		if s.prevPage1Sum != 0 {
 			before, s.prevPage1Sum = pagesum.Page(1, page) == s.prevPage1Sum, 0
 		}

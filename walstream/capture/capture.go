@@ -45,8 +45,8 @@ type Capture struct {
 	// suspect is true if a program may have written to the database file without SQLite. Every page must then
 	// be verified before more commits are shipped.
 	suspect bool
-	// tainted holds an error once an application has committed a change to a page that was overwritten outside
-	// SQLite. That commit may be corrupt, so shipping fails with the error until the next [Capture.Resume] or
+	// The tainted field is set when a commit may be corrupt: a page was overwritten outside SQLite, and an
+	// application then modified that page. Shipping fails with this error until the next [Capture.Resume] or
 	// [Capture.Rebase].
 	tainted *Rewritten
 	ignored []uint32 // pages changed outside SQLite that the caller chose to tolerate
@@ -180,8 +180,9 @@ type pollResult struct {
 	idle bool
 	// captured is true if the poll found new frames or a restarted WAL.
 	captured bool
-	// behind is true if this poll could not settle on the right WAL read lock, so the next poll should come
-	// soon. For example, the lock was unavailable, or the wal-index changed during the poll or needed recovery.
+	// The "behind" field is true if the next poll should come soon, because this poll could not finish
+	// switching capture's WAL read lock. For example, the new lock was unavailable, or the wal-index changed
+	// during the poll or needed recovery.
 	behind bool
 	// restartBlocked is true if the whole WAL is checkpointed, but capture's read lock still keeps SQLite from
 	// restarting the WAL.
@@ -226,16 +227,16 @@ func (c *Capture) tryResealLocked() error {
 	return errors.Join(c.resealLocked(), lock.Release())
 }
 
-// switchReadLockLocked selects the Capture's read lock on the WAL. If every frame is checkpointed, it takes the
-// lock that allows a WAL restart. Otherwise it takes a lock that prevents one. A true result means that the
-// caller should retry soon.
+// switchReadLockLocked chooses which of SQLite's WAL read locks the Capture holds. If every frame is
+// checkpointed, it takes read lock 0, which allows a WAL restart. Otherwise it takes one of locks 1 to 4, which
+// prevent a restart. It returns true if the switch was not possible and should be retried soon.
 //
 // The caller must already have captured all frames up to h.MaxFrame.
 func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
-	// If the WAL has just restarted, the checkpointed frame count above may belong to the new WAL. Do not
-	// switch read locks in that case. SQLite changes the salt first and resets the count second, so check the
-	// salt after reading the count.
+	// If the WAL has restarted since h was read, the frame count in "copied" may belong to the new WAL. Return
+	// and let the caller retry. A restart changes the salt before it resets the count, so this salt check must
+	// come after reading the count.
 	if now, ok := c.db.Index().Header(); !ok || now.Salt != h.Salt {
 		return true, nil
 	}
@@ -305,9 +306,10 @@ func (c *Capture) discontinuityLocked(h sqlitefile.IndexHeader) string {
 	return ""
 }
 
-// shipLocked ships a batch, if it has commits, and then advances the page checksums, WAL location and position.
-// If a commit in the batch has left the read-only flag set in the database header, it ships nothing and returns
-// ErrFenced.
+// shipLocked sends a batch's commits, if any, to the Sink. It then updates the Capture's page checksums, WAL
+// location and database position to the end of the batch.
+//
+// If the batch leaves the database flagged as read-only, shipLocked sends nothing and returns ErrFenced.
 func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 	if b.marked {
 		return ErrFenced

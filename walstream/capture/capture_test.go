@@ -63,8 +63,8 @@ func TestMixed(t *testing.T) {
 				c.spec.Txns = 0
 			}
 			wait := startApp(t, c.spec)
-			// In this case the application pauses between commits. Let it run until ten of those pauses have
-			// been detected as idle periods.
+			// In the "rests" case, the application pauses between commits, and the Capture frees its resources
+			// when it finds the database idle. Let the application run until that has happened ten times.
 			if c.name == "rests" {
 				eventually(t, "it rests ten times", func() bool { return w.c.Stats().Rests >= 10 })
 			}

@@ -17,8 +17,8 @@ const (
 	maxPasses   = 3                      // maximum number of consecutive checkpoints in one background run
 	holdWait    = 250 * time.Millisecond // how long a forced WAL restart waits for the write lock
 	longestHold = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
-	// holdShare limits the fraction of time that writers are blocked so that the WAL can restart. After a
-	// successful restart has blocked writers for a duration d, shortenLocked waits at least holdShare*d before
+	// Forcing a WAL restart blocks writers. holdShare limits that blocking to roughly 1/holdShare of the time.
+	// If a successful restart blocked writers for a duration d, shortenLocked waits at least holdShare*d before
 	// it forces another.
 	holdShare       = 10
 	checkpointRetry = 100 * time.Microsecond
@@ -61,10 +61,10 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 	return time.Since(k.last.at) > d
 }
 
-// due reports whether a checkpoint should start now. None starts until the WAL has at least threshold frames.
+// The due method reports whether a checkpoint should start now. The WAL must have at least threshold frames.
 //
-// To avoid wasted work, due requires a pause since the last checkpoint in two cases: few frames remain to be
-// checkpointed, or readers blocked that checkpoint.
+// If few frames remain to be copied, or readers blocked the previous checkpoint, a new checkpoint would achieve
+// little. In those cases, some time must also have passed since the previous checkpoint.
 func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
 	if !k.TryLock() {
 		return false
@@ -82,8 +82,8 @@ func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) b
 	return h.MaxFrame-copied >= threshold && pause == nextPass || time.Since(k.last.at) > pause
 }
 
-// passes runs up to maxPasses checkpoints in a row. It stops once the number of WAL frames left to copy reaches
-// zero or stops falling. It also stops on an error, if a checkpoint cannot run, or if ctx is done.
+// The passes method runs up to maxPasses checkpoints in a row. It stops once the number of WAL frames left to
+// copy reaches zero or stops falling. It also stops on an error, if a checkpoint cannot run, or if ctx is done.
 func (k *checkpointer) passes(ctx context.Context) error {
 	last := uint32(0)
 	for range maxPasses {

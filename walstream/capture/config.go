@@ -32,8 +32,8 @@ type Config struct {
 	// Start is the position at which this node's transaction log ends, or zero if the log has nothing for this
 	// database.
 	Start walstream.Position
-	// Place identifies the point in the WAL from which [Capture.Resume] continues reading. It corresponds to
-	// the commit in Config.Start, and is zero if unknown.
+	// The Place field is the location in the WAL from which [Capture.Resume] continues reading. It lies just
+	// after the commit that brought the database to the position Config.Start. It is zero if unknown.
 	Place walstream.Place
 	// Table holds the checksum of every page as of the position Start. Capture updates it after each shipped
 	// transaction.
@@ -53,10 +53,12 @@ type Config struct {
 	// Poll is how often the database is checked if no file notification arrives. An idle database is checked
 	// less often (see RestAfter). The default is 1 s.
 	Poll time.Duration
-	// RestAfter is how long the database must be inactive before capture treats it as idle. Capture then frees
-	// its buffers and, if possible, the file descriptor used for checkpoints. It also lengthens the poll
-	// interval to 60 times Poll. The next commit takes a few tenths of a millisecond longer to capture. The
-	// default is 5 s.
+	// The RestAfter field is the period of inactivity after which a database counts as idle. The default is 5
+	// s.
+	//
+	// For an idle database, the Capture frees its buffers and, if possible, its checkpoint file descriptor.
+	// Polling becomes 60 times less frequent. Capturing the next commit takes a few tenths of a millisecond
+	// longer.
 	RestAfter time.Duration
 	// MemoryBytes limits the page images that are buffered in memory. The pages of a larger transaction are
 	// read from the WAL during iteration. The default is 4 MiB.
@@ -134,9 +136,9 @@ var (
 // captured frame. It wraps [ErrDiscontinuous].
 type Discontinuity struct {
 	What string
-	// SameFile is true if the database file is known to be the same file that the last shipped commit came
-	// from. After a reboot of the host, that cannot be known. Even the same file may have been overwritten in
-	// place.
+	// SameFile is true if the database file has not been replaced by another file since the last shipped
+	// commit. Its content may still have been overwritten in place. SameFile is false if the file's identity is
+	// uncertain, as after a reboot of the host.
 	SameFile bool
 }
 

@@ -1,5 +1,6 @@
 // Package capture reads the commits of a primary's database from its WAL and ships them as transactions that
-// hold the newest image of each changed page.
+// hold the newest image of each changed page. The first diagram shows the data flow and the components of a
+// Capture. The second shows the order of the calls.
 //
 //	application ──▶ -wal, -shm ──▶ Capture ──▶ Txn ──▶ Sink
 //	                    ▲             │  woken by inotify (Watcher) and a 1 s poll
@@ -40,17 +41,18 @@
 //
 // # SQLite behavior that shaped the design
 //
-// A commit or checkpoint shows in the wal-index only after its last file write, and so after the last inotify
-// event. The delay is an fsync. Capture therefore polls rapidly while the write lock or checkpoint lock is
-// held. It tests those locks with F_OFD_GETLK, which does not disturb their holder.
+// A commit or checkpoint first writes a file, which triggers an inotify event. It may then wait for an fsync
+// before it updates the wal-index, and that update triggers no event. Capture therefore polls rapidly while the
+// write lock or checkpoint lock is held. It tests those locks with F_OFD_GETLK, which does not disturb their
+// holder.
 //
 // An ordinary read transaction would also prevent a restart, but checkpoints would stop at its read mark. If
 // the application commits continuously, that mark is always one commit behind. Checkpoints would never
 // complete, and beyond 1,000 frames every commit would attempt one.
 //
-// With an unused mark, checkpoints complete. The WAL can then restart, but only if capture switches to read
-// lock 0 before the next commit. Capture spins on the wal-index to catch that moment. This uses CPU time that
-// the application leaves idle while it waits for the disk.
+// Capture's read lock has the mark "unused" instead, so checkpoints complete. The WAL can then restart, but
+// only if capture switches to read lock 0 before the next commit. Capture spins on the wal-index to catch that
+// moment. This uses CPU time that the application leaves idle while it waits for the disk.
 //
 // During a bulk load the WAL is long after every commit, so the application checkpoints each time and waits for
 // two fsyncs. SQLite skips that checkpoint if another process holds the checkpoint lock. Capture therefore
@@ -60,9 +62,9 @@
 // A checkpoint keeps read lock 0 for a moment after it has copied the last frame. Capture's switch to that lock
 // can therefore fail, and is retried.
 //
-// FULL, RESTART and TRUNCATE checkpoints wait for readers whose marks limit the copying, which an unused mark
-// does not. They hold the write lock while they wait. Code that waits for the write lock must therefore hold no
-// read lock, or keep switching read locks (see blockWritersLocked).
+// FULL, RESTART and TRUNCATE checkpoints wait for readers whose marks limit the copying. The mark "unused" sets
+// no such limit. These checkpoints hold the write lock while they wait. Code that waits for the write lock must
+// therefore hold no read lock, or keep switching read locks (see blockWritersLocked).
 //
 // With several continuous writers, the WAL may never be fully checkpointed. Capture therefore blocks writers
 // briefly to complete a checkpoint, and limits the fraction of time that it does so. The WAL may restart only
@@ -71,8 +73,8 @@
 //
 // The kernel removes a one-shot inotify watch inside the application's write call. At a few hundred commits per
 // second, that slows commits by up to a quarter. Capture therefore uses persistent watches. During a burst of
-// writes, it tells a watch to stop reporting writes. It does not do so for an isolated commit, because changing
-// the watch would add 80 µs to that commit's lag.
+// writes, it removes write events from the watch's inotify mask. It leaves the mask alone for an isolated
+// commit, because changing the mask would add 80 µs to that commit's lag.
 //
 // An empty WAL does not prove that no commit was missed. Every database has an empty WAL, with zero salts,
 // after its last connection closes.

@@ -75,11 +75,11 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 }
 
-// snapshotLocked briefly blocks writers and opens a database snapshot. The snapshot may include commits that
-// are not shipped yet, which are saved in c.pending. Once the caller ships them, c.Position() matches the
-// snapshot.
+// snapshotLocked briefly blocks writers and opens a database snapshot. It stores any unshipped commits in
+// c.pending. Once the caller ships those commits, c.Position() matches the snapshot.
 //
-// It returns nil and no error if the caller should retry.
+// If the commits do not fit in memory or the wal-index header is torn, it returns (nil, nil) and the caller
+// should retry.
 func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err error) {
 	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {

@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// TestFenced checks that Run stops with ErrFenced when another process makes the database read-only. The test
-// inserts a row just before that, so one poll finds both commits. Neither commit may be shipped.
+// TestFenced checks that Run stops with ErrFenced when another process commits the flag that makes the database
+// read-only. The test commits an insert just before the flag. Run reads the two commits as one batch, and must
+// reject the whole batch.
 func TestFenced(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -34,8 +35,8 @@ func TestFenced(t *testing.T) {
 		t.Fatalf("Run: %v; at %s, was %s", err, w.oracle.position(), before)
 	}
 	// Two commits in the WAL have not been shipped: the insert, and the commit that set the read-only flag in
-	// the database header. Uncaptured counts unshipped commits, but must leave out those that only change this
-	// flag.
+	// the database header. The function capture.Uncaptured must count the insert, but no commit that only
+	// changes this flag.
 	check := func(want int) {
 		t.Helper()
 		n, proven, err := capture.Uncaptured(t.Context(), w.db, w.c.Place(), w.table)
@@ -59,8 +60,8 @@ func TestFenced(t *testing.T) {
 	w.finish([]int64{1, 2})
 }
 
-// Uncaptured counts the application's unshipped commits. It must skip the commit to page 1 with which lsnode
-// makes a database writable, even after a checkpoint has overwritten the read-only version of that page. An
+// lsnode makes a database writable by clearing a flag in page 1. The function capture.Uncaptured must not count
+// that commit as an application commit, even after a checkpoint has copied it into the database file. An
 // application's own change to page 1 must be counted.
 func TestLiftedMarkCopied(t *testing.T) {
 	for want := range 2 {

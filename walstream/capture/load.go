@@ -55,8 +55,8 @@ func (c *Capture) holdCheckpointsLocked(frames uint32) error {
 		return nil
 	case loads:
 		return c.db.HoldCheckpoints()
-	// AllowCheckpoints waits for our own running checkpoint before it releases the lock. Do not block on that:
-	// a later call of holdCheckpointsLocked releases the lock.
+	// It is time to release the checkpoint lock, but our own checkpoint is still running. AllowCheckpoints
+	// would block until that checkpoint ends, so leave the release to a later call of this method.
 	case c.ckpt.running():
 		return nil
 	}

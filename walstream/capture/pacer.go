@@ -18,10 +18,10 @@ const (
 	idlePollFactor     = 60                   // an idle database is polled at this multiple of Config.Poll
 )
 
-// A WAL can restart only between the end of a checkpoint and the next commit. [Capture.awaitCopied] busy-waits
-// to catch that moment.
+// A WAL can restart only between the end of a checkpoint and the next commit, and only if capture switches its
+// read lock in that interval. [Capture.awaitCopied] therefore busy-waits for the checkpoint to end.
 //
-//   - longWAL is the WAL length, in frames, at which it starts to do so. SQLite checkpoints automatically at
+//   - longWAL is the minimum WAL length, in frames, for busy-waiting. SQLite checkpoints automatically at
 //     1,000.
 //   - longestCopy is the timeout of each wait.
 const (

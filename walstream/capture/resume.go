@@ -206,8 +206,9 @@ func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeade
 	}
 }
 
-// Uncaptured returns the number of application commits in the WAL after the given location. The optional table
-// argument holds the page checksums at that location, which help to exclude lsnode's own commits.
+// The Uncaptured function counts the application's commits in the WAL after the given location. It skips the
+// commits in which lsnode only sets or clears the database's read-only flag. The optional table holds the page
+// checksums at that location, and helps recognize such commits.
 //
 // If the location cannot be found in the WAL, the boolean result is false and all application commits in the
 // WAL are counted. That count may be too low, because a WAL restart may have discarded some.
@@ -282,10 +283,10 @@ func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Che
 }
 
 // countCommits counts the application's commits in the WAL after the given frame. It skips lsnode's own
-// commits, which only switch the database between read-only and writable.
+// commits, which only set or clear a read-only flag in page 1.
 //
-// Such a switch leaves the checksum of page 1 unchanged. To help recognize one, the caller passes that checksum
-// as of the given frame, or 0 if unknown.
+// The last argument is the checksum of page 1 at the given frame, or 0 if unknown. Checksums ignore the flag.
+// If the next version of page 1 has the same checksum, countCommits assumes that only the flag changed.
 func countCommits(db *sqlitedb.DB, after uint32, h sqlitefile.IndexHeader, before walstream.Checksum) (int, error) {
 	s, wal := commitScan{prevPage1Sum: before}, frames{db: db}
 	for frame := after + 1; frame <= h.MaxFrame; frame++ {

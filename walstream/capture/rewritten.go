@@ -15,14 +15,14 @@ import (
 // commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
 	// Pages lists up to 4096 pages that were changed outside SQLite, in ascending order. It omits pages that
-	// the caller has passed to [Capture.Ignore]. The list is empty only if the error reports a commit to an
-	// overwritten page; see [Rewritten.Built].
+	// the caller has passed to [Capture.Ignore]. The list can be empty only if the [Rewritten.Built] field is
+	// true.
 	Pages []uint32
 	// Built is true if an application built on damaged data: it committed a change to a page that had been
 	// overwritten outside SQLite. That commit has not been shipped.
 	Built bool
-	// Sum is the database checksum that would result from replicating the current content of the pages in
-	// [Rewritten.Pages]. It is 0 if it was not computed.
+	// Sum is the checksum of the database including the outside changes to the pages in [Rewritten.Pages]. A
+	// caller can use it to recognize a file that was reset to an earlier state. It is 0 if it was not computed.
 	Sum walstream.Checksum
 }
 
@@ -41,7 +41,7 @@ func (r *Rewritten) Unwrap() error { return ErrRewritten }
 // maxMismatches limits the number of differing pages that are reported.
 const maxMismatches = 4096
 
-// Below spot-checks the database file beneath the WAL, and returns the numbers of pages that were changed
+// The Below function spot-checks the main database file, and returns the numbers of pages that were changed
 // outside SQLite. It checks page 1 and about sampleSize evenly spaced pages. It skips a page whose newest
 // version is only in the WAL.
 //
@@ -142,11 +142,12 @@ func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, er
 	return truncatedAway(s.db, no, s.frame, now.MaxFrame)
 }
 
-// Ignore tells the Capture to tolerate changes that were made to the given pages outside SQLite. The Capture
-// still fails with [ErrRewritten] if it detects a later commit to one of those pages, because that commit may
-// be corrupt.
+// Ignore tells the Capture to tolerate changes that were made to the given pages outside SQLite. A later commit
+// to one of those pages may build on the damaged content. If the Capture detects such a commit, it still fails
+// with [ErrRewritten].
 //
-// Ignoring page 1 is unreliable: the Capture checks that page again when the database is idle.
+// A change to page 1 may be reported despite Ignore, because the Capture checks that page again when the
+// database is idle.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -165,13 +166,13 @@ func (c *Capture) Ignored() []uint32 {
 }
 
 // rewrittenLocked returns a [*Rewritten] error for pages that were overwritten outside SQLite. It leaves out
-// pages that were passed to [Capture.Ignore], and returns nil if none remain.
+// pages that were passed to [Capture.Ignore].
 //
-// If an application has committed a change to an overwritten page, the result is always an error. The built
-// argument is true if the caller has already found such a commit.
+// It returns nil only if no pages remain and it finds no commit that modified an overwritten page. A caller
+// that already knows of such a commit passes true for the "built" argument.
 func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, built bool) (err error) {
-	// An application may just have committed a change to a page that was overwritten outside SQLite. Such a
-	// commit may be corrupt and must not be shipped. Look for one, unless the caller has already found it.
+	// If a program overwrote a page without using SQLite, a later commit to that page may be corrupt and must
+	// not be shipped. Search for such a commit, unless the caller has already found one.
 	if !built {
 		if built, err = c.commitOnBadPageLocked(ctx); err != nil {
 			return err
@@ -189,20 +190,20 @@ func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, buil
 		update.Set(no, pagesum.Page(no, buf))
 	}
 	found := &Rewritten{Pages: mismatched, Built: built, Sum: update.Checksum()}
-	// An application committed a change to an overwritten page, and that commit must not be shipped. Save the
-	// error in c.tainted. The next checkpoint replaces the page in the database file, so a later check could
-	// not detect the problem.
+	// A commit modified a page that had been overwritten outside SQLite, so the commit may be corrupt. Save the
+	// error in c.tainted to keep the commit from being shipped. A later check could miss the problem, because
+	// the next checkpoint replaces the damaged page.
 	if built {
 		c.tainted = found
 	}
 	return found
 }
 
-// commitOnBadPageLocked reports whether it finds a new commit that changed a page which had been overwritten
-// outside SQLite. Such a commit may be corrupt.
+// commitOnBadPageLocked reports whether it finds a new commit that modified a damaged page. A page is damaged
+// if it was overwritten outside SQLite. Such a commit may be corrupt.
 //
-// It inspects the page's previous version in the database file, so it can miss a commit that is already
-// checkpointed.
+// The check reads the page's previous version from the database file. A checkpoint replaces that version, so
+// the check can miss a commit that is already checkpointed.
 func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 	h, err := c.db.Header(ctx)
 	if err != nil {
@@ -223,8 +224,9 @@ func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 		if before, err := index.Lookup(no, captured); err != nil {
 			return false, err
 		} else if before > index.Backfill() {
-			// The page's previous version was in the WAL and not yet checkpointed. This commit was based on
-			// that version, so damage to the database file cannot have corrupted the commit.
+			// The commit read the page's previous version from the WAL, because that version was not
+			// checkpointed yet. Even if the page was overwritten in the database file, the commit is
+			// unaffected.
 			continue
 		} else if before > 0 && !c.hold.mayRestart() && !c.suspect && !slices.Contains(c.ignored, no) {
 			// A partial checkpoint can leave an outdated version of this page in the database file, so a wrong

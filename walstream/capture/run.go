@@ -101,9 +101,9 @@ func (c *Capture) pollUntilIdle(ctx context.Context, t *filewatch.Target, timer 
 			return 0, err
 		}
 		p.notePoll(int(c.Position().TXID - before))
-		// Request an inotify notification for the next write, if needed. The request takes time, so it comes
-		// after the poll. A commit in between triggers no notification, so the nextPollDelay method checks for
-		// such a commit.
+		// Request an inotify notification for the next write, if needed. Doing this before the poll would delay
+		// the poll. A commit between the poll and this request triggers no notification, so the nextPollDelay
+		// method checks for such a commit.
 		p.arm(t, c.log.Warn)
 		if err := c.checkPath(t, p); err != nil {
 			return 0, err
@@ -227,10 +227,11 @@ func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	return c.stepLocked(ctx)
 }
 
-// awaitCopied busy-waits briefly for a running checkpoint to finish. It then switches the Capture's read lock,
-// which was keeping the WAL from restarting. It does nothing while the WAL is shorter than longWAL frames.
+// awaitCopied busy-waits briefly for a running checkpoint to finish. It then switches the Capture to SQLite's
+// read lock 0, the only read lock that lets the WAL restart. It does nothing while the WAL is shorter than
+// longWAL frames.
 //
-// Speed matters: if another commit arrives first, the WAL cannot restart until the next checkpoint.
+// Speed matters: if another commit arrives before the switch, the WAL cannot restart until the next checkpoint.
 func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Target) error {
 	if l.header.MaxFrame < longWAL || l.copied == l.header.MaxFrame || l.header == c.awaited || runtime.NumCPU() == 1 {
 		return nil
@@ -243,8 +244,8 @@ func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Ta
 		return nil
 	}
 	defer end()
-	// A checkpoint may take minutes, so do not busy-wait for it on every poll. Save the wal-index header; later
-	// calls skip the wait until that header changes.
+	// A checkpoint may take minutes, so run the busy-wait loop below only once per state of the WAL. The
+	// wal-index header identifies that state. Later calls return early while the header equals c.awaited.
 	c.awaited = l.header
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < longestCopy; {
 		if h, ok := c.db.Index().Header(); !ok || h != l.header {
@@ -343,18 +344,18 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether a checkpoint is running. In two cases it returns false without checking, which saves
-// a system call:
+// The copying method reports whether a checkpoint is running. To save a system call, it returns false without
+// checking in two cases:
 //
-//   - The matters argument is false, because the answer would not affect the caller this time.
-//   - This Capture holds the checkpoint lock to suppress the application's checkpoints. Its own checkpoints
-//     wake the polling loop when they end.
+//   - The caller passes false, because it does not need the answer this time.
+//   - This Capture holds the checkpoint lock, so only the Capture can run a checkpoint. The polling loop is
+//     woken when such a checkpoint ends, and need not watch for it.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
 
-// lockHeld reports whether someone else holds the given wal-index lock. The test costs a system call, so the
-// matters argument makes it conditional: if that argument is false, the result is false.
+// lockHeld reports whether someone else holds the given wal-index lock. Checking costs a system call. A caller
+// that does not need the answer can pass false, and lockHeld then returns false without checking.
 func (c *Capture) lockHeld(lock int64, matters bool) (bool, error) {
 	if !matters {
 		return false, nil

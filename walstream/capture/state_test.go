@@ -321,8 +321,9 @@ func TestRewritten(t *testing.T) {
 		t.Fatalf("Run: %v", err)
 	}
 	<-copied // Run may have returned before cp finished
-	// Reopen the database. While any process has it open, SQLite takes the database size from the wal-index,
-	// which is now out of date.
+	// The cp command changed the database's size without updating the wal-index. SQLite keeps using the size in
+	// the wal-index while any process has the database open. Close and reopen the database to discard that
+	// outdated size.
 	if err := w.db.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -464,9 +465,9 @@ func TestMixtureIsNotShipped(t *testing.T) {
 	}
 }
 
-// The test renames another file over the database and lets an application commit to the old WAL. Those commits
-// may mix pages of both databases. They must not be shipped, even though the test then removes the old WAL,
-// which hides the mismatch.
+// The test renames another file over the database. An application then reads the new file but commits to the
+// old WAL, so its commits may mix pages of both databases. Those commits must not be shipped, even after the
+// test has removed the old WAL.
 func TestMixtureIsNotShippedAfterWALIsRemoved(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()
@@ -510,9 +511,9 @@ func TestMixtureIsNotShippedAfterClientCloses(t *testing.T) {
 	}
 }
 
-// The test commits, deletes the database and its WAL, and then creates a new file at the same path. The commit
-// must still be shipped. The old WAL was gone before the new file appeared, so no client can have mixed pages
-// of the two databases.
+// The test commits, deletes the database and its WAL, and then creates a new file at the same path. The Capture
+// still has the deleted WAL open, and must ship the commit. Shipping is safe because no client can have used
+// that WAL with the new file.
 func TestCommitsOfRemovedFileAreShipped(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()

@@ -147,8 +147,8 @@ func TestUnsealedBeforeCapture(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, newDatabase(t))
 	run, kill := openShell(t, w.path)
-	// The second transaction triggers a bug in SQLite up to 3.49 that omits WAL checksums. Unless the WAL is
-	// repaired, crash recovery would discard that transaction.
+	// The second transaction triggers a bug in SQLite up to 3.49 that omits WAL checksums. The Capture, started
+	// below, must add the missing checksums. Otherwise crash recovery would discard that transaction.
 	run("insert into log values(0);" + unsealedSQL + "commit;")
 	w.requireUnsealed()
 	w.start(func(c *capture.Config) { c.Poll, c.RestAfter = 10*time.Millisecond, time.Hour })

@@ -80,8 +80,9 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	if err != nil {
 		return false, err
 	}
-	// A checkpoint has started, but has not touched the database file yet. Keep the file's last known change
-	// time and size, so that the next call can still detect a write that bypassed SQLite.
+	// While a checkpoint is running, currentFileState reports a zero change time and size. This checkpoint has
+	// not touched the database file yet, so reuse the previous values. The next call needs them to detect a
+	// write that bypassed SQLite.
 	if now.file == (sqlitedb.Stamp{}) && now.sameCheckpoint(last) {
 		now.file = last.file
 	}

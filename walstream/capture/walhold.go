@@ -11,14 +11,15 @@ import (
 const noLock = -1
 
 // walHold holds one of SQLite's WAL read locks, so that frames are not overwritten before they are captured. It
-// never releases one lock before it has the next. It is guarded by Capture.sem. The lock that it holds
-// determines what SQLite may do:
+// never releases one lock before it has the next. It is guarded by Capture.sem. The lock determines what SQLite
+// may do:
 //
-//	read lock 1 to 4, with no read mark   the WAL cannot restart; every frame can be checkpointed
-//	read lock 0                           nothing can be checkpointed; the WAL may restart once
+//   - Read locks 1 to 4 prevent a WAL restart. Checkpoints can copy every frame, unless the lock has a read
+//     mark, which is a frame limit.
+//   - Read lock 0 allows a WAL restart, but blocks checkpoints.
 //
-// If the WAL restarts under read lock 0, its new frames cannot be overwritten. Another restart would first need
-// a checkpoint, which that lock blocks.
+// Under read lock 0, the WAL can restart only once, because a second restart would first need a checkpoint. The
+// new frames therefore cannot be overwritten.
 type walHold struct {
 	db   *sqlitedb.DB
 	held int // index of the read lock, or noLock
@@ -38,11 +39,11 @@ func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock
 // checkpoints.
 func (h *walHold) mayRestart() bool { return h.held == 0 }
 
-// isBest reports whether h already holds the right WAL read lock. The copied argument says whether the WAL is
-// fully checkpointed.
+// isBest reports whether h already holds the best WAL read lock. The argument is true if the WAL is fully
+// checkpointed.
 //
-// For a fully checkpointed WAL, the right lock allows a restart. For any other WAL, the right lock allows a
-// complete checkpoint.
+// In that case, read lock 0 is best, because it lets the WAL restart. Otherwise, the best is one of locks 1 to
+// 4 with no read mark, because it lets checkpoints copy every frame.
 func (h *walHold) isBest(copied bool) bool {
 	return h.held != noLock && !h.markInUse && h.mayRestart() == copied
 }
@@ -58,8 +59,11 @@ func (h *walHold) preventRestart() (bool, error) {
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
 		// Every available read lock has a read mark, which limits checkpoints. Take the highest-numbered lock
-		// for now. A checkpoint handles the locks in ascending order, and resets the marks of free ones before
-		// it waits for ours. A later call can then switch to a reset lock, which lets the checkpoint continue.
+		// for now.
+		//
+		// A checkpoint visits the locks in ascending order and resets the mark of each free lock. It thus
+		// resets the lower locks before it waits for ours. A later call can switch to one of those, which lets
+		// the checkpoint continue.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}
@@ -108,8 +112,8 @@ func (h *walHold) allowRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.held == noLock || index.Backfill() != at.MaxFrame {
 		return false, nil
 	}
-	// Acquiring read lock 0 can fail here. The checkpoint that just copied the last frame held that lock
-	// exclusively, and may not have released it yet.
+	// The checkpoint that just copied the last frame may still hold read lock 0 exclusively. In that case, keep
+	// the current lock and return false, so that the caller can retry.
 	ok, err := sqlitefile.TryLock(h.db.Shm(), sqlitefile.LockRead(0), 1, false)
 	if !ok || err != nil {
 		return false, err

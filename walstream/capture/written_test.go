@@ -13,11 +13,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// TestOlderCopyPutBack overwrites the database file with an older copy, and then commits. The overwrite must be
-// detected, and the commit must not be shipped.
+// TestOlderCopyPutBack overwrites the database file with an older copy, and then commits. The Capture must
+// report the pages that differ, and must not ship the commit.
 //
-// The test then accepts the damaged pages with Ignore. After that, the commit must be shipped if and only if it
-// changed none of those pages.
+// The test then calls Ignore, which tells the Capture to tolerate those pages. After that, the commit must be
+// shipped if and only if it changed none of them.
 func TestOlderCopyPutBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -104,8 +104,9 @@ func TestWrittenOverInUse(t *testing.T) {
 	}
 }
 
-// After cp overwrites the database file with an older copy, every attempt to ship a new commit must fail. Only
-// some pages differ in the older copy, and the error must say whether the commit changed one of them.
+// After cp overwrites the database file with an older copy, every attempt to ship a new commit must fail. The
+// commit may be corrupt if it modified a page that differs in the older copy. The error's Built field must
+// report whether it did.
 func TestOlderPageIsBuiltOn(t *testing.T) {
 	for _, commit := range []string{"insert into log values(3)", "insert into t(v) values('later')"} {
 		w := newFixture(t, newDatabase(t))
@@ -145,8 +146,8 @@ func TestOlderPageIsBuiltOn(t *testing.T) {
 // The test overwrites the database file with an older copy, and then commits a change to one of the outdated
 // pages. Flush must fail.
 //
-// The overwrite directly follows a checkpoint. Both change the file's timestamps, so the timestamps alone do
-// not reveal the overwrite.
+// A checkpoint runs just before the overwrite. The file's new timestamps could therefore come from the
+// checkpoint, and do not reveal the overwrite.
 func TestOlderPageAfterCheckpoint(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")

@@ -18,8 +18,8 @@ import (
 // A file is watched with one of two inotify masks: armedMask reports writes, and mutedMask does not. Both
 // report events that may mean that the file was deleted, renamed or replaced.
 //
-// Reported writes slow down the application, so a watch is muted during a burst of writes. A single write does
-// not mute it, because changing the mask takes time too.
+// Each write event slows down the writing application, so the Watcher switches to mutedMask during a burst of
+// writes. After a single write it keeps armedMask, because switching takes time too.
 //
 // IN_ONESHOT is no substitute: the kernel would tear down the watch inside the application's write call, every
 // time.
@@ -64,8 +64,9 @@ type watch struct {
 // Target represents the watched files of one database.
 type Target struct {
 	w *Watcher
-	// C receives a value when a watched file changes, or when [Target.Wake] is called. Notifications of writes
-	// must be requested each time by calling [Target.Arm].
+	// C delivers notifications. It receives a value when a watched file may have been renamed or deleted, or
+	// when [Target.Wake] is called. Writes are reported only on request: call [Target.Arm] to be notified of
+	// the next one.
 	C     chan struct{}
 	files [2]watch // the watches on the -wal file and the database file, in that order
 	moved bool     // a file may have been renamed or unlinked; guarded by w.mu

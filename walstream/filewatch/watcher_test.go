@@ -45,9 +45,9 @@ func countWriteWatches(t *testing.T, w *Watcher) (n int) {
 	return n
 }
 
-// Arm requests one notification, which the next write to a watched file triggers. If writes continue without
-// another Arm call, the Watcher stops receiving inotify write events for that file. Renaming the file still
-// sends a notification.
+// The Arm method requests one notification, which the next write to a watched file triggers. Further writes
+// send no notification, and make the Watcher turn off inotify write events for that file. Renaming the file
+// still sends a notification.
 func TestWatcherToldOnce(t *testing.T) {
 	w, err := NewWatcher()
 	if err != nil {

@@ -14,11 +14,12 @@ var isoTable = crc64.MakeTable(crc64.ISO)
 // P, x⁶⁴ thus equals x⁴+x³+x+1. Squaring a polynomial over GF(2) just doubles each exponent, so squaring both
 // sides repeatedly gives
 //
-//	x^(64·d) = x^(4d)+x^(3d)+x^d+1  (mod P)  for d = 1, 2, 4, 8 …
+//	x^(64·d) = x^(4d)+x^(3d)+x^d+1 (mod P) for d = 1, 2, 4, 8 …
 //
 // With d = 64, the exponents are whole numbers of 64-bit words: 64 words on the left, and 4, 3, 1 and 0 on the
-// right. The differences are 60, 61, 63 and 64. A word of data can therefore be eliminated by XORing it into
-// the four words that follow it at those distances.
+// right. Subtracting each of these from 64 gives 60, 61, 63 and 64. The CRC thus stays the same if a word of
+// data is XORed into the words that come 60, 61, 63 and 64 places later, and is then set to zero. ISO uses this
+// rule to shorten the data from the front.
 func ISO(crc uint64, data []byte) uint64 {
 	if len(data) < 2*foldBytes {
 		return crc64.Update(crc, isoTable, data)
@@ -41,8 +42,8 @@ const (
 
 // fold mixes the next 64 words of input, b, into the running CRC state s. [ISO] explains the method.
 func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
-	// s holds the previous 64 words of data. Each word s[i] must be XORed into the words that follow it at
-	// distances 60, 61, 63 and 64. Most of those words are in b. First handle the ones that are still in s.
+	// The array s holds the previous 64 words of data, and b holds the next 64. To fold s into b, XOR each word
+	// of s into the words 60, 61, 63 and 64 places later. Start with the target words that lie in s itself.
 	s[60] ^= s[0]
 	s[61] ^= s[0] ^ s[1]
 	s[62] ^= s[1] ^ s[2]

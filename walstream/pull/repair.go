@@ -164,8 +164,9 @@ func (a *repairReceiver) begin() error {
 	return nil
 }
 
-// window compares n consecutive ranges of pages with the server's database, and receives the pages that differ.
-// Ranges have a fixed size and are identified by number.
+// The window method compares part of the local replica with the server's database, and receives the pages that
+// differ. Pages are grouped into numbered ranges of a fixed size. The method compares n consecutive ranges,
+// starting at the given range number.
 func (a *repairReceiver) window(first uint32, n int) error {
 	b := binary.BigEndian.AppendUint32(nil, first)
 	b = binary.BigEndian.AppendUint16(b, uint16(n))
@@ -199,8 +200,8 @@ func (a *repairReceiver) window(first uint32, n int) error {
 	return a.receivePages(rangeLast(first+uint32(n)-1, a.header.PageCount))
 }
 
-// receivePages receives one round of the pages that the replica needs, and stores them on disk in the [Spool].
-// It stops at the server's "settled" frame. It rejects page numbers above upTo.
+// receivePages receives pages that the replica needs, and stores them on disk in the [Spool]. It returns when
+// the server ends the current batch of pages with frameSettled. It rejects page numbers above upTo.
 //
 // Even after an error, it writes out the pages received so far, so that a retry need not fetch them again.
 func (a *repairReceiver) receivePages(upTo uint32) (err error) {

@@ -128,9 +128,11 @@ func (f *feed) wait(ctx context.Context, appended <-chan struct{}) error {
 	}
 }
 
-// ping sends a heartbeat to a client that streams the log continuously, at most once per PingInterval. For
-// other clients it does nothing. If a heartbeat is due and an earlier one has been unanswered for twice the
-// Stall timeout, ping returns an error instead.
+// The ping method sends the client a heartbeat, at most once per PingInterval. It does nothing unless the
+// client streams the log continuously.
+//
+// The client has 2*f.cfg.Stall to respond. After that timeout, ping returns an error in place of the next
+// heartbeat.
 func (f *feed) ping(now time.Time) error {
 	if !f.q.follow || now.Sub(f.pinged) < f.cfg.PingInterval {
 		return nil

@@ -77,10 +77,12 @@ type ServerConfig struct {
 	// MaxRepairs limits how many requests for database pages ([Client.Repair]) are served concurrently. The
 	// default is 4.
 	MaxRepairs int
-	// SnapshotAge limits how long a database snapshot stays open while a repair sends its pages to a peer. An
-	// open snapshot prevents the WAL from restarting. When the snapshot expires, the peer resumes with a new
-	// one. Each expiry doubles the limit for that repair, up to 256 times SnapshotAge, so that the repair can
-	// finish even if the database changes quickly. The default is 1m.
+	// SnapshotAge limits how long a database snapshot stays open for a peer that fetches pages with
+	// [Client.Repair]. An open snapshot prevents the WAL from restarting. The default is 1m.
+	//
+	// When the snapshot expires, the peer resumes with a new one, and must also fetch the pages that changed
+	// meanwhile. To let the peer finish on a busy database, each expiry doubles its limit, up to 256 times
+	// SnapshotAge.
 	SnapshotAge time.Duration
 	// Logger receives reports of failed requests. By default nothing is logged.
 	Logger *slog.Logger

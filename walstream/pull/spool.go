@@ -174,8 +174,8 @@ func (s *Spool) reset(pageSize uint32) error {
 	return os.WriteFile(meta, b, 0o600)
 }
 
-// truncateIfNonEmpty truncates f unless it is already empty. Truncating has a cost even for an empty file:
-// ext4 then flushes the file's data on close (auto_da_alloc), even if the file is removed right away.
+// truncateIfNonEmpty truncates f unless it is already empty. Truncating even an empty file has a cost on ext4:
+// data written afterwards is flushed to disk on close (auto_da_alloc), even if the file is removed right away.
 func truncateIfNonEmpty(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {

@@ -53,8 +53,8 @@ func (c *comparison) diffTrees(before, after uint32) error {
 	left := [2]int64{int64(c.before.count), int64(c.after.count)}
 	for h := max(ho, hn); ; h-- {
 		level := c.canPrune && h <= min(ho, hn)
-		// inOld[i] is true if the subtree or cell olds[i] occurs in both the old and the new b-tree. inNew says
-		// the same about news.
+		// The slices "olds" and "news" hold the current level of the old and the new b-tree. inOld[i] is true
+		// if olds[i] also occurs in the new tree. inNew[i] is true if news[i] also occurs in the old tree.
 		var inOld, inNew []bool
 		if level {
 			olds, news, inOld, inNew = c.align(olds, news)
@@ -81,14 +81,14 @@ func (c *comparison) diffTrees(before, after uint32) error {
 	return c.join(olds, news)
 }
 
-// align prunes one level of a table's old b-tree and the same level of its new b-tree. It drops each subtree
-// that occurs in both trees and contains no changed page, and returns the remaining items.
+// The align method takes the items (subtrees and cells) at one level of a table's old and new b-trees. It
+// returns both lists without the unchanged subtrees that occur in both trees.
 //
-// A remaining item can still occur in both trees, for example a subtree that contains a changed page. inOld and
-// inNew mark those items.
+// Other items can occur in both trees too, for example a subtree that contains a changed page. inOld and inNew
+// mark those items in the returned lists.
 //
-// Shared items have the same order in both trees, so align matches the common prefix and suffix directly and
-// needs a map only for the middle.
+// The two trees have their common items in the same order. The method therefore matches the common prefix and
+// suffix directly, and needs a map only for the middle.
 func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool) {
 	clean := func(i item) bool { return i.cell < 0 && !c.marks.has(i.page) }
 	a, b = olds[:0], news[:0]
@@ -144,12 +144,12 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 	return a, b, inOld, inNew
 }
 
-// expand takes the subtrees and cells at one level of a b-tree, and returns those at the level below. It also
-// queues updates to c.owners, which maps each page to its parent. isNew is true for the new version of the
-// tree.
+// The expand method takes the subtrees and cells at one level of a b-tree, and returns those at the level
+// below. It also queues updates to c.owners, which maps each page to its parent. isNew is true for the new
+// version of the tree.
 //
-// both[i] is true if all[i] occurs in the old and the new tree. If the commits being compared did not write
-// such a shared page, expand keeps only its children and cells that lead to written pages.
+// both[i] is true if all[i] occurs in the old and the new tree. Such a page may itself be unchanged. In that
+// case, its children and cells are returned only if they lead to a changed page.
 func (c *comparison) expand(s *dbState, all []item, both []bool, isNew bool, left *int64) ([]item, error) {
 	var out []item
 	for i, it := range all {

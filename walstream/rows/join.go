@@ -134,8 +134,8 @@ func (c *comparison) join(olds, news []item) error {
 // allWritten reports whether all the given leaf pages were written between the old and the new database state,
 // as after a VACUUM. It returns false for an empty list.
 //
-// The answer affects the row change events, which must be the same on all nodes. allWritten therefore uses the
-// exact set c.written. The larger set c.marks adds ancestor pages from a cache, and can differ between nodes.
+// The result helps decide whether a [Renumbered] event is emitted, so all nodes must agree on it. allWritten
+// therefore uses c.written. The similar set c.marks depends on a local cache and can differ between nodes.
 func (c *comparison) allWritten(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }

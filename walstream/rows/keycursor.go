@@ -16,15 +16,14 @@ import (
 type Cursor string
 
 // A [Cursor] marks the row after which a table scan continues. For a WITHOUT ROWID table, it starts with a
-// checksum of the sort order. The next byte selects one of two formats.
+// checksum that identifies how the table is sorted. The next byte selects one of two formats:
 //
-// In the keyCursor format, the Cursor holds the row's key, so it works even after the row is deleted. The key
-// must be short, and its text must use the BINARY collation. This package cannot compare text under other
-// collations, which applications can redefine.
-//
-// For all other keys, the hashCursor format holds a hash of the key and the row's last known location. The
-// search for the row begins at that location. The Cursor may also hold the hash of a preceding row, as a
-// fallback in case the marked row is deleted.
+//   - keyCursor: the Cursor holds the row's key, so it works even after the row is deleted. This format
+//     requires a short key whose text uses the BINARY collation. This package cannot compare text under other
+//     collations, which applications can redefine.
+//   - hashCursor, for all other keys: the Cursor holds a hash of the key and the row's path in the b-tree. The
+//     row may have moved, so the path is only the starting point of a search. The Cursor may also hold the hash
+//     of a preceding row, as a fallback in case the marked row is deleted.
 const (
 	keyCursor  = 'k'
 	hashCursor = 'h'
@@ -35,8 +34,9 @@ const (
 
 // keyHash is a truncated SHA-256 hash of a row's key. The zero value stands for no key.
 //
-// A [Cursor], which marks where a table scan continues, uses the hash if the key is too long. It also does so
-// for text with a collation other than BINARY, which this package cannot compare.
+// A [Cursor] marks the row after which a table scan continues. It stores a keyHash if the key is too long, or
+// contains text with a collation other than BINARY. This package cannot order such text, but can find the row
+// by its hash.
 type keyHash [12]byte
 
 // keyOrder is the sort order of one key field of a WITHOUT ROWID table.
@@ -85,10 +85,10 @@ func appendHashCursor(b []byte, row, earlier keyHash, path []int) []byte {
 	return b
 }
 
-// parseHashCursor decodes the hashed form of a [Cursor]. The first hash identifies the last row read, and path
-// is that row's location in the b-tree.
+// parseHashCursor decodes a [Cursor] that identifies rows by hashes of their keys. hashes[0] belongs to the
+// last row that a scan read, and path is that row's location in the b-tree.
 //
-// The second hash identifies an earlier row, at which a scan can resume if the last row read was deleted.
+// hashes[1] belongs to a row earlier in the table. The scan can resume there if the last row read was deleted.
 func parseHashCursor(b []byte) (hashes [2]keyHash, path []int, ok bool) {
 	const size = len(keyHash{})
 	if len(b) < 2*size+2 || len(b) > 2*size+2*(maxHeight+1) {

@@ -60,11 +60,13 @@ type keyScan struct {
 	pages   int64 // pages that the traversal may still visit; guards against cycles
 }
 
-// resume finds the b-tree position at which a table scan continues. The [Cursor] identifies the last row read,
-// by its key or by a hash of the key. A deleted row cannot be found by hash, so the Cursor may name a preceding
-// row as a fallback.
+// The resume method finds the b-tree position at which a table scan continues. The [Cursor] identifies the last
+// row read, by its key or by a hash of the key.
 //
-// If resume finds no position, it returns nil and the scan starts at the first row.
+// A key gives a position even if its row was deleted, but a hash does not. A Cursor with a hash may therefore
+// name a preceding row as a fallback.
+//
+// If no position is found, the result is nil and the scan starts at the first row.
 func (r *keyScan) resume(after Cursor) ([]int, error) {
 	b, ok := bytes.CutPrefix([]byte(after), r.checksum)
 	if !ok || len(b) == 0 {
@@ -192,9 +194,11 @@ func (r *keyScan) cursor(record []byte) (Cursor, error) {
 	return Cursor(appendHashCursor(slices.Clip(r.checksum), hashKey(key), earlier, r.path)), err
 }
 
-// precedingSeparator picks a fallback row, after which a scan can resume if the current row is deleted. The
-// fallback is the nearest preceding row in an ancestor b-tree page. The result is the hash of that row's key,
-// or zero if there is no such row.
+// precedingSeparator picks a fallback row. If the current row is deleted, a scan can resume after the fallback
+// instead.
+//
+// In a WITHOUT ROWID table, interior b-tree pages hold rows too. The fallback is the nearest such row before
+// the current one. The result is the hash of its key, or zero if there is none.
 func (r *keyScan) precedingSeparator() (keyHash, error) {
 	for depth, i := range slices.Backward(r.path) {
 		if i == 0 || r.parents[depth].leaf() {

@@ -31,15 +31,16 @@ func (w *fixture) readByKey(after Cursor, limit int) (ids []int64, cursors []Cur
 // TestReadByKey reads a WITHOUT ROWID table in chunks while rows are inserted and deleted. No row may be
 // missed.
 //
-// With long keys or a collation other than BINARY, the scan remembers only a hash of a chunk's last row. If
-// that row is deleted, the scan resumes earlier and may repeat rows. No other case may repeat a row.
+// Repeated rows are allowed in one case. If a key is long or has a collation other than BINARY, the scan
+// remembers only its hash. If a chunk's last row is then deleted, the scan cannot find its place and restarts
+// from an earlier row.
 func TestReadByKey(t *testing.T) {
 	const mixed = "CASE i%5 WHEN 0 THEN i*7919%3001-1500 WHEN 1 THEN i*7919%3001-1500.5 WHEN 2 THEN char(i*7919%3001+65) " +
 		"WHEN 3 THEN CAST(i*7919 AS BLOB) ELSE 9007199254740992+i END"
 	for _, tt := range []struct {
 		columns, key, encoding string
-		// The test reads the table in chunks. If this field is true, the scan must never repeat a row, even if
-		// the test deletes the row at which a chunk ended.
+		// The "seeks" field is true if the scan can resume by seeking to the key at which its last chunk ended.
+		// Such a scan must never repeat a row, even if the row with that key was deleted.
 		seeks bool
 	}{
 		{"k, id, PRIMARY KEY(k)", mixed, "UTF-8", true},

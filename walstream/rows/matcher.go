@@ -46,8 +46,8 @@ func (m *matcher) add(key string, isNew bool, ref uint64) error {
 	return m.byKey.add(tuple{word(sum[:]), word(sum[8:]), word(sum[16:]), sequence, ref})
 }
 
-// pairs calls the callback once per row, with the numbers that identify the row's old and new versions. The
-// caller chose those numbers in [matcher.add]. A number is 0 if that version does not exist.
+// The pairs method calls the callback once per row, with references to the row's old and new versions. Each
+// reference is a ref argument that was passed to [matcher.add], or 0 if that version does not exist.
 //
 // Deleted rows come first, in input order. The order argument determines how the remaining rows are sorted.
 func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error {
@@ -74,8 +74,9 @@ func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error
 		if isNew && old[ref] != 0 && [3]uint64(old[:]) == [3]uint64(t[:]) {
 			pair := tuple{1, t[sequence], old[ref], t[ref]}
 			if order == updatesFirst {
-				// Use the sequence number of the row's old version as the sort key. New versions have the
-				// newVersion bit set in their numbers, so updates then sort before inserts.
+				// Sort this update by the sequence number of the row's old version. An insert sorts by the
+				// number of its new version, which is larger because it has the newVersion bit set. Updates
+				// therefore come before inserts.
 				pair[1] = old[sequence]
 			}
 			old = tuple{}

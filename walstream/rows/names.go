@@ -27,9 +27,9 @@ type Names struct {
 	roots map[uint32]string
 }
 
-// maxNamed limits the database size, in pages, for which changed tables can be identified. With 2^25 pages or
-// more, an overflow page could be mistaken for a b-tree page, because the page number at its start could look
-// like a page type.
+// maxNamed limits the database size, in pages, for which changed tables can be identified. That work requires
+// telling overflow pages from b-tree pages. An overflow page starts with a 4-byte page number. From 2^25 on,
+// the number's first byte can equal a b-tree page type.
 const maxNamed = 1 << 25
 
 var (

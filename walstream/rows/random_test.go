@@ -385,8 +385,8 @@ func runRandomHistory(t *testing.T, seed uint64) *fixture {
 	return w
 }
 
-// checkOwners checks that the tracker records the right parent for every table page. It compares the recorded
-// parents with those found by descending the b-trees and by scanning all pages.
+// checkOwners checks w.tracker.owners, a cache that maps each table page to its parent page. It compares the
+// cache with the parents found in two other ways: by descending the b-trees and by scanning all pages.
 func (w *fixture) checkOwners() error {
 	s, err := openState(w.image, w.size)
 	if err != nil || s.count == 0 {

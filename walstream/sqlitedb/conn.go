@@ -22,8 +22,9 @@ type Conn struct {
 	walOpen bool                // SQLite has opened the WAL, which it does on the first read
 }
 
-// StandStill stops the DB from opening new SQLite connections. Snapshots then read the database and WAL through
-// the descriptors that the DB already holds, which works even after a rename or unlink.
+// The StandStill method lets [DB.Snapshot] work after the database's files were renamed or unlinked. It stops
+// the DB from opening new SQLite connections, which would open the files by name. Snapshots then read through
+// the descriptors that the DB already holds.
 //
 // To keep those files from changing, the caller must hold the write lock until it closes the DB.
 func (db *DB) StandStill() { db.noConnect.Store(true) }
@@ -117,8 +118,8 @@ func (c *Conn) BeginRead() error {
 	if c.c == nil {
 		return nil
 	}
-	// This pragma reads page 1 and needs no schema, so that nothing in the user's
-	// tables can make it slow or fail.
+	// BEGIN alone takes no read lock, so run a pragma that reads page 1. The pragma needs no schema, so nothing
+	// in the user's tables can make it slow or fail.
 	if err := c.Exec("BEGIN; PRAGMA user_version"); err != nil {
 		_ = c.Exec("ROLLBACK") // BEGIN may have succeeded even though the pragma failed
 		return fmt.Errorf("begin read: %w", err)

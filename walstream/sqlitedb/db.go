@@ -55,8 +55,9 @@ type DB struct {
 	// mixed is true if clients may have combined the old WAL with a new file that replaced the database.
 	// [DB.Mixed] sets it, and it is never cleared.
 	mixed atomic.Bool
-	// walGone is set permanently once [DB.Mixed] sees that both the database file and its WAL are gone. A file
-	// that appears at the path later cannot be combined with the old WAL, so Mixed stops checking.
+	// walGone is set permanently once the [DB.Mixed] method sees that both the database file and its WAL are
+	// gone. From then on, clients cannot combine a new database file with the old WAL, so the method stops
+	// checking for that hazard.
 	walGone   atomic.Bool
 	noConnect atomic.Bool // set by StandStill: open no more SQLite connections
 

@@ -238,8 +238,8 @@ func TestHoldCheckpoints(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkpoint("1|")
-	// The DB keeps SQLite's checkpoint lock after each of its own checkpoints, so the checkpoints of other
-	// processes stay blocked.
+	// A call to db.Checkpoint must not release the checkpoint lock that HoldCheckpoints took. The checkpoints
+	// of other processes therefore stay blocked.
 	for range 2 {
 		if ran, err := db.Checkpoint(sqlitefile.AllFrames); !ran || err != nil {
 			t.Errorf("own checkpoint: %v, %v", ran, err)

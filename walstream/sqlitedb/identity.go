@@ -64,13 +64,13 @@ func (db *DB) Replaced() (bool, error) {
 // Mixed reports whether another file has replaced the database, so that clients may have combined the new file
 // with the old WAL. Once true, it stays true.
 //
-// A missing WAL is not enough to rule that out, because a client may have used the WAL and deleted it on close.
-// The WAL must have been gone before the new file appeared. Mixed knows that only if an earlier call found both
-// the database file and the WAL gone.
+// The result can be true even if the old WAL is missing, because a client may have used the WAL and deleted it
+// on close. A replacement counts as safe only if an earlier call found both the database file and the WAL gone.
 func (db *DB) Mixed() bool {
 	if !db.mixed.Load() && !db.walGone.Load() && !db.AtPath() {
-		// Check the WAL first and the database file second. If both are missing in that order, the old WAL was
-		// gone before any new database file appeared, so no client can combine the two.
+		// A client could wrongly use the old WAL with a new database file. Check the WAL before the database
+		// file. If both checks find nothing, the WAL was gone before any new file appeared, which rules that
+		// out.
 		walThere, walErr := sameFile(db.walPath(), db.wal)
 		same, err := sameFile(db.path, db.main)
 		switch {
@@ -121,9 +121,9 @@ func (db *DB) RemoveStaleWAL() error {
 	if same, err := sameFile(db.path, db.main); same || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// Clients could combine the old WAL with a new database file at the path, and commit corrupt data. Call
-	// Mixed before and after removing the WAL, so that it records whether both existed at once. If not, the old
-	// WAL's commits can still be trusted.
+	// A client that uses the old WAL with a new database file can commit corrupt data. Call db.Mixed before and
+	// after removing the WAL, to record whether the WAL may have coexisted with a new file. If it did not, its
+	// commits can still be trusted.
 	db.Mixed()
 	defer db.Mixed()
 	err := removeOpen(db.shmPath(), db.shm)

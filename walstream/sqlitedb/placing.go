@@ -59,8 +59,8 @@ func statFiles(files []string) (now [2]fileVersion) {
 	return now
 }
 
-// Still checks whether the files are at rest: it returns true if none of them was modified recently. The
-// [PlacedFor] constant defines "recently". Empty and missing files are ignored.
+// The Still function reports whether all the given files have been unmodified for at least the duration
+// [PlacedFor]. Empty and missing files are ignored.
 func Still(files ...string) bool {
 	for _, path := range files {
 		// statFiles returns a zero change time for an empty or missing file, so the check below ignores such a

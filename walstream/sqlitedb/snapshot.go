@@ -67,11 +67,12 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 // RecentSnapshot opens a snapshot of the newest or a very recent commit without blocking writers. It is
 // intended for reading a few pages.
 //
-// It starts a read transaction before it picks the commit. The transaction keeps the commit's pages available
-// in one of two ways:
+// It starts a read transaction before it picks the commit. How the transaction protects the commit's pages
+// depends on the read lock that SQLite gives it:
 //
-//   - It blocks WAL restarts, so no frame is overwritten.
-//   - It blocks checkpoints. The WAL can then restart only if all its frames are already in the database file.
+//   - Read locks 1 to 4 block WAL restarts, so no frame is overwritten.
+//   - Read lock 0 blocks checkpoints, so the database file does not change. The WAL can restart only if all its
+//     frames are already in that file.
 //
 // The wal-index header and the count of checkpointed frames must belong together, so RecentSnapshot retries if
 // the header changes while it reads them.

@@ -16,8 +16,7 @@ import (
 type syncFailure struct {
 	sync.Mutex
 	// err is the error of the last failed fsync, or nil if no failure is outstanding. If the fsync was for the
-	// WAL, the error lasts until that WAL is overwritten. The first commit after a WAL restart does so, and
-	// [DB.Sync] then clears err.
+	// WAL, [DB.Sync] clears err once the WAL has restarted and a new commit has overwritten it.
 	err  error
 	main bool // an fsync of the main database file failed; this failure never clears
 	// salt is the WAL's salt at the time when the fsync failed, or zero if it is not known yet. A different

@@ -17,8 +17,8 @@ import (
 )
 
 // These constants control when unused C and Go memory is returned to the operating system. The C library
-// retains memory freed by SQLite in per-thread arenas. After 1,000 databases have been opened, that memory
-// exceeds all of the node's other memory.
+// retains memory freed by SQLite in per-thread arenas. After 1,000 databases have been opened, those arenas
+// make up more than half of the node's memory use.
 const (
 	trimAfter = 100 // number of closed connections after which unused memory is returned to the OS
 	trimPause = 5 * time.Second

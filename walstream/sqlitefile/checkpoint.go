@@ -127,9 +127,9 @@ func (c *checkpointer) safeFrame() (uint32, error) {
 	safe := c.header.MaxFrame
 	for i := 1; i < ReadLocks; i++ {
 		mark, used := c.Index.ReadMark(i)
-		// Skip a read mark that does not limit the checkpoint, except for mark 1 if it is unused. Clients with
-		// read-only access to the -shm file need a mark but cannot set one, so the code below sets mark 1 for
-		// them.
+		// A read mark that does not limit the checkpoint needs no reset. However, mark 1 must not stay unused,
+		// so the code below sets it. Clients with read-only access to the -shm file need a mark but cannot set
+		// one themselves.
 		if mark >= safe && (used || i > 1) {
 			continue
 		}

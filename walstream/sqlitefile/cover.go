@@ -7,13 +7,14 @@ import (
 	"fmt"
 )
 
-// Cover repairs pages that another process has overwritten in the database file, and returns their number.
+// The Cover method repairs pages that another process has overwritten in the database file, and returns how
+// many it repaired.
 //
-// The WAL may hold intact copies of those pages in frames that are already checkpointed. SQLite does not copy
-// such frames again, so Cover rewrites the pages in w's current transaction. The first checkpoint after the
-// commit then corrects the file.
+// The WAL may still hold intact copies of those pages in checkpointed frames, but SQLite never checkpoints a
+// frame twice. Cover therefore adds the copies to w's current transaction as new frames. After the commit, the
+// next checkpoint corrects the file.
 //
-// Call it before the WAL restarts, which discards the copies.
+// Call Cover before the WAL restarts, because a restart discards the copies.
 func (w *Writer) Cover() (pages int, err error) {
 	count, err := w.PageCount()
 	if err != nil {

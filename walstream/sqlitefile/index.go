@@ -53,7 +53,7 @@ type IndexHeader struct {
 	MaxFrame  uint32 // the last committed frame; 0: the WAL is empty
 	PageCount uint32 // database size in pages; can be 0 if the WAL is empty
 	Cksum     Cksum  // checksum of frame MaxFrame
-	Salt      Salt   // identifies the current WAL; changes at each restart
+	Salt      Salt   // identifies the current WAL; changes at each WAL restart
 }
 
 // block is one 32 KiB block of the wal-index, as native-endian words.

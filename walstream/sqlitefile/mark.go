@@ -64,10 +64,11 @@ func MarkFile(f Files, mark byte) error {
 	return nil
 }
 
-// Stray reports whether the WAL is left over from a replica that was overwritten by another database. The sign
-// is that page 1 has the read-only flag in the WAL, but not in the database file.
+// The Stray function reports whether the WAL is left over from a replica that was overwritten by another
+// database. A replica has a read-only flag in page 1, and an ordinary database does not. After an overwrite,
+// the flag is thus in the WAL but not in the database file.
 //
-// Stray returns false if the WAL has a version of page 1 that equals the file's, ignoring the flag. The two
+// The result is false if the WAL has a version of page 1 that equals the file's, ignoring the flag. The two
 // files then belong together.
 func Stray(f Files) (bool, error) {
 	h, ok := f.Index.Header()

@@ -51,8 +51,8 @@ func TestMarkKeepsChecksumOfPage(t *testing.T) {
 	if !bytes.Equal(marked, page) {
 		t.Error("without its mark page 1 is another one than before")
 	}
-	// Corrupt the checksum at the end of the page. SetMark can then no longer recognize those bytes as a
-	// checksum. They might be unrelated data, so SetMark must not change them.
+	// sqlitefile.SetMark updates a page's trailing checksum only if that checksum is valid. Corrupt the
+	// checksum here. The trailing bytes then look like unrelated data, which SetMark must not change.
 	page[4090]++
 	marked = bytes.Clone(page)
 	sqlitefile.SetMark(marked, sqlitefile.MarkFenced)

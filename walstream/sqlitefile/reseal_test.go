@@ -79,8 +79,8 @@ func TestReseal(t *testing.T) {
 		if err := w.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// Taking the write lock with Acquire also fills in missing frame checksums, but only if the WAL's last
-		// frame is bad. After a later commit the last frame is valid, so call Reseal explicitly.
+		// The Acquire call above fills in missing frame checksums only if the WAL's last frame is bad. In this
+		// test case, a valid commit follows the bad frames, so call Reseal explicitly.
 		if later != "" {
 			if err := sqlitefile.Reseal(files); err != nil {
 				t.Fatal(err)

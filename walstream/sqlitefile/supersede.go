@@ -29,8 +29,9 @@ func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
 	editPage1(page1, func() {
 		cookie := binary.BigEndian.Uint32(page1[offSchemaCookie:])
-		// Advance the schema cookie by a large amount. A connection may have cached a schema that was lost in a
-		// failover, and that schema's cookie must not come up again.
+		// A connection may have cached a schema that a failover discarded, and would reuse it if that schema's
+		// cookie value recurred. SQLite adds only 1 per schema change, so a large random jump makes a
+		// recurrence unlikely.
 		const far = 1 << 20
 		cookie = (cookie + far + rand.Uint32N(math.MaxInt32-far)) & math.MaxInt32
 		binary.BigEndian.PutUint32(page1[offSchemaCookie:], cookie)

@@ -384,9 +384,9 @@ func TestCurrentMark(t *testing.T) {
 	for n := int64(1); len(failed) == 0 && (n <= marks || overlapped.Load() < 10); n++ {
 		begun.Store(n)
 		sqlitefile.SetMark(page, markOf(n))
-		// The loop restarts the WAL every ten commits. Write page 2 only in every other such cycle, so that
-		// page 1 moves to different frames. If CurrentMark wrongly uses a frame number from before a restart,
-		// it may read page 2, which the test detects.
+		// The loop restarts the WAL every ten commits. Write page 2 only in every other such cycle, so that a
+		// frame can hold page 1 before a restart and page 2 after it. If sqlitefile.CurrentMark uses an
+		// outdated frame number, it may then read page 2, which the test detects.
 		if n/10%2 == 1 {
 			if err := w.Page(2, second); err != nil {
 				t.Fatal(err)

@@ -269,7 +269,9 @@ func TestSubscriberNoticesTheEnd(t *testing.T) {
 }
 
 // A subscriber stops promptly when canceled, even if the node accepted the connection and never responds, as a
-// former primary may. The subscriber must also make no DNS lookup.
+// former primary may.
+//
+// The test also checks that connecting makes no DNS lookup, which could take longer than a failover.
 func TestSubscriberLeavesASilentNode(t *testing.T) {
 	names := net.DefaultResolver
 	t.Cleanup(func() { net.DefaultResolver = names })

@@ -28,8 +28,9 @@ const (
 // Message is one message that the primary sends to its followers over NATS.
 type Message struct {
 	Kind MessageKind
-	// Header describes the message's transaction. If Kind is [Standing], the message only tests whether
-	// publishing is allowed, and just the header's database and position are meaningful.
+	// Header describes the message's transaction. A message of kind [Standing] has no transaction: it only
+	// tests whether the NATS server lets the primary publish. Only the database and position in its header are
+	// meaningful.
 	//
 	// Header.Place, the transaction's location in the primary's WAL, is set only if the message contains the
 	// transaction's pages.

@@ -79,8 +79,8 @@ type framer struct {
 	body int    // bytes still to come of the current message's payload and its final CRLF
 }
 
-// complete consumes the next bytes of the NATS server's output and reports whether they end at a message
-// boundary. A protocol line without a payload counts as a message.
+// The complete method consumes the next bytes of the NATS server's output, and reports whether they end at a
+// message boundary. A message is one protocol line, such as PING or MSG, plus its payload if it has one.
 func (f *framer) complete(b []byte) bool {
 	for len(b) > 0 {
 		if f.body > 0 {

@@ -28,8 +28,8 @@ type trouble struct {
 	remedy string
 }
 
-// The operations for which Troubles records a problem. Troubles stores at most one problem per operation, so
-// all databases share the entry for opPublish.
+// These constants name the NATS operations for which a [Troubles] value records problems. It stores at most one
+// problem per operation, even if the operation fails for several databases.
 const (
 	opConnect      = "connect"
 	opPublish      = "publish"

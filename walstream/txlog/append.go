@@ -10,12 +10,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Append adds a transaction to the log. It is durable after [Log.Sync].
+// Append adds a transaction to the log. The transaction is durable after [Log.Sync].
 //
-// t may also be an epoch record, which starts a new epoch without changing any page. A record of kind KindBase
-// is passed to [Log.Base] instead, which discards the database's earlier history.
+// t may also start a new epoch without changing any page. If t.Kind is KindBase, Append just calls [Log.Base],
+// which discards the database's earlier history.
 //
-// If the caller has already encoded t with [walstream.Encode], it can pass the records to save work.
+// If the caller has already encoded t with [walstream.Encode], it can pass the encoded records to save work.
 //
 // A transaction that does not start at the database's last position is rejected with [ErrGap]. After other
 // errors, no part of the transaction is visible. Append may then be retried, unless the error is [ErrFailed] or

@@ -233,8 +233,8 @@ func (c *crasher) trim(t *testing.T) {
 		p.maxBase = d.To
 		h.push(p)
 	}
-	// A crash may return a database to any state in h.states. Allow the trimmed transactions to be missing in
-	// each of those states.
+	// The Trim call above may have removed old transactions from the log. A crash can return a database to any
+	// state in h.states, so allow the removed transactions to be missing in each of those states.
 	for _, h := range c.dbs {
 		for i := range h.states {
 			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.current().maxBase)
@@ -254,11 +254,11 @@ func (c *crasher) sync(t *testing.T) {
 	c.forgetOldStates()
 }
 
-// forgetOldStates is called after a sync. It makes each database's current state the oldest one that the test
-// accepts after a crash.
+// forgetOldStates is called after a sync. From then on, the test fails if a crash takes a database back beyond
+// its current state.
 //
-// A simulated crash only takes a copy of the disk, and the log keeps running. A sync after that moment does not
-// affect the copy, so forgetOldStates then does nothing.
+// It does nothing once the simulated crash has happened. That crash only copies the disk while the log keeps
+// running, so later syncs do not affect the copy.
 func (c *crasher) forgetOldStates() {
 	if c.crashed() != nil {
 		return

@@ -18,8 +18,9 @@ const (
 // new file size or block allocation to persist, which halves its duration on a shared disk. Bulk appends skip
 // preallocation because it would write every byte twice. The zeros field is guarded by Log.write.
 type preallocator struct {
-	// small is true if recent appends were small enough to benefit from preallocated log space. Each fsync
-	// updates it: the synced range must be shorter than smallSyncLimit and lie within one segment file.
+	// The "small" field is true if recent appends were small enough to benefit from preallocated log space.
+	// Each fsync updates the field. It becomes true if the fsync covered fewer than smallSyncLimit bytes, all
+	// in one segment file.
 	small atomic.Bool
 	zeros []byte
 }

@@ -242,9 +242,11 @@ func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	return l.newViewLocked(st, from), nil
 }
 
-// walk calls visit for each transaction in the view after the given position, and returns the position reached.
-// The boolean result is true if [Log.Void] or [Log.Base] has discarded transactions of the database since the
-// view was created. The caller must then resume with a new view.
+// The walk method reads v, a snapshot of one database's log. It calls visit for each transaction after the
+// given position, and returns the position reached.
+//
+// The boolean result is true if the database's log was rewound or reset after v was created. The caller must
+// then resume with a new snapshot.
 func (v *view) walk(after walstream.Position,
 	visit func(*storedTxn, []*segment, error) bool) (walstream.Position, bool, error) {
 	found := false

@@ -57,11 +57,12 @@ func (f *segmentFile) zeroFrom(from int64) (bool, error) {
 // dropFrom removes the i-th and all later segments, because the valid log ends at the given location. It
 // returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
-	// Set beyond if the bad data had been synced. It is then real corruption, and not a write that a crash cut
-	// short.
+	// The variable "beyond" is true if the log was synced past the bad data. The damage is then real
+	// corruption, and not a write that a crash cut short. The loop below searches the files for evidence of
+	// such a sync.
 	//
-	// One case needs no search: the damage is at the start of the oldest file, and that file is not segment 1.
-	// Earlier segments were then deleted, and the log is synced before any deletion.
+	// Damage at the start of the oldest file needs no search, unless that file is segment 1. Earlier segments
+	// have been deleted, and the log is synced before any deletion.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)
 	for j := max(0, i-1); j < len(r.files) && !beyond; j++ {

@@ -110,8 +110,8 @@ func (l *Log) syncRound() {
 }
 
 // markDurableLocked is called after a successful fsync. It advances the durable position of each database that
-// the fsync covered. It also queues the names of databases with new log entries for each [Tail], which reports
-// them to a reader of the log.
+// the fsync covered. It also notifies every [Tail], a reader of the log, by queuing the names of the databases
+// that have new log entries.
 func (l *Log) markDurableLocked() {
 	l.mu.index.Moves++
 	for name := range l.mu.dirty {
@@ -133,8 +133,8 @@ func (l *Log) markDurableLocked() {
 // syncFiles syncs each full segment and writes its footer, oldest first. If tail is set, it also syncs the
 // newest segment. The caller holds l.files.
 //
-// The directory is synced before any footer is written. If a segment has a footer, crash recovery assumes that
-// the crash lost no earlier segment file.
+// When crash recovery finds a footer, it assumes that no earlier segment file was lost. syncFiles therefore
+// syncs the directory before it writes a footer, which makes the files' directory entries durable.
 func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	last := segs[len(segs)-1]
 	if !last.nameDurable {

@@ -31,10 +31,11 @@ func (t *Tail) Close() {
 	delete(t.log.mu.tails, t)
 }
 
-// Next returns the names of the databases with data that became durable since the previous call. It blocks
+// Next returns the names of the databases that have new data in the log since the previous call. It blocks
 // until there is at least one name, and syncs the log itself if necessary.
 //
-// The result can also name a database whose new data arrived during the last fsync and is not durable yet.
+// A name is reported after an fsync, so the new data is normally durable. Data that arrived during that fsync
+// may not be durable yet.
 func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	for {
 		appended := t.log.Notify(anyDatabase)
@@ -56,8 +57,9 @@ func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	}
 }
 
-// drain empties t's queue of changed databases and returns their sorted names. It also reports whether the
-// whole log is durable, so that [Tail.Next] knows whether a sync could reveal more changes.
+// The drain method empties t's queue of changed databases and returns their sorted names. It also reports
+// whether the whole log is durable. Databases are queued only after an fsync, so syncing a log that is not yet
+// durable may queue more.
 func (t *Tail) drain() (names []string, synced bool) {
 	t.log.mu.Lock()
 	defer t.log.mu.Unlock()

@@ -57,10 +57,10 @@ func (l *Log) Exceeds(maxBytes int64) bool {
 	return size > maxBytes
 }
 
-// Grown returns roughly how many bytes the log has grown since db moved past the given position. All databases
-// share the log, so the count includes their data too.
+// The Grown method returns roughly how many bytes were appended to the log after the given position of db. All
+// databases share the log, so the count includes their data too.
 //
-// It returns 0 if db has not moved, and math.MaxInt64 if the position is older than the log.
+// It returns 0 if db is still at that position, and math.MaxInt64 if the log no longer reaches back that far.
 func (l *Log) Grown(db string, since walstream.Position) (bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -48,8 +48,8 @@ type Exception struct {
 	// Writes is true if the injected fault can leave the node writable although it is not primary. The checker
 	// then tolerates writes on that node.
 	Writes bool `json:"writes,omitempty"`
-	// If Reads is true, the checker tolerates a replica that is missing, stalls or goes back to older data
-	// during the fault.
+	// The Reads field is true if the injected fault can disrupt reads on the node. During this period, the
+	// checker then tolerates a replica that is missing, stalls or goes back to older data.
 	Reads bool   `json:"reads,omitempty"`
 	Why   string `json:"why"`
 }
@@ -62,18 +62,18 @@ type Displacement struct {
 	Database string `json:"database"`
 	From     int64  `json:"from"`
 	Until    int64  `json:"until"`
-	// The Mixed field is set if the test swapped in another database file and SQLite may have applied the old
-	// WAL to it. That can destroy the new file's commits. Mixed is the time at which the test started writing
-	// that file. The loss of the test's commits to that file is excused from then on.
+	// The Mixed field holds the time at which the test started writing a replacement database file. It is zero
+	// unless SQLite may have applied the old WAL to the replacement, which can destroy commits. The test's
+	// commits to the replacement may be lost from that time on.
 	Mixed int64 `json:"mixed,omitempty"`
 }
 
-// An Epoch is an event that allows a node's replica to go back to older data. If the Kept field is set, the
-// node quarantined lost commits. Otherwise, it entered a new epoch. The time of the event lies in the interval
-// [After, By].
+// An Epoch value records one of two events that allow a node's replica to go back to older data:
 //
-// A node can quarantine commits without an epoch change. For example, it may win an election but be deposed
-// before it opens the database for writes.
+//   - The node entered a new epoch (a primary's term).
+//   - The node quarantined lost commits, which can also happen within an epoch. The Kept field is then true.
+//
+// The event happened between the times After and By.
 type Epoch struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`

@@ -17,11 +17,12 @@ type Figures struct {
 	// Lost counts the commits that succeeded but are missing from the database at the end of the run, for
 	// example because of a failover.
 	Lost int `json:"lost"`
-	// Some faults leave a node writable although it is not primary, and an [Exception] records each such
-	// period. The Excepted field counts the lost commits that the affected node made in those periods.
+	// The Excepted field counts the lost commits that an injected fault explains. Such a commit was made while
+	// the fault could leave a non-primary node writable. An [Exception] records each such period.
 	Excepted int `json:"excepted"`
-	// lsnode preserves lost commits by quarantining or renaming a database file. AtLeast is the number of those
-	// files that have no exact count of their lost commits.
+	// lsnode preserves lost commits by quarantining or renaming a database file. For some of those files, it
+	// reports no exact number of lost commits, only a lower bound at best. The AtLeast field counts these
+	// files.
 	AtLeast  int `json:"at_least"`
 	Restarts int `json:"restarts"` // restarts of nodes that exited unexpectedly
 	// Failovers holds one duration for each injected fault that required a failover. It is the time from the

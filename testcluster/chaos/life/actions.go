@@ -116,8 +116,9 @@ var actions = []action{
 
 func withArchive(l *life) bool { return l.setting == archived && len(l.ledgers[0].moments) > 1 }
 
-// hasSeveralVoters reports whether the cluster has more than one voter. A two-member cluster has only one, so
-// at least three members are required. A member that is temporarily down still counts.
+// hasSeveralVoters reports whether the cluster has more than one voter. That takes at least three members,
+// because lsnode gives only one member of a two-member cluster a vote. A member that is temporarily down still
+// counts.
 func hasSeveralVoters(l *life) bool { return len(l.Nodes) > 2 || l.away != nil }
 
 func allMembersUp(l *life) bool { return l.away == nil }

@@ -272,9 +272,9 @@ func (l *life) restoreBackup(ctx context.Context) error {
 }
 
 // recordRollback updates the expected commits in b after the test has rolled the database back to the earlier
-// state m. The rollback started at the clock reading since.
+// state m. The argument named "since" is the time at which the rollback started.
 //
-// The restored state may be up to maxLag older than m.
+// The restored state may be up to maxLag older than state m.
 func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Duration) error {
 	until := app.Clock()
 	_, notes, err := l.recordedCommits(b)

@@ -164,9 +164,9 @@ func (l *life) recover(ctx context.Context) error {
 		}
 	}
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		// Fail only if the node did not stop in time and had to be killed. Other shutdown errors are expected:
-		// a stopping primary reports an error if it cannot replicate its last commits, and the test has just
-		// killed all other nodes.
+		// The node did not stop in time and had to be killed, which fails the test. Any other shutdown error is
+		// ignored: the other nodes are dead, so a stopping primary may report that it cannot replicate its last
+		// commits.
 		return err
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {

@@ -48,9 +48,8 @@ type moment struct {
 	at          time.Time
 	// rows holds the keys of the rows that the test read from the primary when it recorded this state.
 	rows map[oracle.Key]bool
-	// ambiguous is true if this state was observed shortly after the test rolled the whole database back to an
-	// older state. A restore by timestamp can land slightly early, so restoring this state might return data
-	// from before that rollback.
+	// The ambiguous field is true if the test observed this state shortly after it rolled the database back. A
+	// restore to this state's timestamp can return slightly older data, which might predate the rollback.
 	ambiguous bool
 }
 
@@ -58,8 +57,9 @@ type moment struct {
 // limited.
 const clockStep = 2 * time.Millisecond
 
-// checkRows returns an error if a restored database's rows differ from the earlier state m. A restore can land
-// slightly early, so rows committed within maxLag before m may be missing.
+// checkRows returns an error if a restored database's rows differ from those that the test observed at moment
+// m. A restore can return slightly older data than requested, so rows committed up to maxLag before that moment
+// may be missing.
 func (m moment) checkRows(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Note, maxLag time.Duration) error {
 	var missing, later []oracle.Key
 	for k := range m.rows {
@@ -114,8 +114,8 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	if err != nil {
 		return fmt.Errorf("sync on %s: %w", primary, err)
 	}
-	// m.at may later serve as a restore target, so read it before m.until. Any commit that begins after m.until
-	// is then also newer than m.at, and must not appear in the restored database.
+	// m.at may later be the target time of a restore. The restored database must contain no commit that began
+	// after m.until. Set m.at first, so that every such commit is also newer than the target time.
 	m.at = time.Now()
 	m.until = app.Clock()
 	copies := map[*testcluster.Node]map[oracle.Key]uint32{}
@@ -156,11 +156,12 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	return nil
 }
 
-// accountForMissing checks that no successful commit has vanished completely. A commit that is missing from the
-// primary must be in quarantine or on the disk of a node that is down. Such a commit is then no longer required
-// in the replicas.
+// accountForMissing checks that no successful commit has vanished completely. If the primary lacks a commit, a
+// quarantine directory or the disk of a node that is down must have it. The ledger b then records that replicas
+// may lack the commit.
 //
-// It ignores commits that finished after the given time, and commits that the test has already classified.
+// The check skips commits that finished after the given time, and commits that already have an entry in
+// b.fates.
 func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key
@@ -226,10 +227,11 @@ func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.
 	return nil
 }
 
-// applyRollback records which commits must be present or absent after the database was rolled back to the
-// earlier state m. The rollback ran during the interval [from, until].
+// applyRollback records which commits must be present or absent after a rollback. The rollback ran during the
+// interval [from, until], and its target was the database as observed at moment m.
 //
-// A rollback can land slightly early, so commits made within maxLag before m may be missing.
+// A rollback can restore slightly older data than its target, so commits made up to maxLag before that moment
+// may be missing.
 func (b *ledger) applyRollback(m moment, notes map[oracle.Key]oracle.Note, from, until int64, maxLag time.Duration) {
 	b.lastRollback = until
 	for k, n := range notes {

@@ -94,9 +94,9 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	if err := errors.Join(listener.Close(), os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
 		return err
 	}
-	// The replica reads from two archive destinations, r.main and r.mirror, and prefers the one listed first in
-	// a tie. The test sometimes makes r.mirror outdated. List it first, to check that the replica is not misled
-	// by outdated data.
+	// The replica reads from two archive destinations, r.main and r.mirror. The test sometimes makes r.mirror
+	// outdated, to check that old data does not mislead the replica. List r.mirror first, because the replica
+	// prefers the first destination if both look equally good.
 	r.service = &testcluster.Service{Name: "archive replica", LogFile: filepath.Join(dir, "replica.log"), Argv: []string{
 		l.opts.Binary, "restore", testcluster.DatabaseName, "--archive", "file://" + r.mirror.link, "--archive",
 		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", followInterval.String(),
@@ -108,8 +108,8 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	var sampling sync.WaitGroup
 	sampling.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(4 * pollInterval) {
-			// Ignore the results. If the reported lag is too small, sample stores an error in r.violation,
-			// which fails the scenario later.
+			// The results are not needed here. If the replica claims to be more up to date than it is, r.sample
+			// stores an error in r.violation, which fails the scenario later.
 			_, _, _ = r.sample(ctx)
 		}
 	})
@@ -165,9 +165,9 @@ func (r *replica) disturb(s Step) error {
 	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
 	restart := rng.IntN(4) == 0
 	err := r.main.set(main)
-	// The hardest case is that the main archive destination hangs while the second one, r.mirror, is frozen. In
-	// that case, usually bring r.mirror up to date just before freezing it. The replica then finds no new
-	// commits there, but must not conclude that it has no lag.
+	// In the hardest case, reads from the main archive destination hang, and r.mirror responds but receives no
+	// more updates. Usually bring r.mirror up to date first. The replica then finds no new commits there, which
+	// could mislead it into reporting zero lag.
 	if main == silent && mirror == stale && rng.IntN(4) != 0 {
 		err = errors.Join(err, r.mirror.set(live))
 	}
@@ -216,8 +216,10 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 	}
 	if r.main.state == silent {
 		// The test has made the replica's main archive destination hang. Wait until the replica reports that
-		// failure. If the second destination is outdated, also wait one pollCycle, to check that the replica
-		// does not claim to be up to date.
+		// failure.
+		//
+		// If the other destination, r.mirror, is outdated, keep waiting until the replica has had time to poll
+		// it. Meanwhile, r.await fails if the replica wrongly claims to be up to date.
 		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
 			return s.Archive.Places[1].State == api.ArchiveFailing &&
 				(r.mirror.state != stale || time.Since(archived.at) > pollCycle)

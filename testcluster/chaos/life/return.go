@@ -108,11 +108,11 @@ func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.No
 	return l.start(recovered)
 }
 
-// checkNeverPrimary returns an error if n became primary although "lsnode recover" had removed it from the
+// checkNeverPrimary returns an error if n became primary after "lsnode recover" had removed it from the
 // cluster.
 //
-// The check skips the old events listed in the before slice. It ends at the node's next Stopped event, because
-// the node then rejoins the cluster and may become primary.
+// The check starts after the events in the before slice, and ends at n's next Stopped event. A removed node
+// stops in order to rejoin the cluster, and may legitimately become primary afterwards.
 func checkNeverPrimary(n *testcluster.Node, before []events.Event) error {
 	all, err := recordedEvents(n)
 	for _, e := range all {

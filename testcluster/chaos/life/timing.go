@@ -54,11 +54,12 @@ func (l *life) raiseTiming(ctx context.Context) error {
 	return fmt.Errorf("the timing level is still %s after %d stalls of the primary", before.Level, maxStalls)
 }
 
-// resetTiming switches the cluster to its lowest timing level, which has the shortest timeouts, and returns the
+// resetTiming switches the cluster to the timing level "lan", which has the shortest timeouts, and returns the
 // new timing.
 //
-// It restarts a follower with "--timing lan", which pins the whole cluster to that level. A second restart
-// without the flag lets the level change again.
+// A cluster normally adjusts its level automatically. resetTiming restarts a follower with "--timing lan",
+// which pins the whole cluster to that level. A second restart without the flag turns automatic adjustment back
+// on.
 func (l *life) resetTiming(ctx context.Context) (now api.Timing, err error) {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {

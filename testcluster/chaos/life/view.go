@@ -16,8 +16,8 @@ import (
 type viewState string
 
 const (
-	// live means that a simulated archive destination is up to date: it is a symbolic link to the cluster's
-	// real archive.
+	// In the "live" state, the test's archive destination is a symbolic link to the cluster's archive, so it is
+	// always up to date.
 	live  viewState = "live"
 	stale viewState = "stale" // a copy of the archive that receives no further updates
 	// silent means that the simulated archive hangs when a client reads from it.

@@ -126,8 +126,8 @@ func AppendRoster(b []byte, last *walstream.Header) []byte {
 	return appendControl(b, KindRoster, appendOptionalHeader(nil, last))
 }
 
-// ParseRoster decodes the transaction header in the body of a [KindRoster] frame. It returns false if the body
-// is malformed.
+// ParseRoster decodes the body of a [KindRoster] frame. Such a frame holds the header of a database's latest
+// transaction, repeated at the start of a segment. The boolean result is false if the body is malformed.
 func ParseRoster(body []byte) (last walstream.Header, ok bool) {
 	last, rest, err := parseOptionalHeader(body)
 	return last, err == nil && len(rest) == 0 && last.Kind != 0

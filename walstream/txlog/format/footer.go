@@ -50,9 +50,9 @@ type Interval struct {
 // extends over several segments is indexed in the last of them.
 type Span struct {
 	// Anchors holds the start locations of a sample of the database's transactions, for seeking. The sample
-	// always includes the first transaction that this segment completes.
+	// always includes the first transaction that ends in this segment.
 	//
-	// That transaction may have begun in an earlier segment. If so, the Straddle field holds its header.
+	// If that transaction began in an earlier segment, the Straddle field holds its header.
 	Anchors  []Anchor
 	Straddle walstream.Header
 }
@@ -66,8 +66,8 @@ type Anchor struct {
 // Entry describes one database in a segment's footer (its index), as of the end of that segment.
 type Entry struct {
 	Name string
-	// Exists is false if the log has no history for the database, for example because its first transaction is
-	// still being written.
+	// The Exists field is true if the log has a history for this database at the end of the segment. It is
+	// false, for example, while the database's first transaction is still being written.
 	Exists bool
 	// Base and Last delimit this database's transactions in the log. Base.Post is the position just before the
 	// oldest retained transaction. Last is the header of the newest transaction.
@@ -75,8 +75,9 @@ type Entry struct {
 	// BaseAt and End are the locations at which the database's part of the log starts and ends.
 	BaseAt, End Location
 	Span        Span
-	// Voids lists ranges of the log in which this database's records must be ignored. Each range comes from a
-	// [KindVoid] frame in this segment, which discarded the database's newest transactions.
+	// Voids lists ranges of the log in which this database's records must be ignored. When the log discards a
+	// database's newest transactions, it appends a [KindVoid] frame that marks their range. This list covers
+	// the KindVoid frames in this segment.
 	Voids []Interval
 	Open  Partial // transaction that continues in the next segment, or zero
 }

@@ -15,9 +15,9 @@ import (
 // transaction.
 const anchorEvery = 128 << 10
 
-// recentAnchors is how many of a database's latest transactions have their log location stored in State.recent.
-// Only a sample of older transactions is indexed. The list grows to twice this length before its older half is
-// dropped.
+// recentAnchors sizes State.recent, a list of the log locations of a database's latest transactions. When the
+// list reaches 2*recentAnchors entries, its older half is dropped. Of older transactions, only a sample is
+// indexed.
 const recentAnchors = 64
 
 // Index locates the transactions of each database. It lives in memory and is guarded by the log's lock. When
@@ -35,9 +35,9 @@ type Index struct {
 // State is the index's record of one database. Other packages must treat its fields as read-only.
 type State struct {
 	Name string
-	// Base is the header of the entry just before the database's oldest retained transaction. The log thus
-	// starts at that entry's end position, Base.Post. If Base.Kind is 0, the header's other details are
-	// unknown.
+	// The Base field marks where the database's retained log starts: the oldest retained transaction begins at
+	// the position Base.Post. Base is the header of the log entry that ended at that position. If Base.Kind is
+	// 0, only the position is known.
 	Base   walstream.Header
 	BaseAt format.Location // the database's records before this location are ignored
 	// Last is the header of the database's newest log entry. Last.Kind is 0 if there is none.
@@ -208,11 +208,12 @@ func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	}
 }
 
-// BaseAfterDrop predicts where a database's log would start if all segments before seg were deleted. It returns
-// the header of the newest transaction that would be lost, and the number of the segment in which the remaining
-// log would start.
+// BaseAfterDrop predicts where a database's log would start if all segments before seg were deleted. The map
+// argument gives the header of each database's last transaction before seg.
 //
-// The roster argument maps each database to the header of its last transaction before seg.
+// The first result is the header of the newest transaction that would be lost. The second result is normally
+// seg. If that transaction begins before seg and ends in a later segment, the second result is the number of
+// that later segment.
 func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream.Header) (walstream.Header, uint64) {
 	edge := format.Location{Seg: seg}
 	for no, spans := range x.spans {
@@ -220,8 +221,9 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 			return sp.Straddle, no
 		}
 	}
-	// The roster names the database's last transaction at the time when seg was created. A later [Index.Void]
-	// may have discarded that transaction. If so, use the newest transaction that the Void call kept.
+	// The result is normally roster[st.Name], the database's last transaction when seg was created. However,
+	// the log may have been rewound since then, discarding that transaction. In that case, return the newest
+	// transaction that survived the rewind.
 	var over *format.Interval
 	for i, v := range st.Voids {
 		if v.From.Before(edge) && !v.To.Before(edge) && (over == nil || v.From.Before(over.From)) {
@@ -259,11 +261,11 @@ func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st.Base, st.Last, st.End, st.BaseAt = *h, *h, end, format.Location{Seg: end.Seg}
 }
 
-// Anchor returns a place in the log's files from which to scan forward for the named database. The scan reaches
-// the first transaction after the database position pos. The boolean result is false if the index knows no such
-// place.
+// The Anchor method returns a log location at or before the start of the named database's first transaction
+// after pos. A reader can scan forward from there. The boolean result is false if the index knows no such
+// location.
 //
-// If strict is set, the scan also covers the transaction that ends at pos.
+// If strict is set, the location must also be at or before the start of the transaction that ends at pos.
 func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format.Location, bool) {
 	limit := 1
 	if strict {
@@ -285,9 +287,9 @@ func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format
 	return best, best != format.Location{}
 }
 
-// anchorBefore returns the log location of the last anchor before pos. Each anchor maps a transaction's
-// starting position to its location, and the slice is sorted by position. The limit argument selects the
-// comparison: 0 means Pre < pos, and 1 means Pre <= pos.
+// An anchor maps a transaction's starting position to its location in the log. anchorBefore returns the
+// location in the last anchor whose position is before pos. If limit is 1 instead of 0, a position equal to pos
+// also qualifies. The anchors must be sorted by position.
 func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (format.Location, bool) {
 	i := sort.Search(len(anchors), func(i int) bool { return anchors[i].Pre.Compare(pos) >= limit })
 	if i == 0 {
