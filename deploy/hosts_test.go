@@ -263,8 +263,9 @@ func TestPurge(t *testing.T) {
 	for _, tt := range []struct {
 		action string
 		left   int
-		// A purge leaves two files here. One is the administrator's override.conf. The other is lsnode.yml,
-		// because removing it is dpkg's job and this test runs only the package's script.
+		// After the "purge" action, two configuration files must remain. One is the administrator's
+		// override.conf. The other is lsnode.yml, which dpkg itself would delete, but this test runs only
+		// postremove.sh.
 	}{{"upgrade", 6}, {"remove", 6}, {"0", 6}, {"purge", 2}} {
 		runTool(t, ".", read(t, "package/postremove.sh"), "env", "HOSTS="+h.dir, "testdata/ssh", names[0], "sh -s "+tt.action)
 		config, _ := filepath.Glob(filepath.Join(h.dir, etc, "lsnode/*"))

@@ -21,24 +21,25 @@ func (n *Node) RestartApp(ctx context.Context, req api.RestartApp, report func(a
 
 // recordHandover notes in the data directory that this node gave up the primary role in order to shut down.
 //
-// The node may restart with a new database migration, and only the primary can run migrations. The note lets
-// the node take the role back; see [once.Reclaimer].
+// After an upgrade, this host may be the only one with a new database migration. Only the primary can run
+// migrations, so the note lets the node take the role back; see [once.Reclaimer].
 func (n *Node) recordHandover() {
 	if err := once.RecordHandover(n.cfg.DataDir, n.cluster.ID(), n.cluster.State().Primary.Epoch); err != nil {
 		n.log.Warn("cannot record the handover; after the restart, lsnode once will not take the primary role back", "error", err)
 	}
 }
 
-// execOnceHost adapts the node to the [once.Host] interface. It serves the "lsnode once" requests of the node's
-// own application, which is started with --exec.
+// execOnceHost is the [once.Host] for migrations that the node's own application (--exec) requests with "lsnode
+// once". Unlike onceHost, it waits until the application is ready to write, and it can ask for the primary role
+// in order to run a migration.
 type execOnceHost struct{ onceHost }
 
 // Term returns the epoch in which this node is primary, and a channel that is closed when the node loses that
 // role.
 //
-// The ok result is true if a task such as a migration may start now. The databases must be writable. If the
-// application is restarted after each promotion, that restart must also be over, or it would interrupt the
-// task.
+// The boolean result reports whether a task such as a migration may start now. It is false until the databases
+// are writable. It is also false while a promotion has yet to restart the application, because that restart
+// would interrupt the task.
 func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	epoch, over, ok = h.onceHost.Term()
 	return epoch, over, ok && h.app.CanWrite(epoch)

@@ -131,9 +131,9 @@ func TestRotationWaitsForAllDestinations(t *testing.T) {
 	}
 }
 
-// A cluster that is restored from two archive destinations uses the newest data that it can read. Afterward,
-// both destinations must record the same minimum epoch, which tells the old cluster's nodes to stop writing
-// there.
+// When a lost cluster is restored from two archive destinations, the newest readable data is used. Both
+// destinations must then record the same epoch floor, the lowest epoch that may write to them. The floor locks
+// out any surviving nodes of the lost cluster.
 //
 // The restore fails if the only readable destination is empty, or if a destination belongs to another cluster.
 func TestBootstrapFromDestinations(t *testing.T) {

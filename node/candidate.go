@@ -85,8 +85,9 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	// If no database could be recovered and a node is down, fail the promotion: that node may have the data.
-	// The loss of only some databases does not block the promotion, so that the rest stay available.
+	// A database counts as lost if this node's file is unusable and no reachable node has a replica. If all
+	// databases are lost and a node is down, fail the promotion, because that node may have the data. If only
+	// some are lost, continue so that the rest stay available.
 	if lost > 0 && lost == len(starts) && !n.others.AllAlive() {
 		return nil, database.ErrLost
 	}
@@ -104,12 +105,13 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		// This node is the only voter, so no other node can have been primary. Whatever the application wrote
 		// while lsnode was down is therefore valid, and the file can stay writable.
 		//
-		// That reasoning fails right after "lsnode recover", which can turn a follower into the only voter. The
-		// comparison with Recovered excludes that case.
+		// "lsnode recover" can turn a follower into the only voter. The enclosing condition therefore also
+		// requires that a primary has been promoted since the last recovery.
 		return d.OpenIfExists(ctx)
 	}
-	// The database file may hold commits that are missing from the log and cannot be verified. Keep them only
-	// if this node is up to date and has the only reachable replica.
+	// The database file may hold commits that are missing from the transaction log, with no proof that they
+	// follow on from it. Keep such commits only as a last resort: this node's log must be up to date, and no
+	// other reachable node may have a replica.
 	var noOtherReplica func(context.Context) bool
 	if haveTarget {
 		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
@@ -155,9 +157,9 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 			err = n.vote.Fetch(ctx, d, epoch, line, target, &repair)
 		case from != n.cluster.Self():
 			err = n.fetchFrom(ctx, d, epoch, line, target, from, &repair)
-			// The other node has commits that this node needs, but may refuse to send them. A SourceError makes
-			// the cluster try to promote that node instead, which avoids the transfer. A "busy" response is not
-			// a refusal.
+			// The other node may refuse to send the missing commits, for example because it has not opened its
+			// databases yet. Wrap a refusal in a cluster.SourceError, which makes the cluster try to promote
+			// that node instead. A "busy" response is not a refusal.
 			if refused := new(pull.RemoteError); errors.As(err, &refused) && !errors.Is(err, pull.ErrBusy) {
 				err = &cluster.SourceError{Node: from, Err: err}
 			}
@@ -196,9 +198,9 @@ func (n *Node) CaughtUp(id string) bool {
 		return false
 	}
 	if id == n.cluster.Self() {
-		// In a cluster of at most two voting hosts, this node may become the only voter. An only voter recovers
-		// from a crash using its database files, not its log. The call to MayBeSole fsyncs those files in
-		// preparation.
+		// With at most two voting hosts, this node may soon be the only voter. After a crash, such a node
+		// trusts its database files rather than its transaction log. It therefore counts as caught up only if
+		// the MayBeSole method succeeds in fsyncing those files.
 		return len(n.cluster.VotingHosts()) > 2 || n.confirmer.MayBeSole()
 	}
 	return n.heartbeats.CaughtUp(id)

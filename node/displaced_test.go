@@ -125,8 +125,9 @@ func pageChanged(t *testing.T, w *trio) {
 		{"below the WAL", func(path, update string, one, two *dbtest.Application) {
 			one.Run(read) // this reader prevents any checkpoint
 			dbtest.SQLite(t, path, update)
-			// Start a reader, so that the checkpoint below copies the updated page to the database file but no
-			// later commit. The WAL is then not reset, so it keeps its own copy of the page.
+			// Put the update above into both the database file and the WAL. To do so, start a reader and then
+			// commit again. The reader makes the checkpoint stop after the update, and an incomplete checkpoint
+			// does not reset the WAL.
 			two.Run(read)
 			one.Run("COMMIT;")
 			one.Insert(0)

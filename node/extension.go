@@ -14,11 +14,11 @@ import (
 // Confirm implements [extension.Node]. It waits until the database's commits are durable on a quorum, and
 // returns a bookmark that identifies the last of them.
 //
-// The begun parameter is a timestamp from before the caller's commit. Confirm fails if the database was
-// read-only at any later time, because a failover may have lost the commit.
+// The begun parameter is a timestamp from before the caller's commit. Confirm normally fails if the database
+// was read-only at any later time, because a failover may have lost the commit.
 //
-// The exception is a switchover that is known to have put the commit on a quorum. This exception ends when the
-// node becomes primary again.
+// Confirm still succeeds if a switchover is known to have put the commit on a quorum. The node forgets that
+// switchover when it next becomes primary.
 func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
 	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()

@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A follower forwards a verify request to the primary if an authorized client sets Client.Forward. That option
-// has no effect on a sync request, which the follower rejects.
+// Only the primary serves Client.Verify and Client.Sync, so a follower normally rejects both. If an authorized
+// client sets Client.Forward, the follower forwards Client.Verify to the primary, but still rejects
+// Client.Sync.
 func followerForwards(t *testing.T, w *trio) {
 	w.waitStable()
 	primary := w.primary()

@@ -24,8 +24,9 @@ type founders struct {
 	nodes   []*Running
 }
 
-// startFounders starts one host per element of rows. Each host gets a copy of the same database file. If the
-// host's element is not 1, that value is inserted into its copy as an extra row, so that the files differ.
+// startFounders starts one host per element of rows. Each host gets a copy of a database whose only row has the
+// value 1. An element of 1 leaves that host's copy unchanged. Any other value is inserted as an extra row, so
+// that the files differ.
 func startFounders(t *testing.T, rows ...int) *founders {
 	if testing.Short() {
 		t.Skip("starts real nodes")

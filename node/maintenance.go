@@ -83,8 +83,8 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 // reregister resumes replication of a database that was unregistered. Changes that applications made to the
 // file in the meantime count as new commits.
 //
-// It passes epoch 0 to AddDatabase. A real epoch would declare that the database starts out empty, and so
-// invalidate the existing replicas.
+// It passes epoch 0 to AddDatabase. AddDatabase takes a nonzero epoch to mean that the database starts out
+// empty in that epoch, which would invalidate the existing replicas.
 func (n *Node) reregister(ctx context.Context, name string) error {
 	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {

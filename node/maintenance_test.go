@@ -116,8 +116,9 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	w.awaitOnAll("the next row", "more", func(db api.Database) bool { return db.TXID > before })
 	w.wantEqualRows(paths)
 
-	// Unregister the database, make the primary's file writable again, and switch over. Applications may be
-	// using that file, so the new primary must refuse to register the database until the file is deleted.
+	// Unregister the database, turn this primary's file into an ordinary writable database, and switch over.
+	// Registering the database again would replace that file, which applications may be using. The new primary
+	// must therefore refuse until the old primary's file is deleted.
 	dbtest.Must(t, c.Unregister(ctx, "more", wait))
 	dbtest.Must(t, apply.Release(ctx, file))
 	_, err := c.Switchover(ctx, "", wait)

@@ -44,9 +44,9 @@ type Node struct {
 	shared     *dbfile.Shared
 
 	stopStarted atomic.Pointer[time.Time] // when shutdown started; nil before that
-	// The reclaimed flag is set once this process has asked for the primary role back, so that it asks only
-	// once. A former primary asks after a restart if its application has a new database migration, which only
-	// the primary can run.
+	// The reclaimed flag keeps this process from asking for the primary role more than once. A former primary
+	// may ask after an upgrade, when its host may be the only one with a new database migration. Migrations run
+	// only on the primary.
 	reclaimed     atomic.Bool
 	promoteFailed chan struct{} // signaled when the promote hook has failed
 

@@ -95,8 +95,9 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	close(stop)
 	<-stopped
 	undo()
-	// To detect blocked writers, the test's slowStore holds each upload until the commit counter has grown by
-	// two. The writer has now stopped, so advance the counter to let a pending upload finish.
+	// In this test, each upload waits until the writer goroutine has made two more commits, so the test hangs
+	// if an upload blocks writers. That goroutine has now stopped. Add two to its commit counter, so that a
+	// pending upload can finish.
 	commits.Add(2)
 	dbtest.Must(t, err)
 	left, err := walstream.ParseTXID(back.From)

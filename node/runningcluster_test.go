@@ -51,9 +51,9 @@ func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 	}
 }
 
-// If the user supplies a token, the user may have meant to join an existing cluster. A node without peers or an
-// archive cannot check for that cluster, so it logs a warning when it bootstraps. With a generated token, there
-// is no warning.
+// A user who supplies a cluster token may mean to join an existing cluster. A node looks for that cluster
+// through its peers or its archive. If it has neither, it must log a warning when it bootstraps a new cluster.
+// There is no warning if the node generated the token itself.
 func TestUncheckedBootstrapIsLogged(t *testing.T) {
 	t.Parallel()
 	for _, token := range []string{"", secure.NewToken().Reveal()} {

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// stepDownBudget limits how long a graceful shutdown tries to hand the primary role to another node. It is
-	// also the basis of two other shutdown timeouts: for the final upload to the archive, and for the user's
-	// hook commands.
+	// stepDownBudget limits how long a graceful shutdown tries to hand the primary role to another node. The
+	// timeout of the final archive upload is computed from what remains of this budget. The same value also
+	// caps the time for the user's hook commands at shutdown.
 	stepDownBudget = 8 * time.Second
 	// unreachableTimeout is how long a stopping primary tries to hand over its role if no other voter responds.
 	// It is short because all nodes may be stopping together.

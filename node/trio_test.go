@@ -294,9 +294,9 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	over.Store(true)
 	wg.Wait()
 	w.restart(old)
-	// The two switchovers and the shutdown raise the epoch by three. A higher epoch suggests that a primary
-	// lost its lease, as can happen on an overloaded host. The outcome of some writes is then unknown, so
-	// status 502 is acceptable.
+	// This test changed the primary three times, so the epoch should have grown by three. If it grew by more, a
+	// primary probably lost its lease, as can happen on an overloaded host. The outcome of some writes is then
+	// unknown, so status 502 is acceptable.
 	lapsed := w.primary().status().Epoch > epoch+3
 	reads, local := 0, 0
 	for _, b := range all {

@@ -64,17 +64,17 @@ func (n *Node) eventRole(r cluster.Role) string {
 	return string(r)
 }
 
-// checkEnoughReplicas returns an error if too few voters are reachable to store a commit on a quorum. A voter
-// that already has the commit counts as reachable.
+// checkEnoughReplicas returns an error if too few voters are reachable to store a pending commit on a quorum.
+// The second argument lists the voters that already have the commit, which count as reachable.
 //
-// The check matters in a cluster with a witness, a voter that stores no data. Its vote can keep the primary in
-// its role even though no commit can reach a quorum.
+// The check matters in a cluster with a witness, a voter that stores no data. The witness's vote can keep the
+// primary in its role even though no commit can reach a quorum.
 func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []string) error {
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
-		// Every voter stores data, so there is no need to count reachable replicas. A primary that reaches too
-		// few of them cannot renew its lease, and soon loses its role.
+		// Every voter stores data, so any quorum that renews the primary's lease can also store commits. No
+		// separate check is needed: a primary without such a quorum soon loses its role.
 		return nil
 	}
 	var unreachable []string

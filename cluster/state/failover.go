@@ -87,8 +87,8 @@ type Quarantined struct {
 	Node     string `json:"node"`
 	Name     string `json:"name"`
 	Database string `json:"database"`
-	// Epoch is the last epoch in the node's transaction log for this database, as of the time of the
-	// quarantine.
+	// Epoch is the last epoch that the node's transaction log had for this database when the node moved the
+	// discarded commits to its quarantine directory.
 	Epoch   uint64    `json:"epoch"`
 	Commits uint64    `json:"commits"`
 	Exact   bool      `json:"exact"` // if false, Commits is a lower bound

@@ -25,8 +25,8 @@ func TestFailoverRecord(t *testing.T) {
 		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
 		// A second report of the same quarantined commits is ignored.
 		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
-		// This report says that a failover lost commits from epoch 2. It is ignored, because epoch 2 is still
-		// current.
+		// This report claims that a failover lost commits from epoch 2. No failover has happened since epoch 2
+		// began, so the report is ignored.
 		Command{Quarantined: &Quarantined{ID: "q2", Node: "id-n1", Database: "app", Epoch: 2, Commits: 3}},
 	)
 	want := []Failover{

@@ -12,10 +12,11 @@ import (
 type Term struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"` // ID of the primary
-	// Start maps each database to the last commit that this primary inherited from its predecessors. Their
-	// later commits are discarded.
+	// Start maps each database to the last commit that this primary inherited. Any commit that a previous
+	// primary made after that position is discarded.
 	//
-	// A zero position discards all of a database's earlier commits. A missing entry discards none.
+	// A zero position means that the database starts out empty, so nothing is inherited. A missing entry
+	// discards nothing.
 	Start map[string]Position `json:"start,omitempty"`
 }
 
@@ -85,8 +86,9 @@ func (l Line) Segments(db string) []Segment {
 			continue
 		}
 		if len(out) > 0 && epoch < end.Epoch {
-			// The next segment would need the start position of epoch end.Epoch, but the history has none for
-			// this database. Old entries may have been trimmed. Stop walking back through the history.
+			// This loop walks back through past primaries. Next it needs the position at which the primary of
+			// epoch end.Epoch took over this database. That position is missing, perhaps because old entries
+			// were trimmed, so stop here.
 			break
 		}
 		out = append(out, Segment{Epoch: epoch, From: start, To: end.To, End: end.End})
@@ -116,13 +118,11 @@ func (s Segment) contains(p Position) bool {
 }
 
 // effectiveSegments returns the ranges of a database's commits that no failover has discarded. Unlike
-// [Line.Segments], it assumes that all commits of the newest primary are valid.
+// [Line.Segments], it accepts the newest primary's commits even if that primary's starting position is not
+// recorded yet.
 //
-// A primary announces a new database through Raft, and then starts writing. Its commits can reach this node
-// before the announcement does, and must not be mistaken for discarded ones.
-//
-// The assumption is safe: a primary writes only after its announcement commits, and Raft accepts announcements
-// only from the newest primary.
+// A primary records that position through Raft before it writes, and Raft accepts the record only from the
+// newest primary. The commits are therefore valid even if they reach this node before the record does.
 func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {
@@ -131,8 +131,9 @@ func (l Line) effectiveSegments(db string) []Segment {
 	return segments
 }
 
-// OnLine reports whether the commit at position p, and thus everything that led up to it, has survived all
-// failovers. It is always true for the zero position.
+// The OnLine method reports whether position p lies on the database's timeline. That is the case if no failover
+// has discarded the commit at p or the commits leading up to it. The result is always true for the zero
+// position.
 func (l Line) OnLine(db string, p Position) bool {
 	segments := l.effectiveSegments(db)
 	if p.IsZero() || len(segments) == 0 {
@@ -160,9 +161,9 @@ func (l Line) Cut(db string, last Position, at Lookup) Position {
 	}
 	p, ok := last, !last.IsZero()
 	for _, s := range segments {
-		// Look for the log's newest commit that no failover has discarded. s is one epoch's range of valid
-		// commits. If the log has no commit in that range, try the next older range. A commit with the right
-		// TXID but the wrong checksum does not count.
+		// The variable s holds the range of one epoch's commits that survived all failovers. Look for the log's
+		// newest commit in that range. If there is none, try the next older epoch. A commit with the right TXID
+		// but the wrong checksum does not count.
 		if ok && p.Compare(Position{Epoch: s.Epoch, TXID: s.To}) > 0 {
 			p, ok = at(s.Epoch, s.To)
 		}

@@ -50,8 +50,8 @@ func TestSegments(t *testing.T) {
 	if got := history().Segments("unknown"); got != nil {
 		t.Errorf("of an unknown database: %v", got)
 	}
-	// Trimming the two oldest history entries must not change the ranges of surviving commits. The third entry
-	// still records where the oldest range ends.
+	// The test history has one entry per primary. Segments must return the same result without the two oldest
+	// entries, because the third entry also records which commits of epoch 1 survived.
 	trimmed := Line{Terms: history().Terms[2:]}
 	want = append(want[:2:2], Segment{Epoch: 1, To: 10, End: pos(1, 10)})
 	if got := trimmed.Segments("app"); !reflect.DeepEqual(got, want) {
@@ -135,9 +135,9 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// Each new primary records its starting position in Raft, but its commits can reach a node before that record
-// does. The node must therefore keep the newest primary's commits even without the record. An older primary's
-// commits count as discarded if its record is missing.
+// Each primary records its starting position in Raft before it writes. The newest primary's commits can reach a
+// node ahead of that record, so the node must keep them anyway. A record from an older primary cannot still be
+// on its way. If it is missing, that primary's commits count as discarded.
 func TestNotBegunYet(t *testing.T) {
 	line := Line{Terms: append(history().Terms, Term{Epoch: 8, Node: "n3"})}
 	for _, log := range [][]Position{

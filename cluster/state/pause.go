@@ -3,8 +3,9 @@ package state
 import "time"
 
 // A Pause disables automatic failover: only the last primary or the target of a switchover may be promoted. The
-// restriction does not apply once the last primary has left the cluster. Older binaries omit the Pause when
-// they save the state.
+// restriction does not apply once the last primary has left the cluster.
+//
+// Older binaries do not know this type, so a state that they save loses the pause.
 type Pause struct {
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"` // name of the node on which the pause was requested
@@ -26,8 +27,9 @@ func (s *State) MayBePrimary(node string) bool {
 	if p == nil || node == p.Heir || node == s.Primary.Node {
 		return true
 	}
-	// Failover is paused, and this node is neither the last primary nor a switchover's target. It may be
-	// promoted only if there is no last primary among the members.
+	// Failover is paused, which reserves the role for the last primary or a switchover's target. This node is
+	// neither. Allow its promotion only if the last primary has left the cluster, or if there never was a
+	// primary.
 	_, isMember := s.Nodes[s.Primary.Node]
 	return !isMember
 }

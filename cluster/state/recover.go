@@ -6,21 +6,21 @@ import (
 	"maps"
 )
 
-// A cluster that continues without unreachable nodes must not reuse any epoch that they may have used. It
-// therefore skips ahead to the next multiple of epochStep.
+// A recovered cluster must not reuse an epoch, but unreachable nodes may have held elections that it never saw.
+// For a wide safety margin, the cluster skips ahead to the next multiple of epochStep.
 //
-// It also adds an offset, so that two nodes that skip independently are unlikely to collide. A hash of the node
-// ID selects one of epochSlots offsets, spaced epochSlotSize apart. Offsets stay below epochStep/2, to leave
-// room for later elections.
+// Two nodes that recover independently should get different epochs, so each node also adds an offset. A hash of
+// its ID selects one of epochSlots offsets, spaced epochSlotSize apart. Offsets stay below epochStep/2, to
+// leave room for later elections.
 const (
 	epochStep     = 1_000_000
 	epochSlotSize = 100
 	epochSlots    = epochStep / 2 / epochSlotSize
 )
 
-// The Beyond function picks a starting epoch for a recovered or restored cluster. The result skips ahead of
-// "known", the highest known epoch, because unreachable nodes may have held more elections. It includes a hash
-// of the node ID, so that independent recoveries rarely pick the same epoch.
+// The Beyond function picks a starting epoch for a recovered or restored cluster. It skips ahead of the given
+// epoch, because unreachable nodes may have held more elections. It also adds an offset derived from the node
+// ID, so that independent recoveries rarely pick the same epoch.
 func Beyond(known uint64, node string) uint64 {
 	return nextStep(known) + uint64(crc32.ChecksumIEEE([]byte(node))%epochSlots)*epochSlotSize
 }
@@ -28,11 +28,12 @@ func Beyond(known uint64, node string) uint64 {
 // nextStep returns the smallest multiple of epochStep that is greater than known.
 func nextStep(known uint64) uint64 { return (known/epochStep + 1) * epochStep }
 
-// The Began method returns the epoch of the oldest entry in s.History, or zero if there is none. Trimming the
-// history can raise the value, but "lsnode recover" does not change it.
+// The Began method returns the oldest epoch in s.History, or zero if the history is empty.
 //
-// A cluster restored from the archive starts a new history at a much higher epoch. The value therefore
-// distinguishes it from the original cluster.
+// The result helps to tell a cluster restored from the archive from the original: the restored cluster's
+// history starts at a much higher epoch.
+//
+// Trimming old history entries can raise the result. "lsnode recover" does not change it.
 func (s *State) Began() uint64 {
 	if len(s.History) == 0 {
 		return 0
@@ -61,8 +62,9 @@ func (s *State) Recover(self string, floor uint64) (*State, error) {
 	next.recoverRotation()
 	// Resume automatic failover, because pausing it could prevent this node's promotion.
 	next.Paused = nil
-	// Forget the ID and key of any tie-breaking voter stored in the archive. The members that this recovery
-	// removes may still be running and using that voter, and two clusters must not share one vote.
+	// The cluster may have an archive voter, a tie-breaking vote kept in object storage. Forget that voter's ID
+	// and key. The removed members may still be running and using the voter, and the recovered cluster must not
+	// share a vote with them.
 	if vote := s.ArchiveVoter(); vote.ID != "" {
 		next.ArchiveVote = &ArchiveVote{Wanted: vote.Wanted}
 	}

@@ -5,11 +5,11 @@ import (
 	"maps"
 )
 
-// ResumeDatabase is the command that records the position from which the current primary continues a database.
-// That position links this epoch to earlier ones. Without the link, the commits of earlier primaries would
-// later be treated as discarded.
+// ResumeDatabase is the Raft command that records the last commit of a database that the current primary
+// inherited. Nodes follow such records backward to find the commits that survived all failovers. Without the
+// record, inherited commits would later count as discarded.
 //
-// The command is needed only if the promotion did not record the position, for example because the database was
+// The command is needed only if the promotion did not record that commit, for example because the database was
 // unregistered then.
 //
 // Older versions of lsnode exit on reading this command.
@@ -19,9 +19,9 @@ type ResumeDatabase struct {
 	From  Position `json:"from"` // where the database's log ended before this primary wrote to it
 }
 
-// Resumable reports whether the primary of the given epoch may continue an existing database from the given
-// position. The position must be a commit from an earlier epoch that no failover has discarded. The result is
-// false if the database already has a start position in this epoch.
+// Resumable reports whether the primary of the given epoch may take over an existing database and add commits
+// after the given position. That position must be a commit from an earlier epoch, and must have survived all
+// failovers. The result is false if this primary's takeover of the database is already recorded.
 func (l Line) Resumable(db string, epoch uint64, from Position) bool {
 	_, begun := l.Start(db, epoch)
 	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// A promotion may leave a database's starting position unrecorded. The new primary can record it later with a
-// ResumeDatabase command. The previous primary's commits survive up to that position, and the rest are
-// discarded.
+// A promotion normally records the last commit of each database that the new primary inherits. If a database
+// was left out, a ResumeDatabase command can record its commit later. The previous primary's commits survive up
+// to that point, and the rest are discarded.
 func TestResumeKeepsEarlierEpochsOnLine(t *testing.T) {
 	resume := func(epoch uint64, from Position) Command {
 		return Command{ResumeDatabase: &ResumeDatabase{Name: "app", Epoch: epoch, From: from}}

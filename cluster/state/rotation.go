@@ -49,9 +49,9 @@ type Rotation struct {
 	// Sealed is the new token, encrypted with a key derived from the old one.
 	Sealed []byte        `json:"sealed"`
 	Phase  RotationPhase `json:"phase"`
-	// Confirmed lists the IDs of the members that have durably completed the current phase of the token
-	// rotation. The Archived field is true once the primary has done its part of this phase: updating the
-	// archive's token-based proof of ownership.
+	// These two fields track the current phase of a token rotation. The Confirmed field lists the IDs of the
+	// members that have durably completed the phase. The Archived field is true once the primary has updated
+	// the archive's record of which tokens identify its owner.
 	Confirmed []string  `json:"confirmed,omitempty"`
 	Archived  bool      `json:"archived,omitempty"`
 	Left      []string  `json:"left,omitempty"` // IDs of members that the rotation does not wait for
@@ -117,10 +117,11 @@ func (s *State) WaitsFor() (nodes []string) {
 	return nodes
 }
 
-// A cluster proves that it owns its archive with a key derived from its token. WaitsForArchive reports whether
-// the token rotation is waiting for the primary to update that proof.
+// WaitsForArchive reports whether the token rotation is waiting for the primary to update the archive's proof
+// of ownership. That proof is derived from the cluster token.
 //
-// The result does not depend on whether an archive is configured, so the primary must always confirm this step.
+// The rotation waits even if no archive is configured. The primary then has nothing to update, but must still
+// confirm the step.
 func (r *Rotation) WaitsForArchive() bool { return r.Phase != RotationAccept && !r.Archived }
 
 func (s *State) beginRotation(c BeginRotation) error {
@@ -157,8 +158,8 @@ func (s *State) confirmRotation(c ConfirmRotation) error {
 	if _, member := s.Nodes[c.Node]; member && !slices.Contains(r.Confirmed, c.Node) {
 		next.Confirmed = append(slices.Clone(r.Confirmed), c.Node)
 		slices.Sort(next.Confirmed)
-		// The node that sent this confirmation is evidently reachable. If the rotation was skipping it, wait
-		// for it again from now on.
+		// An operator may have told the token rotation to continue without this member. The member has just
+		// responded, so it is reachable. Make the rotation wait for it again from now on.
 		next.Left = slices.DeleteFunc(slices.Clone(r.Left), func(id string) bool { return id == c.Node })
 	}
 	s.Tokens = &Tokens{Serial: s.Tokens.Serial, KeyID: s.Tokens.KeyID, Rotation: &next}
@@ -230,11 +231,12 @@ func (s *State) advanceRotation() {
 
 // recoverRotation adjusts an unfinished token rotation when "lsnode recover" removes all other members.
 //
-// A rotation in its first phase is canceled, and the cluster keeps the old token. The removed nodes can
-// normally still rejoin with that token. The exception is a rotation that an operator allowed to continue
-// without this node. A rotation in a later phase continues.
+// A rotation past its first phase continues. A rotation in its first phase is canceled, and the cluster keeps
+// the old token. The removed nodes can rejoin with that token, unless an operator let them continue the
+// rotation without this node.
 //
-// The serial number jumps far ahead, so that returning nodes do not ignore the new token state as outdated.
+// Nodes ignore a token state whose Serial field is outdated, so recoverRotation also moves that counter far
+// ahead.
 func (s *State) recoverRotation() {
 	if s.Tokens == nil {
 		return

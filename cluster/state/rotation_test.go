@@ -133,11 +133,10 @@ func TestRotationRefuses(t *testing.T) {
 	}
 }
 
-// "lsnode recover" cancels a token rotation if the nodes are still learning to accept the new token. A more
-// advanced rotation continues.
+// "lsnode recover" cancels a token rotation that is in its first phase. A rotation in a later phase continues.
 //
-// Nodes ignore a token state whose serial number is outdated. Recovery therefore raises that number by a large
-// step.
+// Recovery also raises the counter Tokens.Serial by a large step. Otherwise a returning node could have a
+// higher count, and would ignore the recovered token state as outdated.
 func TestRotationRecovered(t *testing.T) {
 	begun := mustApply(t, cluster(t), beginTo("A", "B"))
 	used := mustApply(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)
@@ -160,9 +159,9 @@ func TestRotationRecovered(t *testing.T) {
 }
 
 // Commands that rotate the cluster token are safe to apply in random order. A rotation has several phases, each
-// of which the members must confirm. The test checks three invariants:
+// of which the members must confirm. The test checks three invariants after each command:
 //   - Tokens.Serial increases by exactly one whenever a rotation starts, changes phase or ends.
-//   - No phase completes while the cluster is still waiting for two or more confirmations.
+//   - If the command completes a phase, at most one member's confirmation was missing before it.
 //   - Earlier State values are not modified.
 func TestRotationInAnyOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())

@@ -68,9 +68,9 @@ func (s *State) recordSent(c Sent) error {
 	return nil
 }
 
-// recordSinks adds names to s.Sinks, the list of known consumers of row changes. To bound its size, a list with
-// more than MaxSent names is replaced instead. The caller passes all configured consumers, so only former ones
-// are forgotten.
+// recordSinks adds the given names to s.Sinks, the list of known consumers of row changes. If s.Sinks already
+// has more than MaxSent entries, recordSinks clears it first. The caller passes all configured consumers, so
+// only former consumers are forgotten.
 func (s *State) recordSinks(names []string) {
 	known := s.Sinks
 	if len(known) > MaxSent {
@@ -81,11 +81,11 @@ func (s *State) recordSinks(names []string) {
 	s.Sinks = slices.Compact(all)
 }
 
-// IsNewSink reports whether the named sink, a consumer of row changes, is new. A sink is new if the state has
-// neither its name nor a cursor for it.
+// IsNewSink reports whether the named sink, a consumer of row changes, is new. A sink is new if s.Sinks does
+// not list it and s.Sent records no progress for it.
 //
-// A cluster restored from the archive cannot know which sinks existed before, so it treats none as new. A
-// restore skips ahead to an epoch of at least epochStep, which is how IsNewSink detects it.
+// A cluster restored from the archive cannot know its earlier sinks, so it treats none as new. IsNewSink
+// recognizes such a cluster by its first epoch, which is at least epochStep.
 func (s *State) IsNewSink(name string) bool {
 	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
 		return false
@@ -98,8 +98,9 @@ func (s *State) IsNewSink(name string) bool {
 	return true
 }
 
-// The Knows method reports whether the state already has every cursor in sent.Places. A cursor identifies the
-// last row change delivered to a consumer. Cursors of unregistered databases are ignored.
+// The Knows method reports whether the state already stores exactly the same value for each cursor in the given
+// command. A cursor identifies the last row change delivered to a consumer. Cursors of unregistered databases
+// are ignored.
 func (s *State) Knows(sent Sent) bool {
 	for key, cursor := range sent.Places {
 		_, db, _ := strings.Cut(key, "/")

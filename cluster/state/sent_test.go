@@ -12,9 +12,9 @@ func sentIn(epoch uint64, cursors map[string]string, receivers ...string) Comman
 	return Command{Sent: &Sent{Epoch: epoch, Places: cursors, Receivers: receivers}}
 }
 
-// The cluster state stores a cursor that records how far each sink has read a database's row changes. The
+// The cluster state stores cursors that record how far each consumer has read a database's row changes. The
 // cursors survive a failover, cannot be overwritten by the old primary, and are deleted with their database. A
-// Raft snapshot that contains them has a version that older binaries reject.
+// Raft snapshot with cursors must use format version 3, so that older binaries reject it.
 func TestSent(t *testing.T) {
 	s := mustApply(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "web"}}, candidacy("n1"), promote(1, "n1", Position{}),
 		sentIn(1, map[string]string{"crm/app": "a1", "crm/web": "w1", "crm/gone": "g1"}),
@@ -69,9 +69,9 @@ func TestSentIsBounded(t *testing.T) {
 	}
 }
 
-// A sink receives a database's row changes. By default, a new sink skips the existing rows, so an old sink
-// would miss data if it were mistaken for a new one. Neither deleting its cursor nor restoring the cluster from
-// the archive may cause that mistake.
+// A sink is a consumer of row changes. By default, delivery to a new sink skips all earlier data, so mistaking
+// an old sink for a new one loses changes. An old sink must not count as new after its saved progress is
+// deleted, or after a restore from the archive.
 func TestIsNewSink(t *testing.T) {
 	s := &State{Databases: []string{"app"}, Primary: Primary{Epoch: 1}, History: []Term{{Epoch: 1}}}
 	if err := s.recordSent(*sentIn(1, map[string]string{"crm/app": "a"}, "crm").Sent); err != nil {

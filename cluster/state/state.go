@@ -106,7 +106,8 @@ type Node struct {
 	// Witness marks a node that votes but stores no databases and is never primary.
 	//
 	// Older binaries omit the flag from their Raft snapshots, so a witness can look like a regular voter until
-	// it announces itself again. It still acknowledges no commits, so it is never counted as holding one.
+	// it announces itself again. Even then, the witness does not count toward a commit's quorum, because it
+	// never acknowledges commits.
 	Witness bool      `json:"witness,omitempty"`
 	Joined  time.Time `json:"joined"`
 }

@@ -12,9 +12,9 @@ import (
 // request does not have the task's next attempt number.
 var ErrTaskBusy = errors.New("a task is running or has already run")
 
-// These limits keep the history of run-once tasks, such as schema migrations, small. The history's size is the
-// sum of 1+len(task.Before) over all tasks. When it exceeds MaxTasks, the oldest tasks that are not running are
-// forgotten.
+// These limits keep the history of run-once tasks, such as schema migrations, small. Each task counts as one
+// entry, plus one for each database whose starting position it records. When the total exceeds MaxTasks, the
+// oldest tasks that are not running are forgotten.
 const (
 	MaxTasks         = 4096
 	MaxTaskDatabases = 64
@@ -44,16 +44,16 @@ type Task struct {
 	Ended   time.Time `json:"ended,omitzero"`
 	End     TaskEnd   `json:"end,omitempty"`
 	Status  int       `json:"status,omitempty"` // exit status of a failed command
-	// The Before and After maps identify the last commit of each database that this run-once command uses, as a
-	// bookmark string. Before is from the command's start, and After from its successful end.
+	// The Before field maps each of the task's databases to its last commit when the task started. The After
+	// field does the same for the task's successful end. Each commit is encoded as a bookmark string.
 	//
 	// A database that did not exist yet maps to "". A map is left empty if it would exceed MaxTaskDatabases
 	// entries.
 	Before map[string]string `json:"before,omitempty"`
 	After  map[string]string `json:"after,omitempty"`
-	// Contents is one checksum over the databases that this run-once command uses, taken when the command
-	// starts. It shows whether they have changed since. It is set only if there are more than MaxTaskDatabases
-	// databases, and then replaces the per-database positions in [Task.Before].
+	// A task with more than MaxTaskDatabases databases does not record a starting position for each. Instead,
+	// the Contents field holds a single checksum of all those databases at the task's start, so that changes
+	// can be detected. For other tasks, the field is empty.
 	Contents string `json:"contents,omitempty"`
 }
 

@@ -72,10 +72,11 @@ func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	return was.Node != "" && termEnd.epoch == was.Epoch && termEnd.Heir == node
 }
 
-// The Before method returns a partial failover record f, which describes how the previous primary's term ended.
+// The Before method starts a failover record, f. It fills in only the fields that say how and when the previous
+// primary's term ended.
 //
-// The second result is an estimate of when that primary stopped accepting writes, or zero if unknown. This
-// result has a monotonic clock reading, which the times in f lack.
+// It also returns the estimated time at which that primary stopped accepting writes, or zero if unknown. Unlike
+// f.Stopped, this second result has a monotonic clock reading.
 func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, stopped time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,8 +93,8 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 	case termEnd.epoch == was.Epoch:
 		f.Cause, f.Fenced = cmp.Or(termEnd.Reason, state.CauseFenced), state.Wall(termEnd.at)
 		stopped = heard
-		// In a switchover, the old primary blocks writers for some time before it steps down. Report the start
-		// of that blocking as the time at which writes stopped.
+		// In a switchover, the old primary blocks writers for the duration termEnd.Held before it steps down.
+		// Writes therefore stopped that long before its term ended.
 		if termEnd.Held > 0 {
 			stopped = termEnd.at.Add(-termEnd.Held)
 		}
@@ -112,8 +113,10 @@ func (c *Contacts) Last(node string) time.Time {
 	return c.heard[node]
 }
 
-// Follow records that this node has renewed the lease of the primary p, so that [Contacts.Followed] can report
-// it. Do not call Follow for a node whose promotion is not yet complete.
+// The Follow method records that this node has renewed the lease of the primary p. After a failover, this node
+// then need not wait for p to return; see [Contacts.Followed].
+//
+// Do not call Follow for a lease request from a candidate, which is not primary yet.
 func (c *Contacts) Follow(p state.Primary) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,7 +124,7 @@ func (c *Contacts) Follow(p state.Primary) {
 }
 
 // The Followed method reports whether this process has renewed the lease of the primary p or of a later
-// primary. A node also requests a lease before its promotion is complete, but those requests do not count.
+// primary. A lease granted to a candidate that was not yet primary does not make the result true.
 func (c *Contacts) Followed(p state.Primary) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

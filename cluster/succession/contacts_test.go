@@ -42,8 +42,8 @@ func TestContacts(t *testing.T) {
 	}
 }
 
-// In a switchover, the old primary sends a notice that names its successor. Chosen is true only for that
-// successor, and only if it is called with the sender's ID and epoch.
+// In a switchover, the old primary sends a notice that names its successor. The Chosen method must return true
+// only if all its arguments match that notice: the old primary's ID, its epoch, and the successor.
 func TestChosen(t *testing.T) {
 	c := NewContacts()
 	c.Leave("a", 4, TermEnd{Reason: state.CauseSwitchover, Heir: "b"}, time.Now())

@@ -41,7 +41,8 @@ func (f Fitness) compare(g Fitness) int {
 		return 1
 	}
 	// Prefer the candidate with the longer Raft log, because a lagging node may be unable to win an election.
-	// Disk space and priority only break ties, since the winner can still hand over to a better node.
+	// Disk space and priority only break ties: after the election, the winner can still hand over to a node
+	// that does better on those two.
 	return cmp.Or(cmp.Compare(f.LastIndex, g.LastIndex), f.merit().Compare(g.merit()))
 }
 

@@ -69,9 +69,9 @@ type Config struct {
 // Archive gives access to the archive voter, a record in the archive that provides the third vote in a cluster
 // of two hosts.
 type Archive interface {
-	// Quiet returns true if the other host of a two-host cluster does not appear to be primary or a candidate.
-	// It judges by a voting record that both hosts share in the archive's object store. The id parameter
-	// selects that record. Quiet must return quickly.
+	// In a two-host cluster, the hosts record leases and votes in the archive voter, a record in an object
+	// store. The Quiet method reads the record with the given voter ID. It returns true if the other host
+	// appears to be neither primary nor a candidate. It must return quickly.
 	Quiet(ctx context.Context, id string) bool
 }
 
@@ -98,8 +98,8 @@ func (s *Succession) RenewedFor(primary string, length time.Duration) {
 	s.renewals.reset(primary, s.member.Raft.Status().Term, t.Lease-t.Margin)
 }
 
-// quietResponse is a voter's report of how suitable it is as the next primary, and how long ago it last granted
-// a lease renewal.
+// quietResponse is a voter's answer to the question of how long the primary has been silent. It also says how
+// suitable the voter is as a replacement, so that the best candidate can start the election.
 type quietResponse struct {
 	Fitness
 	// Quiet is the time since the voter last granted a lease renewal to another node. If it has granted none,
@@ -189,9 +189,9 @@ func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, 
 	return s.evaluateResponses(voters, answers)
 }
 
-// pollArchive responds to a poll on behalf of the archive voter, the tiebreaker of a two-host cluster. That
-// voter is a record in an object store and cannot respond itself. This node therefore reads the record to
-// decide whether the primary's lease has expired.
+// Before starting an election, a node asks each voter whether the primary's lease has expired. The archive
+// voter cannot answer, because it is only a tie-breaking record in an object store. pollArchive reads that
+// record and returns an answer on its behalf.
 func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	answer := quietResponse{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {
@@ -200,11 +200,12 @@ func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	return answer
 }
 
-// evaluateResponses computes how long it will take until a quorum considers the primary's lease expired. A
-// voter that did not respond has a zero entry in answers.
+// evaluateResponses uses the voters' answers to decide when this node may start an election. A voter that did
+// not respond has a zero answer.
 //
-// Voters take turns at starting an election. The returned rank is this node's turn: 0 is first, and -1 is
-// never.
+// The returned duration is the time until a quorum considers the primary's lease expired. After that, the
+// voters take turns, best candidate first. The returned rank is this node's turn: 0 is first, and -1 means no
+// turn.
 func (s *Succession) evaluateResponses(voters []string, answers []quietResponse) (rank int, wait time.Duration) {
 	self := slices.Index(voters, s.member.Self())
 	if self < 0 {

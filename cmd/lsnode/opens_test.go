@@ -18,8 +18,8 @@ import (
 // or has been quarantined. Package database creates replicas, and archive/livecopy maintains replicas outside
 // any node. The packages under walstream implement these functions and are exempt.
 var allowedCallers = map[string][]string{
-	// Package archiving is allowed so that it can check that a file is not already another cluster's replica,
-	// before bootstrapping from it.
+	// The "archiving" package may call sqlitedb.Open too. Before it bootstraps a cluster from a file, it must
+	// check that the file is not another cluster's replica.
 	"sqlitedb.Open":               {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"},
 	"sqlitefile.NewWriter":        {"node/internal/database/dbfile"},
 	"apply.Open":                  {"node/internal/database/dbfile", "archive/livecopy"},

@@ -20,8 +20,8 @@ import (
 type authLevel int
 
 const (
-	// needCluster requires the cluster token. A node's admin and read tokens do not satisfy it, because they
-	// were not issued for access to database contents.
+	// needCluster is the level for access to database contents, and requires the cluster token. Admin and read
+	// tokens are not enough: they allow managing the node or reading its status, but not reading the data.
 	needCluster authLevel = iota
 	needAdmin             // requires the cluster token or an admin token
 	// needRead is the level for read access, which is open to everyone unless the node has read tokens

@@ -125,8 +125,8 @@ type Synced struct {
 	// Archived is true if the request asked to wait for the archive, and the archive now contains the synced
 	// commits.
 	Archived bool `json:"archived,omitempty"`
-	// OpenMS is the time since this node last made the database writable, in milliseconds. A failover may have
-	// lost commits that are older than that.
+	// OpenMS is the number of milliseconds since this node last made the database writable. The response
+	// vouches only for commits made since that moment, because a failover may have lost earlier ones.
 	//
 	// OpenMS is 0 if the database has been writable ever since the node started.
 	OpenMS int64 `json:"open_ms,omitempty"`

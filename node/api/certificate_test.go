@@ -332,8 +332,8 @@ func TestParseURL(t *testing.T) {
 }
 
 // A client on the node's host must not send the cluster token needlessly, because another process may have
-// taken over the node's port. Status requests carry the token only if the node's endpoint file marks reads as
-// protected.
+// taken over the node's port. A file in the data directory says whether the node requires a token for reads.
+// Status requests must carry the token only in that case.
 func TestLocalClientKeepsTheToken(t *testing.T) {
 	dir := t.TempDir()
 	mustWriteFile(t, filepath.Join(dir, TokenFile), []byte(testToken))

@@ -47,10 +47,9 @@ func (c *Client) sendRequest(ctx context.Context, q request) (*http.Response, er
 	}
 }
 
-// acrossRotations reconnects a long-lived connection after a token rotation, during which the node closes
-// connections that use the old token. The attempt callback makes one connection and reports whether it was
-// lost. acrossRotations calls it again if the connection was lost and the client's token has changed in the
-// meantime.
+// During a token rotation, the node closes connections that use the old token. acrossRotations reconnects when
+// that happens. It calls the attempt function, which runs one connection. The call is repeated if the
+// connection was lost and the client's token has changed meanwhile.
 func (c *Client) acrossRotations(attempt func() (lost bool, err error)) error {
 	for {
 		token := c.newestToken()

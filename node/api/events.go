@@ -118,8 +118,9 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 		for _, e := range all {
 			since = max(since, e.ID)
 			if gap && e.ID != 0 {
-				// After a gap, resume from the first available event. This can lower the cursor, because a
-				// client may request an ID that the log has not assigned yet.
+				// The event log cannot resume from the ID that the client requested, so continue from the first
+				// available event. Do not take the maximum here. The requested ID may be higher than any real
+				// ID, and keeping it would skip new events.
 				since, gap = e.ID, false
 			}
 			if o.write(e) != nil {
@@ -127,8 +128,9 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 			}
 		}
 		if gap {
-			// The client asked for events after an ID that the log cannot resume from, and the log is empty.
-			// Reset the cursor, or future events with lower IDs could be skipped.
+			// The event log is empty and cannot resume from the ID that the client requested. That ID may be
+			// higher than any that the log has assigned. Reset it to zero, so that the next events are not
+			// skipped.
 			since = 0
 		}
 		if o.flush() != nil {

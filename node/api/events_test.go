@@ -206,8 +206,8 @@ func TestEventAfterGapInEmptyLog(t *testing.T) {
 		log, w := eventLog(t, 0), httptest.NewRecorder()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		// This function adds an event just after the server has read the empty log. The server calls ctx.Err at
-		// that moment, and checkedContext runs the function from its Err method.
+		// Add an event just after the server has read the empty log. The server calls the context's Err method
+		// at that moment, so the next statement passes a context whose Err method calls this function.
 		add := sync.OnceFunc(func() { log.Add(events.Event{Type: events.Role, Reason: "late"}) })
 		(&eventWriter{eventStream: newEventStream(w)}).follow(checkedContext{ctx, add}, log, 99)
 		if !strings.Contains(w.Body.String(), "late") {

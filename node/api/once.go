@@ -35,8 +35,8 @@ const (
 	// OnceDone means that the run-once command, such as a migration, has succeeded and that this node has its
 	// changes.
 	OnceDone = "done"
-	// OnceFailed means that the command failed or was interrupted on some host, or that it cannot be run. The
-	// step's Text gives the reason.
+	// OnceFailed means that a run-once command, such as a migration, failed or was interrupted on some host, or
+	// cannot be run. [OnceStep.Text] gives the reason.
 	OnceFailed = "failed"
 )
 
@@ -52,8 +52,9 @@ type OnceStep struct {
 	Points map[string]string `json:"points,omitempty"`
 	// Bookmarks maps each database's name to its position after the run-once command succeeded.
 	Bookmarks map[string]string `json:"bookmarks,omitempty"`
-	// Since is when the run-once command, such as a migration, started. Rolling the databases back to this time
-	// undoes the command. Since is set only if there are too many databases to list a TXID for each.
+	// The Since field is the start time of a run-once command, such as a migration. Rolling the databases back
+	// to this time undoes the command. The field is set instead of Points when there are too many databases to
+	// give each its own rollback point.
 	Since time.Time `json:"since,omitzero"`
 }
 

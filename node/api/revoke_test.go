@@ -101,12 +101,13 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Do is a fake SQL backend. It answers a cursor request with endless rows. Otherwise the behavior depends on
-// the request's contents and on its baton, the handle of its transaction:
+// The Do method is a fake SQL backend. It answers a request for streamed results (hrana.FormCursor) with
+// endless rows. Otherwise the behavior depends on the request's baton, the handle of its transaction, and on
+// its list of operations:
 //   - The baton "slow" blocks the request.
 //   - The baton "rotate" rotates the cluster token.
-//   - A non-empty request counts as closing the transaction, and is reported on n.closed.
-//   - An empty request leaves the transaction open and appends "+" to its baton.
+//   - A request with any operation counts as closing the transaction, and is reported on n.closed.
+//   - A request with no operations leaves the transaction open and appends "+" to its baton.
 func (n *rotatingNode) Do(ctx context.Context, q SQLRequest) (SQLAnswer, error) {
 	p, err := q.Form.Read(q.Pipeline)
 	switch {

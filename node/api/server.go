@@ -258,8 +258,8 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 type errorBody struct {
 	Error      string `json:"error"`
 	SyncedTXID string `json:"synced_txid,omitempty"` // for a failed sync, the highest TXID durable on a quorum
-	// Unmade lists the databases that are configured but that no application has created yet. It is set only if
-	// /readyz fails for no other reason.
+	// The Unmade field explains a failure of /readyz. It lists the configured databases that no application has
+	// created yet. It is empty if the node has any other reason for not being ready.
 	Unmade []string `json:"unmade,omitempty"`
 }
 

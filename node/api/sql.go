@@ -54,8 +54,8 @@ type SQLAnswer struct {
 	// bookmark, which it can send with a later request to avoid reading older data.
 	At walstream.Position
 
-	// Continued is the baton that the request used up, if any. A baton is the single-use handle with which a
-	// client of the Hrana protocol continues its session.
+	// The Continued field holds the baton that the client sent, if any. A baton is the Hrana protocol's
+	// single-use handle for a session. This baton is now spent, so the server can stop tracking it.
 	Continued string
 	// Open is the handle (Hrana baton) with which the client continues a transaction that the request left
 	// open. It is empty if no transaction is open.

@@ -85,8 +85,8 @@ func TestSQLTokens(t *testing.T) {
 		{"/db/shop--b/v3/pipeline", "reader-of-the-whole-shop", "shop--b true"},
 		// The path names no database and the token grants access to several, so the request is ambiguous.
 		{"/v3/pipeline", "reader-of-the-whole-shop", "404"},
-		// The token's pattern also covers a database that this node does not have. The request is accepted,
-		// because the primary may have that database.
+		// This token may read every database that matches "shop--*". This node has no database "shop--c", but
+		// it accepts the request because the primary may have one.
 		{"/db/shop--c/v3/pipeline", "reader-of-the-whole-shop", "shop--c false"},
 		{"/db/app/v3/pipeline", sqlClusterToken, "app true"},
 		{"/db/app/v3/pipeline", "an-admin-token-of-the-node", "403"},

@@ -24,9 +24,9 @@ import (
 // back.
 type converter func(body []byte) (*hrana.Pipeline, responder, error)
 
-// responder translates a response from libSQL's current protocol to the older protocol that the client uses. If
-// it has written nothing yet, it may return a [*SQLError] to set the HTTP status. It may ignore write errors,
-// because out.Flush reports them later.
+// A responder translates a response from libSQL's current protocol to the older protocol that the client uses.
+// Until it writes output, a responder may return a [*SQLError] to set the HTTP status. A responder may ignore
+// write errors, because out.Flush reports them later.
 type responder func(out *bufio.Writer, in jsonReader) error
 
 // serveConverted returns the handler for one of libSQL's older, stateless protocols. The handler converts the

@@ -50,13 +50,13 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 
 // watchTransaction arranges for an open SQL transaction to be rolled back if the client's token is revoked.
 //
-// A client that switches to a new, valid token in time may continue the transaction through any node.
-// Continuing replaces the transaction's single-use handle, the baton. The rollback uses the old baton, and so
-// has no effect.
+// The rollback follows a grace period. During that period, a client with a new token can save the transaction
+// by continuing it through any node. Doing so replaces the transaction's single-use handle, so the scheduled
+// rollback no longer finds the transaction.
 func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() bool) {
 	baton := resp.Open
-	// Keep only the fields that are needed to roll the transaction back later. The rollback request must have
-	// the same Database and Write values as the original request.
+	// If the client's token is revoked, q is reused to roll back the client's open transaction. Keep only the
+	// Database and Write fields. The SQL backend finds the transaction only if both match the original request.
 	q = SQLRequest{Database: q.Database, Write: q.Write}
 	release := s.cfg.Access.watch(valid, func() {
 		time.AfterFunc(s.transactionGrace, func() { s.rollBack(q, baton) })

@@ -114,8 +114,8 @@ func (c *statementsResponse) batchField(key string) error {
 
 // stepResult appends the result of one successful SQL statement to the JSON response.
 //
-// It writes nothing for a failed or skipped statement. A failure skips the rest of the batch, so the entries
-// for such statements can be added at the end of the response.
+// It writes nothing for a failed or skipped statement. No statement runs after a failure, so those statements
+// are always last in the batch. Their entries are appended once the whole batch has been read.
 func (c *statementsResponse) stepResult() error {
 	fields := 0
 	start := func(name string) {

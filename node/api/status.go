@@ -11,8 +11,10 @@ const (
 	RolePrimary   Role = "primary"
 	RoleFollower  Role = "follower"
 	RoleCandidate Role = "candidate" // about to become primary, but not yet writable
-	// RoleFenced means that the node is read-only and follows no primary. In a node's list of the other
-	// members, it can also mean that the member is down or that no primary is known.
+	// RoleFenced means that a node is read-only and follows no primary.
+	//
+	// A node also reports this role for another member if that member is down, or if the reporting node knows
+	// of no primary.
 	RoleFenced  Role = "fenced"
 	RoleWitness Role = "witness" // votes but stores no databases
 )
@@ -111,8 +113,9 @@ type Database struct {
 	// LagMS is the replication lag: the milliseconds since this node last knew that it was at the primary's
 	// position. It does not depend on synchronized clocks, and is 0 on the primary.
 	LagMS float64 `json:"lag_ms"`
-	// LagUnknown means that the lag cannot be measured yet, usually because this node has not been at the
-	// primary's position since it started. LagMS is 0 then.
+	// LagUnknown means that the replication lag cannot be measured yet, and LagMS is then 0. Lag is measured
+	// from the last time this node was caught up with the primary. A newly started node may not have caught up
+	// yet.
 	LagUnknown bool `json:"lag_unknown,omitempty"`
 	// LagTXIDs is the number of the primary's commits that this node knows of but has not applied.
 	LagTXIDs   uint64 `json:"lag_txids"`
@@ -310,8 +313,9 @@ func (s Status) normalised() Status {
 	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
 	s.Archive.Databases = orEmpty(s.Archive.Databases)
 	for i, p := range s.Archive.Places {
-		// Write to the Places slice only if there is a nil list to replace. A status that has been through this
-		// method before may share the slice with other goroutines, so a needless write would be a data race.
+		// Replace a nil p.Databases with an empty slice, so that it is not encoded as null. Do not assign
+		// unconditionally. An already normalized status may be shared with other goroutines, and writing to it
+		// would be a data race.
 		if p.Databases == nil {
 			s.Archive.Places[i].Databases = []ArchiveDatabase{}
 		}

@@ -61,8 +61,9 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 			return synced, err
 		}
 		if attemptStart.Add(-writableFor - time.Millisecond).After(start) {
-			// The database became writable only after this call began. A failover may therefore have lost the
-			// caller's commits, and another sync request cannot rule that out.
+			// The database was read-only at some point during this call, so this node may have lost the primary
+			// role. A failover in that period may have discarded the caller's commits, and another sync request
+			// cannot rule that out.
 			break
 		}
 	}
@@ -70,9 +71,9 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 		Message: "the database has been read-only in the meantime, so earlier commits may be lost"}
 }
 
-// maxSyncAttempts limits how many requests one call to Sync sends. To rule out a failover, the database must
-// have been writable since before the call. A delayed response can make that comparison inconclusive, so Sync
-// asks again.
+// maxSyncAttempts limits how many requests one call to Sync sends. To rule out a failover, Sync checks that the
+// database has been writable for longer than the call has taken. A slow response lengthens the call and can
+// fail that check needlessly, so Sync retries.
 const maxSyncAttempts = 10
 
 // sync sends one sync request on behalf of a batch of concurrent Sync calls. If the existing connection

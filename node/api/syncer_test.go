@@ -228,8 +228,9 @@ func TestSyncLineIsBounded(t *testing.T) {
 	}
 }
 
-// Sync rules out a failover by checking that the database has been writable for longer than the call took. A
-// delayed response can fail that check even without a failover. Sync must then ask again and succeed.
+// Sync rules out a failover by checking that the database was writable throughout the call. It compares the
+// call's duration with the writable time that the node reports. A delayed response lengthens only the call, so
+// the check can fail without a failover. Sync must then retry and succeed.
 func TestSyncerAnsweredLate(t *testing.T) {
 	b, late := new(fakeBackend), true
 	opened := time.Now()

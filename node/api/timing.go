@@ -25,8 +25,8 @@ type TimingChange struct {
 	Epoch uint64    `json:"epoch"`
 	Level string    `json:"level"`
 	Was   string    `json:"was"`
-	// Fixed is true if a --timing flag set the new timing level (the lease duration and election timeouts). It
-	// is false if the cluster chose the level automatically.
+	// Fixed is true if an operator chose the Level field's value with the --timing flag. It is false if the
+	// cluster chose the value automatically.
 	Fixed bool `json:"fixed"`
 	// Cause is why the timing level (the lease duration and election timeouts) changed:
 	//   - "stall": a primary lost its role because of a delay, not a crash

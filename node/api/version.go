@@ -81,8 +81,8 @@ func parseVersion(text string) (v semver, ok bool) {
 	return v, true
 }
 
-// comparePrerelease compares two dot-separated pre-release identifiers. Numbers compare numerically and
-// sort before other identifiers.
+// comparePrerelease compares one identifier from each of two pre-release versions, such as the "rc" or the "1"
+// in "rc.1". Numbers compare numerically and sort before other identifiers.
 func comparePrerelease(a, b string) int {
 	na, errA := strconv.ParseUint(a, 10, 64)
 	nb, errB := strconv.ParseUint(b, 10, 64)

@@ -57,8 +57,8 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 
 // SetMissedRecovery records that "lsnode recover" rebuilt the cluster on another host, without this node.
 //
-// The recovered host looks like a dead voter to this node, but it must not be removed. The status therefore
-// advises the operator to make that host reachable, so that this node can join it.
+// This node cannot reach that host and sees it as a dead voter. But the cluster now runs there, so removing the
+// host would be wrong. The status instead advises the operator to make the host reachable.
 func (s *Status) SetMissedRecovery() {
 	s.MissedRecovery, s.Awaits, s.Voters.MayFail = true, "", 0
 	s.Voters.Note = "the cluster was recovered without this node, and the recovered host is unreachable: start that " +

@@ -46,12 +46,13 @@ func (e *Ended) Error() string {
 	return fmt.Sprintf("the application exited with status %d", e.Status)
 }
 
-// A Life value describes whether the application should run. The zero value means that it should not. A Life
-// can also name the epoch in which this node became primary, so that each promotion restarts the application.
+// A Life value describes whether the application should run. The zero value means stopped. Changing from one
+// running Life to another restarts the application, so setting the Epoch field forces a restart at each
+// promotion.
 type Life struct {
 	Runs bool
-	// Epoch is the epoch in which this node is primary, or 0 if the application is not started for a particular
-	// epoch. Each promotion has a new epoch, and requesting a new epoch restarts the application.
+	// Epoch is the epoch in which this node is primary. Passing a different value to [Child.Want] restarts the
+	// application. Epoch is 0 if the application process is not tied to one term as primary.
 	Epoch uint64
 }
 
@@ -61,8 +62,8 @@ type Child struct {
 
 	mu     sync.Mutex
 	wanted Life // desired state of the application, as last passed to Want; guarded by mu
-	// current is the value passed to Want that caused the running application to start. It is zero if the
-	// application is not running, and is guarded by mu.
+	// The current field holds the settings that the running application was started with, as passed to
+	// [Child.Want]. It is zero if the application is not running, and is guarded by mu.
 	current Life
 	up      bool    // some process of the application is running; guarded by mu
 	program Program // how to start the application the next time; guarded by mu
@@ -204,8 +205,9 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		output = new(tail)
 	}
 	c.set(func() { c.state.output = output })
-	// Tell the caller whether a deploy is in progress, because the caller then restarts a failed application.
-	// The check is deferred because a deploy can begin while the application is running.
+	// Tell the caller whether a deploy is in progress. During a deploy, the caller restarts a failed
+	// application. Check only when this function returns, because a deploy can begin while the application is
+	// running.
 	defer func() {
 		state, _ := c.State()
 		end.trial = state.Trial

@@ -17,12 +17,13 @@ import (
 // application's process group may hold the pipe open.
 const flushTimeout = time.Second
 
-// outputs holds the stdout and stderr of one run of the application.
+// The outputs type holds the stdout and stderr of one run of the application.
 //
-// The application normally inherits the node's own stdout and stderr. If those are pipes or sockets, the node
-// relays the output instead, so that a stalled or dead log collector cannot block or kill the application.
-//
-// The node also relays the output when it must keep the latest lines in memory.
+// The application normally inherits the node's own stdout and stderr. The node relays the output instead in two
+// cases:
+//   - The destination is a pipe or socket. A stalled or dead reader could otherwise block or kill the
+//     application.
+//   - The node keeps the latest lines in memory, to report them if the application fails.
 type outputs struct {
 	stdout, stderr *os.File // passed to the application
 	copies         []outputCopy
@@ -35,8 +36,8 @@ type outputCopy struct {
 	done     chan struct{} // closed when copying has finished
 }
 
-// openOutputs returns the files through which the application writes to stdout and stderr. The optional buffer
-// named last receives a copy of both streams.
+// openOutputs returns the files through which the application writes to stdout and stderr. If the *tail
+// argument is not nil, it receives a copy of both streams.
 func openOutputs(stdout, stderr *os.File, last *tail, log *slog.Logger) (outputs, error) {
 	o := outputs{stdout: stdout, stderr: stderr, tail: last}
 	copied := func(info os.FileInfo) bool { return last != nil || isPipe(info) }

@@ -65,8 +65,9 @@ func TestOutputWithoutReader(t *testing.T) {
 	runScript(t, o, "echo one; echo two >&2")
 }
 
-// Output to a pipe that is being read arrives in full, and a regular file is passed to the application
-// directly.
+// In this test, the node's stdout is a pipe with an active reader, and its stderr is a regular file. The reader
+// must receive all of the application's stdout. The application must inherit the stderr file directly, without
+// a relay.
 func TestOutputIsRead(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {

@@ -152,8 +152,8 @@ func retryDelay(failures int) time.Duration {
 // forwardedSignals records when each signal was last forwarded to the running application.
 type forwardedSignals map[syscall.Signal]time.Time
 
-// explain returns true if the application's exit was probably caused by a signal that the node forwarded to it.
-// Any exit soon after SIGHUP counts, because some servers treat SIGHUP as a request to shut down.
+// The explain method reports whether one of the forwarded signals probably caused the application's exit. Any
+// exit soon after a forwarded SIGHUP counts, because some servers treat SIGHUP as a request to shut down.
 func (f forwardedSignals) explain(status int, now time.Time) bool {
 	if _, killed := f[syscall.Signal(status-128)]; killed {
 		return true

@@ -64,12 +64,11 @@ type archiveFlags struct {
 // --archive, or "" for all databases there. If --archive lists several destinations, each database comes from
 // the destination with the newest suitable restore point.
 //
-// A two-host cluster can use the archive's object store as a third voter. This archive voter keeps a log of
-// commits that may not be archived yet. The result includes that log, except in builds that contain only the
-// client commands.
+// A two-host cluster may keep its most recent commits in a separate log, that of the archive voter. The
+// returned locations also read that log, except in client-only builds.
 //
-// Set inspect to examine the archive rather than restore from it. The result then includes databases that
-// cannot be restored, and ignores the voter's log.
+// If the inspect argument is true, that log is ignored, and the result also includes databases that cannot be
+// restored.
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
 	f.defaultToInstalled(a, named)
 	urls := nonEmptyURLs(f.Archive)

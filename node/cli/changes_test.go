@@ -147,8 +147,9 @@ func expectStream(t *testing.T, h host, line string, want ...string) {
 	}
 }
 
-// followStream reconnects after a connection reset if it has received an event. It returns the error if the
-// first connection is reset before any event.
+// Once followStream has received an event, it knows that the node is reachable, and must reconnect after a
+// connection reset. If the first connection is reset before any event, followStream must return the error
+// instead.
 func TestFollowConnectsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())

@@ -105,9 +105,9 @@ func (c *drillCmd) trigger(ctx context.Context, a *app, client *api.Client, befo
 	return err
 }
 
-// watchers returns clients for the nodes that "lsnode drill" polls to observe its failover. The list includes
-// the local client, unless the drill is about to kill that client's node. It also includes every other
-// reachable node except the primary.
+// The watchers method returns API clients for the nodes from which "lsnode drill" observes a test failover. The
+// list includes the client passed in, unless the drill is about to kill that client's node. It also includes
+// every other reachable node except the primary.
 func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Status) (all []*api.Client) {
 	if !c.Kill || st.Node != st.Primary {
 		all = append(all, local)

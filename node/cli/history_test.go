@@ -104,8 +104,8 @@ func TestDrill(t *testing.T) {
 	if o.code != 1 || !strings.Contains(o.err, "run this on a follower") {
 		t.Errorf("%+v", o)
 	}
-	// "lsnode drill" must time out if no failover happens. It waits for the history to show an epoch above the
-	// current one. The fake node's history ends at epoch 3, so make that the current epoch.
+	// "lsnode drill" triggers a test failover and waits for a higher epoch to appear. It must time out if none
+	// does. The fake node never reports a failover beyond epoch 3, so start the drill in epoch 3.
 	n.status.Node, n.status.Epoch = "n2", 3
 	o = call(t, nil, nil, "drill", "--kill", "--yes", "--timeout", "300ms", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "wait for a new writable primary") {

@@ -54,8 +54,8 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 			return nil, err
 		}
 		held := false
-		// A new database may not have been archived yet. If a two-host cluster uses this object store as its
-		// third voter, the voter's log may already hold the database's commits. So look there too.
+		// A new database may not have been archived yet. But a two-host cluster can also write recent commits
+		// to a separate log in the same object store, the archive voter's log. Look for the database there too.
 		if len(epochs) == 0 {
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err

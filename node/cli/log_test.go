@@ -24,9 +24,9 @@ func TestLogThrottlesRepeats(t *testing.T) {
 		}
 		log.Warn("store refuses", "error", errors.New("another"))
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-		// Expect eight lines. The repeated warning is written three times at first, and four more times at
-		// intervals of 1, 2, 4 and 8 minutes. The last line comes from the final Warn call, whose error
-		// differs.
+		// Expect eight lines. The logger lets the first three of the 600 identical warnings through
+		// (throttleAfter), and then four more at intervals of 1, 2, 4 and 8 minutes. The eighth line is the
+		// final warning, which has a different error.
 		if len(lines) != 8 || !strings.Contains(lines[3], `"repeated":29`) || !strings.Contains(lines[7], "another") {
 			t.Errorf("%d lines:\n%s", len(lines), out.String())
 		}

@@ -226,8 +226,8 @@ type tableDiff struct {
 	// Conflicts counts the row changes that a failover lost and that cannot be reapplied, for example because
 	// they would violate a constraint.
 	//
-	// A competing edit after the failover is also a conflict, but is detected only if the quarantine entry
-	// recorded the row's original value.
+	// A lost change also conflicts if the same row was edited after the failover. Detecting that case requires
+	// a saved copy of the row from before the lost change.
 	Conflicts int64 `json:"conflicts"`
 }
 

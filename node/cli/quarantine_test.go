@@ -107,9 +107,9 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	if out, err := sqlite(t, entry.Path, "\n"+differ.SQL+"SELECT group_concat(id||v,' ') FROM t"); err != nil || out != "1both 2kept 3now" {
 		t.Errorf("%s, %v after\n%s", out, err, differ.SQL)
 	}
-	// Corrupt the saved state from before the quarantined commits. Without that state, "quarantine show" cannot
-	// tell which rows those commits changed. It must still succeed, but warn that its recovery SQL can only add
-	// missing rows.
+	// The "branch" file records the database as it was before the lost commits. Corrupt that file, so that
+	// "quarantine show" cannot tell which rows those commits changed. The command must still succeed, but warn
+	// that the SQL it prints can only add missing rows.
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "branch"), "{}\n")
 	if got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data); got.code != 0 || !strings.Contains(got.out, "only add rows") {
 		t.Errorf("%+v", got)

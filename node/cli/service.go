@@ -206,11 +206,11 @@ func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error
 	return summary, err
 }
 
-// withDefaults adds the defaults of "lsnode setup" to the user's settings. Existing values are kept, except
-// that "token-file" is always set.
+// withDefaults adds the defaults of "lsnode setup" to the user's settings. Existing values are kept, except for
+// "token-file", which always gets setup's standard path.
 //
-// On a first setup, withDefaults may also add a setting that deletes the example "db" entry from the packaged
-// configuration file.
+// The packaged configuration file contains an example "db" entry. On a first setup, the result may include an
+// instruction to remove that entry.
 func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
 	isGiven := func(key string) bool {
 		return slices.ContainsFunc(given, func(one systemd.Setting) bool { return one.Key == key })
@@ -240,11 +240,11 @@ func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
 // exampleDatabase is the "db" value in the default configuration file of the lsnode OS package.
 const exampleDatabase = "app=/srv/app/app.db"
 
-// changedSettings returns the given settings that differ from the configuration file. Settings that matter only
-// for joining are ignored once the host is a cluster member.
+// changedSettings returns the requested settings that differ from the configuration file. Settings that matter
+// only for joining are ignored once the host is a cluster member.
 //
-// A new "db" setting normally replaces the configured databases. It adds to them instead if this host is a
-// member or has copied a member's settings.
+// A "db" setting normally replaces the configured databases. On a cluster member, or with --inherit, the two
+// lists are merged so that no replicated database is dropped.
 func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
@@ -265,9 +265,9 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 
 // replicatedDatabases returns the databases that the configuration file lists.
 //
-// Before the first "lsnode setup", the file may still list an example database. To exclude it, the result then
-// omits databases that this node has never replicated. This filter does not apply to settings copied from
-// another member.
+// Before the first "lsnode setup", the file may still list an example database, so databases that this node has
+// never replicated are left out. Nothing is left out with --inherit, which copies a real list from another
+// member.
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)

@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// The voted type is a stub in client-only builds. In full builds, it reads recent commits from the archive
-// voter, an object store that acts as the third voter of a two-host cluster. That requires Linux and cgo, so a
-// client-only restore misses commits that are not archived yet.
+// This is a stub for client-only builds. In full builds, the type reads the archive voter's log, where a
+// two-host cluster stores recent commits before archiving them. Reading that log requires Linux and cgo, so a
+// restore with a client-only build misses those commits.
 type voted struct {
 	Dir  string
 	Warn func(why error)

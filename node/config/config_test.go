@@ -159,8 +159,8 @@ func TestDefaultsCopy(t *testing.T) {
 }
 
 // A replica's file name is the database's name plus the extension of the primary's file. An extension that is
-// not alphanumeric, such as ".db-old", becomes ".db". A database name that contains a dot always gets an
-// extension.
+// not alphanumeric, such as ".db-old", becomes ".db". If the primary's file has no extension, the replica has
+// none either, unless the database's name contains a dot.
 func TestFileNames(t *testing.T) {
 	c := Config{DBDir: "/srv"}
 	for _, test := range []struct{ name, path, want string }{
@@ -168,8 +168,8 @@ func TestFileNames(t *testing.T) {
 		{"production", "/app/production.dat", "production.dat"},
 		{"production", "/app/production", "production"},
 		{"app", "/app/other.sqlite", "app.sqlite"}, // the database name differs from the file name, as with --db app=PATH
-		// The extension ".app" is appended even though the database's name already ends with it. The file name
-		// "v1.app" would be ambiguous: it could also belong to a database "v1" with the extension ".app".
+		// The replica's file name is the database's name, "v1.app", plus the original file's extension, ".app".
+		// The repetition is deliberate: a file named just "v1.app" could also belong to a database named "v1".
 		{"v1.app", "/app/v1.app", "v1.app.app"},
 		{"v1.app", "/app/x", "v1.app.db"},
 		{"t1--app", "/app/t1/app.sqlite3", "t1--app.sqlite3"},

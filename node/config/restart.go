@@ -7,11 +7,11 @@ import (
 	"unicode"
 )
 
-// The changeable slice names the Config fields that [NeedRestart] ignores, because changing them needs no
-// restart of the node. Each is listed for one of three reasons:
-//   - A configuration reload applies it.
-//   - It matters only at startup.
-//   - Users do not set it.
+// The changeable slice names the Config fields that [NeedRestart] ignores. Each field is listed for one of
+// three reasons:
+//   - A configuration reload applies the new value.
+//   - The field matters only at startup, so a running node has nothing to apply.
+//   - The field is not a user setting.
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
 	"Logger", "Version", "Reload", "Reread", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 

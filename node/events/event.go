@@ -36,8 +36,8 @@ const (
 	// A Guard event concerns the guard, a process that fences the databases (makes them read-only) if the node
 	// crashes or hangs. The event says that the guard fenced them, died or was restarted.
 	//
-	// It can also report that the fencing was late, so another node may already have been primary. That is
-	// usually discovered only when the node restarts, but Event.Time is the time of the fencing.
+	// The event can also report late fencing: another node may have become primary first. The node usually
+	// emits such an event only after it restarts. Event.Time is nevertheless the time of the fencing.
 	Guard Type = "guard"
 	// Archive means that the archive's state changed, a snapshot was written, or a test restore succeeded or
 	// found damage.
@@ -53,8 +53,11 @@ const (
 	// Token reports the progress of a cluster token rotation, in the event's Change and State fields.
 	Token Type = "token"
 	// Timing means that the cluster changed its timing level, which sets the lease and election timeouts.
-	// Event.Was and Event.State name the old and new levels. Event.Change gives the cause: "stall", "slow",
-	// "quiet" or "setting".
+	// Event.Was and Event.State name the old and new levels. Event.Change gives the cause:
+	//   - "stall": a delay cost a running primary its role
+	//   - "slow": lease renewals were repeatedly slow
+	//   - "quiet": no lease renewal was slow for a long time
+	//   - "setting": a --timing flag changed
 	Timing Type = "timing"
 	// Gap means that the reader has missed events that are no longer retained. A Gap event has no ID.
 	Gap Type = "gap"

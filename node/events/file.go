@@ -56,8 +56,9 @@ func load(path string) (events []Event, reserved uint64, err error) {
 	return parse(f)
 }
 
-// parse reads an open events file and returns its events and the highest ID that may have been assigned. It
-// skips invalid lines and events whose IDs do not increase. A newer format version is an error.
+// parse reads an open events file and returns its events. The file also reserves event IDs in advance, so parse
+// returns the highest ID that is used or reserved. It skips invalid lines and events whose IDs do not increase.
+// A newer format version is an error.
 func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 	lines := bufio.NewReaderSize(in, maxEvent)
 	last := uint64(0)

@@ -14,8 +14,8 @@ type storage interface {
 	reserve(id uint64) error
 	// append adds an event without an fsync.
 	append(e Event) error
-	// rewrite durably replaces all stored events with the given ones. It also saves the latest reservation of
-	// event IDs, even if the call to reserve that made it failed.
+	// The rewrite method durably replaces all stored events with the given ones. It also saves the ID most
+	// recently passed to the reserve method, even if that call failed.
 	rewrite(events []Event) error
 	// length returns the number of stored lines, counting both events and bookkeeping lines.
 	length() int
@@ -50,9 +50,11 @@ func startWriter(s storage, retained func() []Event, maxLines int, logger *slog.
 	return w
 }
 
-// enqueue queues an event for writing. The caller holds the log's lock, so events arrive in ID order.
+// enqueue queues an event to be saved on disk. The caller holds the event log's mutex, so events arrive in ID
+// order.
 //
-// Commit events are not written. Their IDs are still tracked, so that a restart does not reuse them.
+// Events of type Commit stay in memory only. The writer still tracks their IDs, so that a restart does not
+// reuse them.
 func (w *writer) enqueue(e Event) {
 	if w == nil {
 		return
@@ -75,14 +77,14 @@ func (w *writer) drain() (events []Event, newest uint64, closed bool) {
 	return events, w.newest, w.closed
 }
 
-// retryIDs is the number of events after which a failed write to disk is retried. Event IDs are reserved on
-// disk in blocks, so that a restart does not reuse them. The value allows several retries before the reserved
-// IDs run out.
+// After a disk error, the writer retries once every retryIDs events. It counts events because each one uses up
+// an ID from a block reserved on disk. This value allows several retries before the block runs out. The
+// reservation keeps a restart from reusing IDs.
 const retryIDs = idBlock / 16
 
-// run writes events until the writer is closed. After a storage error it pauses writing, because losing events
-// is better than stopping the node. Every retryIDs events, it then tries to recover by rewriting the file from
-// the events in memory.
+// The run method saves events to disk until the writer is closed. After a storage error it pauses, because
+// losing events is better than stopping the node. It then retries at intervals, by rewriting the events file
+// from memory. The constant retryIDs is the number of events between retries.
 func (w *writer) run() {
 	defer close(w.done)
 	failed, triedAt := false, uint64(0)
@@ -94,8 +96,9 @@ func (w *writer) run() {
 				failed, triedAt = true, newest
 			}
 		} else if newest >= triedAt+retryIDs {
-			// Reserve more event IDs, so that a restart does not reuse any. Ignore an error, because the
-			// rewrite below also saves the reservation.
+			// Reserve more event IDs, so that a restart does not reuse any. The error can be ignored: the
+			// storage remembers the requested reservation, and the w.storage.rewrite call on the next line
+			// saves it too.
 			_ = w.storage.reserve(newest + idBlock/2)
 			if failed, triedAt = w.storage.rewrite(w.retained()) != nil, newest; !failed {
 				w.logger.Info("the event log is being written again")

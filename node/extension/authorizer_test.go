@@ -41,8 +41,8 @@ func setWriteVersion(t *testing.T, f *os.File, version byte) {
 }
 
 // A connection that was opened on a read-only replica can write once the replica becomes writable. This must
-// work even if the application's SQLite authorizer denies all PRAGMA statements. The writes must also not make
-// the SQLite extension ask the node whether it is primary.
+// work even if the application's SQLite authorizer denies all PRAGMA statements. The test also checks that the
+// SQLite extension lsnode.so does not query the node's role for these writes.
 func TestPragmasForbidden(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -69,11 +69,11 @@ func TestPragmasForbidden(t *testing.T) {
 	}
 }
 
-// When a commit does not reach a quorum, the error message must say why, because go-sqlite3 reports only a
-// generic error code.
+// When a commit does not reach a quorum, the error message must say why. The SQLite error code alone does not
+// tell a go-sqlite3 user.
 //
-// To set that message, the SQLite extension calls an SQL function that fails on purpose. If the application
-// forbids SQL functions, the message must not become a misleading "not authorized".
+// The extension lsnode.so sets the message by calling an SQL function that fails with the desired text. An
+// application can forbid SQL functions. Even then, the commit must not fail with a misleading "not authorized".
 func TestUnconfirmedText(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)

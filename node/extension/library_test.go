@@ -242,8 +242,9 @@ for sql in sys.argv[4].split(";"):
 		print(e)
 `
 
-// A commit must fail if the node briefly loses the primary role during it. This must hold even if the
-// application overrides the SQLite trace callback, which lsnode.so normally uses to time commits.
+// A commit must fail if the node briefly loses the primary role during it. To detect that, lsnode.so needs the
+// commit's start time, which it normally gets from SQLite's trace callback. Detection must also work if the
+// application replaces that callback.
 func TestUntracedCommit(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() != nil {
 		t.Skip("no Python here has an SQLite that takes extensions")
@@ -263,8 +264,8 @@ func TestUntracedCommit(t *testing.T) {
 }
 
 // The SQL function lsnode_sync() waits for a quorum to have the connection's commits, including those in
-// attached databases. If a failover may have lost them, the function fails, even when retried. A new commit
-// starts afresh, and lsnode_sync() then succeeds again.
+// attached databases. If a failover may have lost them, the function fails, even when retried. It succeeds
+// again once the connection has made a new commit.
 func TestSyncOfAttached(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -288,14 +289,13 @@ func TestSyncOfAttached(t *testing.T) {
 	}
 }
 
-// The SQLite extension lsnode.so can wait for a commit to be replicated only in WAL mode. On the primary, it
-// therefore switches a new database to that mode. The switch preserves the page size, auto_vacuum and encoding
-// settings.
+// On the primary, the SQLite extension lsnode.so switches a new database to WAL mode, because it can wait for
+// replication only in that mode. The switch preserves the page size, auto_vacuum and encoding settings.
 //
-// The journal mode stays unchanged:
-//   - on a follower
-//   - after lsnode_commit_waits('no')
-//   - by default, if no node serves the database
+// The journal mode must stay unchanged in each of these cases:
+//   - The node is a follower.
+//   - The application has turned waiting off with lsnode_commit_waits('no').
+//   - No node serves the database, and the extension has its default settings.
 func TestNewDatabase(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -34,8 +34,8 @@ type Node interface {
 	// bookmark that identifies the last of them. It retries transient failures until ctx is canceled. After an
 	// error, the commits may or may not survive.
 	//
-	// The begun parameter is a [dbfile.Clock] time from before the first of the caller's commits. Confirm fails
-	// if a failover after that time may have lost them.
+	// The caller must read [dbfile.Clock] before it commits, and pass that time as the last argument. Confirm
+	// fails if it cannot rule out that a later failover lost the commits.
 	Confirm(ctx context.Context, db string, begun int64) (bookmark string, err error)
 	// The Committed method returns a position at or after the newest commit that local readers could see before
 	// the call. It fails if the database is unknown. On the primary, it also fails if the latest commits cannot
@@ -59,7 +59,8 @@ const (
 	// then closed.
 	maxConnections = 2048
 	// ioTimeout limits how long a client may take to read a response or to send an SQL statement. It also
-	// applies to a connection beyond maxConnections, whose first request is read only to respond with an error.
+	// limits the wait for the first request on a connection in excess of maxConnections. The server answers
+	// that request with an error.
 	ioTimeout = 10 * time.Second
 	// maxTimeout is the longest timeout that a request may specify.
 	maxTimeout = time.Hour

@@ -56,11 +56,11 @@ func (s stamp) same(t stamp) bool {
 
 // Open loads a server certificate from its files.
 //
-// Each time a certificate is loaded, the changed callback receives the digest of its public key. The
-// certificate is served only if the callback succeeds.
+// On each load, the callback receives the digest of the certificate's public key, to publish for clients that
+// pin it. If the callback fails, the new certificate is not served.
 //
-// The parameter named local is the optional certificate of clients on this host. It is accepted without a CA's
-// signature.
+// The second argument is an optional client certificate for clients on this host. The server accepts it without
+// a CA's signature.
 func Open(files Files, local *x509.Certificate, changed func(pin string) error,
 	log *slog.Logger) (*Certificate, error) {
 	c := &Certificate{files: files, local: local, changed: changed, log: log}

@@ -33,9 +33,11 @@ var _ rollout.Cluster = (*Deployer)(nil)
 // NewDeployer returns the Deployer of the node that a and p belong to.
 func NewDeployer(a *Supervisor, p *Proxies) *Deployer { return &Deployer{app: a, proxies: p} }
 
-// A reply answers two RPCs of "lsnode restart-app": taking the cluster-wide restart lock, and checking that a
-// node can restart its application. If the node refuses, the reason is sent in Refusal. An RPC error would show
-// the user irrelevant details.
+// The reply type is the response format of two RPCs that "lsnode restart-app" uses. One RPC takes the
+// cluster-wide restart lock, and the other checks that a node can restart its application.
+//
+// A node refuses by setting the Refusal field. Returning an RPC error instead would clutter the user's message
+// with RPC details.
 type reply struct {
 	HasApplication bool   `json:"hasApplication,omitempty"`
 	Refusal        string `json:"refusal,omitempty"`

@@ -119,8 +119,10 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 		}
 	}()
 	check := healthCheckOf(*a.settings.Load())
-	// Run health checks only if something needs the result: "lsnode restart-app", --exec-supervise, or a
-	// configured health URL. This spares the application unsolicited HTTP requests.
+	// Spare the application unsolicited HTTP requests. Run health checks only in these cases:
+	//   - "lsnode restart-app" has deployed a version that is not confirmed yet (s.Trial).
+	//   - --exec-supervise is set.
+	//   - The user configured check.url; it is not just the default derived from a proxy (check.anyResponse).
 	for s.Trial || a.Config.ExecSupervise || check.url != "" && !check.anyResponse {
 		err := a.probe(ctx, check)
 		if ctx.Err() != nil {
@@ -138,11 +140,11 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 	}
 }
 
-// probe checks the application's health once. If there is no URL to check, probe sleeps for settleTime and then
+// probe checks the application's health. If there is no URL to check, probe sleeps for settleTime and then
 // assumes that the application is healthy.
 //
-// The exception is an application that runs "lsnode once" during that sleep. It is probably still migrating its
-// database, so probe returns errInOnce.
+// It returns errInOnce instead if the application was running the migration command "lsnode once" during that
+// sleep, because the application is probably not ready yet.
 func (a *Supervisor) probe(ctx context.Context, check healthCheck) error {
 	if check.url != "" {
 		return check.probe(ctx)

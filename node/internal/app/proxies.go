@@ -215,8 +215,9 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 
 // Seen implements [proxy.Cluster].
 func (r *router) Seen() proxy.Marks {
-	// Tell the proxy the newest commit that local readers can have seen in each database. On the primary, set
-	// Unknown: applications there commit directly to the file, and lsnode learns of each commit only afterward.
+	// The proxy keeps a client from reading older data than it has already seen. Report each database's newest
+	// commit that may be visible here. On the primary, set the Unknown field, because readers there can see a
+	// commit before lsnode learns of it.
 	marks := proxy.Marks{At: map[string]walstream.Position{}, Unknown: r.Roles.Session() != nil}
 	for _, name := range r.names() {
 		if d := r.Databases.Known(name); d != nil {

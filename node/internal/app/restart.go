@@ -56,8 +56,9 @@ func (a *Supervisor) CopySettings(cfg *config.Config) {
 	}
 }
 
-// CheckRestart reports whether this node has an application. It returns an error if a restart is in progress
-// or the current configuration cannot be used for one.
+// CheckRestart checks whether the application that this node runs with --exec can be restarted now. It returns
+// an error if a restart is already in progress, or if the current configuration is unusable. The boolean result
+// is false if the node runs no application.
 func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 	if a.restarting.Load() {
 		return true, errRestarting
@@ -88,8 +89,9 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	pause := func() error {
 		switch {
 		case backoff.Sleep(ctx, restartPollInterval):
-			// Ignore interruptions while the old process is still exiting. An interruption makes Restart return
-			// and unpause HTTP traffic, which would then reach the exiting process.
+			// Do not call interrupted() until the application's previous process has exited. An error from that
+			// callback makes Restart return and resume HTTP traffic, which would then reach the exiting
+			// process.
 			if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
 				return nil
 			}
@@ -143,11 +145,11 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 // epoch returns the epoch in which this node is primary, or 0.
 func (a *Supervisor) epoch() uint64 { return lifeForTerm(a.Roles.Session()).Epoch }
 
-// BeginOnce notes that the application has invoked "lsnode once", typically for a database migration. The
-// caller must call end() when that invocation is over.
+// BeginOnce notes that the application has invoked "lsnode once", which runs a command such as a migration on a
+// single host. The caller must call end() when that invocation is over.
 //
-// An invocation may just wait for another host. If it runs the migration on this host, the caller must also
-// call migrating(), which delays "lsnode restart-app" until end().
+// If this host is the one that runs the command, the caller must also call migrating(). That call delays
+// "lsnode restart-app" until end().
 func (a *Supervisor) BeginOnce() (migrating, end func()) {
 	a.onceBegun.Add(1)
 	counted := int64(0)

@@ -32,8 +32,8 @@ var errDeposed = errors.New("this node is no longer primary")
 // keepsFailing reports whether a primary should give up its role because its application keeps failing.
 //
 // It returns false for an application version that was deployed in the current epoch and has never worked. The
-// next primary probably has the same broken version on disk. A promotion can restart the application, and so
-// would break that host too.
+// next primary probably has the same version on disk. Promoting that node could restart its working application
+// into the broken version.
 func keepsFailing(s child.State, epoch, deployEpoch uint64) bool {
 	return epoch != 0 && s.BackingOff && s.Failures >= maxFailures && (!s.Trial || deployEpoch != epoch)
 }

@@ -31,9 +31,9 @@ type Supervisor struct {
 	health atomic.Pointer[health]
 	// restarting is true while [Supervisor.Restart] is restarting the application.
 	restarting atomic.Bool
-	// deployEpoch is the epoch of the last "lsnode restart-app", or 0 if this node was not primary then.
-	// keepsFailing uses it to recognize a bad deploy of the application, which a change of primary would not
-	// fix.
+	// deployEpoch is the epoch of the last "lsnode restart-app", or 0 if this node was not primary then. If a
+	// version deployed in the current epoch has never worked, keepsFailing blames the deploy, and the node does
+	// not give up the primary role.
 	deployEpoch atomic.Uint64
 
 	// onceBegun and onceEnded count how many of the application's "lsnode once" calls have started and
@@ -75,8 +75,9 @@ func (a *Supervisor) perTerm() bool {
 
 // initialLife returns the parameters for the application's first start.
 //
-// Some configurations restart the application whenever the node becomes primary. If the node is a writable
-// primary already, the result names the current epoch, which prevents an immediate restart.
+// In some configurations, the application restarts whenever the epoch in these parameters changes. If the node
+// is already a writable primary, initialLife includes the current epoch from the start. Adding it a moment
+// later would cause a needless restart.
 func (a *Supervisor) initialLife() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
 		return lifeForTerm(a.Roles.Session())
@@ -84,9 +85,9 @@ func (a *Supervisor) initialLife() child.Life {
 	return child.Life{Runs: true}
 }
 
-// lifeForTerm returns the desired state of the application process during one of this node's terms as primary.
-// The state says "running" and carries the term's epoch, so that a new term causes a restart. If the term is
-// nil or has ended, the state says "stopped".
+// lifeForTerm returns the desired state of the application process while this node is primary in session t. The
+// result is "stopped" if t is nil or has ended. Otherwise it is "running" and includes t's epoch, so that the
+// next promotion changes the value and restarts the application.
 func lifeForTerm(t *role.Session) child.Life {
 	if t == nil || t.Ctx.Err() != nil {
 		return child.Life{}
@@ -132,13 +133,13 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 	})
 }
 
-// startWhenReady performs the first start of an application that runs on every node.
+// startWhenReady starts the application when the node starts. It is used if the application runs on every node.
 //
 // A follower first waits for its replicas, or the application would create its own database files. A primary
 // does not wait for files, because the application may have to create them.
 //
-// If promotions restart the application, startWhenReady also waits briefly for the node's role to settle, to
-// avoid an immediate restart.
+// With --exec-restart=promote, becoming primary restarts the application. To avoid an immediate restart,
+// startWhenReady then also waits briefly for the node's role to settle.
 func (a *Supervisor) startWhenReady(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitRole(ctx) {
 		return
@@ -194,9 +195,9 @@ func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	return true
 }
 
-// The Primary method manages the application while this node is primary, and blocks until ctx is done. It
-// returns immediately unless the application is configured to start or restart at each promotion. That start
-// happens once the databases are writable.
+// The Primary method handles an application that is configured to start or restart at each promotion. It starts
+// that application once the databases are writable, and then blocks until ctx is done. In any other
+// configuration, it does nothing.
 //
 // With --exec-on=primary, the method tells the application to stop when ctx is done. It does not wait for the
 // exit, which would delay making the databases read-only.

@@ -17,8 +17,9 @@ func term(ctx context.Context, epoch walstream.Epoch) *role.Session {
 	return &role.Session{Ctx: ctx, Session: &database.Session{Epoch: epoch}}
 }
 
-// An application can be configured to start or restart at each promotion. CanWrite must then be true only for
-// the epoch in which the running process was started. With any other configuration, CanWrite is always true.
+// Supervisor.CanWrite reports whether the application is ready to write in a given epoch. An application that
+// starts or restarts at each promotion is ready only in the epoch for which its process was started. Any other
+// application is always ready.
 func TestWrites(t *testing.T) {
 	for _, c := range []struct {
 		on, restart string

@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// An access value records whether the primary could open an archive destination for writing. While there is
-// nothing to upload, the node reports that outcome as the destination's health.
+// The access type holds the result of the primary's attempt to open an archive destination for writing. If
+// there are no uploads to judge the destination's health by, the node reports this result instead.
 type access struct {
 	epoch uint64
 	err   error

@@ -58,11 +58,11 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 	})
 }
 
-// checkClocks returns an error if this host's clock disagrees with another known clock, such as a store's or
-// another node's. The error stops the archiver from deleting expired objects.
+// checkClocks returns an error if this host's clock disagrees with a store's or another node's. The archiver
+// then deletes no expired objects, because a wrong clock could make them expire early.
 //
-// storeTime is the current time according to the store at url, or zero if unknown. It is added to the known
-// clocks before the check.
+// storeTime is the current time according to the store at url, or zero if unknown. checkClocks records that
+// reading first, so that the check includes it.
 func (a *Archives) checkClocks(url string, storeTime time.Time) error {
 	if !storeTime.IsZero() {
 		a.Shared.Clock.Observe(url, storeTime)

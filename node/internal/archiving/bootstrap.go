@@ -59,9 +59,9 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 // The Origin method prepares the initial state of a new cluster by restoring its databases from the archive. It
 // also makes the cluster the archive's owner. Taking over another cluster's archive requires --adopt-archive.
 //
-// The call can be repeated after a crash at any point. Only the cluster token can prove ownership of the
-// archive, so the token is saved before the archive is claimed. A repeated call skips the databases that are
-// already restored.
+// The call can be repeated after a crash at any point, and then skips the databases that are already restored.
+// A repeated call needs the cluster token to prove that it owns the archive. Origin therefore saves the token
+// before it claims the archive.
 func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	if b.Config.Archive == "" {
 		return cluster.Origin{}, nil
@@ -106,8 +106,8 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	// The cluster is being restored from its own archive. Nodes from before the restore may still be running,
 	// so stop them from writing to the archive.
 	if ownership.Cluster != "" {
-		// Write an epoch floor to the archive: a minimum epoch, far above the old cluster's epochs. Nodes of
-		// the old cluster see the floor and stop writing there.
+		// Nodes from before this restore may still be running. Lock them out of the archive by recording an
+		// epoch floor: the lowest epoch that may write, set far above their epochs.
 		//
 		// Also keep the floor in memory, so that it can be written later to destinations that are unreachable
 		// now.

@@ -163,9 +163,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 			"epoch", newest)
 		return nil
 	}
-	// The database is not in the archive, but the archive voter still has a few of its commits. That voter is a
-	// two-host cluster's tiebreaker, and stores only recent commits. They are not enough for a restore, so skip
-	// the database.
+	// This database was never archived in full. Only a few recent commits exist, in the separate log of the
+	// archive voter, a two-host cluster's tiebreaker. They are not enough for a restore, so skip the database.
 	if errors.Is(err, restore.ErrNoDatabase) {
 		r.bootstrap.Shared.Logger.Warn("the archive voter holds the last commits of a database that is not in the archive",
 			"database", name)
@@ -174,8 +173,9 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	// The restore point may include unarchived commits from the archive voter, an object store that acts as a
-	// two-host cluster's third voter. The point's epoch can therefore be higher than any epoch in the archive.
+	// r.epoch tracks the highest epoch found, so that the new cluster can start above it. Count the restore
+	// point too. It may include commits that are newer than any archived epoch, taken from the separate log of
+	// the archive voter.
 	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {

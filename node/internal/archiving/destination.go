@@ -94,8 +94,8 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 			return nil, err
 		}
 		// If the archive's disk is unmounted later, the directory will look like an empty archive. To detect
-		// that, reopen the store with cluster.json as its anchor. That file exists by now, and the store
-		// returns a "not mounted" error if it disappears.
+		// that, reopen the store with the Anchor option set to cluster.json, which exists by now. If
+		// cluster.json disappears, the store then returns "not mounted" errors.
 		anchored, err := opener.Open(ctx, s.url, opener.Options{Observer: s.archives.CountRequest, Keys: s.archives.encryptionKeys,
 			Anchor: layout.ClusterKey})
 		if err != nil {
@@ -106,17 +106,18 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 	return s.store, nil
 }
 
-// markerPath returns the path of a local file that holds the URL of the first archive destination. The file
-// shows that this node has seen data there, so an empty destination is suspicious. Further destinations use
-// extraMarkerPath.
+// markerPath returns the path of a local file that holds the first archive destination's URL. The file records
+// that this node has seen an archive there. If that destination is later empty, its disk is probably unmounted.
+// Further destinations use extraMarkerPath.
 //
-// The path must stay the same, because earlier lsnode versions read it.
+// Do not change the file's name, because earlier lsnode versions read it.
 func (s *destination) markerPath() string {
 	return filepath.Join(s.archives.Config.DataDir, "archive", "known")
 }
 
 // extraMarkerPath returns the path of a local file that records that this node has seen an archive at url. The
-// first destination normally uses markerPath instead, for compatibility with earlier lsnode versions.
+// record lets the node notice if that archive vanishes. For the first destination, new records go to markerPath
+// instead, where earlier lsnode versions look.
 func (s *destination) extraMarkerPath(url string) string {
 	return s.markerPath() + "-" + fanout.ID(url)
 }
@@ -156,9 +157,9 @@ func (s *destination) writeMarker(st store.Store) error {
 	if s.index > 0 {
 		return durable.Replace(s.extraMarkerPath(st.URL()), []byte(st.URL()))
 	}
-	// If the destinations were reordered, the first destination's marker file still holds another destination's
-	// URL. Give that URL its own marker file before overwriting it, so that the node remembers having seen an
-	// archive there.
+	// The file at markerPath records that this node has seen an archive at the destination listed first. If the
+	// list was reordered, the file still holds another destination's URL. Copy that URL to a separate file, so
+	// that the write below does not erase the record.
 	if before, err := os.ReadFile(s.markerPath()); err == nil && len(before) > 0 {
 		if err := durable.Replace(s.extraMarkerPath(string(before)), before); err != nil {
 			return err

@@ -74,8 +74,8 @@ func (s *destination) initialize(ctx context.Context, to *archiver.Archiver) err
 	return to.Reset(ctx, func(ctx context.Context) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		// The destination's disk has been replaced, so open and check its store again. The old store may have
-		// cached encryption keys from the old disk.
+		// The disk has been replaced, so discard s.store and have it opened and checked again. The existing
+		// object may have cached encryption keys that it read from the old disk.
 		s.store, s.probed, s.ownerCheckedAt = nil, false, time.Time{}
 		if _, err := s.writableStoreLocked(ctx, true); err != nil {
 			return err

@@ -12,11 +12,11 @@ import (
 // archive in a directory.
 const maxObserveInterval = time.Minute
 
-// ObserveDirectories waits for this cluster's archive to appear in each destination that is a directory. It
-// notes each appearance on the local disk, and returns when all are noted or ctx is canceled.
+// ObserveDirectories polls each destination that is a directory until it contains this cluster's archive, and
+// records that fact in a local marker file. It returns when all have markers or ctx is canceled.
 //
-// If the archive's disk is later unmounted, the note keeps this node from starting a new archive in the empty
-// mount point. The note is local because a path can name a different disk on each host.
+// An unmounted disk looks like an empty directory. The marker tells this node that an archive belongs there, so
+// the node does not start a new one. Markers are local because a path can name a different disk on each host.
 func (a *Archives) ObserveDirectories(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, dest := range a.destinations {

@@ -49,12 +49,12 @@ type readableDestination struct {
 	unowned bool // no cluster owns the destination
 }
 
-// FindOwnership determines which cluster owns each destination. It returns a [*owner.ForeignError] if a
-// destination belongs to another cluster and o.Adopt is false.
+// FindOwnership determines which cluster owns each of the archive's destinations (stores). If another cluster
+// owns one, it returns a [*owner.ForeignError], unless o.Adopt allows a takeover.
 //
-// An unreadable destination is skipped if a readable one belongs to this cluster. The primary updates the
-// skipped destination when it becomes reachable. If no readable destination belongs to this cluster, an
-// unreadable one is an error, because it may hold this cluster's data.
+// An unreadable destination is normally an error, because it may hold this cluster's data. But if this
+// cluster's archive is found in another destination, the unreadable one is skipped. The primary updates it when
+// it becomes reachable.
 func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) {
 	p := &Ownership{opts: o}
 	var unread []error
@@ -188,19 +188,19 @@ func (p *Ownership) HighestEpoch() (epoch uint64) {
 	return epoch
 }
 
-// Renew hands the archive over to a cluster that is being restored from it. It records a minimum epoch, floor,
-// which tells the old cluster's nodes to stop writing there. Renew fails unless it updates at least one
-// destination that the cluster owns.
+// Renew is called while a cluster is being restored from its archive. It records the given epoch as the lowest
+// that may write to the archive, which locks out nodes that predate the restore. Renew fails unless it updates
+// at least one of the archive's destinations.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	owned := slices.DeleteFunc(slices.Clone(p.readable), func(at readableDestination) bool { return !p.owns(at) })
 	return p.writeAll(owned, func(at readableDestination) error { return at.owner.Renew(ctx, at.store, floor) })
 }
 
-// writeAll runs the write callback for each archive destination in dests that still responds. The callback
-// updates the destination's record of its owner. writeAll normally succeeds if at least one call does.
+// writeAll updates the owner records of the given archive destinations, by running the callback for each that
+// still responds. One successful call is enough.
 //
-// A conflict with another writer is always an error. That writer may be starting a cluster from the same
-// archive, and only one such cluster may start.
+// However, a conflict with another writer always makes writeAll fail. Two nodes may be bootstrapping from the
+// same archive concurrently, and they must not both succeed.
 func (p *Ownership) writeAll(dests []readableDestination, write func(readableDestination) error) error {
 	var errs []error
 	for _, at := range dests {

@@ -46,7 +46,8 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 // awaitSilent polls the given archive destinations until some stop responding, and returns their URLs. It
 // returns nil when ctx is done.
 //
-// A poll times out only if another destination has responded and holds this cluster's archive.
+// A destination's timeout starts only after another destination has confirmed that it holds this cluster's
+// archive. The caller therefore always has a destination left to read from.
 func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (urls []string) {
 	for len(urls) == 0 && store.Pause(ctx, restore.NoticeAfter) == nil {
 		_, errs := restore.Query(ctx, restore.Search{Timeout: restore.ShortPatience}, sources,

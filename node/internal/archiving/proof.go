@@ -85,11 +85,11 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	return a.Cluster.Keys.ConfirmArchive(ctx, r)
 }
 
-// renewProof updates one archive destination's ownership record, which identifies the cluster by its token.
+// renewProof updates the record that says which cluster tokens prove ownership of one archive destination.
 // Early in a token rotation it adds the new token, and at the end it removes the old one.
 //
-// It returns false and no error if this node lacks a required token, is no longer primary, or finds that the
-// rotation has moved on.
+// It returns false and no error if this node lacks a required token or is no longer primary. It does the same
+// if the rotation is no longer in phase r.Phase.
 func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string) (done bool, err error) {
 	var old, next []byte
 	for _, t := range a.Cluster.Tokens() {

@@ -22,8 +22,9 @@ func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.Archive
 	}
 	wg.Wait()
 	s := a.Cluster.State()
-	// Keep only the owner records (cluster.json) that show a takeover by "lsnode recover" on another member.
-	// Recognize this cluster by its ID rather than by its token, which that member may have changed since.
+	// Each element of owners is one destination's record of the cluster that owns it. Keep the records that
+	// show that another member has taken over with "lsnode recover". Match on the cluster ID, because the token
+	// may have changed since that recovery.
 	owners = slices.DeleteFunc(owners, func(o owner.Owner) bool {
 		return o.Cluster != a.Cluster.ID() || o.Floor > s.Began() || !o.Supersedes(a.recovery(), s.Epoch)
 	})

@@ -62,8 +62,10 @@ type rollback struct {
 }
 
 // Run rolls the named database back to a restore point in the archive. It restores the earlier content to a
-// temporary file, and compares it with the database while writers are blocked. It then writes page 1 and the
-// pages that differ. If preview is true, Run only reports the restore point.
+// temporary file, and compares that file with the live database while writers are blocked. It then writes the
+// differing pages to the live database. Page 1 is always written, so that connections reload the schema.
+//
+// If preview is true, Run only reports the restore point.
 func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview bool) (result api.RolledBack, err error) {
 	defer func() {
 		if err != nil {
@@ -94,8 +96,8 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	if err != nil {
 		return result, err
 	}
-	// The response that was prepared before r.run may name the wrong restore point, because r.run can fall back
-	// to another archive destination. Build the response again.
+	// Build the response again, because the restore point may have changed. If reading one archive destination
+	// fails, r.run falls back to a restore point from another destination.
 	result = r.describe(before.TXID)
 	result.TXID, result.Pages = (before.TXID + 1).String(), pages
 	synced, err := b.sync(ctx, name)
@@ -178,9 +180,9 @@ func (r *rollback) checkExact(p *restore.Point) error {
 	if !r.exact {
 		return nil
 	}
-	// The restore point is the newest in its archive destination, but another destination did not respond. That
-	// other destination may have more commits from before the requested time, so exactness cannot be
-	// guaranteed.
+	// This destination has no commits after the restore point, so it may simply be behind. Another destination
+	// did not respond, and may hold further commits from before the requested time. The restore point is
+	// therefore not known to be exact.
 	if len(r.silent) > 0 && !r.target.Time.IsZero() && p.Plan.Newest {
 		return fmt.Errorf("%w: %s ends with transaction %d, and %s; select a transaction with --txid, or omit --exact",
 			restore.ErrBetween, p.Store.URL(), p.Position.TXID, strings.Join(r.silent, "; "))

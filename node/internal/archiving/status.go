@@ -92,8 +92,9 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		return db, api.ArchiveFailing
 	case age > max(lagThreshold, 3*interval):
 		return db, api.ArchiveLagging
-	// Report "unknown" until this primary has seen the database in the archive itself. The recorded progress is
-	// no proof, because an earlier primary may have uploaded to a different store.
+	// Report the database's archive state as "unknown" until this primary has found the database in the store.
+	// Progress recorded by an earlier primary is no proof, because that primary may have uploaded to a
+	// different store.
 	case !empty && !s.Found:
 		return db, api.ArchiveUnknown
 	}
@@ -125,8 +126,8 @@ func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.
 	return db, api.ArchiveOK
 }
 
-// CountEarlyDrops counts, in a metric, the commits that the transaction log had to drop while they were still
-// needed. That happens when the log reaches its size limit. If an archive is configured, only unarchived
+// CountEarlyDrops updates a metric when the transaction log reaches its size limit and drops commits that it
+// was asked to retain. Without an archive, all such commits are counted. With an archive, only unarchived
 // commits are counted, and a warning is logged.
 func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	if !d.Early {

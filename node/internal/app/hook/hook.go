@@ -39,8 +39,8 @@ type Config struct {
 	Marker string
 	// Failed, if set, is called with the error of each failed command. It must not block.
 	Failed func(Kind, error)
-	// TimeLeft is called when Run's context is done and returns how long the remaining commands may run in
-	// total. If it is nil, only Timeout applies.
+	// TimeLeft limits how long hook commands can delay a shutdown. It is called when Run's context is done, and
+	// returns the total time allowed for the running and queued commands. If it is nil, only Timeout applies.
 	TimeLeft func() time.Duration
 	Logger   *slog.Logger // optional
 }
@@ -59,8 +59,10 @@ type Runner struct {
 	last  Kind          // Promote or Demote, whichever was queued last; guarded by mu
 }
 
-// New returns a runner, or nil if no command is configured. If the file [Config.Marker] exists, the previous
-// process exited after a promotion without completing its demote hook. New then queues the given demote event.
+// New returns a Runner for the user's hook commands, or nil if none is configured.
+//
+// The previous process may have exited after a promotion without finishing its "demote" hook. New detects that
+// by the file at [Config.Marker], and queues the given event so that the hook runs now.
 func New(config Config, demote Event) (*Runner, error) {
 	some := false
 	for _, command := range config.Commands {
@@ -125,8 +127,9 @@ func (r *Runner) next() (Event, bool) {
 
 // Run runs the queued hooks until ctx is done and the queue is empty.
 //
-// During a shutdown, hooks are cut off when [Config.TimeLeft] expires. An unfinished demote hook runs again at
-// the next start, if [Config.Marker] names a file in which to remember it.
+// Once ctx is done, [Config.TimeLeft] determines how much longer hooks may run. That limit can cut off the
+// "demote" hook, which follows the loss of the primary role. If [Config.Marker] is set, that hook runs again at
+// the next start.
 func (r *Runner) Run(ctx context.Context) {
 	if r == nil {
 		return

@@ -138,8 +138,8 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// A hook that hangs cannot delay shutdown indefinitely. If the demote hook is skipped as a result, it is queued
-// again when the node restarts.
+// A hanging hook command must not delay shutdown indefinitely. Here the "promote" hook hangs, so the "demote"
+// hook behind it in the queue never runs. The next Runner must queue the "demote" hook again.
 func TestStopInTime(t *testing.T) {
 	t.Parallel()
 	marker := filepath.Join(t.TempDir(), "marker")

@@ -13,7 +13,8 @@ type view struct {
 	state *state.State
 	req   api.Once
 	// The seen field counts the attempts to run the user's command that were already over when this "lsnode
-	// once" request arrived. If a later attempt fails, the request reports the failure instead of retrying.
+	// once" request arrived. The request may retry after one of those attempts. If a newer attempt fails, the
+	// request reports the failure instead.
 	seen     uint64
 	writable bool   // True if this node is primary and its databases are writable.
 	primary  string // name of the primary; "" if unknown
@@ -59,8 +60,9 @@ func decide(v view) (action, string) {
 			v.primary, v.self)
 }
 
-// decideOnPrimary decides how the primary responds to an "lsnode once" call whose command is not running and
-// has not yet succeeded.
+// "lsnode once" runs a command, such as a migration, once per cluster. decideOnPrimary decides whether the
+// primary should start that command, retry it, or wait for another command to finish. The caller has checked
+// that the command is neither running nor already successful.
 func decideOnPrimary(v view, t state.Task, tried bool) (action, string) {
 	if rival, ok := v.state.TaskRival(v.req.ID, nameSet(v.req.Databases)); ok {
 		return wait, fmt.Sprintf("%s is running %q first (started %s)", rival.Name, rival.Command, formatTime(rival.Began))

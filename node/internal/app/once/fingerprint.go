@@ -42,8 +42,8 @@ func fingerprintBefore(t state.Task) fingerprint {
 // contentOf returns the database checksum contained in a bookmark (a position, as text). Unlike the whole
 // bookmark, the checksum does not change when a new primary is elected.
 func contentOf(bookmark string) walstream.Checksum {
-	// Ignore the error on purpose. A database that does not exist has an empty bookmark, which fails to parse,
-	// and zero serves as its checksum.
+	// Ignore the error on purpose. The input is "" for a database that does not exist. Parsing then fails and
+	// returns a zero position, so such a database has the checksum zero.
 	pos, _ := walstream.ParseBookmark(bookmark)
 	return pos.Checksum
 }

@@ -63,8 +63,9 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
 	if h.State().TaskRuns(first) {
-		// A call may retry attempts numbered up to "seen", which ended before the call began. The latest
-		// attempt is still running, so exclude it. If it fails, this call must report the failure.
+		// The variable "seen" counts the finished attempts to run the user's command. The latest attempt is
+		// still running, so do not count it. If that attempt fails, Run then reports the failure instead of
+		// retrying.
 		seen--
 	}
 	tick := time.NewTicker(pollInterval)
@@ -107,13 +108,13 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	}
 }
 
-// awaitReplicas finishes a "lsnode once" call after the user's command has succeeded on the primary. It waits
-// until the local replicas have the command's changes, and then reports success. It reports a failure if the
-// cluster has lost those changes.
+// awaitReplicas is called after a run-once command, such as a migration, has succeeded on the primary. It waits
+// until this node's replicas have the command's changes, and then reports success to the client. It reports a
+// failure if the cluster has lost those changes.
 func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error, why string) error {
 	t, _ := h.State().Task(req.ID)
-	// The local replicas must get the command's changes. t.After normally lists the positions to wait for, but
-	// it is empty if the databases exceed state.MaxTaskDatabases. In that case, catch up with the primary
+	// Wait until this node has the changes that the task t made. t.After normally lists the positions to wait
+	// for. It is empty if the task has more than state.MaxTaskDatabases databases, so catch up with the primary
 	// instead.
 	for len(t.After) == 0 {
 		err := h.CatchUp(ctx)
@@ -181,12 +182,12 @@ type attempt struct {
 	termDone <-chan struct{} // Closed when this node stops being primary.
 }
 
-// The try method tells the "lsnode once" client to run the user's command, and blocks until the command ends.
-// It returns true if the request has been handled, and false with no error if the caller should try again
-// later.
+// The try method tells the "lsnode once" client to run the user's command, and blocks until the command ends. A
+// result of false with no error means that the caller should try again later.
 //
-// With onlyIfUnchanged, it reports a failure to the client if the databases have changed since the previous
-// attempt began. Repeating a partly applied command would be unsafe.
+// An earlier run of the command may have been applied in part, which makes repeating it unsafe. With
+// onlyIfUnchanged, the method therefore checks whether the databases have changed since that run began. If so,
+// it reports a failure to the client and returns true.
 func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (begun bool, err error) {
 	bookmarks, err := r.bookmarks(ctx, r.req.Databases)
 	if err != nil {
@@ -253,17 +254,17 @@ func (r *attempt) reportStop() error {
 		Text: "this node is no longer the primary, and its databases are read-only"})
 }
 
-// recordInterrupted records in the cluster state that the user's command was interrupted, because the "lsnode
-// once" process that ran it is gone. If recording fails, the cluster considers the command to be running until
-// the next epoch begins.
+// recordInterrupted marks a run-once task, such as a migration, as interrupted in the cluster state. It is
+// called when the client process that ran the task is gone. If the update fails, the task appears to be running
+// until the next primary is promoted.
 func (r *attempt) recordInterrupted(ctx context.Context, task state.Task) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	return r.h.EndTask(ctx, state.EndTask{ID: task.ID, Attempt: task.Attempt, End: state.TaskCutOff})
 }
 
-// archiveBefore archives the databases before a command such as a migration runs, so that the user can roll it
-// back. If that fails or there is no archive, it returns a warning.
+// archiveBefore archives the databases before a command such as a migration runs, so that the user can later
+// roll them back. It returns a warning if an upload fails or no archive is configured.
 //
 // The boolean result says whether to offer a rollback. It is false if there is no archive or no existing
 // database. A failed upload still yields true, because the upload may complete later.

@@ -12,14 +12,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// EnvApplication is an environment variable that marks processes started through --exec. If such a process
-// calls "lsnode once", its node may ask to become primary in order to run the migration. A call from an
-// operator's shell never has that effect.
+// EnvApplication is an environment variable that marks processes started through --exec. Such a process can
+// request a database migration with the "lsnode once" command. Migrations run only on the primary, so its node
+// may then ask for that role. A request from an operator's shell never has that effect.
 const EnvApplication = "LSNODE_UNDER_EXEC"
 
 const (
-	// reclaimDelay is how long a restarted node waits before asking to become primary again in order to run a
-	// migration. The switchover is unnecessary if the current primary runs the migration in that time.
+	// After an upgrade, a former primary may have a migration that the current primary lacks, and may need its
+	// role back to run it. reclaimDelay is how long the node waits before asking, in case the current primary
+	// runs the migration after all.
 	reclaimDelay = 5 * time.Second
 	// reclaimTimeout limits a switchover that "lsnode once" triggers.
 	reclaimTimeout = 30 * time.Second
@@ -28,8 +29,9 @@ const (
 // Reclaimer lets a restarted node ask for the primary role that it gave up at shutdown. Database migrations run
 // only on the primary, and after an upgrade this host may be the only one with the new migration.
 type Reclaimer interface {
-	// Successor returns the epoch of the primary that took over when this node shut down. It returns 0 if no
-	// such handover is recorded, or if this node has already asked for the role back.
+	// Successor returns the epoch of the primary that took over when this node shut down, or 0 if no such
+	// handover is recorded. It also returns 0 after a call to Reclaim, so that the node does not ask to become
+	// primary twice.
 	Successor() (epoch uint64)
 	// Eligible reports whether this node is a voter that accepts the primary role.
 	Eligible() bool
@@ -41,11 +43,11 @@ type Reclaimer interface {
 // mayReclaim reports whether this node may take the primary role back in order to run a migration with "lsnode
 // once".
 //
-// Migrations run only on the primary. But a primary gives up its role when its host restarts for an upgrade,
-// and the next primary may lack the new migration.
+// A primary gives up its role when its host restarts for an upgrade. The next primary may lack the new
+// migration, and only a primary can run migrations.
 //
-// Release IDs have no order, so lsnode cannot tell whether this host's release is outdated. It requires instead
-// that no newer migration can have run while this node was away:
+// This node must not run an outdated migration, but lsnode cannot tell which of two application versions is
+// newer. Two conditions therefore ensure that no newer migration ran while this node was away:
 //   - This node handed the role directly to the current primary.
 //   - The cluster has not started any "lsnode once" command since that handover.
 func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) bool {
@@ -55,19 +57,20 @@ func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) b
 		!begunSince
 }
 
-// reclaimWatch times how long an "lsnode once" call has waited for the primary to run a migration. The
-// primary's host may not have that migration at all. After reclaimDelay, a restarted former primary therefore
-// asks for its role back.
+// reclaimWatch times how long an "lsnode once" call has waited for the primary to run a migration. After an
+// upgrade, only this host may have that migration. If this node was primary before its restart, it asks for the
+// role back after reclaimDelay, to run the migration itself.
 type reclaimWatch struct {
-	// The since field is the time at which this node became eligible to ask for the primary role back; see
-	// mayReclaim. It is zero while no such request is planned.
+	// The since field is the time at which [mayReclaim] began to allow a switchover to this node. The
+	// switchover is requested reclaimDelay later. The field is zero while that delay is not running.
 	since time.Time
 }
 
-// The step method requests a switchover to this node once mayReclaim has been true for reclaimDelay.
+// The step method is polled while a migration waits for the primary to run it. It requests a switchover, so
+// that this node can run the migration itself, once [mayReclaim] has allowed that for reclaimDelay.
 //
-// A failed switchover is reported to the user, and "lsnode once" keeps waiting. An error is returned only if
-// that reporting fails.
+// If the switchover fails, the method tells the user and the wait continues. It returns an error only if it
+// cannot send a message to the user.
 func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	r, ok := h.(Reclaimer)
 	if _, primary := h.Names(); !ok || primary == "" || !mayReclaim(h.State(), req, r.Successor(), r.Eligible()) {
@@ -106,7 +109,8 @@ type handoverRecord struct {
 func handoverPath(dataDir string) string { return filepath.Join(dataDir, "handover.json") }
 
 // RecordHandover records in the data directory that this node has handed the primary role over at shutdown.
-// successor is the new primary's epoch.
+// After a restart, the record lets the node ask for the role back. The last argument is the new primary's
+// epoch.
 func RecordHandover(dataDir, cluster string, successor uint64) error {
 	return durable.WriteJSON(handoverPath(dataDir), handoverRecord{Version: 1, Cluster: cluster, Successor: successor}, 0o600)
 }

@@ -41,11 +41,11 @@ type Release struct {
 	ID string
 	// Files is the number of application files, such as migrations, that went into the release's checksum.
 	Files int
-	// Unhashed names a script that was left out of the release's checksum although the user's command mentions
-	// it, or is "". An example is m.sql in sh -c 'sqlite3 db <m.sql'.
+	// The Unhashed field names a script that the user's command mentions but that the checksum in ID does not
+	// cover, or is "". An example is m.sql in sh -c 'sqlite3 db <m.sql'.
 	//
-	// Such files are left out because the command might write to them. That would change the checksum and make
-	// the command run again.
+	// Such files are left out because the command might write to them. The ID would then change, and the
+	// command runs again for every new ID.
 	Unhashed string
 }
 
@@ -105,8 +105,8 @@ var scriptName = regexp.MustCompile(`[\pL\pN_./-]+\.(sql|sh|py|rb|js|mjs|ts|php)
 func (r *hasher) unhashed(dir string, command []string) string {
 	for _, name := range scriptName.FindAllString(strings.Join(command, " "), -1) {
 		path := resolvePath(dir, name)
-		// The keys of r.visited, the set of hashed files, may have directory symlinks resolved. Look the file
-		// up under both forms of its path.
+		// r.visited is the set of hashed files. Look the file up twice: by its path as given, and with the
+		// symlinks in its directory resolved. The set may hold either form.
 		parent, _ := filepath.EvalSymlinks(filepath.Dir(path))
 		hashed := r.visited[path] || r.visited[filepath.Join(parent, filepath.Base(path))]
 		if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && !hashed {

@@ -28,8 +28,9 @@ type Lock struct {
 	expires time.Time   // guarded by mu
 }
 
-// Apply acquires, renews or releases the lock. epoch is this node's epoch as primary, or 0 if it is not
-// primary. Apply fails if the request is for another epoch, or if another rollout holds the lock.
+// Apply acquires, renews or releases the lock that allows one rolling restart at a time. The caller passes the
+// current epoch if this node is primary, and 0 otherwise. Apply fails if req.Epoch differs from that value, or
+// if another rolling restart holds the lock.
 func (l *Lock) Apply(req LockRequest, epoch uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -85,7 +85,8 @@ type rollout struct {
 	report  func(api.RestartStep)
 }
 
-// Run implements [api.AppRestarter] on the node with the given name.
+// Run restarts the application on the selected nodes, one at a time, and returns the final outcome. The self
+// parameter is the name of this node, which coordinates the restart. See [api.AppRestarter].
 func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
 	hosts := c.Hosts()
 	primary, epoch := c.Primary()
