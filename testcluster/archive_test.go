@@ -58,8 +58,9 @@ func TestRestoreToAnyPoint(t *testing.T) {
 	a.runSteps(s, primary, length)
 	_, err := primary.Run(a.ctx, "snapshot", testcluster.DatabaseName)
 	a.must(err)
-	// Remember the commits that must be exactly restorable: the last one before a snapshot or a switchover.
-	// Others may be merged by compaction.
+	// Compaction merges commits in the archive, so not every commit can be restored exactly. A snapshot or a
+	// switchover ends an archive file, so the last commit before it must stay restorable. Collect those commits
+	// in this slice.
 	sure := []int{s.count()}
 	a.runSteps(s, primary, length/2)
 	_, err = primary.Run(a.ctx, "switchover")
@@ -95,11 +96,10 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 }
 
 // restoreToPoint runs a point-in-time restore, verifies the rows, and returns the number of the last restored
-// commit.
+// commit. The "most" argument is the target commit, which the restore must not pass.
 //
-// Compaction merges commits in the archive, so the restore may stop before the target commit. It must not go
-// past the target. The slice named sure lists commits that end an archive file. The restore must include each
-// of those that precedes the target.
+// Compaction merges commits in the archive, so the restore may stop short of the target. The "sure" argument
+// lists commits that end an archive file. If such a commit precedes the target, the restore must include it.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)

@@ -26,8 +26,8 @@ type archived struct {
 	*world
 	url, dir string
 	token    string // path of the saved copy of the cluster token
-	// Each test writer records its commits in a file. The base field lists the record files from before
-	// TestDisaster last destroyed the cluster. The archive must still have those commits.
+	// Each test writer lists its commits in a file. This field holds the paths of the files that were written
+	// before TestDisaster last destroyed the cluster. The archive must still have the commits in those files.
 	base []string
 	// The before field is the number of test writers that were started before TestDisaster last destroyed the
 	// cluster.
@@ -130,8 +130,9 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 
 // archivedRecords returns the paths of files that list commits known to be in the archive.
 //
-// It first copies each test writer's list of commits, because the lists may still grow. It then waits until the
-// archive has every commit in those copies. The result also includes the earlier lists in a.base.
+// Each test writer appends its commits to a file. archivedRecords copies those files and waits until the
+// archive has every commit in the copies. It returns the copies together with a.base, the files from before the
+// cluster was last destroyed.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)
@@ -340,8 +341,9 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	owner.Kill()
 
-	// Adopting an archive is permanent. Wipe the node that adopted it, and check that this node can restore
-	// with just its token, without --adopt-archive.
+	// The node in the "other" variable took over the archive with --adopt-archive, so the archive now
+	// permanently belongs to that node's cluster. Wipe the node and check that its cluster token is enough to
+	// restore it, without the flag.
 	a.saveToken(other)
 	a.destroy(other)
 	other.TokenFile, other.Args = a.token, args

@@ -297,9 +297,9 @@ func TestCommitWithoutMajority(t *testing.T) {
 	}
 }
 
-// TestCommitWaitsForArchive checks that on a single node a commit can block until it is stored in the archive.
-// That must work even for the commit that creates the database, when lsnode is not replicating the file yet.
-// The test covers both --db and --db-dir.
+// TestCommitWaitsForArchive checks lsnode_commit_waits('archive') on a single node. This setting makes each
+// commit wait until it is stored in the archive. It must work even for the commit that creates the database,
+// when lsnode is not replicating the file yet. The test covers both --db and --db-dir.
 func TestCommitWaitsForArchive(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 1, Databases: []string{}})
@@ -360,8 +360,9 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(3)", "COMMIT")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(4)", "ROLLBACK")
-	// lsnode_transaction_waits('no') turned off waiting only for the transactions above. This commit follows
-	// the connection's setting and waits to be archived. It reports an error because there is no archive.
+	// This connection is set to wait until each commit is archived. lsnode_transaction_waits('no') overrode
+	// that setting only for the two transactions above. The next INSERT therefore tries to wait, and reports an
+	// error because the node has no archive.
 	c.want(1, fails, "INSERT INTO t VALUES(5)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 0", "INSERT INTO t VALUES(6)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 1000", "INSERT INTO t VALUES(7)")

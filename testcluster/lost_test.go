@@ -11,11 +11,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// TestOnlyCopyIsAway checks a cluster in which the only remaining copy of one database is on a node that is
-// down. The other database must become writable, and the missing one must be recovered when that node returns.
+// TestOnlyCopyIsAway checks what happens when a database exists only on a node that is down. The cluster must
+// accept writes to its other database, and must recover the missing database when the node returns.
 //
-// The test kills all three nodes, deletes one of the two databases on two nodes, and restarts only those nodes.
-// Their transaction logs are too short to rebuild the deleted database.
+// The test kills all three nodes. It deletes the database named "second" from the first two nodes and restarts
+// them. Their transaction logs are too short to rebuild that database.
 func TestOnlyCopyIsAway(t *testing.T) {
 	if !long() {
 		t.Skip("package node/internal/database shows it without a cluster; LSNODE_LONG=1 runs it with one")

@@ -174,8 +174,8 @@ func TestPausedFailover(t *testing.T) {
 // highestEpoch returns the highest epoch that any node reports, skipping the given node. It also checks that
 // the queried nodes report failover as paused.
 //
-// A rise in the epoch reveals an election even if the primary does not change. While failover is paused,
-// another node can win an election but may not become primary.
+// While failover is paused, another node can win an election, but is not allowed to become primary. A rise in
+// the epoch reveals such an election.
 func (w *world) highestEpoch(except *testcluster.Node) (highest uint64) {
 	w.t.Helper()
 	for _, n := range w.Nodes {

@@ -22,8 +22,9 @@ import (
 type powerCluster struct {
 	*world
 	cut map[int64]bool // worker IDs of the writers whose host lost power
-	// sealed holds the commits that the test requires to survive any later power failure. A quorum has
-	// confirmed them, or they were visible on a primary that stayed up.
+	// The sealed set holds the commits that must survive all later power failures. The test adds a commit when
+	// a quorum confirms it. After cutting a host's power, the test can also add the commits that the running
+	// primary has.
 	sealed map[oracle.Key]bool
 }
 
@@ -40,10 +41,10 @@ func (p *powerCluster) host(n *testcluster.Node) *testcluster.Host {
 // chance returns true with probability 1/n.
 func (p *powerCluster) chance(n int) bool { return p.rng.IntN(n) == 0 }
 
-// startSyncing repeatedly asks a node to make its commits durable on a quorum. The returned function stops this
-// and lists the commits known to be durable.
+// startSyncing repeatedly asks a node to make its commits durable on a quorum. The returned function stops the
+// requests and lists the commits known to be durable.
 //
-// The path names the file in which the application logs its commits.
+// The last argument is the path of the file in which the application logs its commits.
 func (p *powerCluster) startSyncing(n *testcluster.Node, record string) (sealed func() []oracle.Key) {
 	var (
 		wg   sync.WaitGroup
@@ -205,11 +206,12 @@ func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 // checkQuarantineEntry checks that a quarantined database has every commit that its node had logged. It also
 // updates the given map with each writer's last commit.
 //
-// Each epoch starts with one transaction that adds no row, and every other transaction adds one. The file must
-// therefore have at least txid-epoch rows.
+// Each epoch starts with one transaction that adds no row, and every other transaction adds one. The minimum
+// row count is therefore the last TXID minus the epoch number.
 //
-// The rows are not counted in clusters with nonvoters. Nor are they counted if no logged commit was lost,
-// because the saved file may then lag behind the log.
+// The check is skipped in two cases:
+//   - The cluster has nonvoters.
+//   - No logged commit was lost. The quarantined file may then lag behind the log.
 func (p *powerCluster) checkQuarantineEntry(e quarantineEntry, newest map[int64]int64) {
 	p.t.Helper()
 	got, err := oracle.Rows(p.ctx, e.path)

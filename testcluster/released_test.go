@@ -33,8 +33,9 @@ func (s *releasedCluster) must(err error) {
 	}
 }
 
-// newReleasedCluster unpacks a cluster from file and configures its nodes, without starting them. It uses a
-// private network namespace, where their fixed addresses are free.
+// newReleasedCluster unpacks a saved cluster from the named tarball and configures its nodes, without starting
+// them. The nodes must listen on the addresses that they had when they were saved. A private network namespace
+// ensures that those addresses are free.
 func newReleasedCluster(t *testing.T, file string) *releasedCluster {
 	t.Helper()
 	if testing.Short() {

@@ -219,8 +219,8 @@ func TestCaches(t *testing.T) {
 // TestWritesOverFailovers checks that each acknowledged write is applied exactly once, while primaries are
 // killed, suspended and switched over. Writes that were reported as not applied must be absent.
 //
-// Writers run on every node. Some use the SQL function lsnode_exec, and others send the statements of one
-// transaction to different nodes.
+// Writers run on every node. Some use the SQL function lsnode_exec. Others spread one transaction's HTTP
+// requests over several nodes, which forward them to the primary.
 func TestWritesOverFailovers(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})

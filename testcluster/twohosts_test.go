@@ -177,8 +177,9 @@ func TestTwoHostsLost(t *testing.T) {
 	first.Crash()
 	end()
 	a.must(second(a.WaitPrimary(a.ctx, first)))
-	// With one host down, a quorum needs the archive, so each sync must upload its commits. No periodic upload
-	// is due. If the restores below find these rows, the syncs must have uploaded them.
+	// Write rows and wait until a quorum has each one. With one host down, the quorum needs the archive, so
+	// each wait must upload its commits. The next periodic upload is minutes away. The restores below therefore
+	// find these rows only if the waits uploaded them.
 	end = a.syncRows(last, 20)
 	last.Crash()
 	end()

@@ -65,9 +65,9 @@ func (r *replayReader) Read(p []byte) (int, error) {
 		b.buf = nil
 	}
 	if b.overflowed.Load() {
-		// Each delivery attempt has its own reader. The body has outgrown the retry buffer, so no other reader
-		// can catch up with this one. Set this reader's offset to maxReplay, because the check above rejects
-		// readers with lower offsets.
+		// The body has outgrown the retry buffer and is no longer stored, so only this reader can continue.
+		// Readers from other delivery attempts have missed some bytes. Read now rejects any reader whose offset
+		// is below maxReplay, so set this reader's offset to maxReplay.
 		r.off = maxReplay
 	} else {
 		b.buf = append(b.buf, p[:n]...)

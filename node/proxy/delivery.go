@@ -30,8 +30,8 @@ type delivery struct {
 	w        http.ResponseWriter
 	class    class
 	fromPeer bool // true if another node's proxy forwarded the request; that proxy sets the client's cookies
-	// marks holds the database positions that the client has already seen, as sent in the request's
-	// Lsnode-Bookmark header and cookies.
+	// The marks field identifies, for each database, the newest commit that the client has read or written. It
+	// comes from the request's Lsnode-Bookmark header and cookies.
 	marks Marks
 	body  replay
 	began time.Time
@@ -45,9 +45,9 @@ type delivery struct {
 	appDown    bool
 	sent       bool // an application may have received the request
 	deliveries int  // number of attempts that may have reached an application
-	// The writable field is this node's epoch as primary at the time the client's request went to the local
-	// application. It is 0 if the node was not accepting writes. The proxy uses it to detect a change of
-	// primary during the request.
+	// This field holds the epoch in which this node was primary when the request went to the local application.
+	// It is 0 if the node was not accepting writes. The proxy uses it to detect a change of primary during the
+	// request.
 	writable uint64
 	// The before field holds each database's position from just before the request. After a write, the proxy
 	// waits for a quorum only on databases that have advanced. The field is empty unless Rules.Sync enables
@@ -131,8 +131,8 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, e
 // waitForReplica waits briefly for this node to catch up with the commits that the client has seen, and reports
 // whether it did.
 //
-// It returns false immediately if the client's bookmark says "unknown", or names a commit that is known to be
-// lost.
+// It returns false immediately if the proxy cannot tell which commits the client has seen, or if one of them is
+// known to be lost.
 func (t *delivery) waitForReplica(ctx context.Context, sendBy time.Time, remotePrimary bool) bool {
 	if t.marks.Unknown || t.marksLost {
 		return false

@@ -32,11 +32,11 @@ func endless(resp *http.Response) bool {
 		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
-// holdLargeBody delays a large request that a follower has forwarded, while the primary's application restarts.
-// The wait is limited, and ends if the primary changes.
+// While the primary's application restarts, the primary refuses requests that followers forward, and the
+// followers retry them. A follower cannot retry a request whose body is too large to buffer. holdLargeBody
+// makes such a request wait on the primary instead.
 //
-// A small request is refused instead, because the follower has buffered its body and can retry. A large body
-// does not fit in that buffer.
+// The wait is limited, and ends if the primary changes.
 func (p *Proxy) holdLargeBody(r *http.Request) {
 	if !p.requests.isClosed() || r.ContentLength >= 0 && r.ContentLength <= maxReplay {
 		return

@@ -60,9 +60,10 @@ func TestDrainedPrimaryHoldsRequests(t *testing.T) {
 	large := strings.Repeat("x", 2*maxReplay)
 	read, write := w.client().async("n1", "GET", "/", ""), w.client().async("n2", "POST", "/", "small")
 	upload := w.client().async("n3", "POST", "/", large)
-	// The proxy on the primary, n1, has stopped passing requests to its application. Two requests wait on n1:
-	// the GET, and the large POST that n3 forwarded and cannot resend. The small POST waits on n2, which keeps
-	// retrying it.
+	// The test has sent three requests while the primary, n1, passes none to its application:
+	//   - The GET went directly to n1 and waits there.
+	//   - The large POST also waits on n1, because n3 forwarded it and cannot resend it.
+	//   - The small POST waits on n2, which keeps retrying it.
 	n.awaitHeld(t, 2)
 	w.node("n2").awaitHeld(t, 1)
 	if n.requests() != 0 {

@@ -2,7 +2,7 @@
 
 package proxy
 
-// wouldBlock always returns false, because it cannot inspect a socket on this system. An idle connection is
-// reused only if wouldBlock confirms that it is still open and has no unread data. On this system, idleConns
-// therefore reuses none.
+// On Unix, wouldBlock peeks at a socket to confirm that an idle connection is still open and has no unread
+// data. This system cannot peek, so wouldBlock always returns false. As a result, the proxy never reuses idle
+// connections from the idleConns pool.
 func wouldBlock(uintptr) bool { return false }

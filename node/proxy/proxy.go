@@ -190,8 +190,8 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// soleDatabase returns the name of the proxied database if exactly one has a position on this node, and
-// otherwise "".
+// soleDatabase considers the proxied databases for which this node knows of at least one commit. If there is
+// exactly one such database, it returns the name. Otherwise it returns "".
 func (p *Proxy) soleDatabase() string {
 	seen := p.cfg.Cluster.Seen().At
 	for name := range seen {

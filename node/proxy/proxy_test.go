@@ -64,9 +64,9 @@ func TestReadsDoNotGoBack(t *testing.T) {
 	c.do("n3", "GET", "/", "").want(t, 200, "n3 reads 3")
 }
 
-// A response's bookmark normally names the newest commit that the client may have read. A primary's application
-// can see commits before lsnode does. So if the node becomes primary during a read, the bookmark must be "*",
-// for unknown.
+// The Lsnode-Bookmark response header normally names the newest commit that the client may have read. If the
+// node becomes primary during a read, the header must be "*", for unknown. The reason is that an application on
+// the primary can read commits that lsnode has not seen yet.
 func TestReadWhileNodeBecomesPrimary(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {

@@ -36,9 +36,9 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		if err != nil && resp.StatusCode < http.StatusInternalServerError {
 			return err
 		}
-		// The proxy could not confirm the request's commits, so a failover may lose them. A 5xx response
-		// promises the client nothing, so let it through. Give the client an "unknown" bookmark, which sends
-		// its next reads to the primary.
+		// If err is set, the proxy could not confirm the request's commits, so a failover may lose them. In
+		// that case the application's response has a 5xx status and claims no success, so pass it on. Mark the
+		// client's position as unknown, which sends its next reads to the primary.
 		if err != nil {
 			marks = Marks{Unknown: true}
 		}
@@ -70,9 +70,9 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 		return
 	}
 	resp.Header.Set(HeaderBookmark, text)
-	// The client's cookies name the commits that a follower must have before serving that client. If a cookie
-	// names a lost commit or holds the placeholder for an unknown position, no follower qualifies. Reset such
-	// cookies to the current positions.
+	// The client's cookies name the commits that a follower must have before serving that client. No follower
+	// can serve the client if a cookie names a lost commit, or is "*", which means that the commits are
+	// unknown. Reset such cookies to the current positions.
 	renew := t.marksLost || t.marks.Unknown
 	if t.class == write || renew {
 		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, text).String())
@@ -85,10 +85,10 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	}
 }
 
-// responseMarks returns the database positions for a response's bookmark. They cover every commit that the
-// local application may have seen while it handled the request.
+// responseMarks returns the database positions to send to the client along with the local application's
+// response. They cover every commit that the application may have seen while it handled the request.
 //
-// For a write request, it also waits for a quorum if the proxy is configured to do so.
+// For a write request, responseMarks also waits for a quorum if the proxy is configured to do so.
 func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	if t.writable == 0 {
 		return t.p.cfg.Cluster.Seen(), nil

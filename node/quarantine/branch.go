@@ -82,13 +82,13 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	return errors.Join(f.Close(), durable.SyncDir(dir))
 }
 
-// BranchPoint reconstructs a database as it was before a set of quarantined commits, and writes it to a new
-// SQLite file at path. If the result does not have the expected checksum, it returns false and leaves no file.
-// If path exists, the error wraps [fs.ErrExist].
+// BranchPoint undoes the commits in a quarantine entry and writes the resulting database to a new SQLite file
+// at path. If the result does not have the expected checksum, it returns false and leaves no file. If path
+// exists, the error wraps [fs.ErrExist].
 //
-// The quarantine entry may lack the old content of some pages. BranchPoint takes those pages from the cluster's
-// current database, where they may still be unchanged. The parameter named now is the path of a copy of that
-// database.
+// The entry may lack the old content of some pages. BranchPoint assumes that the cluster has not changed those
+// pages, and reads them from a copy of the cluster's current database. The "now" argument is the path of that
+// copy.
 func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (exact bool, err error) {
 	if _, err := os.Lstat(path); err == nil {
 		return false, fmt.Errorf("reconstruct the database at the branch point: %s: %w", path, fs.ErrExist)
@@ -166,8 +166,8 @@ func records(r io.Reader) iter.Seq2[*walstream.Record, error] {
 	}
 }
 
-// A patch undoes the quarantined commits in a copy of a database. Comparing the result with the quarantined
-// file shows an operator what those commits changed.
+// A patch builds a new file that holds a database as it was before its quarantined commits. An operator can
+// compare that file with the quarantined database to see what those commits changed.
 type patch struct {
 	Branch
 	ctx                       context.Context
@@ -204,12 +204,13 @@ func (p *patch) close() (err error) {
 	return err
 }
 
-// run reconstructs the database as it was before the quarantined commits, in three steps:
+// The run method undoes the commits that a failover left in quarantine, in three steps:
 //
 //  1. Copy the quarantined database.
-//  2. Take each changed or truncated page from the cluster's current database. This is a guess, which is right
-//     if the cluster has not changed the page since.
-//  3. Replace the guess wherever the quarantine entry has the page's exact old content.
+//  2. For each page that those commits changed or truncated, guess the old content from the cluster's current
+//     database. The cluster never applied the commits, so the guess is right unless it has changed the page
+//     since.
+//  3. Replace the guess wherever the page's exact old content was saved.
 func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 	size := int64(0)
 	for {
@@ -289,9 +290,9 @@ func (p *patch) finish() (sum walstream.Checksum, err error) {
 	return sum, nil
 }
 
-// asFenced sets the file format version bytes in page 1 to the values that a replica has. Call it before
-// comparing an exported database's checksum with a replica's.
+// asFenced sets SQLite's write version (byte 18) and read version (byte 19) in page 1 to a replica's values.
+// Call it before comparing an exported database's checksum with a replica's.
 //
-// Both bytes matter. lsnode's checksum covers byte 19 directly. Byte 18 counts indirectly if the database
-// stores a checksum of its own in page 1.
+// lsnode's checksum covers byte 19 and ignores byte 18. Byte 18 still matters with SQLite's cksumvfs extension,
+// which stores a checksum of both bytes in the page.
 func asFenced(page1 []byte) { page1[18], page1[19] = sqlitefile.MarkFenced, sqlitefile.MarkWAL }

@@ -21,8 +21,8 @@ func outcomeUnknown(why error) *hrana.Error {
 // If a wait for a quorum fails, awaitDurable tries to ask the current primary whether the commit survived. It
 // reports a lost commit as TRANSACTION_LOST, and any remaining doubt as OUTCOME_UNKNOWN.
 //
-// It does not ask the primary if the commit's position is unknown, or if the client also required the commit to
-// reach the archive.
+// That question is skipped when the commit's position is unknown. It is also skipped when the client required
+// archiving, because a surviving commit is not necessarily archived.
 func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
 	waiting, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()

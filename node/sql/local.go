@@ -18,7 +18,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// writable returns this node's session as primary, or nil if SQL may not write on this node now.
+// The writable method returns the state of this node's current term as primary. It returns nil if SQL writes
+// are not allowed on this node now.
 //
 // During a switchover, only existing transactions may write. The open parameter is true if the request belongs
 // to such a transaction.
@@ -138,8 +139,8 @@ func (s *Service) capturedPosition(ctx context.Context, d *database.Database, te
 // Drain stops client SQL before this node gives up the primary role. It gives open transactions a limited time
 // to finish, and then kills the SQL worker process.
 //
-// Request handlers in this process may still be looking up the log positions of their commits, so Drain waits
-// briefly for them. A handler needs that position to ask the next primary whether the commit survived.
+// Some requests may have committed in the worker but not yet learned their commit's log position. Drain waits
+// briefly for them, because they need that position to ask the next primary whether the commit survived.
 func (s *Service) Drain(ctx context.Context) {
 	draining, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
@@ -149,8 +150,8 @@ func (s *Service) Drain(ctx context.Context) {
 	}
 }
 
-// After a commit, an SQL request looks up the commit's log position. With it, the request can ask the next
-// primary whether the commit survived. captureWait is how long a departing primary waits for those lookups.
+// captureWait is how long a departing primary waits for SQL requests to learn the log positions of their
+// commits. A request needs that position to ask the next primary whether its commit survived.
 const captureWait = 250 * time.Millisecond
 
 // Forget makes the SQL worker close its idle connections to the database file at path.

@@ -51,8 +51,9 @@ func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
 	switch {
 	case o.rows != nil && stream:
 		in := bufio.NewReaderSize(o.rows, worker.MaxChunk)
-		// The response starts with the client's baton, a token that shows whether a transaction is still open.
-		// Only large responses get here, so there are enough bytes to peek at.
+		// The caller needs to know whether a transaction is still open. The session token at the start of the
+		// response encodes that, so peek at the token. Only large responses get here, so there are enough bytes
+		// to peek at.
 		start, err := in.Peek(maxBatonPrefix)
 		if err != nil {
 			o.discard()
@@ -91,8 +92,8 @@ type replacer struct {
 	io.Closer
 	in      *bufio.Reader
 	was, is []byte
-	// pending is the rest of a replacement string that did not fit into the caller's buffer. The next Read
-	// returns it first.
+	// When Read replaces the bytes in the "was" field with those in the "is" field, the new bytes may not fit
+	// into the caller's buffer. This field holds the remainder, which the next Read returns first.
 	pending []byte
 }
 

@@ -35,8 +35,8 @@ func TestReplacer(t *testing.T) {
 	}
 }
 
-// A large response to a forwarded request is streamed intact from the primary. If its commit cannot be
-// confirmed, the outcome is reported as unknown instead.
+// The primary must stream a large response intact to the node that forwarded the request. If the request made a
+// commit that no quorum confirms, that node must get an "outcome unknown" error and no response.
 func TestLargeForwardedResponse(t *testing.T) {
 	body := `{"baton":"t.n1.x","results":"` + strings.Repeat("x", 3*worker.MaxChunk) + `","replication_index":"@"}`
 	forward := func(confirm func(context.Context) error) (*outcome, error) {

@@ -34,9 +34,9 @@ import (
 // node thus knows the position even if the primary dies during the wait. If the wait fails, the primary reports
 // that in an HTTP trailer.
 //
-// The forwarding node does not buffer a body longer than [worker.MaxChunk], so the client would receive the
-// result before the trailer arrives. For such a body, the primary waits for the quorum first and sets the
-// Lsnode-Confirmed header. Earlier versions neither send nor read that header.
+// A body longer than [worker.MaxChunk] is not buffered by the forwarding node. The client could then see a
+// successful result before the trailer reports a failure. For such a body, the primary therefore waits for the
+// quorum first and sets the Lsnode-Confirmed header. Earlier versions neither send nor read that header.
 const Protocol = "lsnode-sql/1"
 
 // HTTP headers used between nodes.
@@ -135,11 +135,12 @@ func (s *Service) cancel(number string) {
 	}
 }
 
-// runOnce keeps a forwarded request from taking effect twice. Calls with the same request number share one
-// outcome. A request that succeeds without committing is forgotten, because repeating it is harmless.
+// runOnce keeps a forwarded request from taking effect twice. The sender gives each request a unique number,
+// and calls with the same number share one outcome. A request that succeeds without committing is not
+// remembered, because repeating it is harmless.
 //
-// If run is nil, the sender has lost its connection and only wants the outcome. If the original request has not
-// arrived yet, runOnce records it as refused, so that it cannot run later.
+// A nil callback means that the sender lost its connection and only wants the outcome. An unknown number is
+// then recorded as refused, so that the original request cannot run if it arrives later.
 func (s *Service) runOnce(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
 	// The request must outlive its connection, because the sender may reconnect and ask for the result.
 	ctx := context.Background()
@@ -222,8 +223,8 @@ func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err erro
 	}
 }
 
-// writeStreamed streams an SQL result to the node that forwarded the request. It sends nothing until any commit
-// is durable.
+// writeStreamed streams an SQL result to the node that forwarded the request. If the request made a commit,
+// writeStreamed first waits until that commit is durable.
 func writeStreamed(w http.ResponseWriter, r *http.Request, out *outcome) {
 	defer out.discard()
 	if out.confirm != nil {

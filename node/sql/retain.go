@@ -6,11 +6,13 @@ import (
 )
 
 const (
-	// outcomeRetention is the minimum time for which a forwarded request is remembered if it committed or failed,
-	// so that the sender can ask again after a broken connection. A sender asks for at most primaryTimeout.
+	// outcomeRetention is the minimum time for which a forwarded request is remembered if it committed or
+	// failed. After a broken connection, the sender can thus ask for the outcome. The sender gives up once
+	// primaryTimeout has elapsed.
 	outcomeRetention = time.Minute
 	// maxRetainedBytes limits the memory for responses that are kept in case a forwarding node reconnects. The
-	// oldest responses are dropped first, but their request numbers stay, so that nothing runs twice.
+	// oldest responses are dropped first. The node still remembers that it handled those requests, so they do
+	// not run twice.
 	maxRetainedBytes = 8 << 20
 	// outcomeOverhead is the approximate memory of a retained response, apart from its body.
 	outcomeOverhead = 1 << 10

@@ -50,9 +50,9 @@ func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 // doFunc runs a request, like [Service.Do].
 type doFunc func(context.Context, api.SQLRequest) (api.SQLAnswer, error)
 
-// doInParts runs a client's list of SQL requests in two parts. The first part can thus finish a read-only
-// transaction on a follower, and the second can write on the primary. Both parts use one session, and their
-// results are joined into one streamed response.
+// doInParts runs a client's list of SQL requests that was split after a COMMIT or ROLLBACK. The first part can
+// finish a read-only transaction on a follower, and the second can write on the primary. Both parts use one
+// session, and their results are joined into one streamed response.
 //
 // The second part starts without waiting for the client to read the first part's results.
 func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second rawPipeline) (none api.SQLAnswer, err error) {

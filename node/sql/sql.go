@@ -35,8 +35,9 @@ const (
 	primaryTimeout = 10 * time.Second
 	// visibleTimeout is how long, by default, a response waits for the local replica to apply the write.
 	visibleTimeout = time.Second
-	// startupGrace is how long to retry a primary that rejects the SQL protocol, as one that has just started
-	// may do. After that, it is assumed to run an older version.
+	// A primary that has just started may not accept forwarded SQL yet. startupGrace is how long to keep
+	// retrying in that case. After that time, the primary is assumed to run an older version without SQL
+	// forwarding.
 	startupGrace = time.Second
 	// pollInterval is how often to check for a primary.
 	pollInterval = 20 * time.Millisecond
@@ -144,8 +145,9 @@ func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer,
 	return s.do(ctx, q, summary)
 }
 
-// doPart is like [Service.Do], but never splits its input. Do may split a list of SQL requests where a
-// read-only transaction ends, so that later writes can run on the primary. doPart runs either of the two parts.
+// doPart is like [Service.Do], but never splits its list of SQL requests. Each list runs on a single node. Do
+// may therefore split a list, to finish a read-only transaction on a follower and run later writes on the
+// primary. doPart runs one such part.
 func (s *Service) doPart(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
 	return s.do(ctx, q, fastjson.Summarize(q.Pipeline))
 }
@@ -177,9 +179,9 @@ func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Sum
 	s.count(result)
 	answer.Continued, answer.OpenFor = summary.Baton, max(q.Time, s.Config.SQLIdle, maxReadIdle)
 	if out.length < 0 && hrana.ParseBaton(summary.Baton).Transaction {
-		// The client is in a transaction, identified by the baton (session token) that it sent. Most responses
-		// issue a new baton, but a streamed response does not. Report the transaction as still open under the
-		// same baton.
+		// The client sent the baton (session token) of an open transaction. A streamed response runs only
+		// queries, so it does not end the transaction. It also issues no new baton. Report the transaction as
+		// still open under the client's baton.
 		answer.Open = summary.Baton
 	}
 	return answer, nil
@@ -208,8 +210,8 @@ func badRequest(err error) error {
 // fail returns a response in which every request of q's pipeline failed with e.
 func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, err error) {
 	p, err := hrana.FormPipeline.Read(q.Pipeline)
-	// The caller's error e says that a commit was lost or that its outcome is unknown. Neither can be true of a
-	// malformed request, which cannot have run. Report a bad request instead.
+	// The caller assumed that the request may have run, so e reports a lost commit or an unknown outcome. But
+	// the request turns out to be malformed and cannot have run. Report a bad request instead of e.
 	if err != nil {
 		s.count(resultRefused)
 		return none, badRequest(err)
@@ -292,7 +294,8 @@ func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (
 }
 
 // caughtUp waits briefly for the local replica to have every commit that the client has seen, and reports
-// whether it does. A client can name a position, a transaction ID, or both; the replica must reach each.
+// whether it does. The replica must reach both q.Seen and txid, where zero means no requirement. Unlike the
+// plain transaction ID, q.Seen also includes an epoch and a checksum.
 func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) bool {
 	d := s.Databases.Known(q.Database)
 	if d == nil {

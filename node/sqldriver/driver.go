@@ -40,9 +40,9 @@ type wrapped struct {
 	driver.Driver
 	wait   func(context.Context) error
 	opened atomic.Int64 // number of connections opened so far
-	// Connections are numbered as they are opened, and those up to staleUpTo are discarded. It is raised when a
-	// reused connection rejects a write as read-only. Connections that were used on a follower stay read-only
-	// even after the node becomes primary, so they must be replaced.
+	// Connections are numbered as they are opened, and those numbered up to staleUpTo are discarded. A
+	// connection that was used on a follower stays read-only even after the node becomes primary. So when a
+	// reused connection rejects a write as read-only, staleUpTo is set to the newest connection's number.
 	staleUpTo atomic.Int64
 }
 
@@ -73,8 +73,10 @@ func (c *conn) Unwrap() driver.Conn { return c.Conn }
 // another connection. This helps because SQLite keeps a connection read-only even after its node becomes
 // primary.
 //
-// Other errors are returned unchanged. So is a read-only error inside a transaction or from a connection's
-// first statement.
+// The error is returned unchanged in these cases:
+//   - It is not the read-only error.
+//   - A transaction is open.
+//   - This was the connection's first statement, so a new connection would do no better.
 func (c *conn) checkReadOnly(err error) error {
 	used := c.used
 	c.used = true
@@ -87,8 +89,9 @@ func (c *conn) checkReadOnly(err error) error {
 // markIfReadOnly reports whether err is SQLite's read-only error, and if so marks the connection to be
 // discarded.
 //
-// If the connection was used before, it may have become stuck read-only while the node was a follower. The
-// driver's other open connections may be stuck too, so they are all marked.
+// The last argument is true if the connection has run earlier statements. Any connection that ran statements
+// while the node was a follower stays read-only after a promotion. So if that argument is true, markIfReadOnly
+// marks all of the driver's open connections.
 func (c *conn) markIfReadOnly(err error, used bool) bool {
 	if err == nil || !strings.Contains(err.Error(), "readonly database") {
 		return false

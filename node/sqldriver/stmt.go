@@ -43,11 +43,11 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 	return s.c.rows(ctx, s.query, r, err)
 }
 
-// The rows method wraps the result of a query that may write, and returns other results unchanged.
+// The rows method wraps r if the query may write. For a read-only query, it returns r unchanged.
 //
-// Outside a transaction, such a query commits only when its result is exhausted or closed. At that point, the
-// wrapper waits for the commit to become durable. The wrapper also detects read-only errors that the underlying
-// driver delays until Next.
+// Outside a transaction, a writing query commits only when its result is exhausted or closed. At that point,
+// the wrapper waits for the commit to become durable. The wrapper also detects read-only errors that the
+// underlying driver delays until Next.
 func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error) (driver.Rows, error) {
 	used := c.used
 	if err := c.checkReadOnly(err); err != nil {
@@ -64,8 +64,9 @@ type rows struct {
 	driver.Rows
 	c   *conn
 	ctx context.Context
-	// The used field is true if the connection ran a statement before this one. If the node was a follower
-	// then, SQLite may keep the connection read-only even though the node is now primary.
+	// This field is true if the connection has run an earlier statement. A connection that ran statements on a
+	// follower's read-only replica can stay read-only after the node becomes primary. The field shows whether a
+	// read-only error may have that cause.
 	used bool
 	// The commits field is true if finishing these rows will commit the statement.
 	commits bool
@@ -79,8 +80,9 @@ func (r *rows) Next(dest []driver.Value) error {
 			return err
 		}
 	} else if r.c.markIfReadOnly(err, r.used) {
-		// The write was rejected, so there is no commit to wait for. Return the error unchanged, because
-		// database/sql does not retry a query once it has started reading the rows.
+		// The write was rejected as read-only, so there is no commit to wait for. Returning driver.ErrBadConn
+		// to request a retry would not help: database/sql does not retry a query once it has started reading
+		// the rows.
 		r.commits = false
 	}
 	return err

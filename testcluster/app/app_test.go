@@ -266,9 +266,9 @@ import os; os._exit(0)`, db, fmt.Sprint(version)).CombinedOutput()
 	}
 }
 
-// TestWindowsExcept checks Windows, which finds the periods in which a node accepted writes from a log of write
-// attempts. Tests can exclude time ranges in which a fault makes stray writes acceptable. Windows must ignore
-// attempts in such a range, and split any period that spans it.
+// The Windows function reads a log of write attempts and returns the periods in which writes succeeded. A
+// caller can exclude time ranges in which a fault makes stray writes acceptable. TestWindowsExcept checks that
+// attempts in an excluded range are ignored, and that periods are split around the range.
 func TestWindowsExcept(t *testing.T) {
 	notes := filepath.Join(t.TempDir(), "windows")
 	text := "S\nW 10 11\nW 20 21\nR 30 31\nW 40 41\nW 50 51\nW 60 61\nS\nW 70 71\nW 8"

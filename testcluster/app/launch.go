@@ -24,14 +24,14 @@ type Report struct {
 	App   string `json:"app"`
 	Done  bool   `json:"done,omitempty"` // set in the final report
 	Count int64  `json:"count"`          // successful operations: commits, reads, probes or rows, depending on the application
-	// Seq measures progress: it is the highest sequence number or row ID written or seen. Applications that
-	// observe several writers ("reader" and "hold") report the sum over all writers.
+	// Seq measures progress: it is the highest sequence number or row ID written or seen. The "reader" and
+	// "hold" applications observe several writers, so they add up each writer's highest number.
 	Seq int64 `json:"seq,omitempty"`
-	// First is the [Clock] time of the first successful operation, such as a commit or a read. A restart or a
-	// rejected write can reset it, so that it shows when work resumed.
+	// First is the [Clock] time of the first successful operation, such as a commit or a read. Some
+	// applications clear it after a restart or a rejected write, so that it shows when work resumed.
 	//
-	// Benchmark workloads may store their start time instead. Applications that do not track it leave it at
-	// zero.
+	// Some benchmark workloads store their start time here instead. Applications that do not track the time
+	// leave it at zero.
 	First int64 `json:"first,omitempty"`
 	// Last is the [Clock] time of the latest successful operation. For the "load" application, it is the end
 	// time. Some applications leave it at zero.

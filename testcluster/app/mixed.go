@@ -79,8 +79,8 @@ func (w *writer) remove() error {
 	return w.exec("DELETE FROM item WHERE id IN (SELECT id FROM item WHERE n%7=? LIMIT 60)", w.rng.IntN(7))
 }
 
-// schema changes the schema and transfers money in the same transaction, so readers must see both together.
-// SQLite re-prepares the affected statements automatically.
+// This method changes the database schema and transfers money between the test's bank accounts. Both happen in
+// one transaction, so readers must see them together. SQLite re-prepares the affected statements automatically.
 func (w *writer) schema(n int) error {
 	var err error
 	switch n % 5 {

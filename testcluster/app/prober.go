@@ -90,8 +90,9 @@ func (p *prober) round() (note string, err error) {
 		return note, err
 	}
 	if strings.HasPrefix(note, "W") && !strings.HasPrefix(second, "W") {
-		// A newly opened connection could write, but p.longLived could not. SQLite keeps a connection read-only
-		// once it has seen a read-only database. Close p.longLived, so that the next round reopens it.
+		// The write succeeded on a new connection but failed on p.longLived. SQLite keeps a connection
+		// read-only once it has seen a read-only database. Close p.longLived, so that the next round reopens
+		// it.
 		err = p.longLived.Close()
 		p.longLived = nil
 		return note, err
@@ -139,9 +140,11 @@ type Window struct {
 	From, Until int64
 }
 
-// Windows parses the output file of the "prober" application and returns the intervals in which the node
-// accepted writes. The optional arguments are periods to exclude. Write attempts that overlap an excluded
-// period are ignored, and no returned interval extends across such a period.
+// The Windows function returns the time intervals in which a node accepted writes. It reads them from the log
+// of the "prober" test application, which keeps attempting writes.
+//
+// The optional arguments are periods to exclude. Attempts that overlap such a period are ignored, and no
+// returned interval extends across one.
 func Windows(path string, except ...Window) ([]Window, error) {
 	f, err := os.Open(path)
 	if err != nil {

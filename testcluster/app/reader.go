@@ -188,8 +188,9 @@ func (r *run) waitForTables(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		// Keep waiting on SQLITE_NOTADB too. lsnode creates an empty placeholder file before it installs a
-		// replica, and a connection to the placeholder gets that error once the replica is installed.
+		// Keep waiting on SQLITE_NOTADB too. lsnode first creates an empty placeholder file and later installs
+		// the replica. If this connection was opened between those two steps, its query can fail with that
+		// error.
 		if !isMissing(err) && !isCode(err, sqlite3.ErrNotADB) && !strings.Contains(err.Error(), "no such table") {
 			return fmt.Errorf("wait for tables: %w", err)
 		}

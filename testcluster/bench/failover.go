@@ -216,8 +216,9 @@ func (b *bench) switchoverOnce(ctx context.Context, g *group) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// Wait until the old primary has rejected a write from its test writer. Only then is the writer's latest
-	// commit known to be its final one.
+	// The result is the time from the old primary's last commit to the new primary's first. Wait until the old
+	// primary rejects a write from its test writer. Only then is that writer's report sure to include its last
+	// commit.
 	old := g.banks[primary]
 	refused := old.Last().Refused
 	if err := waitReport(ctx, old, func(r app.Report) bool { return r.Refused > refused }); err != nil {

@@ -122,8 +122,8 @@ func (b *bench) latency(ctx context.Context) error {
 func (b *bench) paced(all []contender) error {
 	p50, p99 := make([][]float64, len(all)), make([][]float64, len(all))
 	var samples []int64
-	// Measure each configuration for three times the usual total duration (-rounds × -time), because the
-	// 99.99th percentile needs at least 10,000 commits.
+	// The 99.99th percentile needs at least 10,000 commits, so triple the usual measuring time per
+	// configuration. The usual time is b.Rounds multiplied by b.Time.
 	err := b.shortRounds(len(all), func(round, i int) error {
 		r, err := b.runApp("insert", "--db", all[i].db, "--rate", "1000", "--for", (3 * b.Time / shortRoundsFactor).String())
 		if err != nil {

@@ -155,8 +155,8 @@ func (a *injector) wipeFollower() error {
 	return a.start(n)
 }
 
-// bulkBytes is the total size of the databases when a fault must interrupt a node's initial download of them.
-// It is large enough for the download to take noticeable time.
+// Some faults must interrupt a node's initial download of the databases. bulkBytes is the total database size
+// for those faults. It is large enough for the download to take noticeable time.
 const bulkBytes = 40 << 20
 
 // withBulk adds about bulkBytes of data, divided among the databases, so that a node needs noticeable time to

@@ -27,14 +27,15 @@ type displacement struct {
 	// followerOnly restricts this fault to followers. On the primary, the application would go on committing
 	// into the file that the test swapped in.
 	followerOnly bool
-	// mixed is true if SQLite may combine the replacement database file with the old file's WAL. That can
-	// destroy commits in the replacement, so the test tolerates their loss.
+	// The mixed field is true if SQLite may combine the replacement database file with the old file's WAL. That
+	// can destroy commits in the replacement, so the test tolerates their loss.
 	//
-	// The test also sets this field whenever applications keep running during the fault.
+	// Running applications may hold the old WAL open. The test therefore also sets this field if it changes the
+	// files without stopping the applications.
 	mixed bool
-	// inPlace is true if the fault overwrites the database file with another database but leaves the old WAL.
-	// On a follower, SQLite may then apply that WAL to the replacement and destroy its commits. The test
-	// tolerates that loss.
+	// inPlace is true if the test overwrites the database file with another database but leaves the old WAL. On
+	// a follower, SQLite may then apply the old WAL to the new database and destroy commits in that database.
+	// The test tolerates that loss.
 	inPlace bool
 	prepare func(*injector, *displacementTarget) error // creates the replacement file; nil if none is needed
 	do      func(*injector, displacementTarget) error
@@ -202,8 +203,9 @@ func displaceOnce(hows []displacement) func(*injector) error {
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			// awaitCommit below treats a marker row as proof that lsnode has repaired the database. The
-			// tampered file might show that row too, so first wait until the node is serving again.
+			// The test committed a row before it tampered with the database file. Below, awaitCommit takes that
+			// row's presence as proof that lsnode has repaired the file. The row might be visible even before
+			// the repair, so first wait until the node is serving again.
 			err = a.awaitStarted(d.node)
 		}
 		if err == nil {
@@ -221,9 +223,9 @@ func displaceOnce(hows []displacement) func(*injector) error {
 	}
 }
 
-// displaceNow removes or replaces the database file as the how argument describes, and returns the fault's
-// start time. It first kills the test processes that read the node's databases or probe whether they are
-// writable, because their results would be undefined.
+// displaceNow applies a fault that removes or replaces a node's database file, and returns the fault's start
+// time. It first kills the node's reader and write-probe processes, whose results would be undefined during the
+// fault.
 func (a *injector) displaceNow(how *displacement, d displacementTarget, role string) (int64, error) {
 	h := a.hosts[d.node]
 	for _, c := range slices.Concat(slices.Collect(maps.Values(h.probers)), slices.Collect(maps.Values(h.readers))) {
@@ -290,9 +292,9 @@ func (a *injector) makeHotBackup(d *displacementTarget) error {
 	return err
 }
 
-// foreignWorker is the index of the test writer that commits to database files outside the cluster. It lets the
-// checks recognize that writer's commits. A writer ID ends in index+1, so this writer's IDs end in 99; see
-// [scenario.worker].
+// Some faults replace a database with a file that does not belong to the cluster. foreignWorker is the index of
+// the test writer that fills such files. [scenario.worker] turns this index into a writer ID that ends in 99,
+// by which the checks recognize that writer's commits.
 const foreignWorker = 98
 
 func isForeignWorker(worker int64) bool { return worker%100 == foreignWorker+1 }

@@ -75,11 +75,11 @@ func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node)
 	}
 }
 
-// two wraps a fault injector for a two-host cluster, in which the archive is the third voter. The wrapper first
-// waits until both hosts are up and the archive can vote.
+// This function adapts a fault injector to a two-host cluster, in which the archive is the third voter. Before
+// injecting the fault, the returned function waits until both hosts are up and the archive can vote.
 //
-// The primary may still rely on the archive's vote just after a host returns. Half of the time, the wrapper
-// also waits for that to end.
+// Just after a host returns, the primary may still need the archive's vote. In half of the calls, the function
+// also waits until that vote is no longer needed.
 func two(inject func(*injector) error) func(*injector) error {
 	return func(a *injector) error {
 		rest := a.rng.IntN(2) == 0

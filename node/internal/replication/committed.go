@@ -92,13 +92,12 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 }
 
 // WatchCommitted keeps the database's Progress updated with the highest TXID that is durable on a quorum, until
-// ctx is done.
+// ctx is done. A follower gets that TXID from the primary. The primary advances the TXID by making followers
+// fsync.
 //
-// A follower gets that TXID from the primary. The primary advances it by making followers fsync.
-//
-// The hasReaders callback reports whether a client is reading the database's change log. On the primary,
-// WatchCommitted pauses while there is no such client, to spare the followers needless fsyncs. It does not
-// pause if no follower is up.
+// To avoid needless fsyncs, the primary pauses this work while both of these hold:
+//   - At least one follower is up.
+//   - The hasReaders callback reports that no client is reading the database's change log.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {

@@ -31,8 +31,8 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 	}
 	var holders []string
 	for id, s := range all {
-		// A node with a transaction log for the database also counts as having its file. Such a node is a
-		// former primary that had just started to replicate the file.
+		// The cluster does not list this database yet, but a former primary may have just started to replicate
+		// it. That node has a transaction log for the database. Count such a node as having the database file.
 		if _, logged := s.Databases[d.Name]; logged || slices.Contains(s.Files, d.Name) {
 			holders = append(holders, id)
 		}
@@ -52,14 +52,14 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 		strings.Join(names, " and "), d.Name, names[0])
 }
 
-// HandOverToHolder tries to make another node, the holder, primary. The holder has the file of a new database,
-// and only a primary can start replicating it. The result is always an error, which explains why this node is
-// not serving the database.
+// HandOverToHolder tries to transfer the primary role to the node that holds a new database's file, because
+// only a primary can start replicating a file. It always returns an error that explains why this node is not
+// serving the database.
 //
-// There is no handover in two cases:
-//   - This node still has a new database of its own to add.
-//   - This node is the cluster's only voter and already serves databases. Setting "chosen", which means that
-//     the operator picked the holder, overrides this.
+// This node stays primary in two cases:
+//   - It must first add a local database that the next primary would lack.
+//   - It is the only voter and already serves databases, and the operator did not pick the other node. The last
+//     argument is true if the operator did.
 func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
 	if own := o.pendingAdoption(ctx); own != "" {
@@ -144,11 +144,11 @@ func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r clu
 	return err
 }
 
-// HandOverTo starts a switchover to the given node, or to the best candidate if node is "". It returns an error
-// if the switchover fails early.
+// HandOverTo starts a switchover to the given node, or to the best candidate if node is "". It blocks until the
+// switchover fails or ctx is canceled, and returns nil in the second case.
 //
-// The switchover cannot complete until the caller has returned, so it runs in the background. Pass a context
-// that is canceled when this node stops being primary. HandOverTo returns nil at that point.
+// Pass a context that is canceled when this node stops being primary. The switchover then continues in the
+// background, because its last steps wait for the caller to return.
 func (o *Peers) HandOverTo(ctx context.Context, node string) error {
 	return handOver(ctx, node, o.Cluster.Switchover)
 }

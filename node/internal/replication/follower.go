@@ -51,9 +51,10 @@ type FollowerSession struct {
 	workers map[string]*database.Follower // by database; guarded by mu
 }
 
-// Follow replicates from the primary that t names, until ctx is done. If t names no primary, or names this
-// node, Follow only keeps the databases read-only. The examine callback checks a replica that another process
-// has written to.
+// Follow replicates from the node t.Primary until ctx is done. If t.Primary is empty or is this node's own ID,
+// there is no node to follow, so Follow only keeps the databases read-only.
+//
+// The last argument is a callback that checks a replica after another process has written to it.
 func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	examine func(context.Context, *database.Database)) error {
 	if t.Primary == "" || t.Primary == r.Cluster.Self() {

@@ -24,9 +24,8 @@ type followerTracker struct {
 	mu    sync.Mutex
 	nodes map[string]*followerState // by node ID; guarded by mu
 
-	// published holds each database's highest TXID that is durable on a quorum, as of the last check by
-	// [Heartbeats.PublishSynced]. That method copies the TXIDs to the databases' Progress, and skips the
-	// copying if nothing has changed.
+	// The published field is the last result that [Heartbeats.PublishSynced] saw: each database's highest TXID
+	// that is durable on a quorum. The method uses this field to skip its work when nothing has changed.
 	published atomic.Pointer[quorum.Majority]
 	// publishedAt is the time of the last check for commits that have become durable on a quorum.
 	// [Heartbeats.PublishSynced] uses it to limit the rate of those checks. It is nil until this primary's
@@ -62,8 +61,8 @@ func (t *followerTracker) caughtUp(id string) bool {
 	return f != nil && f.caughtUp && time.Since(f.at) < 5*heartbeatInterval
 }
 
-// changedSynced filters the synced map for a follower's next heartbeat. The map holds each database's highest
-// TXID that is durable on a quorum. The result omits entries that were recently sent to this follower with the
+// The changedSynced method keeps heartbeats small. Its map argument holds each database's highest TXID that is
+// durable on a quorum. It returns those entries, except any that the given follower was recently sent with the
 // same value.
 func (t *followerTracker) changedSynced(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
 	t.mu.Lock()

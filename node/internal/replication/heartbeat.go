@@ -44,11 +44,11 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 // heartbeatInterval is how often the primary sends heartbeats.
 const heartbeatInterval = 200 * time.Millisecond
 
-// A heartbeat makes its receiver flush its log to disk. No quorum depends on nonvoting replicas, so they take
-// turns receiving heartbeats if there are more than replicasPerRound of them.
+// The primary sends heartbeats in periodic rounds, and each receiver flushes its log to disk. No quorum depends
+// on nonvoting replicas, so they take turns: a round normally includes at most replicasPerRound of them.
 //
-// A round normally includes at most replicasPerRound such replicas. A large cluster exceeds that number,
-// because every replica needs a heartbeat at least every maxReplicaRounds rounds to measure its lag.
+// To measure its lag, each replica needs a heartbeat at least every maxReplicaRounds rounds. In a large
+// cluster, this rule overrides the replicasPerRound limit.
 const (
 	replicasPerRound = 8
 	maxReplicaRounds = 3

@@ -7,11 +7,11 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 )
 
-// Receive handles a heartbeat on a follower. It implements [quorum.Responder.OnHeartbeat].
+// Receive handles a heartbeat on a follower. It implements [quorum.Responder.OnHeartbeat], and returns nil if
+// the heartbeat is not from the current primary and epoch.
 //
-// It returns a function that detects lag and missed transactions. The caller passes this node's log positions
-// to that function. The function is nil if the heartbeat's sender or epoch is not that of this node's current
-// primary.
+// Otherwise, the caller must flush the log and pass this node's log positions to the returned function. That
+// function compares them with the primary's positions, to measure lag and detect missed transactions.
 func (h *Heartbeats) Receive(from string, q quorum.Request) (compare func(own *quorum.Ends)) {
 	now := time.Now()
 	session := h.follower.FollowerSession()

@@ -15,8 +15,8 @@ import (
 // CheckCanReregister checks whether this primary's file can be used to resume replicating a database that was
 // removed from the cluster. It fails if another node may have newer data. The caller passes the current epoch.
 //
-// An unreachable node that stores databases is assumed to have newer data. The exception is a database that was
-// still replicated in the current epoch, because this primary then has every commit.
+// If the database was last replicated in the current epoch, this primary has every commit, so unreachable nodes
+// are ignored. Otherwise, the check also fails if a node that stores databases is unreachable.
 func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walstream.Epoch) error {
 	silent, all := []string{}, o.inventories(ctx)
 	for id, n := range o.Cluster.State().Nodes {
@@ -47,8 +47,8 @@ func (o *Peers) NoneHasFile(ctx context.Context, name string) bool {
 	return noneHasFile(o.Cluster.State().Nodes, o.Cluster.Self(), name, o.inventories(ctx))
 }
 
-// noneHasFile reports whether it is certain that no other node has a usable file for the named database. The
-// result is false if a node other than a witness has not reported its files.
+// noneHasFile reports whether it is certain that no other node has a usable file for the named database.
+// Certainty requires a report from every other node that stores databases.
 func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]quorum.Inventory) bool {
 	for id, n := range nodes {
 		if _, answered := all[id]; !answered && id != self && !n.Witness {
@@ -63,9 +63,9 @@ func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]
 	return true
 }
 
-// checkNoNewerData helps decide whether a removed database can be replicated again from this node's file. Each
-// inventory is another node's report of the databases that it has. If one suggests newer data than this node's,
-// the error names that node and the operator's next step.
+// checkNoNewerData runs before this node resumes replicating a database that was removed from the cluster. It
+// checks the other nodes' reports of their databases. If a node may have newer data than this node, the error
+// names that node and the operator's next step.
 func checkNoNewerData(nodes map[string]state.Node, name string, own quorum.LastTxn, all map[string]quorum.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		inventory, node := all[id], nodes[id].Name

@@ -79,8 +79,8 @@ func (c *Syncer) syncOnce(ctx context.Context, r *role.Session, d *database.Data
 	}
 	nodes, err := c.awaitQuorum(ctx, r, d, pos)
 	if errors.Is(err, dbfile.ErrDeposed) {
-		// This node is no longer primary. Keep the caller from repeating the sync on the new primary, which
-		// could report success without having the commit.
+		// This node lost the primary role while it waited for a quorum to store the commit at pos. Keep the
+		// caller from retrying the sync: the retry could succeed on a new primary that lacks this commit.
 		err = fmt.Errorf("%w: %w", api.ErrUnconfirmed, err)
 	}
 	if err != nil {
@@ -118,8 +118,8 @@ func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.D
 
 // syncLocal fsyncs this node's transaction log and records that pos is durable on this node.
 //
-// With one or two voting hosts, this node could restart as the cluster's only voter. Such a node treats its
-// database files, not its log, as authoritative. So in that case syncLocal also fsyncs those files.
+// If at most two hosts vote, syncLocal also fsyncs the database files. In such a small cluster, this node may
+// be the only voter when it restarts. A sole voter trusts its database files over its log.
 func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
 	if err := c.Shared.TXLog.Sync(ctx); err != nil {
 		return err
@@ -133,9 +133,9 @@ func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Dat
 	return nil
 }
 
-// MayBeSole prepares this node to become the cluster's only voter, and reports whether it is ready. After a
-// crash, a one-voter cluster treats its database files as authoritative, rather than its transaction log.
-// MayBeSole therefore fsyncs all open databases.
+// The MayBeSole method fsyncs all open databases and reports whether it succeeded. A node must do this before
+// it becomes the cluster's only voter. After a crash, a sole voter continues from its database files, even if
+// they differ from its transaction log.
 func (c *Syncer) MayBeSole() bool {
 	for _, d := range c.Databases.All() {
 		if err := d.SyncFiles(context.Background()); err != nil && !errors.Is(err, dbfile.ErrAbsent) {

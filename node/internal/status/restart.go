@@ -16,15 +16,15 @@ func lastReported(stored []events.Event) uint64 {
 	return 0
 }
 
-// The next method returns the events to emit for a new view of the cluster's state, usually by comparing it
-// with the previous view.
+// The next method returns the events to emit for v, a new snapshot of the cluster's state. It usually compares
+// v with the previous snapshot.
 //
-// At startup, Raft replays old changes from its log. These produce no events, but local observations, such as
-// an unreachable member, do.
+// At startup, Raft replays old changes from its log. During the replay, only this node's own observations
+// produce events, such as finding a member unreachable.
 //
-// After the replay, the method reports each change of primary that the node missed while it was down. The
-// parameter named reported is the epoch of the last primary announced in the node's previous run. If that epoch
-// is not in the cluster's history, the method reports just the current primary.
+// When the replay ends, the method reports the changes of primary that this node missed while it was down.
+// These are the changes after the given epoch, the last one that the node announced before it stopped. If the
+// cluster's history lacks that epoch, the method reports just the current primary.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)
@@ -42,9 +42,9 @@ func (v view) next(was *view, reported uint64) (all []events.Event) {
 	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
 }
 
-// withLocalState returns a copy of v that takes its locally observed fields, such as member liveness, from the
-// previous view. The copy and v share the same Raft state, so they differ only where a local observation has
-// changed.
+// withLocalState returns a copy of v in which member liveness, archive state and guard state come from an older
+// view. This node observes those fields itself, and the rest comes from Raft. Comparing v with the copy thus
+// reveals the locally observed changes and hides the Raft changes.
 func (v view) withLocalState(was view) *view {
 	v.archive, v.guard = was.archive, was.guard
 	members := make(map[string]memberView, len(v.members))

@@ -34,8 +34,8 @@ type tableMap struct {
 	began time.Time
 	took  time.Duration
 
-	// unknownPage is set when a commit writes a page whose table is unknown. A successful lookup clears it. If
-	// another unknown page comes first, the database may be rescanned.
+	// unknownPage is true if the last attempt to find which tables were modified hit a page that is missing
+	// from this map. A successful attempt clears it. After two such failures in a row, the map may be rebuilt.
 	unknownPage bool
 }
 
@@ -43,8 +43,9 @@ func newTableTracker() *tableTracker {
 	return &tableTracker{byDatabase: map[*database.Database]*tableMap{}, buildSlot: make(chan struct{}, 1)}
 }
 
-// rebuildFactor throttles rescans of a database to find which table owns each page. If a scan fails or misses a
-// page, the next scan starts no earlier than lastStart + rebuildFactor*lastDuration.
+// A scan of a database finds which table owns each page. If the scan fails or misses a page, it must be
+// repeated. rebuildFactor throttles the repeats: the next scan starts no earlier than lastStart +
+// rebuildFactor*lastDuration.
 const rebuildFactor = 10
 
 // startBuild starts a background scan that maps a database's pages to their tables.
@@ -111,9 +112,9 @@ func (t *tableTracker) touched(ctx context.Context, d *database.Database, last, 
 	names, err := l.next(ctx, d, now)
 	switch {
 	case errors.Is(err, rows.ErrUnread) && !l.unknownPage:
-		// A commit wrote a page whose table is unknown. This can be temporary: a newer commit, not yet
-		// processed, may have moved the page. Rescanning the database is expensive, so do it only if the next
-		// lookup also fails.
+		// A commit wrote a page that is missing from the page-to-table map. A newer commit may have moved the
+		// page, so the problem may disappear once that commit is processed. Rebuilding the map is expensive, so
+		// wait to see whether the next call fails too.
 		l.unknownPage = true
 		return events.AnyTable
 	case errors.Is(err, rows.ErrUnread) && time.Since(l.began) > rebuildFactor*l.took:

@@ -132,10 +132,11 @@ func (v view) lateGuard() events.Event {
 		v.guard.Late, v.guard.LateMS)}
 }
 
-// lateGuardUnreported reports whether the node still has to warn that its guard process was late in fencing the
-// databases (making them read-only). The guard can be late while the node is down.
+// lateGuardUnreported reports whether the node still has to warn that its guard process fenced the databases
+// too late, when another node may already have been writable. That can happen while this node is down and
+// cannot warn.
 //
-// It searches the given event history for the warning. If the history starts after the late fencing, it assumes
+// The method searches the stored events for the warning. If no stored event predates the incident, it assumes
 // that the warning was issued.
 func (v view) lateGuardUnreported(stored []events.Event) bool {
 	late := v.lateGuard()

@@ -77,8 +77,8 @@ var (
 	compact = regexp.MustCompile(`^(\d{4})(\d\d)(\d\d)[Tt](\d\d)(\d\d)(\d\d)`)
 	// yearLast matches the formats of date(1) and git, in which the year follows the time of day.
 	yearLast = regexp.MustCompile(`^([A-Za-z]{3} \d{1,2}) (\d.*) (\d{4})( \S+)?$`)
-	// The parts pattern splits a timestamp into date, time of day and zone. It also accepts the style of web
-	// server logs, such as 26/Dec/2026:14:30:00.
+	// This regular expression splits a timestamp into date, time of day and zone. It also accepts the style of
+	// web server logs, such as 26/Dec/2026:14:30:00.
 	parts = regexp.MustCompile(`^(\d+/[A-Za-z]+/\d+:|.*?\d[Tt_]|.*? |)(\d{1,2}:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[AaPp][Mm]\b)?) ?(.*)$`)
 )
 
@@ -193,11 +193,12 @@ func parseZone(text string, local *time.Location) (_ *time.Location, abbreviated
 	return local, upper, nil
 }
 
-// resolve returns the instant at which clocks in the given zone show a date and time. Pass that clock reading
-// as a time in UTC. If the user wrote a zone abbreviation such as CET, the zone must use it at that instant.
+// The resolve function converts a local date and time in the given zone to an instant. The first argument
+// carries the local date and time, labeled as UTC. If the user wrote an abbreviation such as CET, the zone must
+// use that abbreviation at the resulting instant.
 //
-// When daylight saving time starts or ends, clocks skip or repeat some readings. resolve returns an error
-// unless exactly one instant matches.
+// When daylight saving time starts or ends, some local times are skipped or repeated. The function returns an
+// error unless exactly one instant matches.
 func resolve(wall time.Time, zone *time.Location, abbreviated string) (time.Time, error) {
 	var found []time.Time
 	for _, near := range []time.Time{wall.Add(-day), wall.Add(day)} {

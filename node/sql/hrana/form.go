@@ -29,8 +29,8 @@ func (f Form) Read(body []byte) (*Pipeline, error) {
 	return p, json.Unmarshal(body, p)
 }
 
-// Write encodes the answer as a response body in format f. For FormCursor, entries holds the already
-// encoded lines that follow the first line.
+// Write encodes the answer as a response body in format f. A FormCursor body is a JSON header line followed by
+// result lines. The entries argument holds those result lines, already encoded. Other formats ignore it.
 func (f Form) Write(a *Answer, entries []byte) ([]byte, error) {
 	switch f {
 	case FormCursor:

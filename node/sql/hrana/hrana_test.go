@@ -104,8 +104,9 @@ func TestIndexInText(t *testing.T) {
 	}
 }
 
-// After a failed request, a client may still believe that it is in a transaction. Its baton (session token)
-// must then record a transaction, so that the remaining statements do not run in autocommit mode.
+// After a failed request, a client may still believe that it is in a transaction. The response's baton (session
+// token) must then have its Transaction flag set. The flag makes the server reject the transaction's remaining
+// statements instead of running them in autocommit mode.
 func TestFailed(t *testing.T) {
 	text := func(s string) *string { return &s }
 	open := NewBaton("n1", true, true).String()

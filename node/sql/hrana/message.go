@@ -149,8 +149,9 @@ const unset = `"replication_index":"@"`
 // process, which does not know the ID. The node's main process fills it in later.
 const Unset Index = "@"
 
-// IndexText returns two byte strings for a find-and-replace on an encoded SQL response. The first is the
-// replication_index field with a placeholder value. The second is the same field with txid as its value.
+// An SQL response reports the database's transaction ID in its replication_index field. The SQL worker does not
+// know that ID, so it writes a placeholder. IndexText returns the encoded field twice, for a find-and-replace:
+// first with the placeholder, then with txid.
 func IndexText(txid uint64) (was, is []byte) {
 	is = append(make([]byte, 0, 48), `"replication_index":"`...)
 	return []byte(unset), append(strconv.AppendUint(is, txid, 10), '"')
@@ -211,8 +212,8 @@ func (p *Pipeline) inTransaction() bool {
 // Failed returns a response in which every request failed with e.
 //
 // The response includes a new [Baton], the token that the client sends with its next request. If the client may
-// be in a transaction, that baton makes later statements fail until ROLLBACK. Otherwise, those statements would
-// run in autocommit mode and commit only part of the transaction.
+// be in a transaction, that baton makes later statements fail until ROLLBACK. This keeps the rest of the
+// transaction from being committed on its own in autocommit mode.
 func (p *Pipeline) Failed(e *Error) Answer {
 	before := ParseBaton(p.Baton)
 	next := NewBaton("", p.inTransaction(), before.NoKeys)

@@ -11,8 +11,9 @@ import (
 // {"statements": [SQL, {"q": SQL, "params": VALUES}]}, where VALUES is an array or an object keyed by name.
 // Each request gets its own connection. The response is an array with a result or an error for each statement.
 //
-// Package api normally builds that response on the node that the client contacted. The encoder in this file is
-// needed only when a node running an earlier lsnode version forwards such a request to this node.
+// Normally, package api converts such a request to a pipeline and builds the response itself. Earlier lsnode
+// versions forward the request unconverted and expect a response in this format. The encoder in this file
+// exists only for them.
 
 // readStatements converts a request in libSQL's older HTTP protocol, {"statements": […]}, to a [Pipeline].
 func readStatements(body []byte) (*Pipeline, error) {

@@ -163,7 +163,8 @@ func (c *checker) checkContent(f Copy, recorded map[oracle.Key]Commit) {
 //
 //   - A node saved the commit in quarantine or in a renamed database file.
 //   - The commit was made while a fault had removed or replaced the database file.
-//   - The commit was in a replacement file, where the old file's WAL may have destroyed it.
+//   - The test made the commit in a separate file and then swapped that file in for the database. SQLite may
+//     have applied the old database's WAL to the file and destroyed the commit.
 //
 // No case excuses a commit that lsnode had confirmed to be on disk on a quorum.
 func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
@@ -190,11 +191,11 @@ func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantine
 	}
 }
 
-// displaced reports whether a commit's loss is excused because the test removed or replaced its database file.
-// This covers commits made from then until lsnode restored the file.
+// The displaced method reports whether a commit's loss is excused because the test removed or replaced the
+// database file. This covers commits made between that fault and lsnode's repair of the file.
 //
-// SQLite may also apply the old file's WAL to the replacement. In that case, the replacement's own commits are
-// excused too.
+// The test also commits to a replacement file before swapping it in. Those commits are excused if SQLite may
+// have applied the old file's WAL to the replacement.
 func (c *checker) displaced(commit Commit) bool {
 	return slices.ContainsFunc(c.Displacements, func(x Displacement) bool {
 		from := x.From
@@ -222,10 +223,11 @@ func (c *checker) checkForeignCommits(f Copy, recorded map[oracle.Key]Commit) {
 }
 
 // checkQuarantineCounts verifies the number of lost commits that lsnode reports for each quarantined database.
-// Each test commit adds one row, so the check counts rows that the cluster lacks.
+// Each test commit adds one row. The true number is thus the number of quarantined rows that are missing from
+// the cluster's database.
 //
-// A count that is marked inexact must not exceed the true number. The exception is a count of 1, which lsnode
-// reports when it cannot count at all.
+// If lsnode marks its count as inexact, the count may be lower than the true number. An inexact count of 1 is
+// always accepted, because lsnode reports 1 when it cannot count at all.
 func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	for _, f := range kept {
 		var only int64
@@ -299,22 +301,24 @@ func (c *checker) checkReads(r Reads) {
 	}
 }
 
-// epochs lists a node's epoch changes and quarantines of lost commits. The checker normally fails if a replica
-// goes back to older data. Each listed event permits one such step back.
+// The epochs type lists two kinds of events on a node: entering a new epoch, and moving lost commits to the
+// quarantine directory. The checker normally fails if a replica goes back to older data. Each listed event
+// permits one such step back.
 type epochs []Epoch
 
-// consumeChange reports whether a replica was allowed to go back to older data in the given period. That
-// requires an epoch change or a quarantine, because either can discard commits. The matching event is removed
-// from e, so that it counts only once.
+// consumeChange reports whether a replica was allowed to go back to older data in the given period. It searches
+// e for an event that can discard commits: the node entered a new epoch, or moved commits to the quarantine
+// directory. It removes the event that it finds, so that each event counts only once.
 func (e *epochs) consumeChange(from, until int64) bool {
 	return e.consume(from, until, false) || e.consume(from, until, true)
 }
 
-// consume looks in e for an event that explains why a replica went back to older data in the given period. It
-// removes that event and reports whether it found one. If kept is true, it looks for a quarantine, and
-// otherwise for an epoch change.
+// The consume method searches e for an event that explains why a replica went back to older data in the given
+// period. It removes that event and reports whether it found one. The last argument selects the kind of event:
+//   - true: the node moved lost commits to the quarantine directory.
+//   - false: the node entered a new epoch.
 //
-// One failover can cause both events, so removing an epoch change also removes a quarantine from the same
+// One failover can cause both events, so removing an epoch change also removes a quarantine event from the same
 // period.
 func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack

@@ -124,8 +124,9 @@ func testGatherInVain(t *testing.T) {
 			if left == 0 {
 				return 0, nil
 			}
-			// Queue a second call while the first is running. With the Gather option, the next batch expects
-			// the first caller to call Do again, and waits for it. That call never comes.
+			// Make the next batch wait in vain. Start a second Do call while this call is still running. The
+			// Gather option then delays the second call in case this goroutine calls Do again, which never
+			// happens.
 			calls.Go(func() { call(left - 1) })
 			for !joined() {
 				time.Sleep(time.Millisecond)
@@ -156,8 +157,8 @@ func testGatherIsBounded(t *testing.T) {
 	})
 	<-begun
 	start := time.Now()
-	// With the Gather option, a call waits for more callers for up to the previous call's duration, here a
-	// second. That extra wait must be capped at maxGather.
+	// The Gather option delays this Do call so that other callers can share its work. The delay grows with the
+	// duration of the previous call, which takes a second here. Check that maxGather caps the delay.
 	_, _ = s.Do(context.Background(), func() (int, error) { return 0, nil })
 	if took := time.Since(start); took > time.Second+maxGather {
 		t.Errorf("took %v: it waited for the other one as long as that had taken", took)

@@ -60,8 +60,9 @@ func newClock(read func() (time.Time, time.Duration)) *Clock {
 	return c
 }
 
-// Now returns the current time for use in timestamps. That is normally this host's wall clock. But if other
-// clocks, such as those of other nodes, outvote the wall clock, Now returns their time.
+// Now returns the current time for use in timestamps, normally from this host's wall clock. If more of the
+// known clocks agree on a different time, Now returns that time instead. The known clocks include those of
+// other nodes.
 //
 // If the wall clock jumps by more than a minute, Now ignores the jump until other clocks confirm it. See also
 // [Clock.Follow].
@@ -84,11 +85,11 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 	return c.last.time, wall
 }
 
-// The agreed function picks one of the given times by vote. Each time votes for all times within maxSkew of it,
-// and a tie goes to the earlier argument.
+// The agreed function returns the time that is within maxSkew of the most other times. In a tie, the time that
+// comes first in the argument list wins.
 //
-// "previous" is the last result, advanced to the present. It comes from this host, like the wall clock. So if
-// the two agree, only the wall clock takes part in the vote.
+// The first argument is this function's last result plus the time elapsed since. That value and the wall clock
+// both come from this host. If they agree, only the wall clock is counted.
 func agreed(previous, wall time.Time, others []time.Time) time.Time {
 	all := append([]time.Time{previous, wall}, others...)
 	// Both previous and wall come from this host. If they agree, count them as one clock.
@@ -143,8 +144,9 @@ func (c *Clock) Observe(name string, remote time.Time) {
 	c.others[name] = reading{remote, steady}
 }
 
-// Follow is like [Clock.Observe], but for the primary's time. If c is more than a minute off, it adopts that
-// time, so that timestamps do not jump if this node becomes primary.
+// Follow records the primary's current time, as [Clock.Observe] does for any other clock. If c differs from the
+// primary by more than a minute, Follow also sets c to the primary's time. Timestamps then do not jump if this
+// node becomes primary.
 func (c *Clock) Follow(name string, primaryTime time.Time) {
 	c.Observe(name, primaryTime)
 	c.mu.Lock()
@@ -154,9 +156,9 @@ func (c *Clock) Follow(name string, primaryTime time.Time) {
 	}
 }
 
-// CheckSkew returns an error if the host's wall clock seems wrong. It compares the wall clock with the times
-// that other nodes and the archive have recently reported, and with [Clock.Now]. Any difference of more than a
-// minute is an error.
+// CheckSkew returns an error if the host's wall clock differs by more than a minute from either of these:
+//   - a time that another node or the archive has recently reported
+//   - [Clock.Now], which ignores large jumps of the wall clock until other clocks confirm them
 func (c *Clock) CheckSkew() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

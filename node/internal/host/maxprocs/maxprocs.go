@@ -35,9 +35,9 @@ const (
 	lowerAfterSamples = 10
 	// A goroutine that waits this many seconds to be scheduled counts as late.
 	longWait = 0.01
-	// GOMAXPROCS is lowered to 1 only while goroutines get scheduled promptly. maxLate is the number of long
-	// scheduling delays tolerated per load sample. It is small because the Go runtime measures only a fraction
-	// of all delays.
+	// Under light load, this package saves CPU by lowering GOMAXPROCS to 1. It does not do so if a periodic
+	// check finds more than maxLate new long scheduling delays. The limit is small because the Go runtime
+	// measures only a fraction of all delays.
 	maxLate = 3
 )
 
@@ -109,8 +109,8 @@ type load struct {
 	quietSamples int // consecutive samples with low CPU usage and few scheduling delays
 }
 
-// addSample updates whether the load counts as low. It takes the CPU usage in cores, and the number of long
-// scheduling delays since the previous sample.
+// addSample records one measurement and sets l.low to whether a single processor is enough. The arguments are
+// the CPU usage in cores and the number of long scheduling delays since the previous measurement.
 func (l *load) addSample(used float64, late uint64) {
 	if l.quietSamples++; used >= lowerThreshold || late > maxLate {
 		l.quietSamples = 0

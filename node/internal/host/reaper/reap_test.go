@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Zombies are reaped only after a delay, in case other code is waiting for them. The delay is longer for a
-// process group leader.
+// The reaper collects a zombie process only after a delay, so that a pending Wait call can collect it first. A
+// process group leader gets a longer delay than other zombies, because it may be a child that the node itself
+// started.
 func TestLook(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		cmd := exec.Command("true")

@@ -41,8 +41,8 @@ func ReadEnvironment(text string) (env Environment) {
 		}
 	}
 	for _, variable := range exported {
-		// If the file has both a plain assignment and an "export" line for a variable, the plain assignment
-		// wins. The service has been using that value, because systemd ignores export lines.
+		// The environment file may set a variable both with and without "export". Keep the value without
+		// "export". systemd ignores export lines, so the lsnode service already uses the plain value.
 		if name, _, _ := strings.Cut(variable, "="); env.index(name) < 0 {
 			env.Set(variable)
 		}

@@ -15,14 +15,16 @@ import (
 // database.
 const pollInterval = 20 * time.Millisecond
 
-// Choose lets the operator pick the host whose files become the initial content of new databases. It affects
-// only databases for which the cluster has not picked a file yet. The node is given by name or ID.
+// Choose applies the operator's choice of the node whose files become the initial content of new databases. The
+// node is given by name or ID. Choose waits until the choice takes effect. The node may become primary as a
+// result, because only a primary can start replicating a file.
 //
-// Choose waits until the choice takes effect, which can make that node primary. It skips a database if the node
-// has no data for it and several other hosts do.
+// Choose skips a database in two cases:
+//   - The cluster has already picked a file for it.
+//   - The chosen node has no data for it, but several other hosts do.
 //
-// It does nothing and returns nil if no database awaits a choice, or if the node is unknown, is down or cannot
-// become primary.
+// Choose does nothing and returns nil if no database awaits a choice, or if the node is unknown, is down or
+// cannot become primary.
 func (f *Files) Choose(ctx context.Context, node string) error {
 	s := f.Cluster.State()
 	m, ok := s.Find(node)
@@ -34,9 +36,9 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 	// The node is down. Leave the error to the switchover that the caller attempts next.
 	case !f.Cluster.Alive(m.ID):
 		return nil
-	// The RPC below tells the node to use its files as the initial content of new databases. Skip it if every
-	// database already has its initial content. A witness stores no databases and cannot check that, so it
-	// always sends the RPC.
+	// The RPC below tells node m to offer its own files as the initial content of new databases. Skip the RPC
+	// if no local database is waiting for initial content. If the local node is a witness, it has no databases
+	// to check, so always send the RPC.
 	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing):
 		return nil
 	}
@@ -51,9 +53,10 @@ func comparing(d *database.Database) bool {
 }
 
 // chooseOwn proposes this node's file as the initial content of each new database that has none yet. It then
-// waits until the primary has settled the content of those databases.
+// waits until the primary has picked a file for each of those databases.
 //
-// It skips a database if this node has no data for it and several other hosts do.
+// If several other hosts have data for a database and this node has none, the proposal would not say whose data
+// to use. chooseOwn skips such a database.
 func (f *Files) chooseOwn(ctx context.Context) error {
 	var chosen []*database.Database
 	for _, d := range f.Databases.All() {

@@ -21,9 +21,9 @@ type host struct {
 	report
 }
 
-// Holder identifies another host whose existing SQLite file provides the initial content of a newly added
-// database. That host must become primary to start replicating the file. The zero value means that there is no
-// such host.
+// Holder identifies the host whose existing SQLite file provides the initial content of a new database, if that
+// host is not the current primary. The host must take over as primary, because only a primary can start
+// replicating a file. The zero value means that there is no such host.
 type Holder struct {
 	ID string
 	// Chosen is set if the operator selected this host's file as the initial content of the database.
@@ -40,10 +40,11 @@ type verdict struct {
 	conflict bool
 }
 
-// decide selects the host whose file provides the initial content of a new database.
+// The decide function selects the host whose file provides the initial content of a new database.
 //
-// A non-nil pending means that the hosts' files still have to be compared. The decision then waits for absent
-// hosts, unless the operator has chosen a host.
+// The second argument is non-nil if the hosts' files must first be compared with each other. In that case, the
+// decision waits for hosts that have not joined the cluster or not responded. A choice by the operator ends
+// that wait.
 func decide(hosts []host, pending *dbfile.Comparison) verdict {
 	holders := withRows(hosts)
 	if i := slices.IndexFunc(holders, func(h host) bool { return h.Chosen }); i >= 0 {
@@ -53,8 +54,8 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 		return verdict{source: Holder{ID: holders[i].id, Chosen: true}}
 	}
 	own := slices.ContainsFunc(holders, func(h host) bool { return h.self })
-	// Once the operator names a host to start from, stop waiting for absent hosts, even if the named host has
-	// no data.
+	// The operator can choose which host provides the database's initial content. After such a choice, stop
+	// waiting for hosts that have not joined or responded, even if the chosen host has no data.
 	chosen := slices.ContainsFunc(hosts, func(h host) bool { return h.Chosen })
 	var files []host
 	for _, h := range holders {

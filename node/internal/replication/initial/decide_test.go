@@ -45,8 +45,9 @@ func TestDecide(t *testing.T) {
 		{files: "--", recorded: bootstrap, wait: "2 of 3 hosts have joined"},
 		{files: "aa?", recorded: bootstrap, wait: "node n3: it does not respond"},
 		{files: "a-?", recorded: several, wait: "node n3: it does not respond"},
-		// Only the first host is known to have a database file, so there are no files to compare. The primary
-		// therefore does not wait for the unreachable third host.
+		// Only the first host is known to have a database file. The cluster is not being created, so the
+		// primary would wait for unreachable hosts only if it knew of several files. It therefore ignores the
+		// third host.
 		{files: "a-?"},
 		{files: "a-b", wait: "n3 has 12288 bytes, modified 2026-03-03 12:00:00 UTC (lsnode switchover --to n3); " +
 			"n1 has 4096 bytes, modified 2026-03-01 12:00:00 UTC (lsnode switchover --to n1)"},
@@ -68,8 +69,9 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// The primary compares the hosts' existing files to choose a new database's initial content. If a failover
-// interrupts that comparison, the new primary must resume it, even if only another host has a record of it.
+// Several hosts may already have a file for a new database, so the primary compares the files and picks one.
+// Hosts record that this comparison is pending. After a failover, the new primary must resume the comparison,
+// even if only another host has recorded it.
 func TestMergeUsesOtherRecords(t *testing.T) {
 	hosts := hostsOf("a-?")
 	hosts[1].Pending = &dbfile.Comparison{Bootstrap: true, Hosts: 3}

@@ -119,15 +119,15 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	if pending == nil || ctx.Err() != nil {
 		return v.source, ctx.Err()
 	}
-	// In a new or empty cluster, the primary does not report itself as writable until this database's initial
-	// file is chosen. A database that is added later must not take the other databases out of service in that
-	// way.
+	// The Blocking field keeps the primary from reporting itself as writable until a host's file is chosen as
+	// this database's initial content. Set the field only for a new or empty cluster. Otherwise, adding a
+	// database would take the existing databases out of service.
 	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
 		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
 	if v.source.ID != "" {
-		// The database will start from another host's file, so that host must first become primary. Do not
-		// announce the decision yet. An announcement would clear the status message that tells the operator why
-		// the database is still read-only.
+		// The database will start from another host's file, so that host must first become primary. Until then,
+		// the followers' status must keep showing why the database is read-only. Sending the decision to the
+		// followers would clear that explanation, so do not send it yet.
 		return v.source, record(d, o)
 	}
 	if v.wait == "" && len(withRows(hosts)) < 2 {
@@ -137,9 +137,9 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	return Holder{}, errors.Join(o.err(), record(d, o))
 }
 
-// adoptedElsewhere handles a database that this node has not received, although an earlier primary started
-// replicating it. The hosts may still be comparing their files to choose the database's initial content. In
-// that case, the file that is already replicated wins.
+// adoptedElsewhere handles a database that is missing from this node's transaction log but present in another
+// node's. An earlier primary has thus already picked a host's file as the database's initial content. That file
+// wins, even if some hosts still record the choice as pending.
 func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, holder string,
 	pending, registered bool) (source Holder, err error) {
 	switch {
@@ -151,9 +151,9 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	never := func(context.Context, walstream.Checksum) (walstream.Position, error) {
 		return walstream.Position{}, nil
 	}
-	// This node will download the database, so its own file is in the way. ResolveComparison renames a file
-	// with an unknown checksum, so pass a lookup that knows no checksums. The file is renamed only if it is
-	// unchanged since the hosts compared their files.
+	// This node will download the database, so its own file must be renamed first. ResolveComparison does that
+	// if its callback does not recognize the file's checksum. The callback defined above recognizes none. The
+	// file is left in place if it has changed since the hosts compared their files.
 	return Holder{}, d.ResolveComparison(ctx, never)
 }
 
@@ -240,9 +240,9 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	return nil
 }
 
-// merge determines whether the hosts' existing files must be compared to choose a new database's initial
-// content. They must be if several hosts have data, or if a host reports an unfinished comparison. It returns
-// the combined state of that comparison, or nil if no comparison is needed.
+// The merge function combines the hosts' reports on a new database into one [dbfile.Comparison]. A non-nil
+// result means that the primary must compare the hosts' files to choose the database's initial content. That is
+// necessary if several hosts have data, or if any host reports that an earlier comparison did not finish.
 func merge(hosts []host) *dbfile.Comparison {
 	c := dbfile.Comparison{Several: len(withRows(hosts)) > 1}
 	pending := c.Several

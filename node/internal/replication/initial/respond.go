@@ -23,9 +23,9 @@ const (
 // have a SQLite file for it?
 type request struct {
 	Database string `json:"database"`
-	// Freeze is set when the primary needs to compare the hosts' database files with each other. The host
-	// write-locks its file until the primary has chosen one, and reports the size, modification time and
-	// checksum. A file without rows is not locked.
+	// Freeze asks the host to write-lock its database file and report the file's size, modification time and
+	// checksum. The primary compares the hosts' reports to choose the database's initial content. The lock
+	// lasts until that choice is made. A file without rows is not locked.
 	Freeze bool `json:"freeze,omitempty"`
 }
 
@@ -113,9 +113,9 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 	return own, ctx.Err()
 }
 
-// accept runs on a follower while the primary is choosing a new database's initial content from the hosts'
-// existing files. It stores the primary's progress. Unless the database is already replicated, it also shows
-// that progress in the follower's status.
+// The accept method runs on a follower. It stores the result of the primary's latest attempt to choose which
+// host's file becomes a database's initial content. If the cluster does not list the database yet, the follower
+// also shows that result in its status.
 func (f *Files) accept(o outcome) error {
 	d, err := f.configured(o.Database)
 	if d == nil {

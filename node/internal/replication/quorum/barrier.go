@@ -46,8 +46,9 @@ type Barrier struct {
 	// wanted holds, by database, the highest position that any caller has asked to make durable on a quorum.
 	// Guarded by mu.
 	wanted map[string]walstream.Position
-	// wants counts how often callers have asked to make a newer commit durable. The faster it grows, the more
-	// acknowledgements a voter may send in response to one request. Guarded by mu.
+	// The wants field counts how often callers have asked to make a newer commit durable. To save round trips,
+	// a voter can acknowledge several successive commits in response to one request. The growth of this count
+	// determines how many. Guarded by mu.
 	wants uint64
 	// required lists the nodes whose acknowledgement is mandatory, even if a quorum already has a commit. Each
 	// value is the number of active [Barrier.Expect] calls that name the node. Guarded by mu.
@@ -295,8 +296,9 @@ func (b *Barrier) chosenLocked(voters []string) []string {
 	return others[:min(len(others), len(voters)/2)]
 }
 
-// askAllLocked widens requests for acknowledgements to all voters that store data, for at least the given
-// duration. It is used when a voter is slow or behind.
+// askAllLocked makes the primary ask every voter that stores data to acknowledge commits, for at least the
+// given duration. Normally the primary asks just enough voters for a quorum. It calls askAllLocked when a voter
+// is slow or behind.
 func (b *Barrier) askAllLocked(within time.Duration) {
 	if until := time.Now().Add(within); until.After(b.askAllUntil) {
 		b.askAllUntil = until
@@ -330,8 +332,10 @@ func (b *Barrier) missingLocked(id string) map[string]walstream.Position {
 	return missing
 }
 
-// neededLocked reports whether to send a node another request for acknowledgements. If callers have recently
-// waited for new commits, more commits are likely to follow. Even an up-to-date node may then get a request.
+// neededLocked reports whether to ask a node again to acknowledge commits. The node must be required by
+// [Barrier.Expect] or selected for the quorum. In addition, one of these must hold:
+//   - The node lacks a commit that is still needed.
+//   - Callers have recently waited for new commits, so more commits are likely to follow.
 func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	if b.required[id] > 0 {
 		return lacks || recent
@@ -340,9 +344,11 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	return (lacks && b.waiting > 0 || recent) && slices.Contains(b.chosenLocked(voters), id)
 }
 
-// requestLoop keeps asking a node to acknowledge commits while acknowledgements are needed. To save round
-// trips, each request lets the node send extra acknowledgements for later commits. The allowed number grows
-// with the demand during the previous request.
+// requestLoop keeps asking a node to acknowledge commits while acknowledgements are needed.
+//
+// To save round trips, the node can respond to one request repeatedly as new commits arrive. Each request
+// limits the number of responses. The more commits callers waited for during the previous request, the higher
+// that limit.
 func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	wait, recent := backoff.MinDelay, uint64(1)
 	for {
@@ -391,8 +397,9 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	}
 }
 
-// maxArchiveBackoff caps the retry delay when the archive fails to store commits for a quorum. All databases
-// share the delay, so one failing database must not make it long.
+// The archive can act as a voter, which stores commits to complete a quorum. maxArchiveBackoff caps the retry
+// delay after a failed write to this archive voter. The cap is low because one failing database delays the
+// retries for all databases.
 const maxArchiveBackoff = 200 * time.Millisecond
 
 // After a voter has answered a request, it can keep acknowledging later commits without being asked again.
@@ -404,11 +411,11 @@ const maxStreamedAcks = 64
 // fresh one.
 const requestTimeout = 2 * time.Second
 
-// Holds reports whether a node is known to be caught up. The node must have every commit that [Barrier.Wait]
-// has reported as durable on a quorum. Databases that are no longer replicated are ignored.
+// The Holds method reports whether a node is known to have every commit that [Barrier.Wait] has reported as
+// durable on a quorum. It ignores databases that are no longer replicated.
 //
-// A false result triggers a background query of the node, so a later call may return true. Canceling the
-// context stops that query.
+// Before returning false, it starts querying the node in the background, so a later call may return true. The
+// query stops when the context argument is canceled.
 func (b *Barrier) Holds(term context.Context, node string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

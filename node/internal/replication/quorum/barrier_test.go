@@ -135,9 +135,9 @@ func TestBarrierFollowsConfiguration(t *testing.T) {
 	}
 }
 
-// Commits that accumulate while the primary waits to contact a voter are covered by a single request.
-//
-// Batching matters because an object store can act as a voter, and may accept only one write per second.
+// An object store can act as a voter, and may accept only one write per second. The primary must then wait
+// before it asks that voter to store more commits. This test checks that one request covers all commits made
+// during such a wait.
 func TestBarrierAsksForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &fakeVoters{ids: []string{"n1", "n2"}}
@@ -248,11 +248,11 @@ func TestBarrierExpects(t *testing.T) {
 	}
 }
 
-// To save round trips, each request tells a voter how many later commits it may acknowledge without being asked
-// again.
+// To save round trips, a voter can respond to one request repeatedly, acknowledging new commits as they arrive.
+// Each request limits the number of these extra responses.
 //
-// The limit doubles while commits keep coming, so this test expects 2, 4 and 8. When commits stop, so do the
-// requests.
+// While commits keep coming, the limit doubles with each request, so this test expects limits of 2, 4 and 8.
+// When commits stop, the requests must stop too.
 func TestBarrierStreamsAcks(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position
@@ -280,9 +280,9 @@ func TestBarrierStreamsAcks(t *testing.T) {
 		if got := c.positions["app"]; c.more != more || got.TXID != txid && len(c.positions) > 0 {
 			t.Fatalf("asked for %v and %d more after %d, want %d", c.positions, c.more, txid, more)
 		}
-		// Act as the voter. First acknowledge the commit named in the request, if any. The request also sets a
-		// limit on extra acknowledgements for later commits, so simulate that many commits and acknowledge each
-		// one.
+		// Act as a voter, which can respond to one request several times. First acknowledge the commit named in
+		// the request, if any. The request permits c.more further responses, so simulate that many new commits
+		// and acknowledge each one.
 		first := 1
 		if len(c.positions) > 0 {
 			first = 0

@@ -22,8 +22,9 @@ type Request struct {
 	// Await asks the node not to respond until it has these positions on disk. It is keyed by database, and the
 	// response covers only these databases.
 	Await map[string]walstream.Position `json:"await,omitempty"`
-	// The More field limits how many responses the node may send after its first response. These extra
-	// responses acknowledge newer commits as they arrive. The node stops sending them after one second.
+	// The receiver of this request can respond several times, to acknowledge new commits as they reach its
+	// disk. The More field limits the number of responses after the first. They stop at most one second after
+	// the first response.
 	More int `json:"more,omitempty"`
 	// If Survey is set, the node responds with an [Inventory] of its logs and database files, instead of its
 	// log positions. This works even if the node's disk is not writable.
@@ -39,8 +40,8 @@ type Request struct {
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
-	// Synced tells the follower up to which TXID each database is durable on a quorum. It normally omits
-	// databases whose TXID has not changed since the follower's last response.
+	// In a heartbeat from the primary, Synced holds each database's highest TXID that is durable on a quorum.
+	// An entry is normally omitted if this follower has already received the same value.
 	Synced map[string]walstream.TXID `json:"synced,omitempty"`
 	// The primary sets Silent in its heartbeats while the external NATS server fails to deliver the live stream
 	// of commits. The follower should then pull missing transactions immediately.
@@ -66,16 +67,15 @@ type Response struct {
 type Inventory struct {
 	Epoch     uint64             `json:"epoch,omitempty"` // highest epoch that the node knows of
 	Databases map[string]LastTxn `json:"databases,omitempty"`
-	// Files lists the databases for which this node has a SQLite file with rows that is not replicated yet.
-	// Only a primary can start replicating a file, so a primary without the database may hand its role to this
-	// node.
+	// Files lists the databases for which this node has an unreplicated, nonempty SQLite file. Only a primary
+	// can start replicating a file. If the current primary has no such file, it may hand its role to this node.
 	Files []string `json:"files,omitempty"`
 	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
 	// it.
 	Lacks []string `json:"lacks,omitempty"`
-	// The Used field lists the databases that are no longer replicated but have a writable file on this node.
-	// Applications may have changed such a file. If replication resumed from another node's file, those changes
-	// would be lost.
+	// This field protects local changes from being lost when a database's replication resumes from another
+	// node's file. It lists the databases that are no longer replicated but have a writable file on this node.
+	// Applications may have changed those files.
 	//
 	// Earlier versions omit the field.
 	Used []string `json:"used,omitempty"`

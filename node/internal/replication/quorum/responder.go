@@ -16,11 +16,11 @@ import (
 type Responder struct {
 	Shared *dbfile.Shared
 	Ends   func() *Ends // returns the durable positions of all registered databases
-	// OnHeartbeat is called when a heartbeat arrives. It returns nil unless the sender is this node's primary
-	// in the heartbeat's epoch.
+	// OnHeartbeat is called when a heartbeat arrives. It returns nil if the heartbeat is not from this node's
+	// current primary and epoch.
 	//
-	// The Responder then flushes the log and passes this node's durable positions to the returned function.
-	// That function compares them with the primary's positions to detect lag.
+	// Otherwise it returns a function that detects lag. The Responder flushes the log and calls that function
+	// with this node's durable positions.
 	OnHeartbeat func(from string, q Request) (compare func(own *Ends))
 	Inventory   func(context.Context) Inventory
 }
@@ -106,12 +106,13 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 	return resp, err
 }
 
-// acknowledge builds a response that reports which commits this node has on disk. The caller has already synced
-// the log.
+// The acknowledge method builds a response that reports which commits this node has on disk. The caller has
+// already synced the log.
 //
-// During an election, a node promises to stop acknowledging the old primary's commits. A primary's request
-// therefore carries its epoch, which acknowledge checks against [dbfile.Gate]. It holds the Gate while reading
-// the log positions, so that no promise can complete between the check and the read.
+// During an election, a node promises to stop acknowledging the old primary's commits. [dbfile.Gate] is a lock
+// that enforces this promise by rejecting requests from old epochs. For a primary's request, the method holds
+// that lock while it reads the log positions. No promise can thus take effect between the epoch check and the
+// read.
 func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

@@ -92,8 +92,8 @@ func (v *Verifier) Audit(ctx context.Context) error {
 	return nil
 }
 
-// auditThrottle slows the periodic check of the database files by sleeping after each chunk that is read. The
-// sleeps of one pass over all databases add up to about the audit interval.
+// auditThrottle slows the audit, the periodic check of all database files, by sleeping after each chunk that is
+// read. The sleeps spread one complete audit over roughly the configured AuditInterval.
 func (v *Verifier) auditThrottle(ctx context.Context, _ time.Duration) {
 	var bytes int64
 	for _, d := range v.Databases.All() {

@@ -81,11 +81,11 @@ type verifyRequest struct {
 // verifyResponse is one node's state of a database.
 type verifyResponse struct {
 	Done bool `json:"done"`
-	// Position is the last position in the node's log at or before the commit being verified. The primary
-	// compares it with its own.
+	// Position is where the responding node's log stands at the commit being verified, or at the closest
+	// earlier commit. The primary reports a mismatch unless Position equals the position that it requested.
 	//
-	// If the node's log starts after that commit, the node echoes the position from the primary's request. A
-	// short log is no sign of damage.
+	// If the node's log starts after that commit, the node returns the requested position, because a short log
+	// is no sign of damage.
 	Position string `json:"position"`
 	// The Sums field is the XOR of the stored checksums of all pages in the node's replica. It describes the
 	// replica at the position in the At field.
@@ -246,7 +246,8 @@ func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (ver
 	at, _ := v.Shared.TXLog.Floor(d.Name, goal)
 	if first := v.Shared.TXLog.First(d.Name); at.IsZero() && !first.IsZero() {
 		// This node's log starts after the commit being verified, as can happen after a repair. That is no sign
-		// of damage. Echo the position from the primary's request, so that the primary sees no mismatch.
+		// of damage. The primary treats any position other than the requested one as a failure, so return the
+		// requested one.
 		//
 		// The primary still verifies the replica's checksum.
 		at = goal

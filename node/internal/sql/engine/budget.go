@@ -31,8 +31,11 @@ type reservation struct {
 	reserved int
 }
 
-// add counts n more bytes toward the response's size, without waiting. It returns false if the memory budget
-// has no room for them. To prevent deadlock, one response at a time may exceed the budget.
+// The add method counts n more bytes toward the response's size. It never blocks, and returns false if the
+// memory budget has no room.
+//
+// Callers then wait for memory. To keep them from all waiting for each other, one response at a time may exceed
+// the budget.
 func (r *reservation) add(n int) bool {
 	if r.used+n > r.reserved+freeResponse && r.reserve(n) != nil {
 		return false

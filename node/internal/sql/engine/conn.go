@@ -144,10 +144,11 @@ func (c *conn) total() int64 { return int64(c.c.total + c.c.total_offset) }
 // changes returns the number of rows changed by the connection's last INSERT, UPDATE or DELETE.
 func (c *conn) changes() int64 { return int64(c.c.changes) }
 
-// Clients share pooled connections, so the SQL function changes() initially returns a count saved from the
-// client's previous request. ownChanges makes it return this connection's real count instead.
+// ownChanges makes the SQL function changes() return this connection's real count. Call it after an INSERT,
+// UPDATE or DELETE, even if no row changed.
 //
-// Call ownChanges after an INSERT, UPDATE or DELETE, even if no row changed.
+// Clients share pooled connections. When a client borrows a connection, the engine overrides changes() with the
+// count from that client's previous request. ownChanges ends this override.
 func (c *conn) ownChanges() { c.c.inherit_changes = 0 }
 
 // restore loads a client's session (counters and pragma settings) into the connection, replacing the previous

@@ -17,8 +17,8 @@ type Cursor interface {
 	Stream() io.Writer
 }
 
-// flushSize is how many bytes of rows a streamed response buffers before sending them. A response may use
-// freeResponse bytes without drawing on the shared memory budget, so flushSize stays below that amount.
+// flushSize is how many bytes of rows a streamed response buffers before sending them. It is less than
+// freeResponse, the number of bytes that a response may use without reserving memory.
 const flushSize = freeResponse * 3 / 4
 
 // cursor encodes the results of a batch of statements as one JSON entry per line. Requests other than cursor
@@ -78,8 +78,9 @@ var errStalled = &sqliteError{code: codeInterrupt, message: "interrupted while w
 
 // flushRows sends the buffered rows to the client once they reach flushSize.
 //
-// A client that stops reading must not hold database locks forever. If the deadline passes during the send, a
-// timer ends the statement and any open transaction. The eventual result is then errStalled.
+// A client that stops reading must not hold database locks forever. If the send is still blocked at the
+// statement's deadline, a timer resets the statement and rolls back any open transaction. When the send finally
+// ends, flushRows returns errStalled.
 func (r *request) flushRows(s *stmt, deadline time.Time) error {
 	if !r.cursor.streaming() || r.cursor.buffer.Len() < flushSize {
 		return nil
@@ -103,18 +104,18 @@ func (r *request) flushRows(s *stmt, deadline time.Time) error {
 	return err
 }
 
-// canStream reports whether a request's rows can be sent as they are produced.
+// canStream reports whether a request's rows can be sent as they are produced. Only a batch of read-only
+// queries qualifies.
 //
-// Only a batch of read-only queries qualifies. A streamed response starts with the token that encodes the
-// client's session state for its next request. The statements run after that token is sent, so they must not
-// change the state.
+// A streamed response begins with a token that encodes the client's session state. The token is sent before the
+// statements run, so it would miss any change that they made to the session.
 func (r *request) canStream(p *hrana.Pipeline) bool {
 	if len(p.Requests) != 1 || p.Requests[0].Batch == nil || r.lost != nil {
 		return false
 	}
-	// This session's SQLite connection may be writable, so outside a transaction even a query could commit a
-	// change through an SQL function. The node must learn of a commit to make it durable, but a streamed
-	// response cannot report one. Do not stream.
+	// Do not stream if this query might commit. The session's connection may be writable, and outside a
+	// transaction an SQL function could then commit a change. The node must learn of each commit to make it
+	// durable. A streamed response sends its header before the query runs, too early to report a commit.
 	if r.conn != nil && !r.inTransaction() {
 		return false
 	}
@@ -147,9 +148,9 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 		return errBusy
 	}
 	done := s.markStreaming(r.id)
-	// A switchover waits for all active requests. This request only reads and may stream for a long time, so
-	// stop counting it as active. The exception is a request inside a transaction, because a switchover must
-	// let open transactions finish.
+	// A switchover waits for requests that count as active, so that open transactions can finish. This request
+	// only reads and may stream for a long time. If it is not part of a transaction, stop counting it as
+	// active.
 	if !r.oldTxn {
 		s.addActive(-1)
 		defer s.addActive(1)

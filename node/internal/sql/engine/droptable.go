@@ -46,14 +46,15 @@ func dropAlone(s *stmt, run func() error) error {
 		return err
 	}
 	changed := c.total() - before
-	// SQLite's total_changes() counts rows changed by foreign key actions such as ON DELETE CASCADE, but
-	// changes() does not. If both report the same number for the drop, no such action changed a row.
+	// The changed variable is how much the DROP TABLE increased SQLite's total_changes(). That includes rows
+	// changed by foreign key actions such as ON DELETE CASCADE, whereas changes() excludes them. If the two
+	// numbers are equal, no such action changed a row.
 	if changed == c.changes() {
 		return nil
 	}
-	// Foreign key actions changed some rows, but perhaps only in the dropped table itself. Undo the drop and
-	// count that table's rows. Deleting each row counts as one change, so changed <= rows means that no other
-	// table was affected.
+	// The DROP TABLE must not change other tables. Its foreign key actions changed some rows, but perhaps only
+	// in the dropped table. To find out, roll back and count that table's rows. Deleting each row counts as one
+	// change, so only changes beyond that count can be in other tables.
 	if err := c.exec("ROLLBACK TO lsnode_drop"); err != nil {
 		return err
 	}
@@ -62,9 +63,9 @@ func dropAlone(s *stmt, run func() error) error {
 		return err
 	}
 	alone := changed <= rows
-	// A foreign key from the dropped table to itself can inflate the change count. With ON DELETE SET NULL, one
-	// row can be updated and then deleted, which counts twice. So if the count is too high, check directly
-	// whether the drop can affect other tables.
+	// If the DROP TABLE made more changes than the table had rows, it may have changed other tables. But a
+	// foreign key from the table to itself can also cause this: ON DELETE SET NULL can update a row that is
+	// then deleted, which counts twice. So check directly whether the statement can affect other tables.
 	if !alone {
 		if alone, err = isolated(c, s.dropped); err != nil {
 			return err

@@ -132,10 +132,10 @@ func TestValuesAsTheyAre(t *testing.T) {
 	}
 }
 
-// A follower serves reads itself, but refers writes to the primary.
-//
-// It also refers transactions that might write later, and statements that fail to compile, because the primary
-// may have a newer schema.
+// A follower serves reads itself, but reports that these need the primary:
+//   - writes
+//   - transactions that might write later
+//   - statements that fail to compile, because the primary may have a newer schema
 func TestFollowerReads(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false
@@ -184,8 +184,9 @@ func TestCommitsAreCounted(t *testing.T) {
 	c.want("1 7", "SELECT count(*), (SELECT user_version FROM pragma_user_version) FROM u")
 }
 
-// TestStreamGoesOn checks that a client's session state persists between requests. The client sends its PRAGMA
-// foreign_keys setting in a token with each request, so even a different server applies that setting.
+// TestStreamGoesOn checks that a client's session state persists between requests. Each response includes a
+// session token, which the client returns with its next request. The token carries the PRAGMA foreign_keys
+// setting, so the setting survives even when the test replaces the [Server].
 func TestStreamGoesOn(t *testing.T) {
 	c := newClient(t)
 	c.want("3", "INSERT INTO t(name) VALUES('three')", "SELECT last_insert_rowid()")
@@ -301,8 +302,9 @@ func TestBatch(t *testing.T) {
 
 // A client can save SQL text on one node and reuse it there in later requests.
 //
-// A client with write permission might use the text to write, so the text must be saved on the primary. A
-// follower refers such a client to the primary, unless the same request also closes the session.
+// A client with write permission might later use the text to write, so a follower reports that saving it needs
+// the primary. If the same request also closes the session, there is no later use, and the follower runs the
+// request itself.
 func TestStoredSQL(t *testing.T) {
 	c := newClient(t)
 	id, sql := int32(1), "SELECT count(*) FROM t"

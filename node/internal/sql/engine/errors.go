@@ -108,8 +108,8 @@ func (r *request) clientError(err error) *hrana.Error {
 	default:
 		e = &hrana.Error{Code: "SQLITE_ERROR", Message: err.Error()}
 	}
-	// Memory for a short error message was reserved in advance. A longer message needs more. Replace it with a
-	// short notice if the response would become too large or the server lacks the memory.
+	// Memory for a short error message was reserved in advance, but a long message needs more. If the message
+	// exceeds the response's size limit or the available memory, send a short notice instead.
 	if size := escapedLen(e.Message); size > resultSize && r.charge(size) != nil {
 		return &hrana.Error{Code: e.Code, Message: "the error message does not fit in the response"}
 	}

@@ -65,11 +65,12 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	return result, err
 }
 
-// endsLostTransaction reports whether a statement just closes a transaction that was already aborted, as
-// ROLLBACK does. The caller must not pass such a statement to SQLite.
+// endsLostTransaction reports whether a statement, typically ROLLBACK, merely ends a transaction that was
+// already aborted. If so, it clears r.lost, the error that records the abort. The caller must not pass such a
+// statement to SQLite.
 //
-// Such a statement clears r.lost, the error that records the abort. BEGIN also clears r.lost if SQLite itself
-// rolled the transaction back.
+// Either lsnode or SQLite can abort a transaction. After an abort by SQLite, the client may skip ROLLBACK, so
+// BEGIN also clears r.lost.
 func (r *request) endsLostTransaction(c control) bool {
 	switch {
 	case r.lost == nil:

@@ -62,10 +62,10 @@ func TestTextThatIsNotUTF8(t *testing.T) {
 }
 
 // A client has a read-only transaction open on a follower. Its next request contains COMMIT and then a write.
-// The follower forwards that request to the primary.
+// The follower forwards that whole request to the primary.
 //
-// If the request reads before the COMMIT, the write fails instead. The read needs the transaction's snapshot,
-// which exists only on the follower.
+// A request that also reads before the COMMIT cannot be forwarded, because only the follower has the
+// transaction's snapshot. Such a request runs on the follower, where its write fails.
 func TestWriteAfterReadOnly(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false

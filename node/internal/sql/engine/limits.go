@@ -21,8 +21,8 @@ const (
 	// maxWriters is the number of running or queued write requests, across all databases, at which new writers
 	// are rejected. Requests that continue a transaction are exempt.
 	maxWriters = 1024
-	// A read with a large response may have to wait for memory. Up to maxLarge such reads stop counting toward
-	// maxRunning, so that small reads can still run.
+	// maxLarge is the number of extra slots for reads whose large responses must wait for memory. Moving a read
+	// to such a slot frees one of the regular slots for concurrent reads, so that small reads can still run.
 	maxLarge = 16
 	// maxOpen limits how many SQLite connections all idle clients together may hold. The one client per
 	// database that holds the write lock is exempt.

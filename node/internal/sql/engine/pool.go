@@ -50,22 +50,22 @@ func (p *pool) setMemory(bytes int64) {
 	}
 }
 
-// observation caches the result of calling stat on a database's files.
+// An observation caches the result of calling stat on a database's files.
 //
-// Requests are numbered in order of arrival, and the arrival field is the number of the request that called
-// stat. A request with the same or a lower number can reuse the result, because the result is newer than that
-// request.
+// Requests are numbered in order of arrival, and requests that arrive together share a number. The arrival
+// field is the number of the request that called stat. Requests with that number or a lower one had arrived
+// before the call, so they can reuse its result.
 type observation struct {
 	path    string
 	files   fileIDs
 	arrival uint64
 }
 
-// observe returns the device and inode numbers of a database file and its -wal and -shm files.
+// The observe method returns the device and inode numbers of a database file and its -wal and -shm files. It
+// caches them, because calling stat costs almost as much as a small query.
 //
-// Results are cached, because calling stat costs almost as much as a small query. The arrival parameter is the
-// request's sequence number. It ensures that a cached result is never older than the request. Zero bypasses the
-// cache.
+// The last argument numbers the calling request in order of arrival. A cached result is reused only if it was
+// obtained for an equal or higher number, and thus after this request arrived. Zero bypasses the cache.
 func (p *pool) observe(path string, arrival uint64) fileIDs {
 	if o := p.observed.Load(); o != nil && arrival != 0 && o.arrival >= arrival && o.path == path {
 		return o.files
@@ -79,11 +79,11 @@ func (p *pool) observe(path string, arrival uint64) fileIDs {
 	return o.files
 }
 
-// get returns a read-only or writable connection to the database at path. It reuses an idle connection if
-// possible, but first checks that the database's files have not been replaced.
+// The get method returns a read-only or writable connection to the database at path. It reuses an idle
+// connection if possible, but first checks that the database's files have not been replaced.
 //
-// The arrival parameter is the request's sequence number, or zero if unknown. Requests that arrive together
-// have the same number and can share one check.
+// The last argument numbers the client's SQL request in order of arrival, or is zero if unknown. Requests that
+// one socket read delivered get the same number, so they can share one check.
 func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
 	files := p.observe(path, arrival)
 	p.mu.Lock()

@@ -256,8 +256,8 @@ func BenchmarkExecute(b *testing.B) {
 	}
 }
 
-// Commits are counted even if the database is not in WAL mode. If one were missed, the node would acknowledge
-// it without waiting for a quorum.
+// The SQL engine reports how many commits a request made, so that the node knows whether to wait for a quorum
+// before responding. That count must be right even if the database is not in WAL mode.
 func TestCommitWithoutWAL(t *testing.T) {
 	c := newClient(t)
 	if c.want("", "DELETE FROM t WHERE id = 99"); c.commits != 0 {

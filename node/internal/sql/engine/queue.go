@@ -88,8 +88,8 @@ func (r *request) releaseSlot() {
 	}
 }
 
-// joinQueue adds the request to its database's queue of writers. If the request started as a read, it gives up
-// its slot among the concurrent reads.
+// joinQueue adds the request to its database's queue of writers. The request then no longer counts toward the
+// limit on concurrent reads.
 //
 // joinQueue returns false if too many writers are queued. A request that continues a transaction is always
 // admitted.

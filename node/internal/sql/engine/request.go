@@ -51,8 +51,9 @@ func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
 		results = append(results, hrana.Result{Type: "ok", Response: response})
 	}
 	if r.mustForwardWrites() && (r.inTransaction() && !r.readOnlyTxn || len(r.texts) > 0 && !r.closed) {
-		// This request would leave an open transaction or saved SQL text on a follower. The client may need
-		// either for a later write, so rerun the request on the primary.
+		// This node is a follower, and the request would leave state here: an open transaction, or a statement
+		// saved for reuse with store_sql. The client may need that state for a later write, so rerun the
+		// request on the primary.
 		return nil, errNeedsPrimary
 	}
 	return results, nil
@@ -101,10 +102,10 @@ func (r *request) dispatch(q *hrana.Request) (*hrana.Response, error) {
 		Message: fmt.Sprintf("request of type %.40q: the type is unknown, or a required field is missing", q.Type)}
 }
 
-// isAutocommit reports whether the client should be told that no transaction is open.
+// isAutocommit reports whether to tell the client that no transaction is open.
 //
-// A transaction that lsnode aborted, for example after a timeout, appears open because the client must still
-// end it. One that SQLite itself rolled back appears ended.
+// If lsnode aborted the transaction, for example after a timeout, the result is false because the client must
+// still end the transaction. If SQLite itself rolled the transaction back, the result is true.
 func (r *request) isAutocommit() bool { return (r.lost == nil || r.rolledBack) && !r.inTransaction() }
 
 // canMove reports whether the request can be aborted here and repeated from its start on the primary.
@@ -187,8 +188,9 @@ func (r *request) charge(n int) error {
 	return nil
 }
 
-// addResult reserves memory for the result of one statement of a script. The initial reservation does not
-// cover these results, because the number of statements is not known in advance.
+// addResult reserves memory for the result of one statement of a script. Other results have their memory
+// reserved before the request runs. That is not possible for a script, whose number of statements is not known
+// in advance.
 func (r *request) addResult() error {
 	if r.results++; r.results > r.memory.limit/resultSize {
 		return &hrana.Error{Code: hrana.ResponseTooLarge,

@@ -18,8 +18,8 @@ type Server struct {
 
 	running chan struct{} // semaphore that limits the read requests that are running
 	waiting chan struct{} // semaphore that limits the read requests that are waiting to run
-	// A read that must wait for memory tries to move from the running semaphore to this one. That frees a slot
-	// in running, so that small reads can proceed.
+	// This semaphore provides extra slots for reads that must wait for memory. A read that gets a slot here
+	// releases its slot in Server.running, so that small reads can proceed.
 	large    chan struct{}
 	cursors  chan struct{} // semaphore for streaming cursors
 	dumps    chan struct{} // semaphore for dumps
@@ -29,8 +29,8 @@ type Server struct {
 	// streams holds the clients' streams, the state that the server retains between their requests. It is keyed
 	// by Baton.Stream. A stream is removed while a request uses it.
 	streams map[string]*stream
-	// streaming records which stored client sessions are busy streaming rows, keyed by stream ID. Each channel
-	// is closed when the streaming ends, which wakes the client's next request.
+	// The streaming map has a channel for each client session that is currently sending rows, keyed by the
+	// session's stream ID. The channel is closed when the sending ends, which wakes that client's next request.
 	streaming map[string]chan struct{}
 	// textBytes is the total size of the SQL text that idle clients have saved on this server for reuse.
 	textBytes int
@@ -114,10 +114,11 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error
 		return err
 	}
 	r.oldTxn = r.inTransaction()
-	// Do not forward the request to the primary if a read-only client has saved SQL text on this node for
-	// reuse. The primary lacks that text.
+	// A client can save a statement for reuse with store_sql. A read-only client saves it on this node, so the
+	// primary lacks it. Do not forward such a client's request to the primary.
 	//
-	// A client with write permission is not affected, because its text is normally saved on the primary.
+	// For a client with write permission, store_sql itself is normally forwarded, so the primary has the
+	// statement.
 	r.cannotMove = !r.write && len(r.texts) > 0
 	if err := r.admit(p); err != nil {
 		s.putBack(r.stream, r.task)
@@ -162,11 +163,12 @@ func (r *request) admit(p *hrana.Pipeline) error {
 	return nil
 }
 
-// undo prepares for a retry of the request. It releases the SQLite connection and restores the client's stream,
-// which is its state across requests, to the given earlier value.
+// The undo method prepares for a retry of the request. It releases the SQLite connection and restores the
+// client's session to the given earlier state.
 //
-// If that value included a connection, its transaction and temporary objects are now lost, so undo discards the
-// stream instead. The retry rebuilds it from the baton, the token that the client sends with each request.
+// If the earlier state held a connection, it cannot be restored, because the connection's transaction and
+// temporary objects are gone. The retry then rebuilds the session from the token that the client sends with
+// each request.
 func (r *request) undo(before stream) {
 	r.disconnect()
 	if before.conn == nil {

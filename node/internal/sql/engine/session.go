@@ -117,8 +117,9 @@ func sessionOf(b hrana.Baton) (s session) {
 			s.changes = parseCount(value)
 		case keyTotal:
 			s.total = parseCount(value)
-		// This key shows only that the client has set PRAGMA foreign_keys, so start with ON. For compatibility
-		// with older releases, the value OFF is carried in b.NoKeys, which is applied after this loop.
+		// A foreign_keys entry in the baton shows only that the client has set that pragma. Ignore the entry's
+		// value and assume ON. For compatibility with older releases, OFF is stored separately in b.NoKeys,
+		// which overrides this value after the loop.
 		case foreignKeys:
 			s.settings = s.settings.with(foreignKeys, "1")
 		default:

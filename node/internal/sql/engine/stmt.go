@@ -79,12 +79,12 @@ func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
 }
 
 // checkSchema makes SQLite reload its cached schema if another connection has changed it. SQLite notices such a
-// change only when it runs a statement. Preparing a statement against the old schema could fail or report the
-// wrong columns.
+// change only when it runs a statement, so checkSchema runs a dummy query. Preparing a statement against the
+// old schema could fail or report the wrong columns.
 //
-// One successful check suffices until the connection is next borrowed from the pool. The check is skipped
-// inside a transaction, because its read would fix the transaction's snapshot before the client's first
-// statement does.
+// One successful check suffices until the connection is next borrowed from the pool. Inside a transaction the
+// check is skipped, because the dummy query would start the transaction's snapshot before the client's first
+// statement.
 func (c *conn) checkSchema() {
 	if !c.schemaChecked && c.autocommit() {
 		// An error need not be returned here. If the schema cannot be read, the client's own statement fails in

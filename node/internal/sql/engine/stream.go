@@ -26,8 +26,8 @@ type stream struct {
 	// Writers of a database take turns through a queue. The turn field points to that queue while it is this
 	// client's turn to write, and is nil otherwise.
 	turn *writeQueue
-	// begun is the time from which the time limit is measured: the start of the transaction, or of its first
-	// write once it has written.
+	// A transaction has a maximum duration, which is measured from this time. The field is set when the
+	// transaction starts, and is reset when the transaction first writes.
 	begun time.Time
 
 	// The lost field says why the client's transaction was aborted, or is nil.
@@ -114,9 +114,9 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 	return st, nil
 }
 
-// take removes the stream with the given ID from the server's map and returns it. A stream is a client's state
-// across requests. The result is nil if the stream is missing, or if its database or write permission differs
-// from the task's.
+// The take method removes a stream from the server's map and returns it. A stream is a client's state across
+// requests. The result is nil if no stream has the given ID, or if the stream does not match t.Path and
+// t.Write.
 //
 // If an earlier request on the stream is still sending rows, the returned channel signals when to retry.
 func (s *Server) take(id string, t worker.Task) (_ *stream, inUse <-chan struct{}) {
@@ -162,11 +162,11 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	return &text
 }
 
-// putBack releases a stream, which is a client's state across requests. It is for a request that was rejected
-// or undone, or that sent its rows incrementally.
+// putBack releases a stream, which is a client's state across requests. Unlike [Server.checkIn], it issues no
+// new baton, the token with which the client resumes the stream.
 //
-// Unlike [Server.checkIn], it issues no new baton, the token that resumes the stream. The client keeps using
-// the baton that it has.
+// Use putBack when the client must keep its current baton: the request was rejected or undone, or the baton was
+// already sent ahead of the rows.
 func (s *Server) putBack(st *stream, t worker.Task) {
 	s.settle(st)
 	if st.id != "" {
@@ -174,10 +174,9 @@ func (s *Server) putBack(st *stream, t worker.Task) {
 	}
 }
 
-// settle frees what a session does not need between requests. An open session keeps its SQLite connection only
-// for a transaction or temporary objects.
-//
-// Queued writers may proceed unless the session still holds SQLite's write lock.
+// The settle method frees the resources that a session does not need between requests:
+//   - its SQLite connection, unless the session is still open and has a transaction or temporary objects
+//   - its turn in the queue of writers, unless the session still holds SQLite's write lock
 func (s *Server) settle(st *stream) {
 	if st.closed || !st.needsConn() {
 		s.disconnect(st)
@@ -278,8 +277,8 @@ func (st *stream) abandon(code, why string) stream {
 	return held
 }
 
-// expire runs when a client has been idle for too long, or its transaction reaches the time limit between
-// requests. It rolls back the client's open transaction. If there is none, it discards the client's state.
+// The expire method runs between a client's requests, when the client has been idle too long or its transaction
+// has lasted too long. It rolls back the open transaction. If there is none, it discards the client's state.
 func (s *Server) expire(id string, since time.Time, after time.Duration) {
 	s.mu.Lock()
 	st := s.streams[id]

@@ -23,12 +23,12 @@ func (b batch) onlyQueries() bool {
 
 var deferredBegin = regexp.MustCompile(`(?i)^BEGIN(\s+DEFERRED)?(\s+TRANSACTION)?\s*;$`)
 
-// split divides statements into batches, one per request. The open parameter is true if a transaction is
-// already open.
+// The split function divides statements into batches, one per request. The open parameter is true if a
+// transaction is already open.
 //
-// Queries are batched apart from other statements, so that their results can be streamed. The exception is a
-// query inside a transaction that writes. Batching it apart would hold the write lock while the shell prints
-// results between requests.
+// Queries and other statements go into separate batches, so that query results can be streamed. But if a
+// transaction's statements include a write, they stay together. Otherwise the transaction would hold the write
+// lock while the shell prints results between requests.
 //
 // A complete deferred transaction without writes is marked read-only, so that a replica can run it.
 func split(statements []statement, open bool) (batches []batch) {

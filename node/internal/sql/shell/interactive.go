@@ -156,10 +156,10 @@ func (s *Session) awaitLine(ctx context.Context, line func() (string, error)) (s
 	polling.Go(func() {
 		for backoff.Sleep(waiting, tokenPollInterval) {
 			if s.fileToken() != s.token {
-				// The authentication token has been rotated while a transaction is open. Send a harmless
-				// request with the new token, so that the transaction survives when the node revokes the old
-				// one. Ignore a failure: if the node rolls the transaction back, the user's next statement
-				// reports that.
+				// The authentication token was rotated during an open transaction. When the node revokes a
+				// token, it rolls back transactions that last used that token. Prevent this by sending a
+				// harmless request with the new token. Ignore a failure, because the user's next statement
+				// reports any rollback.
 				_, _ = s.pipeline(ctx, hrana.Request{Type: "get_autocommit"})
 			}
 		}

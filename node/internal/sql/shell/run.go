@@ -137,8 +137,9 @@ func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 		switch {
 		case e.Type == "step_error" && e.Error != nil && e.Error.Code == hrana.OutcomeUnknown:
 			return e.Error
-		// A probe is an extra query that the shell adds to a batch. The server skips the probe inside a
-		// transaction. Any result from the probe, even an error, therefore shows that no transaction is open.
+		// A probe is an extra query that the shell adds to a batch, with the condition that it runs only
+		// outside a transaction. Any result from the probe, even an error, therefore shows that no transaction
+		// is open.
 		case current.probe:
 			o.autocommit = true
 		case e.Type == "step_begin":

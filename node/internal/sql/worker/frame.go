@@ -16,8 +16,9 @@ import (
 // Frame kinds. A frame is its payload length (4 bytes), a call ID (4 bytes), its kind (1 byte) and the
 // payload. A node and its worker are the same binary, so the format has no version.
 const (
-	// The node sends the kinds from kindRun through kindCredit to its SQL worker process. kindRun, kindDrain
-	// and kindForget each start a call with a new ID.
+	// The node sends the frame types from kindRun through kindCredit to its SQL worker process. A kindRun,
+	// kindDrain or kindForget frame starts a call with a new ID. kindRun asks the worker to run a pipeline,
+	// which is a client's list of SQL requests.
 	kindRun byte = iota // an encoded Task, followed by the pipeline
 	// kindDrain makes the worker wait for its open transactions to finish, before the node gives up the primary
 	// role. It has no payload.

@@ -27,8 +27,8 @@ type Task struct {
 	// Arrival is a sequence number that [Serve] assigns to incoming tasks, or zero if unknown. Tasks that
 	// arrive together get the same number.
 	//
-	// A task must check whether its database file has been replaced. It can reuse the check of a task with the
-	// same or a higher number.
+	// After a task arrives, it needs a check that its database file has not been replaced. A check made for an
+	// equal or higher number is recent enough, so the task can reuse that check.
 	Arrival uint64
 }
 

@@ -66,8 +66,9 @@ type child struct {
 	used     bool // the process has had work since idleTimer was last set
 	draining bool // only pipelines that continue a transaction are accepted
 	drained  bool // set once Drain has stopped waiting for transactions; all pipelines are then rejected
-	// longestIdle is the longest transaction idle timeout of any request sent to this process. The node kills
-	// an unused process, but must wait at least this long so as not to end an open transaction early.
+	// Each request specifies how long its transaction may stay idle. longestIdle is the largest such timeout
+	// sent to this worker process. The node waits at least this long before killing an unused worker, so that
+	// no transaction ends before its timeout.
 	longestIdle time.Duration
 }
 
@@ -254,7 +255,8 @@ func (w *Worker) reapLocked() {
 // killIfIdle runs when a worker process's idle timer fires. It restarts the timer if the process was used since
 // the timer was set, or if a call is in flight. Otherwise it kills the process.
 //
-// The new delay is at least the longest transaction idle timeout, so a kill does not end a transaction early.
+// The restarted timer runs at least as long as any transaction may stay idle, so a kill does not end a
+// transaction before its timeout.
 func (w *Worker) killIfIdle(l *child) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
