@@ -52,11 +52,12 @@ type Database struct {
 	// Guarded by a.mu:
 	plan      *planner
 	forgotten bool // the database was removed by Forget
-	// The seen field is the time of the first commit notification since the latest upload began, or zero if
-	// there was none. If that upload succeeds, the next one is scheduled from this time.
+	// Commits can arrive while an upload is running. The seen field records when the archiver first learned of
+	// such a commit, so that the next upload can be scheduled from that time. Each upload resets the field to
+	// zero when it starts.
 	seen time.Time
-	// The written field is a copy of the logged field, taken at the start of the last successful upload.
-	// Roughly (logged - written) bytes remain to be archived.
+	// Database.logged counts the bytes of new transactions. Database.written is the value that this counter had
+	// when the last successful upload started. The difference is roughly the number of bytes left to archive.
 	written         int64
 	errs            [lanes]error
 	snapshotWaiters waiters // callers waiting for a snapshot
@@ -249,8 +250,8 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	t.running = false
 	a.running[t.lane]--
 	switch {
-	// Unlike other jobs, a test restore records its own success or failure. All that remains is to wake the
-	// callers that are waiting for the test.
+	// A test restore, which verifies the archive by restoring it, has already recorded its result. Just pass
+	// the result on to the waiting callers.
 	case t.lane == laneTest:
 		t.d.testWaiters.notify(err)
 	case err == nil:
@@ -394,8 +395,8 @@ type Status struct {
 	// Err joins the archive's current problems, or is nil if there are none. A problem is a failing upload or
 	// maintenance job, damage to the archive, or an overdue verification of the archive.
 	Err error
-	// The Found field is true once this archiver has seen the database in the object store. Until then, the
-	// archived position in this status is unconfirmed.
+	// The Found field is true once this archiver has seen the database in the object store. Until then,
+	// Status.TXID is merely copied from the Raft state and has not been checked against the store.
 	Found bool
 }
 
@@ -434,9 +435,9 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 	d.snapshotWaiters = append(d.snapshotWaiters, done)
 	now := time.Now()
 	last := a.cfg.Log.Last(name).TXID
-	// After a segment is lost, the archiver may request a snapshot at a future transaction, wantedTXID. This
-	// call would wait for that transaction too, and hang on an idle database. Lower wantedTXID to the last
-	// commit.
+	// The archiver may already be waiting to take a snapshot at the next commit, to repair a lost segment. On
+	// an idle database that commit never comes, and the Snapshot method would hang. So lower the snapshot's
+	// target to the last commit.
 	d.plan.wantedTXID = min(d.plan.wantedTXID, last)
 	d.plan.wantSnapshot(last, now)
 	a.scheduleLocked(d, now)

@@ -93,9 +93,9 @@ func TestNothingGoesInDoubt(t *testing.T) {
 	})
 }
 
-// TestToldByAClockAhead starts from archiver state that was saved while the clock was 40 days fast. Periodic
-// jobs must not wait for that date. A pending deletion must be canceled, because its objects may not really
-// have expired.
+// TestToldByAClockAhead loads archiver state that was saved while the clock was 40 days fast. Periodic jobs
+// must not wait for that date. The state also schedules some archive objects for deletion. That deletion must
+// be canceled, because the objects may not really have expired.
 func TestToldByAClockAhead(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	ahead := now.Add(40 * 24 * time.Hour)

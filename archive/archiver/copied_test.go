@@ -45,9 +45,9 @@ func TestGoesOnWithACopy(t *testing.T) {
 			}
 			w.wantRestored(restore.Target{}, w.pos.TXID)
 			if !forgotten {
-				// Accept a restore that stops slightly before the old primary's last transaction. If the saved
-				// progress lagged behind, the new primary may have uploaded that transaction again in the
-				// middle of a segment. A restore cannot stop mid-segment.
+				// Let the restore stop slightly short of the old primary's last transaction. The new primary
+				// starts from saved progress, which may be stale, so it may upload that transaction again. The
+				// transaction can then lie in the middle of a segment, where a restore cannot stop.
 				if got, err := w.restored(restore.Target{TXID: before, Before: true}); err != nil || got == 0 || got+20 < before {
 					w.t.Errorf("restored to %d of %d, %v", got, before, err)
 				}

@@ -148,8 +148,9 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 		pos := walstream.Position{Epoch: epoch, TXID: lastReport.TXID, Checksum: lastReport.Checksum}
 		return archiveEnd{epoch: epoch, pos: pos, at: lastReport.Time}, nil
 	}
-	// No segment in folder f matches this node's log, so any segments there are presumed to be from another
-	// timeline. Fail if a restore would pick those segments instead of this node's commits.
+	// This epoch's archive folder has no segment that matches this node's log, so any segments in it are
+	// presumably from another timeline. Fail if they reach this node's last TXID, because a restore would then
+	// use them instead of this node's commits.
 	if n := len(segments); epoch == a.cfg.Epoch && n > 0 && segments[n-1].Max >= a.cfg.Log.Last(d.name).TXID {
 		return archiveEnd{}, fmt.Errorf("find the last archived position of %s: %w: "+
 			"%s holds another timeline up to transaction %d", d.name,

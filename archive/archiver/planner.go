@@ -155,8 +155,8 @@ type candidate struct {
 	at  time.Time
 }
 
-// candidates returns one lane's jobs with their due times, in priority order. The lanes are uploads,
-// maintenance and test restores.
+// The candidates method returns the jobs of lane l and their due times, highest priority first. A lane is a
+// group of jobs that run one at a time for a database.
 func (s *planner) candidates(l lane) []candidate {
 	switch l {
 	case laneUpload:
@@ -200,8 +200,9 @@ func (s *planner) reportAt() time.Time {
 // longAgo is the due time of a job that should run immediately.
 var longAgo = time.Unix(0, 0)
 
-// removeDue returns when to next delete expired objects from the archive. Deletions must be announced in the
-// Raft state first. Until one is announced, removeDue returns the zero time.
+// removeDue returns when the archiver should next delete expired objects. The archiver must save each planned
+// deletion in the Raft state before carrying it out. If no planned deletion is saved there yet, the result is
+// the zero time.
 func (s *planner) removeDue() time.Time {
 	if !slices.ContainsFunc(s.deletes, func(r Range) bool { return slices.Contains(s.lastReport.Deletes, r) }) {
 		return time.Time{}
@@ -241,8 +242,8 @@ func (s *planner) found(folder walstream.Epoch, pos walstream.Position, at time.
 	s.folder, s.archived, s.at = folder, pos, at
 }
 
-// resume queues for compaction the given segments, which were uploaded earlier in this epoch but not yet
-// merged. It does nothing if any segments are already queued.
+// The resume method adds the given segments to the compaction queue, but only if that queue is empty. The
+// segments were uploaded earlier in this epoch and have not been merged yet.
 func (s *planner) resume(waiting []object, now time.Time) {
 	if slices.ContainsFunc(s.pending, func(all []object) bool { return len(all) > 0 }) {
 		return
@@ -264,8 +265,8 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 	s.add(o, now)
 }
 
-// caughtUp records that an upload has succeeded. If new commits arrived during the upload, the dirty parameter
-// is the arrival time of the first one. Otherwise it is zero.
+// caughtUp records that an upload has succeeded. Commits that arrived during that upload may need another
+// upload. The argument is the arrival time of the first such commit, or zero if there was none.
 func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.flushRequested = dirty, false }
 
 // add queues the new segment o for merging into the next level, unless it is in the top level. It also
@@ -305,9 +306,10 @@ func (s *planner) inputs(now time.Time) []object {
 	return nil
 }
 
-// planner.compacted records that the input segments were merged into the larger segment o. The inputs are now
-// redundant. If Policy.Detail sets how long to retain them, a search for expired objects is scheduled no later
-// than the end of that period.
+// planner.compacted records that the input segments were merged into the larger segment o.
+//
+// Policy.Detail may limit how long the now redundant inputs are retained. If it does, this method makes sure
+// that a search for expired objects is due by the end of that period.
 func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	s.dropPending(inputs, now)
 	s.add(o, now)
@@ -355,8 +357,8 @@ func (s *planner) boundary(level int, now time.Time) time.Time {
 func (s *planner) wantSnapshot(txid walstream.TXID, now time.Time) {
 	s.wanted, s.wantedTXID = true, max(s.wantedTXID, txid)
 	if s.archived.IsZero() {
-		// Before the snapshot can start, an upload job must look up the last archived position. Trigger that
-		// job by pretending that a commit arrived.
+		// The snapshot cannot start until the last archived position is known, and only the upload job looks
+		// that position up. Commits trigger the upload job, so pretend that a commit arrived.
 		s.sawCommit(now)
 	}
 }
@@ -441,8 +443,9 @@ func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Dura
 	return ranges, void, next
 }
 
-// planner.removed takes ranges off the queue of archive objects that await deletion, because their deletion has
-// finished or was canceled. The queue is processed again at the given time.
+// The planner has a queue of pending deletions, each covering a range of archive objects. This method drops the
+// given ranges from the queue after their deletion has finished or was canceled. The time argument says when to
+// process the queue again.
 func (s *planner) removed(ranges []Range, next time.Time) {
 	s.deletes = slices.DeleteFunc(slices.Clone(s.deletes), func(r Range) bool { return slices.Contains(ranges, r) })
 	s.removeAt = next
@@ -466,11 +469,11 @@ func (s *planner) failed(l lane, j job, now time.Time) {
 	s.lastFailed[l], s.retry[l] = j, now.Add(wait)
 }
 
-// planner.succeeded records the success of job j and ends the retry delay. It reports whether the caller should
-// clear the previous failure's error.
+// The succeeded method records that job j succeeded, and ends any retry delay. It returns true if the caller
+// should clear the error stored for lane l.
 //
-// The result is false if j only checked the archive and the failure came from another job, such as compaction.
-// That job may still be failing.
+// A successful check of the archive does not clear the error of a different job, such as compaction. That job
+// may still be failing.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
 	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {

@@ -47,7 +47,8 @@ func (r Range) covers(o Range) bool {
 	return r.Epoch == o.Epoch && (r.Folder || !o.Folder && r.Level == o.Level && r.Max >= o.Max)
 }
 
-// Report.same reports whether r and the newer report o are so similar that saving o is not worth a Raft write.
+// The archiver saves its progress in the Raft state as a Report. This method returns true if the new Report o
+// differs so little from r that saving o is not worth a Raft write.
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&
 		slices.Equal(r.Deletes, o.Deletes) &&

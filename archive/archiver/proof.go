@@ -19,8 +19,9 @@ const (
 	// proofGrace is the minimum time for which a periodic verification of the archive must be overdue before it
 	// counts as an error.
 	proofGrace = 6 * time.Hour
-	// proofReportInterval limits Raft writes for idle databases. If a check of an unchanged archive succeeds,
-	// the result triggers a write only if the saved result is at least this much older.
+	// proofReportInterval limits Raft writes for idle databases. The archiver periodically verifies each
+	// archive and saves the time of success in the Raft state. For an unchanged archive, that time alone
+	// triggers at most one write per proofReportInterval.
 	proofReportInterval = time.Hour
 )
 
@@ -59,9 +60,10 @@ func (p Proof) worthReporting(lastReport Proof) bool {
 	return p.TXID != lastReport.TXID || p.At.Sub(lastReport.At) >= proofReportInterval
 }
 
-// planner.expired returns an error if the archive has gone unverified for too long. [Report.Expired] exempts an
-// archive with no recorded verification. This method does not: it counts from the planner's creation or, for
-// test restores, from the last repair.
+// planner.expired returns an error if the archive has gone unverified for too long.
+//
+// If no verification is on record, the time is counted from the planner's creation. For test restores, a later
+// repair of the archive restarts that count.
 func (s *planner) expired(now time.Time) error {
 	r := s.report()
 	if r.TXID == 0 {

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The archiver periodically checks that the archive can be restored. If a segment is uploaded during such a
-// check, another check must follow soon.
+// The archiver periodically checks that the archive can be restored. A check can miss a segment that is
+// uploaded while it runs, so another check must follow soon.
 func TestUploadDuringCheck(t *testing.T) {
 	now := time.Now()
 	s := newPlanner(sweepPolicy(), Report{}, now)

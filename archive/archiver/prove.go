@@ -79,8 +79,8 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 
 // expectedEnd returns the TXID that a restore should reach if the archive is intact.
 //
-// It returns zero if this node's log lacks the last archived commit. A cluster that recovers from losing its
-// quorum can discard even archived commits.
+// The last archived commit may be absent from this node's log, for example because the cluster discarded it
+// when recovering from quorum loss. The result is then zero, meaning unknown.
 func (a *Archiver) expectedEnd(d *Database) walstream.TXID {
 	a.mu.Lock()
 	r := d.plan.report()
@@ -184,8 +184,9 @@ func (s *planner) broken(now time.Time) {
 	s.healWait = min(max(2*s.healWait, healFirst), healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)
 	if s.archived.IsZero() {
-		// Before the repair snapshot can start, an upload job must look up the last archived position. Trigger
-		// that job by pretending that a commit arrived.
+		// A new snapshot will repair the archive, but it cannot start until the last archived position is
+		// known. Only the upload job looks that position up. Commits trigger the upload job, so pretend that a
+		// commit arrived.
 		s.sawCommit(now)
 	}
 }

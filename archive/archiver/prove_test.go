@@ -49,8 +49,8 @@ func heals(t *testing.T, keys *sealed.Keys) {
 	})
 }
 
-// TestHealsAtRest checks that the archiver repairs the archive of an idle database. After every object is
-// emptied, the archive must be restorable again within about a day.
+// TestHealsAtRest checks that the archiver repairs the archive of an idle database. The test truncates all
+// archived objects to zero bytes. The archive must be restorable again within about a day.
 func TestHealsAtRest(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())

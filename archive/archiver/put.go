@@ -61,8 +61,8 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 // continue.
 type folder struct {
 	mu sync.Mutex
-	// The parent field is the archived position that this folder continues from. That position is stored in an
-	// earlier primary's folder. Guarded by mu.
+	// Each primary uploads to its own archive folder, continuing from a position in an earlier primary's
+	// folder. The parent field is that position. Guarded by mu.
 	parent      archiveEnd
 	hasManifest bool // The manifest is known to be stored. Guarded by mu.
 	// The encoded manifest file of this archive folder; nil until it is built or loaded. A manifest must never
@@ -103,10 +103,10 @@ func (a *Archiver) ensureManifest(ctx context.Context, s store.Store, d *Databas
 	return nil
 }
 
-// invalidateManifest forgets that the folder's manifest was uploaded. The next ensureManifest call then checks
-// the stored manifest and replaces a missing or damaged one.
+// invalidateManifest marks the manifest file of archive folder f as possibly missing or damaged. The next
+// ensureManifest call then checks the stored file and replaces it if necessary.
 //
-// The result is true if the original bytes are still in memory for such a repair.
+// The result is true if f still has the manifest's content in memory for that repair.
 func (f *folder) invalidateManifest() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -123,11 +123,11 @@ func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.text, f.hasManifest = text, true
 }
 
-// setParent sets the parent of f to e and reports whether it succeeded. The parent is the archived position
-// that the folder continues from.
+// setParent records that the uploads to archive folder f continue from position e in an earlier epoch's folder.
+// It reports whether it succeeded.
 //
-// Once the folder's manifest has been generated, the parent is fixed, and setParent succeeds only if e matches
-// it.
+// The position is part of f's manifest file. Once the manifest has been generated, setParent succeeds only if e
+// is the position already recorded.
 func (f *folder) setParent(e archiveEnd) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -137,8 +137,9 @@ func (f *folder) setParent(e archiveEnd) bool {
 	return f.parent.epoch == e.epoch && f.parent.pos.TXID == e.pos.TXID && f.parent.pos.Checksum == e.pos.Checksum
 }
 
-// pendingParent returns the epoch of the earlier archive folder that f is about to continue. It returns false
-// if f continues no folder, or if the manifest of f has already been generated.
+// An epoch's archive folder can build on the folder of an earlier epoch, called its parent. pendingParent
+// returns the parent's epoch while the choice of parent can still change. It returns false if f has no parent,
+// or if generating f's manifest has made the choice final.
 func (f *folder) pendingParent() (walstream.Epoch, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -179,8 +180,8 @@ func readManifest(ctx context.Context, s store.Store, key string) ([]byte, error
 	return text, nil
 }
 
-// archiveEnd is an archived position after which this primary can append new transactions. The zero value means
-// that none was found.
+// archiveEnd is the point in the archive from which this primary can continue uploading transactions. The zero
+// value means that no such point is known.
 type archiveEnd struct {
 	// epoch identifies the archive folder in which the segment or snapshot is stored.
 	epoch walstream.Epoch

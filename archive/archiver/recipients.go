@@ -16,10 +16,11 @@ type encrypting interface {
 	Current(ctx context.Context, manifest string) (bool, error)
 }
 
-// snapshotForNewRecipients requests a snapshot if a restore would need outdated encryption keys. The new
-// snapshot makes the old keys unnecessary for restoring the newest state.
+// snapshotForNewRecipients requests a snapshot if a restore would need outdated encryption keys. Recipients are
+// the public keys for which the archive is encrypted. With the new snapshot, restoring the newest state no
+// longer needs the old keys.
 //
-// After one request, d.rekeyRequested suppresses further requests.
+// The request is made only once per database, unless the archiver is reset.
 func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	e, ok := s.(encrypting)
 	if !ok || d.rekeyRequested {

@@ -40,8 +40,8 @@ func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Databa
 	case err != nil:
 		return object{}, err
 	}
-	// The new snapshot is first uploaded to the spare key. An interrupted call may have left an object there.
-	// Delete that object, because uploads cannot overwrite.
+	// The variable spare is a temporary key that holds the new snapshot while the old snapshot is deleted.
+	// Uploads cannot overwrite, so first delete anything that an interrupted call left under that key.
 	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) {
 		return object{}, err
 	}

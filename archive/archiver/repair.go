@@ -95,8 +95,8 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 }
 
 // firstMissing returns the first segment to rebuild for a gap in the archive. A gap can span several lost
-// segments. Their boundaries are looked up in s.pending, the compaction queue. If the queue has none of them,
-// the whole gap is returned.
+// segments. The compaction queue, s.pending, may still record where each of them started and ended. Without
+// such a record, the whole gap is treated as one segment.
 func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing

@@ -144,8 +144,8 @@ func TestLostForGood(t *testing.T) {
 	})
 }
 
-// After a segment is lost, the archiver may request a snapshot that has to wait for the next commit. That
-// pending request must not block a call to Snapshot on an idle database.
+// To repair a lost segment, the archiver may plan a snapshot for the next commit. On an idle database, that
+// commit never comes. An explicit call to Archiver.Snapshot must still finish.
 func TestSnapshotOfIdleAfterLoss(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())

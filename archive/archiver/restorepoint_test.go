@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestKeep checks that Archiver.Keep allows a restore to exactly the given transaction, even if more commits
-// arrive before it is uploaded. In one variant, a failover leaves the upload to the next primary.
+// TestKeep checks that Archiver.Keep makes a transaction an exact restore point. Restores apply whole segments,
+// so later commits must stay out of that transaction's segment, even if its upload is delayed. In one variant,
+// a failover leaves the upload to the next primary.
 func TestKeep(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		inWorld(t, func(w *world) {

@@ -39,8 +39,8 @@ func (a *Archiver) policy() Policy {
 	return a.cfg.Policy
 }
 
-// adopt switches the planner to policy p, and reschedules compactions and the search for expired objects. The
-// old and new policies must have the same number of compaction levels.
+// The adopt method makes p the archive policy for this database. It reschedules compaction and the cleanup of
+// expired objects to match p. The old and new policies must have the same number of compaction levels.
 func (s *planner) adopt(p Policy, now time.Time) {
 	s.policy = p
 	for l := range s.due {

@@ -66,11 +66,11 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	return nil
 }
 
-// prepareSnapshot reports whether the next snapshot merely refreshes an idle database's snapshot. If so, the
-// caller may have to replace the old snapshot.
+// prepareSnapshot reports whether the next snapshot merely refreshes the snapshot of an idle database. Both
+// snapshots can then have the same object name, so the caller may have to replace the old one.
 //
-// As a side effect, it sets d.heal if a test restore has found the archive damaged. The snapshot is then read
-// from the live database, not from the archive.
+// If a test restore has found the archive damaged, prepareSnapshot also sets d.heal. That flag makes the caller
+// read the snapshot from the live database, not from the archive.
 func (a *Archiver) prepareSnapshot(d *Database) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

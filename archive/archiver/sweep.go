@@ -18,17 +18,17 @@ import (
 type epochFolder struct {
 	layout.Epoch
 	levels [layout.LevelSnapshot + 1][]layout.Listed // the objects of each level, in order
-	// The limit field is the TXID up to which this folder is on the current timeline, the history that leads to
-	// the newest archived state. A later primary may have branched off at that TXID. The limit is 0 if none of
-	// the folder is on that timeline.
+	// The limit field is the highest TXID in this epoch's archive folder that can belong to the database's
+	// current timeline. Any later transactions in the folder were abandoned in a failover. The limit is 0 if
+	// the whole folder is off that timeline.
 	limit walstream.TXID
 }
 
-// listFolders lists the archive folders in which to look for expired objects, oldest epoch first.
+// listFolders lists the archive folders in which to look for expired objects, oldest epoch first. Nothing
+// expires in a folder that is omitted.
 //
-// Each folder has a manifest. If the manifest is missing or cannot be decrypted, that folder is omitted. If the
-// manifest is corrupt, listFolders logs a warning and omits all older folders too, because a restore might need
-// any of them.
+// A folder is omitted if its manifest is missing, cannot be decrypted or is corrupt. A corrupt manifest also
+// causes a warning and the omission of all older folders, because a restore might need any of them.
 func listFolders(ctx context.Context, s store.Store, db string, log *slog.Logger) ([]*epochFolder, error) {
 	epochs, err := restore.NewSource(s, db).Epochs(ctx)
 	if err != nil {
@@ -66,10 +66,10 @@ func listFolders(ctx context.Context, s store.Store, db string, log *slog.Logger
 	return folders, nil
 }
 
-// setChainLimits marks which part of each epoch's archive folder is on the current timeline. For example, if
-// the newest epoch continues from TXID 7 of epoch 1, the folder of epoch 1 gets the limit 7.
+// setChainLimits sets each epoch folder's limit field to the last TXID that the current timeline uses from that
+// folder. For example, if the newest epoch continues from TXID 7 of epoch 1, then epoch 1 gets 7.
 //
-// The newest folder is unlimited. A folder that is not on the timeline keeps the limit 0.
+// The newest folder gets the maximum TXID. A folder outside the timeline keeps 0.
 func setChainLimits(folders []*epochFolder) {
 	want, limit := walstream.Epoch(0), ^walstream.TXID(0)
 	for i, f := range slices.Backward(folders) {
@@ -145,18 +145,19 @@ func (w *sweep) base(f *epochFolder) bool {
 	return false
 }
 
-// upTo marks as expired the objects of level l that end at or before the given TXID, if there are any.
+// The upTo method marks some objects in archive folder f as expired. It selects the objects of compaction level
+// l that end at or before the given TXID.
 func (w *sweep) upTo(f *epochFolder, l layout.Level, through walstream.TXID) {
 	if all := f.levels[l]; len(all) > 0 && all[0].Max <= through {
 		w.ranges = append(w.ranges, Range{Epoch: f.Epoch.Epoch, Level: l, Max: through, At: w.now})
 	}
 }
 
-// sweep.merged marks small segments in f as expired if compaction has copied them into a larger segment and
-// they have reached the age set by Policy.Detail.
+// Compaction copies a group of small segments into one large segment. This method marks such a group in folder
+// f as expired once all its segments have reached the age set by Policy.Detail.
 //
-// Segments that were merged together expire together. A restore can thus continue from the end of a larger
-// segment with the remaining small ones.
+// Groups expire whole, so the remaining small segments start where a large segment ends. A restore can
+// therefore apply the large segment and continue with the small ones.
 func (w *sweep) merged(f *epochFolder) {
 	for l, detail := range w.policy.Detail {
 		var through walstream.TXID
@@ -187,8 +188,8 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 			}
 			return 0
 		})
-		// Only a merged segment counts as a match. An object that starts at TXID 1 is not one: it is a copy of
-		// the whole database.
+		// The search is for a segment that compaction produced by merging o with others. Skip an object that
+		// starts at TXID 1, because such an object is a snapshot of the whole database.
 		if found && higher[i].Min > 1 && higher[i].Max >= o.Max && higher[i].Max <= f.limit {
 			return higher[i].Segment, true
 		}
@@ -196,11 +197,10 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 	return layout.Segment{}, false
 }
 
-// sweep.folder marks the entire archive folder f as expired if everything in it is older than the retention
-// period.
+// This method marks all of archive folder f as expired if everything in it is older than the retention period.
 //
-// The caller sets the based parameter if later folders alone cover the whole retention period. Then f expires
-// regardless of its age.
+// If the boolean argument is true, f expires regardless of its age. Pass true if newer folders alone cover the
+// whole retention period.
 func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {

@@ -54,8 +54,8 @@ func TestDeletesWait(t *testing.T) {
 }
 
 // deletionAllowed reports whether the archiver was allowed to delete the object with the given key. The
-// archiver must have reported the planned deletion to the cluster, and must have planned it at least the grace
-// period ago.
+// archiver must have reported the planned deletion to the cluster. The plan must also be at least as old as the
+// given duration.
 func (w *world) deletionAllowed(key string, grace time.Duration) bool {
 	w.t.Helper()
 	dir, name := path.Split(key)

@@ -19,12 +19,13 @@ const (
 
 // testState is the planner's state for test restores.
 type testState struct {
-	// The most recent successful test restore, possibly under an earlier primary. Repairing the archive after a
-	// failed test zeroes last.At, so that another test runs soon.
+	// The most recent successful trial of restoring the archive, possibly under an earlier primary. If a later
+	// trial fails and the archive is repaired, this record's timestamp is zeroed so that another trial runs
+	// soon.
 	last Proof
-	// The cleared field is the time of the last repair after a failed test restore. The deadline for a
-	// successful test is counted from this time. It is zero if there has been no such repair since the last
-	// successful test.
+	// When the archive was last repaired after a failed test restore; zero if no such repair has followed the
+	// last successful test. An archive that goes untested for too long is reported as an error, and that period
+	// restarts at this time.
 	cleared time.Time
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure

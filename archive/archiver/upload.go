@@ -139,24 +139,24 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, 
 	return nil
 }
 
-// collect reads one segment's worth of transactions from the log into c, within the given bounds. It returns
-// the position and commit time of the last transaction added.
+// The collect method reads one segment's worth of transactions from the log into c, within the given bounds. It
+// returns the position and commit time of the last transaction added.
 //
-// It normally stops once the segment is large enough or spans enough time. These limits do not apply to a
-// retried upload, which must end where the first attempt did.
+// It normally stops once the segment is large enough or spans enough time. A retried upload ignores these
+// limits. The failed attempt may have reached the store, so the retry must produce an identical segment.
 func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Database, from walstream.Position,
 	until walstream.TXID, slow time.Duration) (walstream.Position, time.Time, error) {
 	end, _ := a.cfg.Log.LastHeader(d.name)
-	// Each segment has a cutoff time, which is computed when its first transaction is added. Commits at or
-	// after the cutoff go into the next segment.
+	// The variable named full is this segment's cutoff time: commits at or after it go into the next segment.
+	// The callback below computes the cutoff from the policy and the time of the segment's first commit.
 	policy, full := a.policy(), time.Time{}
 	return compose.Collect(ctx, c, a.cfg.Log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
 			return d.retryEnd == 0 && (c.Bytes() >= policy.SegmentBytes || !t.Time.Before(full))
 		}
 		full = t.Time.Add(policy.Span(end.Time.Sub(t.Time), slow))
-		// Avoid a short final segment. If the time from the cutoff to the last commit is shorter than this
-		// segment's duration, extend this segment through the last commit.
+		// This segment is planned to cover the period from t.Time to the time in the variable full. If the
+		// commits left over would cover a shorter period, include them too. That avoids a short final segment.
 		if rest := end.Time.Sub(full); rest < full.Sub(t.Time) {
 			full = end.Time.Add(1)
 		}

@@ -17,25 +17,25 @@ const (
 	recheckLongest = 8 * time.Second
 )
 
-// The checked type describes the objects that passed a check of the archive. The next check uses it to avoid
-// listing and reading those objects again. A value is never modified.
+// The checked type is an immutable record of the objects that passed a check of the archive. The next check
+// uses the record to avoid listing and reading those objects again.
 type checked struct {
 	outline *restore.Outline
 	// sizes holds the size of each archived object that passed the restorability check, by key.
 	sizes map[string]int64
 }
 
-// FlushVerified is like [Archiver.Flush], but does not trust an archive that already seems up to date. In that
-// case it checks that the archive is restorable up to the end of the log. If the archive is damaged, it starts
-// a repair and waits for the result.
+// FlushVerified uploads a database's unarchived commits by calling [Archiver.Flush]. If there is nothing to
+// upload, it also checks that the archive is restorable up to the end of the log. If that check finds damage,
+// FlushVerified starts a repair and waits for the result.
 //
 // A database without transactions is not checked.
 func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	goal := a.cfg.Log.Last(name).TXID
 	a.mu.Lock()
 	d := a.databases[name]
-	// With nothing to upload, Flush can succeed even if the archived objects have been deleted from the store.
-	// In that case, verify after the flush that a restore is still possible.
+	// Record whether Flush has anything to upload. If it has nothing, Flush can succeed even though the
+	// archived objects were deleted from the store. The archive must then be verified separately.
 	uploads := d != nil && d.plan.report().TXID < goal
 	a.mu.Unlock()
 	if err := a.Flush(ctx, name); err != nil || uploads || goal == 0 {
@@ -87,8 +87,8 @@ func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID)
 	return err
 }
 
-// lastChecked returns the named database, or nil if it is not registered. It also returns the archive objects
-// that a check may trust: those that passed the previous check or were uploaded recently.
+// lastChecked returns the named database and its archive objects that are presumed intact. These objects either
+// passed the last check of the archive or were uploaded recently. The database is nil if it is not registered.
 func (a *Archiver) lastChecked(name string) (*Database, checked) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -53,9 +53,10 @@ type Epoch struct {
 	Start walstream.Position `json:"start"`
 }
 
-// Epoch.Left reports whether the commit at position p was lost in a failover. That is the case if p comes from
-// an earlier epoch but lies beyond or conflicts with e.Start, where this epoch's primary took over. The result
-// is false if e.Start is unknown.
+// This method reports whether the commit at position p was lost in a failover.
+//
+// The primary of epoch e took over at position e.Start. A commit from an earlier epoch was lost if it is past
+// that position or conflicts with it. The result is false if e.Start is unknown.
 func (e Epoch) Left(p walstream.Position) bool {
 	s := e.Start
 	return p.Epoch < e.Epoch && !s.IsZero() &&

@@ -15,12 +15,12 @@ type relation int
 
 const (
 	same relation = iota // the archive destination's newest state equals the replica's state
-	// ahead means that the archive destination is newer than the replica, or that no replica exists yet. A
-	// newer destination may lack commits that the replica has, if a failover discarded them.
+	// The archive destination is newer than the replica, or no replica exists yet. "Newer" does not imply that
+	// the destination has all of the replica's commits: a failover may have discarded some of them.
 	ahead
-	// The behind value means that the archive destination is older than the replica, and both come from the
-	// same cluster. This includes a destination whose last commit was lost in a failover, if the replica's
-	// state is from after that failover.
+	// The archive destination is older than the replica, and both come from the same cluster. A destination
+	// also counts as older if it ends with a commit lost in a failover and the replica is from after that
+	// failover.
 	behind
 	unrelated // the destination holds a different history than the replica, such as another cluster's
 )
@@ -30,11 +30,12 @@ type answer struct {
 	// When this poll of the archive started. It is zero if no poll has finished or timed out yet.
 	began time.Time
 	head  restore.Head
-	// A poll that guesses file names instead of listing them can miss the newest commits. The result is only
-	// known to include commits archived before the time (began - unconfirmed).
+	// This duration is the length of a blind spot that ends at the start of the poll. The poll may have missed
+	// commits archived in that period, because it guessed file names instead of listing them.
 	unconfirmed time.Duration
-	// The continues field applies only if the destination holds a Litestream backup. It is true if the replica
-	// was built from that same backup, so that updates can continue from it.
+	// This field is true if the polled store holds the same Litestream backup that the replica was built from.
+	// The replica can then be updated incrementally from that backup. The field is not used for lsnode
+	// archives.
 	continues bool
 	err       error
 }
@@ -62,9 +63,10 @@ func (a answer) relate(replica restore.Head) relation {
 	return unrelated // the same epoch and TXID, but another checksum
 }
 
-// answer.superseded reports whether the polled destination holds an obsolete history. The newest parameter must
-// be a more recent state of the database. The history is obsolete if that state belongs to a different cluster,
-// or follows a failover that discarded the destination's last commit.
+// The superseded method reports whether the archive destination polled in a holds an obsolete history. The
+// argument must be a more recent state of the database. The result is true in two cases:
+//   - The argument belongs to a different cluster.
+//   - The argument comes after a failover that discarded the destination's last commit.
 func (a answer) superseded(newest restore.Head) bool {
 	return newest.OtherCluster(a.head) || newest.Abandons(a.head)
 }
@@ -81,13 +83,13 @@ func rank(answers []answer) (order []int) {
 	return order
 }
 
-// candidates returns the indexes of the archive destinations from which the replica may be updated, best first.
-// It omits destinations that are behind the replica.
+// The candidates function returns the indexes of the archive destinations from which the replica may be
+// updated, best first. It omits destinations that are behind the replica.
 //
-// A destination with unrelated data, such as another cluster's, can qualify in two cases:
-//   - It outranks the replica in [restore.Head.Compare], for example because its cluster began archiving more
-//     recently.
-//   - All destinations hold unrelated data, for example because the operator configured a different archive.
+// The replica can switch to unrelated data, such as another cluster's, in two cases:
+//   - That data is newer than the replica according to [restore.Head.Compare]. For example, its cluster began
+//     archiving more recently.
+//   - All destinations hold unrelated data. For example, the operator configured a different archive.
 func candidates(answers []answer, replica restore.Head) (usable []int) {
 	order := rank(answers)
 	repointed := !slices.ContainsFunc(answers, func(a answer) bool { return !a.ok() || a.relate(replica) != unrelated })
@@ -105,21 +107,20 @@ func candidates(answers []answer, replica restore.Head) (usable []int) {
 // assessment says how fresh the replica is and which archive destinations have problems, based on the latest
 // poll of each destination.
 type assessment struct {
-	// The errs field holds an error or nil for each archive destination. A destination that merely lags behind
-	// the replica gets no error if another destination is at the replica's position. A destination on an
-	// abandoned timeline still gets an error.
+	// The errs field holds each archive destination's problem, or nil if it has none. Lagging behind the
+	// replica is not a problem as long as another destination is at the replica's position. Being on an
+	// abandoned timeline still is.
 	errs     []error
 	complete bool // the latest poll of every destination succeeded
 	// The replica has every commit that was archived before this time. The time is zero if unknown.
 	current time.Time
 }
 
-// assess computes the replica's freshness: a time before which no archived commit is missing from the replica.
-// The freshness is unknown until the replica has caught up.
+// The assess function computes the replica's freshness, a time T such that the replica has every commit
+// archived before T. T is unknown until the replica has caught up. Call assess after updating the replica.
 //
-// Call assess after updating the replica. The committed parameter is the time of the replica's last commit, if
-// known. That time serves as the freshness while any store cannot be polled, because such a store may hold
-// newer commits.
+// The committed parameter is the time of the replica's last commit, if known. If even one store cannot be
+// polled, T falls back to that time, because the store may hold newer commits.
 func assess(answers []answer, replica restore.Head, committed time.Time) assessment {
 	s := assessment{errs: make([]error, len(answers)), complete: true}
 	usable := candidates(answers, replica)

@@ -55,12 +55,11 @@ type Status struct {
 	Path     string
 	Position walstream.Position // position visible to readers; zero if there is no replica yet
 	Time     time.Time          // commit time at Position; zero until this Follower has applied a change
-	// The replica has every commit that was archived before the time in the Current field. The time is zero if
-	// unknown.
+	// The Current field says how fresh the replica is: it has every commit that was archived before this time.
+	// The time is zero if unknown.
 	//
-	// Successful polls normally advance it, even for an idle database. While an archive store is unreachable,
-	// it advances only to the timestamp of the replica's last commit, because that store may hold newer
-	// commits.
+	// Successful polls normally advance the time, even for an idle database. An unreachable archive store may
+	// hold newer commits, so during such an outage the time advances no further than the replica's last commit.
 	Current time.Time
 	Anew    int // number of times that a download of the entire database was started for an existing replica
 	Places  []PlaceStatus
@@ -81,8 +80,8 @@ type Follower struct {
 	cfg Config
 	// The timeout field limits how long a poll may take before its archive store is reported as unresponsive.
 	//
-	// Promote updates the replica one last time. The grace field limits how long that update waits for a slow
-	// store if another is available.
+	// The grace field applies to [Follower.Promote], which updates the replica one last time before making it
+	// writable. It limits the wait for a slow store when another store is available.
 	//
 	// Tests override both fields.
 	timeout, grace time.Duration
@@ -168,9 +167,8 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-// worthWaiting reports whether to keep waiting for an archive to deliver the first copy of the database. err
-// comes from the latest attempt to read that archive. The result is true for a nil error, because the attempt
-// may still be running.
+// worthWaiting reports whether to keep waiting for an archive to deliver the first copy of the database. err is
+// that archive's latest error. A nil err means only that nothing has failed so far, so the result is then true.
 func worthWaiting(err error) bool {
 	return err == nil || errors.Is(err, restore.ErrNoDatabase) || errors.Is(err, restore.ErrMissing) ||
 		errors.Is(err, restore.ErrNoResponse)
@@ -209,8 +207,9 @@ func (f *Follower) catchUp(ctx context.Context, l *live) error {
 	p := newPoller(f.cfg.Places, f.timeout)
 	p.start(ctx, l.head())
 	p.awaitAll(ctx, f.grace, func(url string) { f.cfg.Logger.Info("waiting for archive destination", "archive", url) })
-	// Each archive store gets only one attempt here. Abandon a stalled download quickly while another store
-	// remains, but wait much longer for the last store.
+	// The update below tries the archive stores in order, and downloads from each at most once. Use a short
+	// stall timeout while another store remains as a fallback. The last store has no fallback, so give it a
+	// much longer timeout.
 	usable := candidates(p.answers(), l.head())
 	for n, i := range usable {
 		if p.all[i].stallMax = f.grace; n == len(usable)-1 {
@@ -255,9 +254,12 @@ func nextDelay(before, interval time.Duration, moved bool) time.Duration {
 	return min(2*before, MaxPauses*interval)
 }
 
-// evaluate returns an assessment of how fresh the replica is and which archive stores have problems. A store
-// gets an error if polling it or updating from it failed. It can also get [ErrBehind]. If the replica itself is
-// corrupt, the stores without another error get errContent.
+// The evaluate method assesses how fresh the replica is and which archive stores have problems. Each store gets
+// the first of these errors that applies:
+//   - The error from polling the store.
+//   - [ErrBehind], if the store is out of date or holds a different timeline.
+//   - The error from updating the replica from the store.
+//   - errContent, if the replica itself is corrupt.
 func (f *Follower) evaluate(l *live, p *poller) assessment {
 	s := assess(p.answers(), l.head(), f.committed)
 	intact := l.matchesPosition()
@@ -292,9 +294,9 @@ func (f *Follower) publish(l *live, p *poller, s assessment) {
 		for i, d := range p.all {
 			status.Places[i].Err, status.Places[i].Polled = s.errs[i], !d.answer.began.IsZero()
 		}
-		// The replica has every commit archived before status.Current. If a store did not respond, s.current
-		// falls back to the time of the replica's last commit, which may be long ago. Do not move
-		// status.Current backward in that case.
+		// Publish the time up to which the replica is known to be up to date. If a store did not respond, the
+		// new value is just the time of the replica's last commit, which may be long ago. In that case, do not
+		// move the published time backward.
 		if !s.current.IsZero() && (s.complete || s.current.After(status.Current)) {
 			status.Current = s.current
 		}

@@ -221,8 +221,9 @@ func TestFollowTwoPlaces(t *testing.T) {
 	}
 }
 
-// After Promote, the replica has every commit in the archive, is writable, and cannot be promoted again.
-// Promote fails while a follower is running or the archive is unreachable.
+// Follower.Promote turns a replica file into an ordinary database. Afterward, the file must have every archived
+// commit, be writable, and reject a second promotion. Promotion must fail while another Follower is updating
+// the file, or while the archive is unreachable.
 func TestPromote(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newWorld(t, st)

@@ -31,9 +31,9 @@ type history struct {
 	Epoch   walstream.Epoch    `json:"epoch"`
 	Created time.Time          `json:"created"`
 	Start   walstream.Position `json:"start"`
-	// The Reached field is a position that the replica has had in its current epoch. After a crash, the
-	// replica's recorded position may be from an earlier epoch. This field then takes its place, so that an
-	// outdated archive does not look newer than the replica.
+	// A crash can leave the replica's recorded position in an earlier epoch than its content. An outdated
+	// archive could then look newer than the replica. To prevent that, comparisons use the Reached field
+	// instead. It holds a position that the replica reached in its current epoch.
 	Reached walstream.Position `json:"reached"`
 	// Fingerprints are set only if the replica follows a Litestream backup. They describe a few of the backup's
 	// files, so that a later poll can tell whether the backup was replaced by a different one.

@@ -17,8 +17,9 @@ type destination struct {
 
 	polling time.Time // start of the running poll; zero if none is running
 	answer  answer    // result of the last poll, or a timeout error while an overdue poll is still running
-	// If true, a slow poll has delivered a new result that the main loop has not processed yet. The loop
-	// processes that result before it polls this destination again.
+	// A poll of this archive store can finish in the background, while [Follower.Run] sleeps. This field is
+	// true if such a poll has a new result that Run has not processed yet. Run processes the result before it
+	// polls this store again.
 	unused bool
 	// The suspect field is true if the last poll of this archive store failed or timed out. Such a store is not
 	// waited for once another has answered.
@@ -171,9 +172,9 @@ func (p *poller) awaitAll(ctx context.Context, grace time.Duration, onWait func(
 	}
 }
 
-// poller.sleep waits for the given delay before the archive stores are polled again. A slow poll may still be
-// running. The wait ends early if that poll succeeds and either finds a new position or is its store's first
-// success after a failure.
+// The sleep method waits for the given delay between rounds of polling the archive stores. A poll from an
+// earlier round may finish meanwhile. It ends the wait early if it finds a new position, or if it shows that a
+// failing store has recovered.
 func (p *poller) sleep(ctx context.Context, delay time.Duration) {
 	for wake := time.After(delay); ; {
 		select {

@@ -63,9 +63,9 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 		at, why = walstream.Position{}, restore.ErrBegunAnew
 	case r == unrelated:
 		at, why = walstream.Position{}, errUnrelated
-	// The replica has the wrong checksum, so download the entire database. Applying newer commits can fix a
-	// mismatch that a crash caused, but not in this case: the archive has either no newer commits or no
-	// checksum to verify the result.
+	// The replica has the wrong checksum, so download the entire database. An incremental update can sometimes
+	// repair such a mismatch after a crash, but it needs newer commits and a checksum to verify the result.
+	// Here the archive lacks one or the other.
 	case l.db != nil && !l.matchesPosition() && (r == same || head.Position.Checksum == 0):
 		at, why = walstream.Position{}, errContent
 	}
@@ -166,8 +166,8 @@ func (f *Follower) download(ctx context.Context, l *live, d *destination, at wal
 	if err != nil || plan.After == 0 || len(l.history.Fingerprints) == 0 {
 		return got, plan, err
 	}
-	// This replica follows a Litestream backup, which has no database checksums. Make sure that nobody replaced
-	// the backup with a different one during the download.
+	// Someone may have replaced the Litestream backup with a different one during the download. Such backups
+	// have no database checksums that would reveal this, so check that files seen earlier are unchanged.
 	continues, err := d.trail.Continues(ctx, l.history.Fingerprints)
 	if err != nil || !continues {
 		return nil, nil, errors.Join(cmp.Or(err, restore.ErrBegunAnew), got.close())

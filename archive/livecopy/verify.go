@@ -75,7 +75,8 @@ func (l *live) checkFile(ctx context.Context) error {
 //
 // A position must be on record, and one of these must hold:
 //   - Only the device number has changed, as after a remount.
-//   - The replica's state directory also has a new inode number, which suggests that both were copied together.
+//   - The inode number of the replica's state directory has changed too. Copying changes inode numbers, so the
+//     file is presumably our replica, copied along with that directory.
 //   - The file's content has the recorded checksum.
 func (l *live) recognizeMoved(ctx context.Context) (walstream.Position, error) {
 	at, sameInode := l.replica.Previous()

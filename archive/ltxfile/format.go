@@ -51,8 +51,9 @@ type Header struct {
 	Commit   uint32 // size of the database in pages, after the file's last transaction
 	Min, Max walstream.TXID
 	Time     time.Time // commit time of the file's last transaction, stored with millisecond precision
-	// Checksums reports whether the file records the database's checksum before and after its transactions. The
-	// LTX format makes these optional, and lsnode and Litestream omit them.
+	// The Checksums field is true if the file records the database's checksum before and after its
+	// transactions. The LTX format makes these checksums optional. Files written by lsnode or Litestream omit
+	// them, but files from other tools may have them.
 	Checksums bool
 }
 

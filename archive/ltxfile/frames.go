@@ -17,8 +17,8 @@ import (
 type Frames struct {
 	header Header
 	unpack *unpacker
-	// The shift field is a lookup table for appending one page's CRC to an earlier CRC. Each page is thus
-	// hashed only once, although it is part of both the page checksum and the file checksum.
+	// Each page contributes to two CRCs: the page checksum and the file checksum. The decoder hashes the page
+	// only once, and then combines the result into both CRCs with the help of this lookup table.
 	shift *shifter
 
 	r       bytes.Reader

@@ -18,8 +18,9 @@ var ErrOutlived = errors.New("another instance of this cluster owns the archive"
 
 // The Expect type holds optional settings for [ClaimForEpoch]. The zero value is valid.
 type Expect struct {
-	// If true, the caller knows that a cluster has used this archive before. A missing cluster.json is then an
-	// error, instead of a sign that the archive is free to claim.
+	// The There field is true if the caller knows that a cluster has used this archive before. The archive's
+	// ownership record, cluster.json, must then exist. Its absence is an error, not a sign that the archive is
+	// free to claim.
 	There bool
 	// Fresh is the age after which cluster.json is rewritten even if nothing has changed, because a store's
 	// lifecycle rules may delete old objects. Zero disables these rewrites.
@@ -32,13 +33,14 @@ type Expect struct {
 // ClaimForEpoch claims an unowned archive or verifies that the cluster owns it, like [Claim]. A primary calls
 // it before writing to the archive.
 //
-// The parameter named began is the cluster's very first epoch. If it is below [Owner.Floor], the cluster has
-// been replaced by one that was bootstrapped from the archive under the same ID. The current epoch is no use
-// for this test, because "lsnode recover" can raise it in the old cluster too.
+// A cluster can be replaced by a new one that is bootstrapped from the archive under the same ID. The new
+// cluster starts above a minimum epoch, which it stores in [Owner.Floor]. ClaimForEpoch rejects a cluster whose
+// very first epoch is below that minimum. The caller passes that first epoch in the parameter named began. The
+// current epoch is no use for this test, because "lsnode recover" can raise it in the old cluster too.
 //
 // ClaimForEpoch records the members' addresses in cluster.json, so that a node can contact them before it
-// bootstraps a replacement cluster. It also records each new epoch. That write changes cluster.json, so the
-// compare-and-swap of a concurrent [Owner.Renew] fails.
+// bootstraps a replacement cluster. It also records each new epoch. A concurrent bootstrap then fails in
+// [Owner.Renew], because the cluster.json that it read is out of date.
 //
 // In addition to the errors of Claim, ClaimForEpoch can return these:
 //   - [ErrOutlived], if another cluster with the same ID has taken over the archive.
@@ -82,8 +84,9 @@ func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, ep
 // Check verifies that the given cluster owns the archive. The cluster ID must match, and one of the keys passed
 // in must reproduce an HMAC stored in o. Otherwise the error is a [*ForeignError].
 //
-// The parameter named began is the cluster's first epoch, or zero if unknown. If it shows that the cluster has
-// been replaced by one restored from the archive, the error wraps [ErrOutlived].
+// A cluster restored from the archive keeps the old ID, but starts above the epoch o.Floor. The uint64 argument
+// is the caller's first epoch, or zero if unknown. If that epoch is below o.Floor, the caller's cluster has
+// been replaced, and the error wraps [ErrOutlived].
 func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte) error {
 	if o.Cluster == cluster && began > 0 && o.Floor > began {
 		with := "a node that has not yet recorded its address"
@@ -98,15 +101,17 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 	return o.check(s, cluster, keys...)
 }
 
-// Owner.Known returns the highest epoch that the archive's owner is known to have reached. The result is at
-// least 1, because a new cluster may be in epoch 1 before it records any epoch.
+// The Known method returns the highest epoch that the cluster owning the archive is known to have reached. The
+// result is at least 1, because a new cluster may be in epoch 1 before it writes any epoch to the archive's
+// cluster.json.
 func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 
-// Renew hands the archive over to a new cluster that is being restored from it. The floor parameter is an
-// epoch: the new cluster must start above it, and clusters that started below it lose the right to write.
+// Renew hands the archive over to a new cluster that is being restored from it. It stores the given epoch in
+// cluster.json as the new minimum. The new cluster must start above that minimum, and clusters that started
+// below it lose the right to write.
 //
-// Two restored clusters must not share epochs. Renew therefore fails if floor <= o.Floor, or if cluster.json
-// has changed since o was read.
+// Two restored clusters must not share epochs. Renew therefore fails unless the new minimum exceeds the old
+// one. It also fails if cluster.json has changed since it was read into o.
 func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	if floor <= o.Floor {
 		return fmt.Errorf("bootstrap from archive %s above epoch %d: a cluster was already bootstrapped from it above epoch %d",
@@ -120,10 +125,11 @@ func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	return write(ctx, s, o, next)
 }
 
-// Owner.Raise locks a replaced cluster out of the archive by storing max(o.Floor, floor) in cluster.json. A
-// cluster that started below that epoch may no longer write.
+// The Raise method increases the minimum epoch in cluster.json to the given value; it never lowers the minimum.
+// A cluster that started below the minimum may no longer write to the archive.
 //
-// Use it for a store that was unreachable when the replacement cluster was restored from another store.
+// Restoring a new cluster from the archive normally locks out the old cluster this way. Use Raise for a store
+// that was unreachable during that restore.
 func (o Owner) Raise(ctx context.Context, s store.Store, floor uint64) error {
 	next := o
 	next.Floor = max(o.Floor, floor)

@@ -10,10 +10,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// After a new cluster is bootstrapped from an archive, the old cluster's claims and token rotations must fail.
+// After a new cluster is bootstrapped from an archive, the old cluster must be unable to claim that archive or
+// to rotate the token that proves ownership.
 //
-// The archive also records its owner's nodes. That list must survive a token rotation, and a bootstrap must
-// clear it.
+// The archive also lists the nodes of the cluster that owns it. A token rotation must preserve that list, and a
+// bootstrap must clear it.
 func TestOneLife(t *testing.T) {
 	s := store.NewMemory(nil)
 	first, second := []owner.Member{{Name: "n1", Address: "10.0.0.1:7400"}}, []owner.Member{{Name: "n2", Address: "10.0.0.2:7400"}}
@@ -93,8 +94,8 @@ func TestExpected(t *testing.T) {
 }
 
 // "lsnode recover" restarts one node as a separate cluster. Only one of the two clusters may then write to the
-// archive. The original cluster wins if it has had a primary ever since the restart. Otherwise the recovered
-// node wins.
+// archive. The original cluster wins if it has had a primary continuously since the restart. Otherwise the
+// recovered node wins.
 func TestOneOfTwoParts(t *testing.T) {
 	const alone = 1_000_700 // the epoch in which one node restarts as a separate cluster after "lsnode recover"
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -115,8 +116,9 @@ func TestOneOfTwoParts(t *testing.T) {
 			}
 			continue
 		}
-		// The original cluster keeps the archive, but its rival has already recorded the much higher epoch
-		// alone+1. Every attempt to use the archive in epoch 7 must fail with a BeyondError for epoch alone+1.
+		// The original cluster keeps the archive, but the recovered node has already recorded a much higher
+		// epoch there. Every claim in epoch 7 must fail with a BeyondError, which tells the cluster to move
+		// past that higher epoch first.
 		for range 2 {
 			if beyond := new(owner.BeyondError); !errors.As(err, &beyond) || beyond.Epoch != alone+1 {
 				t.Errorf("those who lived on: %v", err)
@@ -136,8 +138,9 @@ func TestOneOfTwoParts(t *testing.T) {
 // try to use the archive. The right to write may change hands at first, but must settle on exactly one of them.
 func TestOneOfTwoRecoveries(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	// Simulate "lsnode recover" on two nodes, an hour apart. If lived is true, the first node is still running
-	// at the second recovery, and must end up as the archive's only writer.
+	// Simulate "lsnode recover" on two nodes, an hour apart. In one variant, the first node keeps working
+	// throughout. A working cluster keeps its archive, so that node must end up as the only writer. In the
+	// other variant, either node may win.
 	for _, lived := range []bool{true, false} {
 		for _, epochs := range [][2]uint64{{1_000_100, 1_000_700}, {1_000_700, 1_000_100}} {
 			s := store.NewMemory(nil)

@@ -63,13 +63,14 @@ type Owner struct {
 	// Epoch is the highest epoch in which a primary has verified its ownership of the archive. Each primary
 	// records its epoch here before it archives commits.
 	Epoch uint64
-	// "lsnode recover" restarts one node as a cluster of its own, with the same cluster ID. If the other nodes
-	// are still running, two clusters compete for the archive. These fields decide the winner.
+	// "lsnode recover" restarts one node as a separate cluster with the same cluster ID. If the other nodes are
+	// still running, two clusters compete for the archive. These fields decide the winner.
 	//
 	// Recovered and RecoveredAt are the epoch and time of the current owner's last such restart, or zero.
 	//
-	// A restarted node can lose the archive again, for example because the original cluster kept working. The
-	// Refused field then holds the epoch of that restart. It is zero if no restart is locked out.
+	// The Refused field identifies a restarted node that has lost this competition, for example because the
+	// original cluster kept working. It holds the epoch in which that node restarted, or zero if there is no
+	// such node.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64
@@ -218,10 +219,11 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 // The Share function starts a rotation of the cluster's secret token. It durably updates cluster.json so that
 // both the old and the new token prove ownership of the archive. The caller passes a key derived from each.
 //
-// It does nothing if the archive has no owner or already accepts the new token. A retry after [Retire] has
-// removed the old token therefore cannot add that token back.
+// Share does nothing if the archive has no owner or already accepts the new token. This keeps a late retry from
+// restoring the old token after [Retire] has removed it.
 //
-// Before each write, it calls [Owner.Check] and still(). An error from either aborts the write.
+// Before each write, Share calls [Owner.Check] and the caller's callback. An error from either aborts the
+// write.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
@@ -240,10 +242,11 @@ func Retire(ctx context.Context, s store.Store, cluster string, began uint64, ol
 // renewTries limits the compare-and-swap attempts when cluster.json changes concurrently.
 const renewTries = 5
 
-// replaceProofs replaces the ownership HMACs in cluster.json with one for each element of keys. It writes
-// nothing if the archive has no owner, or if done(owner) reports that the change is already made.
+// replaceProofs replaces the ownership HMACs in cluster.json with one for each element of the keys slice. It
+// writes nothing if the archive has no owner, or if done(owner) reports that the change is already made.
 //
-// The caller must be the owner: one of the existing HMACs must match a key from the keys or known parameter.
+// The caller must prove ownership with a key that matches an existing HMAC. That key can be in the keys slice
+// or among the variadic arguments.
 func replaceProofs(ctx context.Context, s store.Store, cluster string, began uint64, still func() error, keys [][]byte,
 	done func(Owner) bool, known ...[]byte) error {
 	var err error
@@ -288,10 +291,11 @@ func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []
 // The write function replaces cluster.json by compare-and-swap, after testing that the store supports
 // conditional writes.
 //
-// A write that changes the archive's owner can conflict with its own earlier attempt, if the response to that
-// attempt was lost. Such a conflict counts as success if the intended owner is now stored and next.Epoch is
-// zero. With a nonzero epoch the error wraps [store.ErrChanged], because another primary may have stored a
-// different epoch.
+// If a response is lost, the retried request can conflict with its own first attempt. So when a change of owner
+// conflicts, the function checks whether the intended owner is now stored. If so, the result depends on
+// next.Epoch:
+//   - Zero: the write counts as successful.
+//   - Nonzero: the error wraps [store.ErrChanged], because another primary may have stored a different epoch.
 func write(ctx context.Context, s store.Store, old, next Owner) error {
 	text, err := next.encode()
 	if err != nil {

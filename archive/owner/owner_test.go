@@ -167,8 +167,8 @@ func (s *racedStore) Replace(ctx context.Context, key, version string, content [
 	return s.Store.Replace(ctx, key, version, content, meta)
 }
 
-// Two primaries of one cluster claim a new archive at the same time. The loser's higher epoch must still end up
-// in cluster.json.
+// Two primaries of one cluster, in epochs 1 and 2, claim a new archive at the same time. The primary of epoch 1
+// writes cluster.json first. The file must still end up recording epoch 2.
 func TestClaimForEpochLosesRace(t *testing.T) {
 	m := store.NewMemory(nil)
 	claim := func(s store.Store, epoch uint64) {

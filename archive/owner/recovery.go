@@ -11,21 +11,21 @@ type Recovery struct {
 	// Epoch is the epoch in which "lsnode recover" restarted the cluster from a single node.
 	Epoch uint64
 	At    time.Time
-	// The Lived callback reports whether this cluster has had a primary ever since the given time, apart from
-	// short interruptions. If so, the cluster keeps its archive even if "lsnode recover" started a rival
-	// cluster at that time. The callback may be nil.
+	// "lsnode recover" can split off a second cluster that competes with this one for the archive. This
+	// callback reports whether this cluster has had a primary from the time of the split until now, apart from
+	// short interruptions. If so, this cluster wins. The callback may be nil.
 	Lived func(time.Time) bool
-	// The Joined callback reports whether all the named nodes have joined this cluster at or after the given
-	// time. It is called with the nodes of a rival cluster, to learn whether that rival has merged back into
-	// this one. It may be nil.
+	// "lsnode recover" can split a cluster into two that compete for the archive. This callback helps detect
+	// that the split is over. It reports whether all the named nodes have joined this cluster at or after the
+	// given time. It may be nil.
 	Joined func(names []string, since time.Time) bool
 }
 
 // BeyondError means that the caller's cluster owns the archive, but must move to an epoch above
 // BeyondError.Epoch before it writes.
 //
-// A rival cluster, split off by "lsnode recover", has used the archive up to that epoch. Restores follow the
-// highest epoch, so they would ignore writes in a lower one.
+// This happens after "lsnode recover" split off a second cluster, which owned the archive for a while and
+// reached that epoch. Restores follow the highest epoch, so they would ignore writes in a lower one.
 type BeyondError struct{ Epoch uint64 }
 
 // Error implements error.
@@ -35,21 +35,23 @@ func (e *BeyondError) Error() string {
 		e.Epoch)
 }
 
-// arbitrate decides who owns the archive after "lsnode recover" has split one node off as a separate cluster.
-// The arguments describe the caller's cluster.
+// The arbitrate method decides who owns the archive after "lsnode recover" has split one node off as a separate
+// cluster. The arguments describe the caller's cluster.
 //
-// The recovered node wins, unless the original cluster has had a primary ever since the split. If two nodes
-// were recovered, the one that restarted in the higher epoch normally wins.
+// The recovered node wins, unless the original cluster has had a primary continuously since the split. If two
+// nodes were recovered, the one that restarted in the higher epoch normally wins.
 //
-// If the caller loses, the error wraps [ErrOutlived]. If it wins, it should store the returned Owner in
-// cluster.json. A winner gets a [*BeyondError] if it must still move to a higher epoch.
+// If the caller loses, the error wraps [ErrOutlived]. If it wins, it should store the returned Owner in the
+// archive. A winner gets a [*BeyondError] if it must first overtake the loser's epoch, because restores follow
+// the highest epoch.
 func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	next = o
 	refused := r.Epoch > 0 && r.Epoch == o.Refused
 	switch {
 	case refused && o.joined(r, time.Time{}):
-		// The caller's cluster had lost the archive to a rival, but the rival's nodes have since joined the
-		// caller's cluster. Give the archive back once epoch > o.Epoch.
+		// The caller's cluster lost the archive to a competing cluster, whose nodes have since joined the
+		// caller's. The caller may therefore own the archive again. Restores follow the highest epoch, so the
+		// caller must first exceed the epoch recorded in the archive.
 		if o.Epoch >= epoch {
 			return o, &BeyondError{o.Epoch}
 		}
@@ -75,13 +77,14 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	return next, err
 }
 
-// Owner.Supersedes reports whether the archive's recorded owner o takes precedence over the caller's cluster,
-// which the arguments describe. The two can be rivals after "lsnode recover".
+// "lsnode recover" can split a cluster into two that compete for the archive. Supersedes reports whether the
+// recorded owner o wins against the caller's cluster. The arguments are the caller's last recovery and its
+// current epoch.
 //
-// The owner takes precedence if that command restarted it in a higher epoch (o.Recovered > r.Epoch), with two
-// exceptions:
-//   - The caller's cluster has had a primary ever since that restart.
-//   - All of the owner's nodes have joined the caller's cluster, and epoch >= o.Epoch.
+// The owner wins if it was recovered in a higher epoch than the caller, with two exceptions:
+//   - The caller's cluster kept working: it has had a primary continuously since the owner's recovery.
+//   - The split is over: all of the owner's nodes have joined the caller's cluster, and the caller has reached
+//     the owner's epoch.
 func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	if r.Epoch >= o.Recovered || r.Lived != nil && r.Lived(o.RecoveredAt) {
 		return false
@@ -89,9 +92,9 @@ func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	return epoch < o.Epoch || !o.joined(r, o.RecoveredAt)
 }
 
-// Owner.joined reports whether the cluster that owns the archive has merged into the caller's cluster. All of
-// o.Members must have joined at or after the given time. The result is false if o.Members is empty or r.Joined
-// is nil.
+// The archive records the nodes of the cluster that owns it. This method reports whether all those nodes have
+// joined the caller's cluster at or after the time argument. It returns false if no nodes are recorded or the
+// r.Joined callback is nil.
 func (o Owner) joined(r Recovery, since time.Time) bool {
 	var names []string
 	for _, m := range o.Members {

@@ -38,8 +38,8 @@ type Policy struct {
 	// SegmentBytes makes the archiver upload a backlog of commits in parts. Once a new segment holds this much
 	// page data, further commits go into the next segment. Default 64 MiB.
 	SegmentBytes int64
-	// Test is the interval between test restores, which restore the newest state and discard the output. A
-	// negative value disables them. Default 168h (a week).
+	// The Test field is the interval between scheduled test restores, which restore the newest state and
+	// discard the output. A negative value disables the schedule. Default 168h (a week).
 	Test time.Duration
 	// TestRate limits the reads of a test restore, in bytes per second. Default 10 MB.
 	TestRate int64
@@ -120,14 +120,14 @@ func (p Policy) SweepEvery() time.Duration {
 // seconds' worth of commits.
 const catchUp = 30
 
-// Policy.Span returns how much time one uploaded segment should cover, from its first commit to its last. The
-// result is at least p.Segment.
+// The Span method returns how much time one uploaded segment should cover, from its first commit to its last.
+// The result is at least p.Segment.
 //
 // The slow parameter is the duration of the previous upload. Slow uploads increase the result, so that the
 // archive catches up.
 //
-// The age parameter is the age of the commits. Old commits also increase the result, because small segments are
-// retained only for a limited time (p.Detail).
+// The age parameter is the age of the commits being uploaded. The archive retains small segments only for
+// recent commits (p.Detail), so older commits go straight into larger segments.
 func (p Policy) Span(age, slow time.Duration) time.Duration {
 	d := max(p.Segment, catchUp*slow)
 	for l, detail := range p.Detail {

@@ -13,13 +13,13 @@ import (
 )
 
 // checkExact returns an error wrapping [ErrBetween] if a restore cannot stop at target t. The txid parameter is
-// the transaction that the caller has found for t.
+// t converted to a transaction ID.
 //
 // These targets are rejected:
 //   - A transaction that is not the last one in an archived object.
 //   - A time that falls into a gap in the archive.
-//   - A time followed directly by commits with timestamps in the future. Such timestamps are wrong, so those
-//     commits might really precede the target.
+//   - A time whose next restore point is dated in the future. That date is wrong, so the restore point might
+//     really precede the target.
 //
 // If the archive has no snapshot early enough, checkExact returns nil and leaves the error to MakePlan.
 func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid walstream.TXID) error {
@@ -65,8 +65,8 @@ func (s *Source) timeAt(ctx context.Context, chain Chain, end walstream.TXID) (t
 // maxClockSkew is how far a correct clock on another host may be ahead of this host's.
 const maxClockSkew = time.Minute
 
-// nextIsFutureDated finds the first transaction after boundary at which a restore can stop. It reports whether
-// that transaction's commit time is more than maxClockSkew in the future, and therefore cannot be trusted.
+// nextIsFutureDated looks at the first restore point after the given TXID. It reports whether that point's
+// commit time is more than maxClockSkew in the future, and therefore cannot be trusted.
 func (s *Source) nextIsFutureDated(ctx context.Context, chain Chain, boundary walstream.TXID) (bool, error) {
 	next := chain.nearestRestorable(boundary+1, 1)
 	if next == 0 {

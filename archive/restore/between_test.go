@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestDatedAhead restores to a time that falls inside a segment with a timestamp in the future. If the
-// timestamp is minutes ahead, it cannot be trusted, and the restore must fail. A few seconds count as normal
-// clock skew, and the restore must succeed.
+// TestDatedAhead restores to a time in the middle of a segment. The segment's timestamp is in the future. If
+// the timestamp is minutes ahead, it cannot be trusted, and the restore must fail. A few seconds count as
+// normal clock skew, and the restore must succeed.
 func TestDatedAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := store.NewMemory(nil)
@@ -61,9 +61,9 @@ func TestTimesThatGoBack(t *testing.T) {
 	}
 }
 
-// TestMomentsBetween requests TXIDs and times at which a restore cannot stop exactly. Each restore must either
-// use the previous restore point, or fail and name the two nearest points. With the Before option, none may
-// fail.
+// TestMomentsBetween requests TXIDs and times at which a restore cannot stop exactly. Depending on the test
+// case, the restore must use the previous restore point, or fail and name the two nearest points. Setting
+// Target.Before must make each failing case use the previous point too.
 func TestMomentsBetween(t *testing.T) {
 	const hole = "epoch 1\nsnapshot 1\nraw 2-3 4-6\nsnapshot 12\nraw 13-14\nepoch 2 parent 1 branch 14\nsnapshot 20\nraw 21-22"
 	half := func(txid walstream.TXID) time.Time { return archivetest.Time(txid).Add(time.Second / 2) }

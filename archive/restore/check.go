@@ -94,8 +94,8 @@ type vanished struct {
 type checker struct {
 	source   *Source
 	progress func(Progress)
-	// The posts field maps a TXID on the current timeline to an archived object that ends there. An object that
-	// starts at the next TXID must begin with the database checksum at which the mapped object ends.
+	// This map holds archived objects of the current timeline, keyed by their last TXID. It is used to check
+	// that each object's starting database checksum equals the ending checksum of the object before it.
 	posts map[walstream.TXID]Step
 
 	mu       sync.Mutex
@@ -116,9 +116,9 @@ func (c *checker) addProblems(unread bool, errs ...error) {
 
 // checkCompleteness records a problem for each folder or object that is missing from the archive.
 //
-// c.vanished holds objects that could not be found when the check tried to read them. They may simply have
-// expired. The caller therefore lists the archive again and passes the result. A vanished object is a problem
-// only if it is still listed.
+// c.vanished holds objects that were listed but then not found on reading. They may simply have expired in
+// between. If there are any, the caller must pass a fresh listing. An object that is absent from that listing
+// too is not reported as unreadable.
 func (c *checker) checkCompleteness(all *survey) {
 	c.addProblems(false, all.lost)
 	c.addProblems(false, all.chain.gaps()...)

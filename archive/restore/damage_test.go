@@ -118,8 +118,8 @@ var undetectable = map[string]bool{
 	// Removing one of these segments goes unnoticed, because another compaction level holds the same
 	// transactions.
 	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true,
-	// Check does not report the loss of this segment, because a snapshot exists at the end of the resulting
-	// gap. That is acceptable: healthy archives can have such gaps too.
+	// Losing this segment leaves a gap that ends at a snapshot. The archive check ignores such gaps, because a
+	// healthy primary also creates them when it uploads a snapshot in place of some commits.
 	"1/0/4-4":   true,
 	"1/0/11-12": true,                                // Epoch 3 abandoned these transactions.
 	"3/0/17-20": true,                                // Without this segment, the archive merely appears to end earlier.

@@ -156,9 +156,9 @@ func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 	return base, ok
 }
 
-// Chain.suffices reports whether a restore to target can do without archive folders older than those in c. That
-// is the case if there is no older folder to continue from, or if c has a snapshot that makes the older folders
-// unnecessary.
+// A Chain holds the archive folders of successive epochs, newest first. This method reports whether c goes back
+// far enough for a restore to target. It does if its oldest folder has no predecessor, or if a snapshot in c
+// makes earlier folders unnecessary.
 func (c Chain) suffices(target walstream.TXID) bool {
 	last := c.last().Manifest
 	if last.Parent == 0 {
@@ -168,8 +168,9 @@ func (c Chain) suffices(target walstream.TXID) bool {
 	return ok && base.Max >= last.Branch
 }
 
-// missingSegment returns a [Hole] error for a range of transactions that the archive lacks. If the range spans
-// several epochs, the Hole's segment covers only the part in the oldest one.
+// missingSegment returns a [Hole] error for a range of transactions that the archive lacks. The error
+// identifies one missing segment, and a segment belongs to a single epoch. If the range spans several epochs,
+// that segment covers only the oldest epoch's part.
 func (c Chain) missingSegment(first, last walstream.TXID) error {
 	i := slices.IndexFunc(c, func(f *Folder) bool { return f.Manifest.Branch < first })
 	if i < 0 {

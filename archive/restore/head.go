@@ -15,27 +15,28 @@ import (
 // Head is the newest state of a database in one archive destination. It also identifies the history that the
 // state belongs to.
 type Head struct {
-	// The Manifest field describes the newest epoch: its cluster and the position at which it started. It is
-	// zero for a Litestream replica, and in a Head built for a restore to an explicit TXID or time.
+	// The Manifest field describes the archive's newest epoch: its cluster and the position at which it
+	// started. The field is zero in two cases: the archive is a Litestream backup, or the restore targets an
+	// explicit TXID or time.
 	Manifest layout.Epoch
 	// Position is the position of the last archived transaction. Its checksum is zero if the archive records
 	// none. Its epoch is zero in a Litestream replica.
 	Position walstream.Position
 	Time     time.Time // commit time at Position; zero if the archive has no metadata for it, as in a Litestream replica
-	// Fingerprints are set only for a Litestream backup. Such a backup has no cluster ID and no database
-	// checksums, so it is recognized by its files instead. The first fingerprint describes its last file. The
-	// second, if present, describes its newest snapshot.
+	// The Fingerprints field is set only for a Litestream backup. Such a backup has no cluster ID or database
+	// checksums, so fingerprints of its files serve to detect its replacement. The first describes the file
+	// with the newest transaction. The second, if present, describes the newest snapshot.
 	Fingerprints []Fingerprint
 }
 
 // Compare ranks two archived states of a database. It returns +1 if h is newer, -1 if h is older, and 0 for a
 // tie.
 //
-// Within a cluster, the last commits are compared by epoch and then by TXID. There is one exception. If a
-// failover discarded one state's last commit, a state from after that failover wins even with a lower TXID.
+// Within a cluster, the last commits are compared by epoch and then by TXID. There is one exception: a commit
+// that was lost in a failover ranks below any state from after that failover.
 //
-// Epochs of different clusters are not comparable, so the cluster that began archiving its latest epoch more
-// recently wins.
+// Epoch numbers of different clusters are not comparable. Such states are ranked by the creation time of their
+// newest epoch's manifest, and the later time wins.
 func (h Head) Compare(other Head) int {
 	switch {
 	case h.OtherCluster(other):
@@ -55,12 +56,13 @@ func (h Head) OtherCluster(other Head) bool {
 	return a != "" && b != "" && a != b
 }
 
-// Head.Abandons compares two archived states of the same cluster. It returns true if a failover discarded the
-// argument's last commit, and the receiver is from after that failover.
+// The Abandons method takes two archived states of the same cluster. It reports whether h comes after a
+// failover that discarded the last commit of the other state.
 func (h Head) Abandons(other Head) bool {
 	p := other.Position
-	// Some archives record no database checksum. Left compares p with h.Manifest.Start, so copy the checksum
-	// from there. A missing checksum then does not count as a mismatch.
+	// Some archives record no database checksum. The Manifest.Left call below compares the other state's
+	// checksum with the checksum at the start of h's epoch. Fill in a missing checksum with that value, so that
+	// it does not count as a mismatch.
 	if p.Checksum == 0 {
 		p.Checksum = h.Manifest.Start.Checksum
 	}
@@ -85,11 +87,12 @@ func (p *Plan) Manifest() layout.Epoch {
 	return p.chain[0].Manifest
 }
 
-// Point.head converts p to a [Head], so that restore points from different archive destinations can be
-// compared.
+// This method converts restore point p to a [Head], the form in which points from different archive
+// destinations are ranked.
 //
-// If the Head has a manifest, the comparison ranks commits lost in a failover lower. A restore to an explicit
-// TXID or time may want such commits, so the manifest is omitted for those targets.
+// The result normally includes the epoch's manifest, which records where the last failover took over. The
+// ranking uses it to penalize commits lost in that failover. A restore to an explicit TXID or time may want
+// such commits, so the manifest is omitted for those targets.
 func (p *Point) head(target Target) Head {
 	h := Head{Position: p.Position, Time: p.Time}
 	if target.TXID == 0 && target.Time.IsZero() {
@@ -103,8 +106,8 @@ type Fingerprint struct {
 	Level layout.Level   `json:"level"`
 	Min   walstream.TXID `json:"min"`
 	Max   walstream.TXID `json:"max"`
-	// Litestream names its files differently on a file system ("ltx/0/...") and on S3 ("0000/..."). The
-	// Directory field is true if the fingerprinted file has the first form. See [layout.Folder].
+	// The Directory field is true if the file's name follows Litestream's layout for file systems
+	// ("ltx/0/..."). It is false for Litestream's layout on S3 ("0000/..."). See [layout.Folder].
 	Directory bool   `json:"directory"`
 	Size      int64  `json:"size"`
 	Trailer   string `json:"trailer"` // the LTX trailer in hex; it includes the object's checksum
@@ -123,11 +126,11 @@ func (s *Source) fingerprint(ctx context.Context, step Step) (Fingerprint, error
 		Size: step.Size, Trailer: fmt.Sprintf("%x", trailer)}, nil
 }
 
-// Trail.Continues reports whether a Litestream backup is still the same one, given fingerprints of its files
-// from an earlier [Trail.Head] call.
+// The Continues method reports whether the store still holds the same Litestream backup as at an earlier
+// [Trail.Head] call, which returned the fingerprints.
 //
-// Deleted files are skipped. The first remaining file decides: the result is true if that file is unchanged. If
-// no file remains, nothing identifies the backup, and the result is false.
+// One unchanged file is enough to identify the backup. The method therefore compares only the first
+// fingerprinted file that still exists. If all have been deleted, the result is false.
 func (t *Trail) Continues(ctx context.Context, fingerprints []Fingerprint) (bool, error) {
 	for _, want := range fingerprints {
 		step := Step{&Folder{Folder: layout.Folder{Directory: want.Directory}},

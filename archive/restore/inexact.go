@@ -16,8 +16,8 @@ type Inexact struct {
 	Requested time.Time
 	TXID      walstream.TXID // the restore point that is used
 	Time      time.Time      // commit time of TXID; zero if it could not be read
-	// The Next field is the first transaction after TXID at which a restore can stop. It is 0 if a gap in the
-	// archive leaves no such transaction.
+	// The Next field is the restore point that follows Inexact.TXID. It is 0 if a gap in the archive leaves no
+	// later restore point.
 	Next     walstream.TXID
 	NextTime time.Time // commit time of Next; zero if it could not be read
 }

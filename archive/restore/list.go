@@ -41,9 +41,9 @@ type ListedEpoch struct {
 	// OnChain means that a default restore may use this epoch. It is the newest epoch, or an earlier one whose
 	// history the newest epoch continues.
 	OnChain bool `json:"on_chain"`
-	// The Beyond field counts this epoch's objects that extend past the transaction from which a later primary
-	// continued. A default restore ignores them. The count is 0 if a default restore cannot use this epoch at
-	// all.
+	// After a failover, the new primary may continue from a transaction in the middle of this epoch. This field
+	// counts the epoch's objects that extend past that transaction. A restore of the current timeline ignores
+	// them. The count is 0 if the whole epoch is off that timeline.
 	Beyond    int              `json:"beyond"`
 	First     walstream.TXID   `json:"first"`    // lowest TXID in any segment, not counting snapshots; 0 if there is no segment
 	Last      walstream.TXID   `json:"last"`     // highest TXID in any segment or snapshot

@@ -118,8 +118,8 @@ func TestCheckComparesObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	checked, err := source.Check(t.Context(), 1, nil)
-	// Expect three checksum conflicts with the replaced segment: the preceding snapshot, the following segment,
-	// and the next epoch's manifest.
+	// Expect three problems. The replaced segment's checksums conflict with the preceding snapshot, with the
+	// following segment, and with the next epoch's manifest.
 	if err != nil || len(checked.Problems) != 3 {
 		t.Errorf("%v %v", checked, err)
 	}

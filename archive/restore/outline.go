@@ -12,14 +12,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// outlineAbove is the object count at which an archive folder is considered large. Repeated restore planning
-// lists only the newer segments of a large folder. A smaller folder is listed in full, which takes only one or
-// two requests.
+// outlineAbove is the object count at which an archive folder is considered large. When a restore is planned
+// again, the listing of a large folder skips segments older than those in the previous plan. A smaller folder
+// is listed in full, which takes only one or two requests.
 const outlineAbove = 2000
 
-// segmentLevels returns the compaction levels at which folder f may have segments, highest first. Levels 0 to 3
-// are always included. A higher level is included if it occurs in f.Objects or in the second argument, which
-// summarizes an earlier listing of f.
+// segmentLevels returns the compaction levels at which archive folder f may have segments, highest first. The
+// default levels, 0 to 3, are always included. A higher level is included if it occurs in f.Objects or in the
+// given summary of an earlier listing of f.
 func segmentLevels(f *Folder, was folderOutline) (levels []layout.Level) {
 	for level := layout.LevelSnapshot - 1; level >= layout.LevelRaw; level-- {
 		_, known := was.from[level]
@@ -41,19 +41,20 @@ type Outline struct {
 // of the folder can then skip the older objects.
 type folderOutline struct {
 	epoch walstream.Epoch
-	// The count field estimates how many objects the archive folder holds. A partial listing sees only some of
-	// them, so it can raise the estimate but never lower it.
+	// The count field estimates how many objects the archive folder holds. Later listings may skip old objects
+	// and so count too few. They can therefore raise the estimate but never lower it.
 	count int
 	// For each compaction level, the TXID at which the next listing of segments starts. Skipping older segments
 	// saves requests.
 	from map[layout.Level]walstream.TXID
-	// The extra field holds old segments that a restore still needs. Each is looked up by name, so that the
-	// next listing of the folder need not start that far back.
+	// To save requests, the archive folder is listed only from a recent TXID onward. The extra field holds the
+	// older segments that a restore still needs. Each of these is looked up by name instead.
 	extra []layout.Segment
 }
 
-// The outline method summarizes which archive objects this plan uses, so that the next plan can skip listing
-// older ones. The argument is the previous summary, or nil if this plan came from a full listing.
+// The outline method summarizes which archive objects this plan uses. With that summary, the next plan can
+// avoid listing older objects. The argument is the previous summary, or nil if this plan came from a full
+// listing.
 func (p *Plan) outline(before *Outline) *Outline {
 	o := &Outline{}
 	for i, f := range p.chain {
@@ -69,8 +70,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 			for _, s := range p.Steps[1:] {
 				switch {
 				case s.Folder != f || s.Level != level:
-				// The restore needs this old segment, but not its neighbors. Remember its name, so that the
-				// next plan can find it without listing all the old segments.
+				// Future listings of this folder skip the range of TXIDs that holds this segment, but the
+				// restore still needs the segment. Remember it, so that it can be looked up by name.
 				case s.Max <= covered:
 					x.extra = append(x.extra, s.Segment)
 				default:
@@ -84,8 +85,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 	return o
 }
 
-// nextStart returns the TXID at which to start listing a compaction level of f in the future. The result lies
-// just past that level's segments that end at or before txid. It is never less than the parameter named from.
+// nextStart returns the TXID at which the next listing of folder f should start, for one compaction level. That
+// listing skips the segments that end at or before txid. The last argument is a lower bound for the result.
 func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {
@@ -117,9 +118,9 @@ func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outli
 	return plan, plan.outline(nil), nil
 }
 
-// planFromOutline plans a restore of the newest state from a partial listing of the archive. The [Outline]
-// comes from an earlier plan, and says where the objects that it needed begin. If the error wraps [ErrMissing]
-// or [ErrTooEarly], the caller needs a full listing.
+// planFromOutline plans a restore of the newest state without listing the whole archive. The [Outline]
+// summarizes an earlier plan, and gives the TXIDs at which to start listing. If the error wraps [ErrMissing] or
+// [ErrTooEarly], the caller needs a full listing.
 func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, error) {
 	epochs, err := s.Epochs(ctx)
 	if err != nil {
@@ -143,7 +144,8 @@ func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, e
 }
 
 // readOutlined reads one epoch's archive folder. The parameter x records which segments an earlier restore plan
-// needed. In a large folder, the segments before those are not listed, which saves requests.
+// needed. In a large folder, the method saves requests by not listing older segments, which that plan did not
+// need.
 func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, error) {
 	if x.count < outlineAbove {
 		return s.Folder(ctx, x.epoch)

@@ -68,10 +68,11 @@ func (p *Point) newerThan(other *Point) bool {
 	return p.head(p.target).Compare(other.head(p.target)) > 0
 }
 
-// withStallLimit returns a copy of p with a timeout for stalled downloads, so that the caller can fall back to
-// p.spare, a restore point in another archive destination. Without a spare, it returns p itself.
+// withStallLimit returns a copy of restore point p whose downloads time out if they stall. The caller can then
+// fall back to p.spare, a restore point in another archive destination. If there is no fallback, the method
+// returns p itself.
 //
-// The timeout is longer if the spare has older data, because falling back would lose commits.
+// Falling back to an older restore point would lose commits, so the timeout is extended in that case.
 func (p *Point) withStallLimit() *Point {
 	if p.spare == nil {
 		return p

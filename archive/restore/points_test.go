@@ -37,8 +37,8 @@ func TestRestorePoints(t *testing.T) {
 	}
 }
 
-// A restore plan's outline says which compaction levels to list when planning the next restore. If the plan
-// uses a segment at an unusually high level, the outline must include that level.
+// An outline summarizes a restore plan, so that a later plan can list less of the archive. If the plan uses a
+// segment above the default compaction levels, the outline must make the later listing include that level.
 func TestOutlineOfHighLevels(t *testing.T) {
 	f := &Folder{Objects: []Object{
 		{Segment: layout.Segment{Level: 5, Min: 2, Max: 9}},

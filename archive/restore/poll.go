@@ -10,11 +10,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// These constants set how many file names to try when guessing the name of the next segment. The name depends
-// on how many transactions the segment holds, so each guess assumes a different count:
+// To avoid listing a large directory, a poll guesses the name of the next segment file. The name depends on the
+// segment's transaction count, so the poll tries every count from 1 up to a limit. The limit leaves room for
+// segments larger than the recent ones:
 //
 //	longest = largest transaction count among the last recentSegments segments
-//	guesses = 2*longest + spareGuesses
+//	limit   = 2*longest + spareGuesses
 const (
 	recentSegments = 16
 	spareGuesses   = 32

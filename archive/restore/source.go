@@ -148,8 +148,11 @@ func (s *Source) manifest(ctx context.Context, f *Folder, epoch walstream.Epoch)
 	return nil
 }
 
-// The list method adds the objects under a key prefix to f. The last two arguments are that prefix relative to
-// the folder, such as "0000/", and an optional key after which the listing starts.
+// The list method lists the objects under a key prefix and adds them to the archive folder f. Its string
+// arguments are:
+//   - prefix: the full key prefix.
+//   - within: the same prefix relative to f, such as "0000/".
+//   - after: the key after which the listing starts, or "".
 func (s *Source) list(ctx context.Context, f *Folder, prefix, within, after string) error {
 	for o, err := range s.store.List(ctx, prefix, after, false) {
 		if err != nil {

@@ -22,12 +22,12 @@ type Range struct {
 // survey is the listing of all of a database's folders in the archive, one per epoch.
 type survey struct {
 	chain Chain
-	// The readable archive folders that were not reached by following parent links from the newest epoch. An
-	// example is the folder of an epoch that was abandoned in a failover.
+	// The archive has one folder per epoch. This field holds the readable folders that are not known to be part
+	// of the newest epoch's history. An example is the folder of an epoch that was abandoned in a failover.
 	others []*Folder
-	// Each epoch's folder may link to a parent folder. The lost field is the error, if any, that stopped the
-	// walk along those links from the newest epoch. An entirely deleted parent is not an error if the newest
-	// state can be restored without it.
+	// A survey reads the newest epoch's folder, then the folder of the epoch that it continues, and so on. This
+	// field is the error, if any, that interrupted the sequence. An entirely deleted folder is not an error if
+	// the newest state can be restored without it.
 	lost error
 	// errs holds the errors from reading epochs that the newest epoch does not build on.
 	errs []error
@@ -95,8 +95,8 @@ func (s *Source) followParents(ctx context.Context, all *survey) error {
 	return nil
 }
 
-// survey.has reports whether the walk from the newest archive folder through its parents has already visited
-// the given epoch's folder. A failed visit, recorded in v.lost, counts too.
+// A survey first reads the newest epoch's archive folder, then the folder of the epoch that it continues, and
+// so on. This method reports whether that pass has read, or failed to read, the given epoch's folder.
 func (v *survey) has(epoch walstream.Epoch) bool {
 	last := v.chain.last().Manifest
 	return v.lost != nil && last.Parent == epoch ||
@@ -149,11 +149,12 @@ func (c Chain) gaps() []error {
 	return nil
 }
 
-// Plan.Holes returns the gaps between segments of the same compaction level. A gap counts even if another level
-// has the missing transactions. p must have been built from a full listing of the archive.
+// The Holes method returns the gaps between segments of the same compaction level. A gap counts even if larger
+// segments cover it, because restore points are still lost. The plan must come from a full listing of the
+// archive.
 //
-// A gap that ends at a snapshot does not count. A primary that cannot upload some commits skips them by
-// uploading a snapshot.
+// A gap that ends at a snapshot does not count. A primary leaves such a gap on purpose when it uploads a
+// snapshot in place of commits that it cannot upload.
 func (p *Plan) Holes() (all []*Hole) {
 	for i, f := range p.chain {
 		limit := p.chain.limit(i)
@@ -162,11 +163,11 @@ func (p *Plan) Holes() (all []*Hole) {
 	return all
 }
 
-// Folder.holes finds lost segments by looking for missing TXIDs between consecutive segments of each compaction
-// level. Expiry leaves no such gaps, because it deletes the oldest segments first.
+// The holes method finds lost segments by looking for missing TXIDs between consecutive segments of each
+// compaction level. Expiry leaves no such gaps, because it deletes the oldest segments first.
 //
-// A gap is legitimate if a snapshot exists at its last TXID. A primary that cannot upload some commits skips
-// them by uploading a snapshot.
+// A gap that ends at a snapshot is legitimate. If commits leave the primary's log before they are archived, the
+// primary uploads a snapshot in their place.
 func (f *Folder) holes() (all []*Hole) {
 	bridged := map[walstream.TXID]bool{}
 	for _, o := range f.Objects {

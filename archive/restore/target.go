@@ -53,9 +53,9 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 		if chain.last().Manifest.Parent == 0 {
 			return 0, nil, s.timeTooEarly(ctx, chain, t)
 		}
-		// Continue the search in the preceding epoch's folder. If that folder is missing and a later snapshot
-		// makes it unnecessary, the folder has probably expired. In that case, report the target time as too
-		// early.
+		// Continue the search in the preceding epoch's folder. Retention deletes old folders once a later
+		// snapshot makes them unnecessary. So if the folder is missing and such a snapshot exists, assume that
+		// it expired and report the target time as too early.
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) && chain.suffices(chain.newest(chain.limit(0))) {
 			return 0, nil, errors.Join(s.timeTooEarly(ctx, chain, t), err)
@@ -70,7 +70,7 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 // checkNotPastEnd returns an error wrapping [ErrTooLate] if the target is beyond the end of the archive. A time
 // in the past never counts as beyond the end, because the database may have been idle since its last commit.
 //
-// The function reads no further folders, so the chain must already hold all that the restore needs.
+// The chain argument must already list every epoch that the restore needs.
 func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) error {
 	end := chain.newest(math.MaxUint64)
 	if end == 0 || t.TXID <= end && !t.Time.After(time.Now()) {
@@ -82,8 +82,8 @@ func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) err
 	}
 	requested := fmt.Sprintf("transaction %d", t.TXID)
 	if t.TXID == 0 {
-		// t.Time is in the future by this host's clock. Accept it anyway unless it is later than the archive's
-		// last commit, because the primary's clock may be ahead of ours.
+		// t.Time is in the future by this host's clock, but the primary's clock may be ahead of ours. So accept
+		// t.Time if it is no later than the archive's last commit.
 		if !t.Time.After(at) {
 			return nil
 		}

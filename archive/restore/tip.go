@@ -13,11 +13,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// maxUnobserved is how long a cached archive listing with no uncompacted segments stays valid between polls.
-// After that, new segments may have been written, compacted and deleted unnoticed.
+// maxUnobserved limits how long a cached archive listing is trusted between polls. During a long pause, new
+// segments can be written, compacted and deleted unnoticed.
 //
-// Other listings need no limit. Segments are deleted oldest first, so a poll detects such deletions by checking
-// that a cached segment still exists.
+// The limit applies only if the cache has no uncompacted segment. Otherwise a poll just checks that a cached
+// segment still exists. Segments are deleted oldest first, so that check proves that no newer one is gone.
 const maxUnobserved = 2 * time.Minute
 
 // tip caches the end of a database's archive, so that a poll normally lists only the newest objects instead of
@@ -89,8 +89,8 @@ func (s *Source) loadTip(ctx context.Context) (*tip, error) {
 			t.last = step
 		}
 	}
-	// Keep a copy of the last segment's folder without its object list. The list can be large, and a pointer to
-	// the original folder would keep it in memory.
+	// t.last points to a Folder struct, whose list of archive objects can be large. Point it to a copy without
+	// that list, so that the list can be garbage collected.
 	folder := *t.last.Folder
 	folder.Objects, t.last.Folder = nil, &folder
 	if t.head, err = s.readHead(ctx, t, t.last); err != nil {
@@ -197,7 +197,7 @@ func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err 
 }
 
 // hasNewSnapshotOrEpoch reports whether the archive has gained an epoch, or a snapshot beyond the given TXID. A
-// new snapshot at or before that TXID is only recorded in t.
+// new snapshot at or before that TXID does not count, but is saved in the cache t.
 //
 // In a Litestream replica, every new snapshot yields true, because it may start a different history.
 //

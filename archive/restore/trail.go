@@ -40,9 +40,8 @@ type Trail struct {
 	probe probe.Tail
 }
 
-// The avoided type is a set of archive objects that may be damaged, and that restore plans leave out. If an
-// incremental download finds damage, the set is replaced by the objects of that download. A successful download
-// clears the set.
+// The avoided type is a set of archive objects to exclude from restore plans because they may be damaged. It
+// holds all objects of the last incremental download that found damage. A successful download clears the set.
 type avoided struct {
 	keys map[string]bool
 	why  error
@@ -51,13 +50,14 @@ type avoided struct {
 // NewTrail returns a Trail for the database that s reads.
 func NewTrail(s *Source) *Trail { return &Trail{source: s} }
 
-// Trail.Next polls the archive and then calls [Trail.Plan] to plan a replica's update from the given position.
+// The Next method polls the archive and plans a replica's update from the given position. Its results are those
+// of [Trail.Plan].
 //
 // If the replica is ahead of an lsnode archive, the error wraps [ErrBehind]. If it is ahead of a Litestream
-// backup, the backup is assumed to have started over, and a full download is planned.
+// backup, Next assumes that the backup was recreated from scratch, and plans a full download.
 //
-// The method does not check which cluster wrote the archive. For that, call [Trail.Head] and compare the
-// clusters.
+// Next does not check that the archive and the replica come from the same cluster. The caller can get the
+// archive's cluster ID from [Trail.Head].
 func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	head, err := t.Head(ctx)
 	if err != nil {
@@ -73,10 +73,11 @@ func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, wh
 // known state. The plan is nil if the replica is already there. Pass the zero position if there is no replica.
 // The archive must not be older than the replica.
 //
-// The plan normally covers only the missing transactions. It may cover the entire database if that is smaller.
+// The plan normally covers only the missing transactions. It may cover the entire database instead, if that
+// takes fewer bytes.
 //
-// If an incremental update is impossible, the plan covers the entire database, and the result named why gives
-// the reason. That reason is not a failure. Failures are returned in err, as for [Source.Plan].
+// If an incremental update is impossible, the plan covers the entire database, and the second result explains
+// why. That explanation is not a failure. Failures are returned in err, as for [Source.Plan].
 func (t *Trail) Plan(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	if tip := t.tip; tip != nil && !at.IsZero() {
 		if tip.head.Is(at) {
@@ -95,8 +96,9 @@ func (t *Trail) Plan(ctx context.Context, at walstream.Position) (plan *Plan, wh
 	return plan, why, nil
 }
 
-// Write downloads the objects of a restore plan and writes their pages to w, like the function [Write]. If
-// updating a replica fails on damaged data, the next plan avoids the objects involved.
+// The Write method downloads the archive objects in the plan and writes their database pages to w, like the
+// function [Write]. If an incremental plan fails on damaged data, t remembers the plan's objects, and
+// [Trail.Plan] then avoids them.
 func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options) (Result, error) {
 	r, err := Write(ctx, t.source.store, plan, w, o)
 	if err == nil {
@@ -110,11 +112,11 @@ func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options)
 	return r, err
 }
 
-// Chain.next returns the segments that bring a replica from the given position to the newest archived state. If
-// that is impossible, it returns the reason.
+// The next method returns the segments that bring a replica from the given position to the newest archived
+// state. If that is impossible, it returns the reason.
 //
-// Call it only for a replica that differs from that state. If the archive has no later transactions to explain
-// the difference, the method reports that the two have diverged.
+// Do not call it for a replica that is already up to date. It treats a replica at or past the archive's last
+// TXID as having diverged from the archive.
 func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	if at.IsZero() {
 		return nil, ErrNoCopy
@@ -167,9 +169,9 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	}
 	steps, why := t.avoid.without(chain).next(at)
 	if ahead, _ := chain.next(at); len(ahead) > 0 && (errors.Is(why, ErrLeft) || errors.Is(why, ErrBegunAnew)) {
-		// The archive has newer segments, but they were left out above because they may be damaged. Without
-		// them, the archive wrongly appears to have diverged from the replica. Report the damage, not the
-		// divergence.
+		// The archive has segments newer than the replica, but t.avoid excluded them from planning as possibly
+		// damaged. The archive then seemed to end too early, which was mistaken for divergence from the
+		// replica. Report the damage instead.
 		return nil, nil, t.avoid.why
 	}
 	if why == nil {

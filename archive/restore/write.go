@@ -155,8 +155,9 @@ func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 	return e.complete()
 }
 
-// checkOrder checks that archive object o is consistent with the next newer object of the restore, in page size
-// and database checksum. If there is no newer object, it records o as the newest.
+// A restore processes archive objects from newest to oldest. checkOrder verifies that object o has the same
+// page size as the newer object processed just before it, and that their database checksums connect. For the
+// first object, the second argument is nil, and o is saved in e.newest.
 func (e *execution) checkOrder(o, newer *opened) error {
 	if newer == nil {
 		e.newest = o
@@ -185,8 +186,8 @@ func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) err
 // claimObject reads an object's page index and decides which pages to restore from it. It skips pages that a
 // newer object contains or that were later truncated.
 //
-// An object is normally verified after its pages have been processed. An object without pages is verified
-// immediately.
+// An object's checksum is normally verified later, once its pages have been processed. An object without pages
+// has no such later step, so claimObject verifies it immediately.
 func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*objectWork, error) {
 	work := &objectWork{opened: o, done: done}
 	size := e.newest.header.Commit

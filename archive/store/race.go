@@ -78,9 +78,9 @@ func CheckRace(ctx context.Context, s Store) error {
 	if s.Directory() {
 		return nil
 	}
-	// Delete leftovers of earlier checks before sending any conditional write. Google Cloud Storage needs
-	// special headers for such writes. The cleanup starts with a read, and the S3 client can recognize Google
-	// from the response.
+	// Delete leftovers of earlier checks. This must precede the conditional writes below, which need special
+	// headers on Google Cloud Storage. The S3 client may not know that the server is Google's until it sees a
+	// response, and the cleanup's listing provides one.
 	if err := sweepProbes(ctx, s); err != nil {
 		return fmt.Errorf("probe %s: %w", s.URL(), err)
 	}

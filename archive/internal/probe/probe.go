@@ -5,10 +5,10 @@
 // so only its last one has to be guessed. The cost depends on the commit rate and not on the size of the
 // directory, and writers need not cooperate.
 //
-// A probe that finds nothing does not prove that the reader is up to date, because the next segment may be
-// longer than any guess. The proof can come later. Suppose that a name is absent at 12:00:00 and present at
-// 12:00:01. The guess was right, so the next segment did not exist at 12:00:00. Segments are published in
-// order, so the reader was up to date at that time.
+// If a probe finds nothing, either the next segment does not exist yet or all the guessed names are wrong. A
+// later probe can settle the question. Suppose that a guessed name is absent at 12:00:00 and present at
+// 12:00:01. That file is the next segment, and it did not exist at 12:00:00. Segments are published in order,
+// so the reader had all segments at 12:00:00.
 package probe
 
 import (
@@ -64,8 +64,9 @@ type Tail struct {
 	complete time.Time // the reader has seen every segment that existed at this time
 	// The directory's modification time as of the last change that this reader noticed.
 	modified time.Time
-	// The missed field holds the names that were guessed for the next segment but did not exist at missedAt. If
-	// one appears later, the guess was right. That proves that no unseen segment existed at missedAt.
+	// To avoid listing the directory, a poll guesses names for the next segment file. This field holds the
+	// names that did not exist at missedAt. If one of them appears later, the next segment was created after
+	// missedAt, so the reader was up to date at that time.
 	missed []string
 	// missedAt is when the last unsuccessful search for the next segment file began.
 	missedAt time.Time
@@ -82,8 +83,9 @@ func (t *Tail) Allow(ctx context.Context, r Request) context.Context {
 	return context.WithValue(ctx, contextKey{}, t)
 }
 
-// The From function returns the state needed to guess new segment names in the directory prefix. [Tail.Allow]
-// attaches that state to ctx. If the result is nil, the store must list the directory instead of guessing.
+// A store can avoid listing a large directory by guessing the names of new segment files. This function returns
+// the state for such guessing that [Tail.Allow] attached to ctx for the given directory. If the result is nil,
+// the store must list the directory.
 func From(ctx context.Context, prefix string) *Tail {
 	if t, ok := ctx.Value(contextKey{}).(*Tail); ok && t.request.Prefix == prefix {
 		return t
@@ -91,9 +93,9 @@ func From(ctx context.Context, prefix string) *Tail {
 	return nil
 }
 
-// Tail.Find looks for new segment files in d by testing candidate names from the [Request] passed to
-// [Tail.Allow]. It returns the newest known segment, followed by the new ones. If ok is false and err is nil,
-// the caller must list the directory instead.
+// The Find method looks for new segment files in d by guessing their names and testing whether they exist. The
+// guesses come from [Request.Next]. Find returns the newest known segment, followed by the new ones. If ok is
+// false and err is nil, the caller must list the directory instead.
 //
 // The entries parameter is the approximate number of files in d. It determines whether a listing is cheaper.
 func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err error) {
@@ -127,9 +129,9 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 			return nil, false, err
 		}
 	} else if !before.Equal(t.modified) {
-		// The directory has changed, but none of the guessed segment names exists. The guesses may be wrong, so
-		// make the caller list the directory. Save the modification time, so that this change causes only one
-		// listing.
+		// The directory has changed, but guessing file names found no new segment. The guesses may be wrong, so
+		// make the caller list the directory. Remember the new modification time, so that the same change does
+		// not trigger another listing.
 		t.modified = before
 		return nil, false, nil
 	}
@@ -137,12 +139,13 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 	return found, true, nil
 }
 
-// Tail.Finish ends one poll of the directory. Every segment published before the returned time has been found.
+// The Finish method ends one poll for new segment files. A poll either lists the directory or, to save time,
+// guesses the new files' names. Every segment published before the returned time has been found.
 //
 // The parameters describe the poll:
 //   - began: its start time.
 //   - grew: true if it found new transactions.
-//   - listed: true if it definitely listed the directory instead of guessing file names.
+//   - listed: true if the caller knows that it listed the directory.
 func (t *Tail) Finish(began time.Time, grew, listed bool) (complete time.Time) {
 	if grew {
 		t.grew = time.Now()

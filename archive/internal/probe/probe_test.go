@@ -37,8 +37,8 @@ func (d *fakeDir) Existing(keys []string) ([]store.Object, error) {
 	return nil, nil
 }
 
-// TestCompleteOnlyOnEvidence polls a growing directory. After each poll, Tail.Finish returns a timestamp. The
-// polls must have found every file published before that timestamp, and the timestamp must be recent.
+// TestCompleteOnlyOnEvidence polls a growing directory. After each poll, Tail.Finish claims that all files
+// created before a certain time have been found. That claim must be true, and the time must be recent.
 func TestCompleteOnlyOnEvidence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const guesses, seed, polls = 8, 1, 2000
@@ -56,9 +56,9 @@ func TestCompleteOnlyOnEvidence(t *testing.T) {
 		for i := range polls {
 			if busy := i%200 < 150; busy && rng.IntN(2) == 0 {
 				for range 1 + rng.IntN(2) {
-					// Add a segment with a random number of transactions. The reader guesses file names only
-					// for segments of limited size. Occasionally exceed that limit, so that only a directory
-					// listing finds the file.
+					// Add a segment with a random number of transactions. That number determines the file's
+					// name, and the reader tries only the names for small numbers. Occasionally use a larger
+					// number, so that the reader must list the directory to find the file.
 					d.add(1 + rng.IntN(guesses+1))
 				}
 			}

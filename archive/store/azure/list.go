@@ -72,8 +72,9 @@ type listing struct {
 	limit     int32  // maximum objects per page; 0 uses the service's default
 }
 
-// form returns 0 for a flat listing and 1 for a delimited one. The Store tracks server support for the
-// startFrom query parameter separately for the two kinds, in an array with this index.
+// The form method returns 0 for a flat listing and 1 for a delimited one. The result is an index into
+// Store.startFromWorks, which records for each kind of listing whether the server supports the startFrom query
+// parameter.
 func (l listing) form() int {
 	if l.delimited {
 		return 1
@@ -98,12 +99,14 @@ func (l listing) startKey(after string) string {
 	return l.prefix + rest
 }
 
-// probeStartFrom tests whether the service honors the startFrom query parameter, by requesting a listing that
-// starts at key. If it does, later listings use the parameter. The key must exist and must not be the first
-// under the prefix.
+// probeStartFrom tests whether the service honors the startFrom query parameter. It requests a listing that
+// starts at key, and checks that key is the first result. If so, later listings use the parameter.
 //
-// startFrom is sent as a full name, but a service might read it as relative to the prefix. The test is skipped
-// for a key that cannot tell these two behaviors apart.
+// The key must exist. It must not be the first under the prefix, or a service that ignores the parameter would
+// pass too.
+//
+// A service might also misread startFrom as relative to the prefix. The test is skipped if such a service could
+// still return key first.
 func (s *Store) probeStartFrom(ctx context.Context, l listing, key string) {
 	l.from, l.limit = l.startKey(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {

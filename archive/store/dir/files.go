@@ -38,8 +38,9 @@ func sweep(root *os.Root) error {
 // writers in any process, until unlock is called or this process exits. The lock file is never removed.
 func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, err error) {
 	first, _, nested := strings.Cut(key, "/")
-	// Each top-level object normally gets its own lock file, which is never removed. store.Check uses a new
-	// object name on every run, so its objects share one lock file to keep such files from piling up.
+	// A key without a slash normally gets its own lock file, which is never removed. The store's self-test,
+	// store.Check, uses a new "lsnode-check-" key on every run. Give all those keys one lock file, so that lock
+	// files do not pile up.
 	if !nested && strings.HasPrefix(first, "lsnode-check-") {
 		first = "lsnode-check"
 	}

@@ -34,9 +34,9 @@ func readMeta(root *os.Root, key string) (_ store.Meta, err error) {
 	return meta, nil
 }
 
-// version derives an object's version from its file's modification time, size and inode number. Replace
-// advances the modification time. The inode number helps to distinguish an object that was deleted and
-// recreated.
+// The version function derives an object's version from its file's modification time, size and inode number.
+// Each call to [Store.Replace] advances the modification time. The inode number helps to distinguish an object
+// that was deleted and recreated.
 func version(info fs.FileInfo) string {
 	return fmt.Sprintf("%d-%d-%d", info.ModTime().UnixNano(), info.Size(), durable.Inode(info))
 }

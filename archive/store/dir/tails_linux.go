@@ -34,16 +34,16 @@ type tails struct {
 	byWatch map[int]*tail   // the cached names of each directory, by its inotify watch descriptor
 }
 
-// The tail type caches the last file names of a large directory, so that polling for new files need not read
-// the whole directory. Names that sort before tail.from are generally omitted.
+// The tail type caches the file names that sort last in a large directory, so that polling for new files need
+// not read the whole directory. The cache covers the names from the string tail.from onward.
 type tail struct {
 	from  string
 	names map[string]bool
 }
 
 // The names method returns the entry names of the open directory f, from a cache if possible. It omits metadata
-// files. The parameter named from is the name at which the listing starts, and entries that such a listing does
-// not need are omitted too; see [files.Wanted].
+// files. The last argument is a lower bound: names that sort before it are omitted too, apart from the
+// exceptions in [files.Wanted].
 func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 	if from != "" {
 		if names, ok, err := t.watched(f, dir, from); ok {
@@ -67,9 +67,9 @@ func (t *tails) markLarge(dir string) {
 	t.large[dir] = true
 }
 
-// tails.watched returns a directory's entry names from a cache that inotify keeps current, filling the cache if
-// necessary. Only large directories are worth caching. ok is false if dir has not been marked as large or
-// cannot be watched.
+// This method returns a directory's entry names from a cache, filling the cache if necessary. An inotify watch
+// keeps the cache current. Only large directories are cached, so ok is false until an earlier listing has found
+// dir to be large. It is also false if dir cannot be watched.
 func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -197,8 +197,8 @@ func (s *Store) beginWrite(ctx context.Context, key string) (_ *writeOp, err err
 	return w, nil
 }
 
-// close removes the operation's temporary files and closes its handle on the store's directory. A temporary
-// file that was hard-linked to an object's path remains at that path.
+// The close method removes the operation's temporary files and closes its handle on the store's directory.
+// Objects that were created as hard links to those files are unaffected.
 func (w *writeOp) close() error {
 	var errs []error
 	for _, name := range w.temps {

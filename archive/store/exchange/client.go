@@ -184,8 +184,8 @@ func (b *requestBody) Read(p []byte) (int, error) {
 type splitBody struct {
 	io.ReadCloser
 	ctx context.Context
-	// The number of bytes left to send before the pause in the middle of the body. It is negative after the
-	// pause.
+	// The number of bytes left to send in the first half of the request body. Sending then pauses, so that
+	// [store.CheckRace] can make two uploads overlap. The value is negative after that pause.
 	first int64
 }
 

@@ -21,10 +21,12 @@ func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), pre
 	return ListFrom(ctx, readAll, prefix, after, delimited, yield)
 }
 
-// Wanted(name, from) reports whether a directory entry may be needed for a listing that starts at a given name.
+// The Wanted function reports whether a sorted, recursive listing may need the named directory entry. The
+// second argument is the name at which the listing starts.
 //
-// It is true if name >= from. It is also true if the entry could be a subdirectory that holds such keys: "a" is
-// needed for a listing from "a-b", because "a/x" sorts after "a-b". Metadata files are never needed.
+// Entries at or after that start are needed. So is an earlier entry that could be a subdirectory with paths
+// after the start. For example, a listing from "a-b" needs "a", because "a/x" sorts after "a-b". Metadata files
+// are never needed.
 func Wanted(name, from string) bool {
 	if name < from && (!strings.HasPrefix(from, name) || from[len(name):] > "/") {
 		return false
@@ -32,9 +34,9 @@ func Wanted(name, from string) bool {
 	return !strings.HasSuffix(name, metaSuffix)
 }
 
-// ListFrom is like [List], but makes it cheap to poll a large directory for new files. It calls read(dir, from)
-// to get a directory's entries. The second argument is the first name of interest, or "" for all. The callback
-// may omit entries for which Wanted(name, from) is false.
+// ListFrom is like [List], but makes it cheap to poll a large directory for new files. To get a directory's
+// entries, it calls the read callback with the directory and a lower bound on the names, or "" for no bound.
+// The callback may omit the entries that [Wanted] rejects for that bound.
 func ListFrom(ctx context.Context, read func(dir, from string) ([]fs.DirEntry, error), prefix, after string,
 	delimited bool, yield func(store.Object, error) bool) error {
 	l := lister{ctx: ctx, readDir: read, prefix: prefix, after: after, delimited: delimited, yield: yield}

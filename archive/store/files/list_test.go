@@ -10,9 +10,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// If files are created in order during a directory read, the read can return file 3 but miss file 2. List
-// therefore reads twice, and must pick up file 2. It must ignore file 4, which is newer than the first read,
-// because the second read can miss files too.
+// A directory read can miss files that are created while it runs. Here, the first read returns file 3 but
+// misses file 2. List reads again and must pick up file 2. It must ignore the new file 4, because the second
+// read could likewise have missed a file just before it.
 func TestListWhileObjectsCome(t *testing.T) {
 	reads := [][]string{{"1", "3"}, {"1", "2", "3", "4"}}
 	read := func(string) ([]fs.DirEntry, error) {

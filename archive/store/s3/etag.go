@@ -5,11 +5,11 @@ import (
 	"sync/atomic"
 )
 
-// etags tracks whether the server expects the ETag in If-Match with or without quotes. HTTP requires quotes,
-// but Ceph rejects them. Replace tries both forms until one has succeeded.
+// The etags type tracks whether the server expects the ETag in If-Match with or without quotes. HTTP requires
+// quotes, but Ceph rejects them. [Store.Replace] tries both forms until one has succeeded.
 //
-// A server that cannot parse an unquoted ETag might write unconditionally. So Replace checks the object's
-// version itself before it tries that form.
+// A server that cannot parse an unquoted ETag might write unconditionally. So before trying an unquoted ETag,
+// Store.Replace reads the object's version and checks it on the client.
 type etags struct{ form atomic.Int32 }
 
 const (

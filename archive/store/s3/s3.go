@@ -33,7 +33,7 @@ type Options struct {
 	Endpoint string
 	Region   string // defaults to the region in the AWS environment variables or configuration, then to us-east-1
 	// PathStyle puts the bucket in the URL path instead of the host name. It is implied if the endpoint comes
-	// from the environment.
+	// from the AWS environment variables or configuration files.
 	PathStyle bool
 
 	// Attempts is the maximum number of times a request is sent. The default is 6, for which the delays between

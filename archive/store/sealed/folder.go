@@ -54,8 +54,9 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	}
 	var h *header
 	if o.raw != nil {
-		// Cache the manifest's encryption header even if decrypting it fails. Listings need only the header's
-		// length, to compute plaintext sizes. A later Get reports the decryption error.
+		// Try to decrypt the encryption header of this directory's manifest file. On failure, cache the raw
+		// header anyway: listings need only its length, to compute plaintext sizes. A later Get reports the
+		// decryption error.
 		if h, err = s.unlock(o, manifest, nil); err != nil {
 			h = &header{raw: o.raw}
 		}
@@ -66,8 +67,8 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 // cacheFolder caches and returns the encryption state of a directory. h is the encryption header of the
 // directory's manifest, or nil if the manifest has none.
 //
-// A nil h never overwrites a cached header, because it then indicates a damaged manifest, not an unencrypted
-// directory.
+// A nil h never overwrites a cached header. A manifest that has lost its header is damaged, and its directory
+// is still encrypted.
 func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()

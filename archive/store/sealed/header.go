@@ -56,9 +56,10 @@ func nameSum(name string) string {
 	return encode(sum[:])
 }
 
-// ownRecipient implements [age.Recipient], but encrypts nothing. It adds a header entry with a hash of the
-// object's name and a fingerprint of the real recipients. It also captures the symmetric key that age
-// generates, which this package needs to encrypt the content itself.
+// ownRecipient implements [age.Recipient], but encrypts nothing. It serves two other purposes:
+//   - It captures the symmetric key that age generates, which this package needs to encrypt the content itself.
+//   - It adds two values to the header. A hash of the object's name ties the header to that name. A fingerprint
+//     of the real recipients reveals a later change of keys.
 type ownRecipient struct {
 	keys    *Keys
 	name    string

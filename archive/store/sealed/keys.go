@@ -37,8 +37,8 @@ const maxIdentityFileSize = 1 << 20
 type Keys struct {
 	recipients []age.Recipient // Public keys to encrypt for; empty if the caller only decrypts.
 	// The labels field holds the properties that the age library reports for the public keys, such as
-	// "postquantum". All recipients of a file must have the same labels, including the dummy recipient that
-	// this package adds (ownRecipient).
+	// "postquantum". The library requires the same labels from all recipients of a file. This package adds a
+	// dummy recipient, ownRecipient, to each file, so the dummy must report these labels too.
 	labels []string
 	names  string   // The recipients' public keys, sorted, deduplicated and joined by newlines.
 	files  []string // paths of the private key files
@@ -219,9 +219,9 @@ func (k *Keys) reloadIdentities() []age.Identity {
 	return k.identities
 }
 
-// Keys.tag returns a fingerprint of the configured public keys, which is stored in an object's header to detect
-// a later change of keys. The fingerprint also depends on fileKey, the object's secret symmetric key. Checking
-// a fingerprint thus requires the ability to decrypt the object.
+// The tag method returns a fingerprint of the configured public keys. The fingerprint is stored in an object's
+// header to detect a later change of keys. It is derived with the object's secret fileKey, so only someone who
+// can decrypt the object can test which public keys were used.
 func (k *Keys) tag(fileKey []byte) string {
 	return encode(derive(fileKey, "lsnode recipients "+k.names))
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// These constants name the metadata entry that holds an object's encrypted metadata. The entry's value is a
-// nonce followed by the encrypted JSON, in Base64.
+// An object's metadata is encrypted as a whole and stored as one key-value pair. These constants are the
+// possible names of that pair. Its value is a nonce followed by the encrypted JSON, in Base64.
 //
-// Every encrypted object has its own symmetric key. The entry's name says whose key encrypts the metadata:
-//   - metaByFolder: the key of the manifest file in the object's directory. This is the usual case. That key is
-//     cached, so Stat need not read the object.
+// Every encrypted object has its own symmetric key. The name says which key was used:
+//   - metaByFolder: the key of the manifest, the epoch.json file in the object's directory. This is the usual
+//     case. That key is cached, so Stat need not read the object.
 //   - metaByOwn: the object's own key. This applies to manifests, to objects without a manifest, and to objects
 //     written by [Store.Replace].
 //
@@ -42,11 +42,11 @@ func sealMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.
 	return encryptMeta(meta, name, fileKey, folder)
 }
 
-// encryptMeta encrypts all of meta, even if it is empty, and returns a map with the ciphertext as one value.
-// The [store.MetaTime] entry, if present, is also copied in plaintext.
+// encryptMeta encrypts all of meta with fileKey, even if meta is empty. It returns a map with the ciphertext as
+// one value. The [store.MetaTime] entry, if present, is also copied in plaintext.
 //
-// The folder parameter is true if fileKey belongs to the directory's manifest, and false if it belongs to the
-// object.
+// The boolean argument says whose symmetric key fileKey is: true for the epoch.json file in the object's
+// directory, false for the object itself.
 func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	text, err := json.Marshal(meta)
 	if err != nil {

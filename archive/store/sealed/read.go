@@ -76,8 +76,8 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		if r != nil {
 			return r, attrs, nil
 		}
-		// No reader was returned, so try again. attrs is set in this case only if getCached found that the
-		// object has been replaced. The cached encryption header o is then stale.
+		// The read must be retried. A non-empty attrs.Key is how getCached signals that the object has been
+		// replaced. In that case, drop the object's cached encryption header, which is stale.
 		if attrs.Key != "" {
 			o = nil
 		}

@@ -53,8 +53,9 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 	if err != nil {
 		return fail(err)
 	}
-	// When recreating a manifest, reuse its cached encryption header. A new header would have a new key, which
-	// could not decrypt the metadata of the existing segments.
+	// The key in a manifest's encryption header also encrypts the metadata of the segments in its directory. So
+	// when recreating a manifest, reuse its cached header. A new header would have a new key, and that metadata
+	// would become unreadable.
 	if cached := s.cachedHeader(manifest); key == manifest && cached != nil {
 		h = cached
 	}
@@ -72,8 +73,9 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 		return fail(err)
 	}
 	if err = s.Store.Put(ctx, key, b, meta); key == manifest {
-		// Cache the manifest's encryption header h only if the upload succeeded. After an error, the store may
-		// hold either this manifest or another writer's.
+		// This object is a directory's manifest, whose encryption header h is needed for the directory's other
+		// objects. Cache h only if the upload succeeded. After an error, the store may hold either this
+		// manifest or one that another process uploaded.
 		if err == nil {
 			s.cacheFolder(manifest, h)
 		} else if s.cachedHeader(manifest) != h {
@@ -121,11 +123,12 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	if err != nil {
 		return fail(err)
 	}
-	// Replacing an object normally changes its encryption key. If no metadata is sent, some object stores keep
-	// the old metadata, which the new key cannot decrypt. So send encrypted metadata even if meta is empty.
+	// The new content normally has a newly generated encryption key, which cannot decrypt the old metadata.
+	// Some object stores keep the old metadata unless the request overwrites it. So send encrypted metadata
+	// even if meta is empty.
 	//
-	// File system stores are exempt, because they remove the old metadata. Sending it there would add a risk:
-	// they write metadata and content separately, so a reader could see a mismatched pair.
+	// File system stores remove the old metadata themselves, so send them nothing if meta is empty. They write
+	// metadata and content separately, and a reader could see a mismatched pair.
 	seal := encryptMeta
 	if s.Directory() {
 		seal = sealMeta
@@ -171,8 +174,9 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 // The describe function converts an object's stored size and metadata to their plaintext values. An unencrypted
 // object is returned unchanged.
 //
-// The conversion needs an encryption header. If f is not nil, it supplies the header of the manifest in the
-// object's directory. Otherwise the object's own header is used.
+// The conversion needs the length of an encryption header and the key for the metadata. The objects in a
+// directory share both with the directory's manifest. So the manifest's header in f is used, or the object's
+// own header if f is nil.
 func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	h, inFolder := own, f != nil && o.Key != manifestOf(o.Key)
 	if f != nil {
@@ -187,8 +191,9 @@ func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	return o, err
 }
 
-// List implements [store.Store]. It reports plaintext sizes, which requires reading encryption headers. Within
-// an epoch's directory, one cached header normally serves for all objects.
+// List implements [store.Store]. It reports plaintext sizes, so it needs the length of each object's encryption
+// header. All headers in an epoch's directory have the same length, so one cached header per directory is
+// normally enough.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range s.Store.List(ctx, prefix, after, delimited) {

@@ -30,8 +30,8 @@ type claim struct {
 	store   *Store
 	session *session
 	id      string
-	// The outer field is the path of the directory that contains dir. A writer locks an object by renaming this
-	// directory to the object's lock path, and then updates the field.
+	// The outer field is the path of the parent directory of claim.dir. A writer locks an object by renaming
+	// that parent to the object's lock path, and then stores the new path here.
 	outer string
 	dir   string // directory that holds the staged files
 }
@@ -68,8 +68,9 @@ func (s *Store) newClaim(c *session, key string) (*claim, error) {
 	return k, nil
 }
 
-// claim.path returns the path of a file in this writer's temporary directory. That directory also serves as the
-// lock on the object, so another writer may delete it to break a stale lock.
+// The path method returns the path of a file in this writer's temporary directory. The writer locks an object
+// by moving that directory under a lock path that all writers share. Another writer may delete the directory
+// there to break a stale lock.
 func (k *claim) path(name string) string { return path.Join(k.dir, name) }
 
 // claimOf returns the path of the directory that serves as the lock for key.
@@ -145,8 +146,9 @@ func (c *session) holder(at string) (string, error) {
 // leftovers, as they do after a crash.
 func (k *claim) release() {
 	k.session.discard(k.dir)
-	// Also remove the parent directory. If another writer is now using it as a lock, it is not empty, and the
-	// removal fails harmlessly.
+	// A writer holds an object's lock by keeping its staging directory inside the object's lock directory.
+	// Remove the directory that enclosed ours. If another writer has taken the lock meanwhile, that directory
+	// is not empty, and the removal fails harmlessly.
 	_ = k.session.RemoveDirectory(k.outer)
 }
 
@@ -171,8 +173,9 @@ func (c *session) discard(dir string) {
 func (k *claim) abandon(c *session, key string) {
 	for _, outer := range []string{k.store.path(path.Join(newDir, k.id)), k.store.claimOf(key)} {
 		c.discard(path.Join(outer, k.id))
-		// Try to remove the parent directory, which may be the object's lock directory. If another writer now
-		// holds the lock, its files are in there, and the removal harmlessly fails.
+		// Remove the directory that enclosed this attempt's files. In the second iteration, that is the
+		// object's lock directory. If another writer now holds the lock, its files are in there, and the
+		// removal fails harmlessly.
 		_ = c.RemoveDirectory(outer)
 	}
 }

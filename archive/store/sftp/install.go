@@ -64,10 +64,10 @@ func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 	return in.sync()
 }
 
-// claim.remove deletes a file, if it exists, but only while this writer holds the object's lock.
+// The remove method deletes a file, if it exists, but only while this writer holds the object's lock.
 //
-// Other writers break a stale lock by deleting the holder's staging directory. The file is first moved into
-// that directory, so the move fails if the lock is lost.
+// To enforce that, the method moves the file into this writer's staging directory and deletes it there. If
+// another writer has broken the lock, the staging directory is gone and the move fails.
 func (k *claim) remove(name, as string) error {
 	err := k.session.PosixRename(name, k.path(as))
 	if errors.Is(err, fs.ErrNotExist) {

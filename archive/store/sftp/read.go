@@ -134,8 +134,8 @@ func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err 
 
 // confirmNoMeta reports whether an object exists and has no metadata file.
 //
-// The caller has looked for the metadata file before and after opening the object, and found none. That is not
-// proof: another writer may have created and deleted the object between the two lookups.
+// The caller found no metadata file either before or after opening the object. The opened object may still have
+// had one: another writer could have created and deleted both files between the caller's two lookups.
 func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err

@@ -26,13 +26,13 @@ const (
 	maxTailEntries = 4096 // maximum number of entries cached per directory
 )
 
-// The tails type caches the last entries of large directories, to speed up repeated checks for new files.
-// Reading an unchanged directory then takes one request instead of one per hundred files. The zero value is
-// ready to use, and it is safe for concurrent use.
+// The tails type speeds up repeated checks for new files in large directories, by caching the entries whose
+// names sort last. Reading an unchanged directory then takes one request instead of one per hundred files. The
+// zero value is ready to use, and it is safe for concurrent use.
 //
 // Changes are detected by the directory's modification time. That timestamp is coarse, so two changes in quick
-// succession can share it. A listing is therefore reused only if it began at least timeStep after the timestamp
-// was first seen. The clocks of client and server need not agree.
+// succession can share it. After the client first sees a new timestamp, it therefore lets timeStep pass. Only
+// listings that start after that are reused. The clocks of client and server need not agree.
 type tails struct {
 	mu    sync.Mutex
 	byDir map[string]tail
@@ -58,9 +58,8 @@ type dirReader interface {
 	list(dir string) ([]fs.FileInfo, error)
 }
 
-// tails.read returns the entries of dir for which files.Wanted(name, from) is true. These are roughly the names
-// from a starting point onward. The result can come from the cache if the directory is large and has not
-// changed.
+// The read method lists dir, from the cache if the directory is large and has not changed. The last argument is
+// a lower bound: entries whose names sort before it are omitted. See [files.Wanted] for the exact filter.
 func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	t.mu.Lock()
 	last, large := t.byDir[dir]
