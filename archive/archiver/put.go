@@ -61,8 +61,8 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 // continue.
 type folder struct {
 	mu sync.Mutex
-	// Each primary uploads to its own archive folder, continuing from a position in an earlier primary's
-	// folder. The parent field is that position. Guarded by mu.
+	// The parent field is the position in an earlier epoch's archive folder from which this folder continues.
+	// It is zero if there is none, as for the first primary. Guarded by mu.
 	parent      archiveEnd
 	hasManifest bool // The manifest is known to be stored. Guarded by mu.
 	// The encoded manifest file of this archive folder; nil until it is built or loaded. A manifest must never

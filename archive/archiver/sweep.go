@@ -18,9 +18,9 @@ import (
 type epochFolder struct {
 	layout.Epoch
 	levels [layout.LevelSnapshot + 1][]layout.Listed // the objects of each level, in order
-	// The limit field is the highest TXID in this epoch's archive folder that can belong to the database's
-	// current timeline. Any later transactions in the folder were abandoned in a failover. The limit is 0 if
-	// the whole folder is off that timeline.
+	// The limit field is the highest TXID that the database's current timeline may use from this epoch's
+	// archive folder. Beyond that TXID, the timeline continues in a later epoch's folder. The limit is 0 if the
+	// whole folder is off that timeline.
 	limit walstream.TXID
 }
 

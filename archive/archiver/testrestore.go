@@ -19,9 +19,8 @@ const (
 
 // testState is the planner's state for test restores.
 type testState struct {
-	// The most recent successful trial of restoring the archive, possibly under an earlier primary. If a later
-	// trial fails and the archive is repaired, this record's timestamp is zeroed so that another trial runs
-	// soon.
+	// The most recent successful test restore, possibly under an earlier primary. If a later test fails and the
+	// archive is repaired, this record's timestamp is zeroed so that another test runs soon.
 	last Proof
 	// When the archive was last repaired after a failed test restore; zero if no such repair has followed the
 	// last successful test. An archive that goes untested for too long is reported as an error, and that period

@@ -207,9 +207,9 @@ func (f *Follower) catchUp(ctx context.Context, l *live) error {
 	p := newPoller(f.cfg.Places, f.timeout)
 	p.start(ctx, l.head())
 	p.awaitAll(ctx, f.grace, func(url string) { f.cfg.Logger.Info("waiting for archive destination", "archive", url) })
-	// The update below tries the archive stores in order, and downloads from each at most once. Use a short
-	// stall timeout while another store remains as a fallback. The last store has no fallback, so give it a
-	// much longer timeout.
+	// The update below tries the archive destinations in order, and does not return to one that has failed. Use
+	// a short stall timeout while another destination remains as a fallback. The last destination has no
+	// fallback, so give it a much longer timeout.
 	usable := candidates(p.answers(), l.head())
 	for n, i := range usable {
 		if p.all[i].stallMax = f.grace; n == len(usable)-1 {
@@ -254,11 +254,12 @@ func nextDelay(before, interval time.Duration, moved bool) time.Duration {
 	return min(2*before, MaxPauses*interval)
 }
 
-// The evaluate method assesses how fresh the replica is and which archive stores have problems. Each store gets
-// the first of these errors that applies:
-//   - The error from polling the store.
-//   - [ErrBehind], if the store is out of date or holds a different timeline.
-//   - The error from updating the replica from the store.
+// The evaluate method assesses how fresh the replica is and which archive destinations have problems. Each
+// destination gets the first of these errors that applies:
+//   - The error from polling the destination.
+//   - [ErrBehind], if the destination holds a timeline that the replica cannot follow. A destination that
+//     merely lags also gets this error, unless another one is at the replica's position.
+//   - The error from updating the replica from the destination.
 //   - errContent, if the replica itself is corrupt.
 func (f *Follower) evaluate(l *live, p *poller) assessment {
 	s := assess(p.answers(), l.head(), f.committed)

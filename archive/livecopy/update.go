@@ -167,7 +167,7 @@ func (f *Follower) download(ctx context.Context, l *live, d *destination, at wal
 		return got, plan, err
 	}
 	// Someone may have replaced the Litestream backup with a different one during the download. Such backups
-	// have no database checksums that would reveal this, so check that files seen earlier are unchanged.
+	// have no database checksums that would reveal this, so check that a file seen earlier is unchanged.
 	continues, err := d.trail.Continues(ctx, l.history.Fingerprints)
 	if err != nil || !continues {
 		return nil, nil, errors.Join(cmp.Or(err, restore.ErrBegunAnew), got.close())

@@ -107,8 +107,8 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 
 // Renew hands the archive over to a new cluster that is being restored from it. It stores the given epoch in
-// cluster.json as the new minimum. The new cluster must start above that minimum, and clusters that started
-// below it lose the right to write.
+// cluster.json as the new minimum epoch, [Owner.Floor]. The new cluster must start above that minimum, and
+// clusters that started below it lose the right to write.
 //
 // Two restored clusters must not share epochs. Renew therefore fails unless the new minimum exceeds the old
 // one. It also fails if cluster.json has changed since it was read into o.
@@ -125,11 +125,11 @@ func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	return write(ctx, s, o, next)
 }
 
-// The Raise method increases the minimum epoch in cluster.json to the given value; it never lowers the minimum.
-// A cluster that started below the minimum may no longer write to the archive.
+// The Raise method increases [Owner.Floor], the minimum epoch in cluster.json, to the given value. It never
+// lowers the minimum. A cluster that started below the minimum may no longer write to the archive.
 //
-// Restoring a new cluster from the archive normally locks out the old cluster this way. Use Raise for a store
-// that was unreachable during that restore.
+// Restoring a new cluster from the archive normally locks out the old cluster this way. Use Raise for a
+// destination that was unreachable during that restore.
 func (o Owner) Raise(ctx context.Context, s store.Store, floor uint64) error {
 	next := o
 	next.Floor = max(o.Floor, floor)

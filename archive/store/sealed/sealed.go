@@ -174,9 +174,9 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 // The describe function converts an object's stored size and metadata to their plaintext values. An unencrypted
 // object is returned unchanged.
 //
-// The conversion needs the length of an encryption header and the key for the metadata. The objects in a
-// directory share both with the directory's manifest. So the manifest's header in f is used, or the object's
-// own header if f is nil.
+// The conversion needs the length of an encryption header and the key for the metadata. An object normally
+// shares both with the manifest of its epoch's directory. So the manifest's header in f is used, or the
+// object's own header if f is nil.
 func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	h, inFolder := own, f != nil && o.Key != manifestOf(o.Key)
 	if f != nil {
@@ -192,8 +192,8 @@ func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 }
 
 // List implements [store.Store]. It reports plaintext sizes, so it needs the length of each object's encryption
-// header. All headers in an epoch's directory have the same length, so one cached header per directory is
-// normally enough.
+// header. The headers in an epoch's directory normally have the same length, so List can use one cached header
+// for the whole directory.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range s.Store.List(ctx, prefix, after, delimited) {
