@@ -99,12 +99,12 @@ var errQuiet = errors.New("nothing more to pull")
 const followLinger = 20 * time.Millisecond
 
 // PullFrom catches up from another node. It fetches the transactions that the local log lacks, logs them and
-// applies them. It fails if the other node sends a commit outside the given cluster history, such as one lost
+// applies them. It fails if the other node sends a commit that is not on the given timeline, such as one lost
 // in a failover.
 //
 // The primary pushes small transactions over NATS, but large ones must be fetched. Set query.Follow to fetch a
-// series of large ones with one request. PullFrom then returns at the first small transaction, because NATS can
-// take over again. It also returns if none arrives for a short time.
+// series of large ones with one request. PullFrom then returns after the first small transaction, because NATS
+// can take over again. It also returns if no transaction arrives for a short time.
 func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)

@@ -71,9 +71,9 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Once this node has reported its position to an election candidate, its data must not change.
-		// Gate.Enter fails after such a report. On success, it blocks new reports until the restore is
-		// complete. Call it after the slow download, to block them only briefly.
+		// Once this node has reported its position to an election candidate, it must accept no more data from
+		// an earlier epoch. Gate.Enter enforces that rule. On success, it blocks new reports until the restore
+		// is complete. Call it after the slow download, to block them only briefly.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave

@@ -41,9 +41,9 @@ func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 		return nil
 	}
 	vote, hosts := v.Cluster.ArchiveVote(), v.Cluster.VotingHosts()
-	// Two voters have no majority once one of them fails. The status then suggests adding the archive's object
-	// store as a third voter, unless the cluster has a witness. Count the nodes that may vote, to detect that
-	// case.
+	// A cluster with two voters loses its majority if either fails. For such a cluster without a witness, the
+	// status can suggest the archive's object store as a third voter. Count the nodes that may vote, to detect
+	// that case.
 	able, alive, witness := 0, 0, false
 	for _, m := range v.Cluster.State().Nodes {
 		witness = witness || m.Witness

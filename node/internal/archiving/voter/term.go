@@ -159,7 +159,7 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 // from the archive voter, an object store that counts toward a quorum.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes obsolete chunks of the transaction log from the object store, in the background. It keeps the
+// sweep deletes obsolete chunks of the transaction log from the archive voter, in the background. It keeps the
 // chunks listed in the held parameter. It runs at most once per sweepInterval for a given voter ID.
 //
 // A chunk is deleted only after two consecutive sweeps have found it unused. The delay lets a running restore

@@ -56,11 +56,12 @@ const (
 	// upload.
 	maxInline = 32 << 10
 	// alwaysInline is a size in bytes. A batch of new log records up to this size does not get its own object.
-	// It is embedded in the object that holds the archive voter's state, which saves an upload.
+	// It is embedded in the archive voter's record, the object that holds the voter's state. That saves an
+	// upload.
 	alwaysInline = 1 << 10
-	// maxTotalInline limits the total bytes of log chunks that are embedded in the archive voter's state
-	// object, across all databases. Beyond the limit, each new chunk larger than alwaysInline is uploaded as a
-	// separate object.
+	// maxTotalInline limits the total bytes of log chunks that are embedded in the archive voter's record, the
+	// object that holds its state. The total covers all databases. Beyond the limit, each new chunk larger than
+	// alwaysInline is uploaded as a separate object.
 	maxTotalInline = 256 << 10
 	// maxPart is the uncompressed size at which a chunk of log records is uploaded and the next chunk starts.
 	maxPart = 4 << 20

@@ -4,9 +4,9 @@
 // as a third voter, called the archive voter. A commit then reaches a quorum once the remaining host and the
 // archive voter both have it.
 //
-// The voter and the archive are separate areas of the same store. A commit reaches the voter first and the
-// archive later. For each database the voter stores a tail: the primary's recent log records, which the archive
-// may lack. Three types handle tails:
+// The voter and the archive are separate areas of the same store. Commits that are written to the voter are
+// also archived later. For each database the voter stores a tail: the primary's recent log records, which the
+// archive may lack. Three types handle tails:
 //   - [Builder] creates them from the primary's transaction log.
 //   - [Source] serves them to the next primary, so that it can catch up.
 //   - [Restorer] adds them to a restore, for example after all hosts are lost. It returns an [Overlay], a view

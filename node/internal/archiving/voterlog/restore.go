@@ -31,8 +31,8 @@ type Restorer struct {
 // The Places method wraps each of the given archive destinations with [Restorer.Open], and returns them in a
 // new slice.
 //
-// A two-host cluster can store its latest commits next to the archive, before they are archived. A restore from
-// the wrapped destinations includes those commits.
+// A two-host cluster can store its latest commits in the archive voter, before they are archived. A restore
+// from the wrapped destinations includes those commits.
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -47,7 +47,8 @@ func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds reports whether the archive voter has any commits of db, whether or not they have since been archived.
+// Holds reports whether the archive voter has recent commits of db for a restore to read. The archive may by
+// now have the same commits.
 //
 // The archive voter is an area of st that is separate from the archive. A two-host cluster writes commits there
 // when its follower is unavailable.

@@ -117,7 +117,8 @@ func TestHoldsFullDatabase(t *testing.T) {
 }
 
 // A restore must work even if the archive has no files for the database. To reach a quorum, the primary has
-// written a snapshot and later commits elsewhere in the same object store. The restore must use those.
+// written a snapshot and later commits to the archive voter, a separate area of the same store. The restore
+// must use those.
 func TestRestoresUnarchived(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {

@@ -141,7 +141,7 @@ func TestHoldsLog(t *testing.T) {
 	}
 	b := newFixture(t)
 	at := []walstream.Position{b.archived}
-	// These page counts produce three kinds of commit: small enough to embed in the archive voter's state,
+	// These page counts produce three kinds of commit: small enough to embed in the archive voter's record,
 	// stored as one separate object, and split across several objects.
 	for _, pages := range []int{1, 2, 30, 1, 2500, 1, 1} {
 		b.commit(pages)
@@ -172,7 +172,7 @@ func TestHoldsLog(t *testing.T) {
 	}
 }
 
-// A primary uploads commits to an object store to reach a quorum. A change of primary must not lose any of
+// A primary uploads commits to the archive voter to reach a quorum. A change of primary must not lose any of
 // those commits. Later, when too many have accumulated, the new primary must drop old commits that are already
 // archived.
 func TestTailNeverShrinks(t *testing.T) {

@@ -69,7 +69,8 @@ type head struct {
 	// Moves summarizes, per table, the rows that got lower rowids but kept their values, as can happen in a
 	// VACUUM. A client that is copying a table in rowid order could miss those rows.
 	//
-	// Moves is known only at the end of a transaction, so it is written in an extra entryHead there.
+	// A transaction can have two entryHeads. Moves is known only at the transaction's end, so it is set only in
+	// the entryHead directly before the entryEnd.
 	Moves []move `json:"moves,omitempty"`
 }
 

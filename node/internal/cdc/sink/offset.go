@@ -18,8 +18,8 @@ import (
 // Older lsnode versions do not write the part with semicolons. If they read that part, they take the begins
 // field to be zero, but still resume at the right event.
 type offset struct {
-	// id identifies the last change event that the receiver acknowledged. Until there is one, id selects where
-	// delivery starts:
+	// id is the ID of the change event after which delivery resumes. That is normally the last event that the
+	// receiver acknowledged. There are two special values:
 	//   - An empty string sends only new changes.
 	//   - [changelog.Start] sends all existing rows first.
 	id string

@@ -193,8 +193,8 @@ func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error
 type Status struct {
 	Receiver string
 	URL      string // the receiver's address, without the parts that may be secret
-	// Offset is the ID of the last change event that the receiver acknowledged. It may be ahead of the progress
-	// saved in the cluster state. There are two special values:
+	// Offset is normally the ID of the last change event that the receiver acknowledged. It may be ahead of the
+	// progress saved in the cluster state. There are two special values:
 	//   - [changelog.Start]: all existing rows are about to be sent.
 	//   - "": delivery has no position yet.
 	Offset  string
