@@ -90,8 +90,8 @@ func (s *partitionedStore) Replace(ctx context.Context, key, version string, con
 	return version, err
 }
 
-// The hold method makes this primary save its recent commits in the archive, as it does when its only follower
-// is down. It reports whether the saved commits include the one at pos.
+// The hold method makes this primary save its recent commits in the archive voter's record, as it does when its
+// only follower is down. It reports whether the saved commits include the one at pos.
 func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool {
 	urgent, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -102,8 +102,8 @@ func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool 
 	return err == nil && held[db].End().Compare(pos) >= 0
 }
 
-// fetchHeld replaces this node's log of db with the copy that an earlier primary saved in the archive. A node
-// calls it while becoming primary.
+// fetchHeld replaces this node's log of db with the copy that an earlier primary saved in the archive voter's
+// record. A node calls it while becoming primary.
 func (m *memData) fetchHeld(db string) error {
 	var log []state.Position
 	if err := json.Unmarshal(m.c.Held()[db].Parts[0].Data, &log); err != nil {

@@ -135,9 +135,9 @@ func (c *Cluster) failedHandOvers() (nodes []string) {
 // collectPositions asks the voters for their database positions. It waits for a quorum that includes this node.
 // The remaining hosts may have newer commits, so they then get a short grace period.
 //
-// If only the previous primary is missing, the grace period counts from the first request. That node has
-// already had time to respond, because the other voters first wait for its lease to expire. awaitLastPrimary
-// decides whether to extend the wait.
+// If only the previous primary is missing, the grace period counts from the first request. That node has often
+// had time to respond already, while the other voters waited for its lease to expire. awaitLastPrimary decides
+// whether to extend the wait.
 func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -279,7 +279,7 @@ type positionResponse struct {
 
 // answerPosition returns this voter's database positions to a candidate for primary. Earlier primaries must not
 // add commits afterwards, so it takes two steps first:
-//   - It waits until their leases have expired or were given up.
+//   - It waits until the leases that this voter granted to them have expired or were given up.
 //   - It durably promises to reject lower epochs.
 //
 // If this node is the only voter, pass alone=true to skip the wait.

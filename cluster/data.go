@@ -132,8 +132,8 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is returned by [Data.Advance] when a candidate for primary cannot get its missing commits from
-// the node that has them.
+// SourceError is returned by [Data.Advance] when another node refuses to send the commits that a candidate for
+// primary lacks.
 //
 // That node may not have opened its databases yet, and then it cannot send commits. The cluster therefore tries
 // to promote that node instead of the candidate.

@@ -178,9 +178,9 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// A new Raft leader must fetch any missing commits before it becomes primary. TestSourceLeads checks that a
-// failed fetch passes leadership to the source, the node that has the commits. Two of three nodes fail in this
-// way. Most of their leadership transfers must go to the source.
+// A new Raft leader must fetch any missing commits from a source node before it becomes primary.
+// TestSourceLeads checks that the leader passes leadership to the source if the source refuses the fetch. Two
+// of three nodes fail in this way. Most of their leadership transfers must go to the source.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)

@@ -48,8 +48,9 @@ type primary struct {
 	voters       *reconfig.Voters
 	finish       context.CancelCauseFunc // ends this node's term as primary
 	stopRenewing context.CancelFunc      // stops renewing the lease
-	// The archive field lets the primary of a two-host cluster keep working while its follower is down. Object
-	// storage then acts as the second member of the quorum: it records lease renewals and stores new commits.
+	// The archive field lets the primary of a two-host cluster keep working while its follower is down. The
+	// archive voter, a record in object storage, then completes the quorum. It records lease renewals and
+	// stores new commits.
 	archive *reconfig.ArchiveSession
 }
 
@@ -73,8 +74,8 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	t.voters.Within(ctx)
 	t.finish = finish
 	// On cancellation, RunPrimary leaves the databases writable if this node is the only voter. A voter added
-	// afterwards could become a second writer. So give RunPrimary a separate context. The goroutine below
-	// cancels it only after any addition of a voter has finished.
+	// afterwards could become a second writer. So give RunPrimary a separate context. On a sole voter, the
+	// goroutine below cancels that context only after any addition of a voter has finished.
 	dataCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup

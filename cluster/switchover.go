@@ -12,9 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// preferredWait is added to the lease duration to limit how long a switchover waits for its preferred target to
-// catch up. Writes continue meanwhile. If the caller names no target, a voter with free disk space and a high
-// priority is preferred.
+// A switchover that names no target prefers a voter with free disk space and a high priority. It waits up to
+// one lease duration plus preferredWait for that voter to catch up. Writes continue meanwhile.
 const preferredWait = 2 * time.Second
 
 // Switchover makes another voter primary without losing a commit. The to argument is the target's name or ID.
@@ -48,9 +47,9 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 		}
 		target = n.ID
 	}
-	// Do not retry the switchover request, because the first attempt may already have succeeded. A retry that
-	// names a target would then fail, since that node is already primary. A retry without a target would cause
-	// a second switchover.
+	// Do not retry the switchover request, because the first attempt may already have succeeded. The new
+	// primary would reject a retry that names it as the target. A retry without a target would cause a second
+	// switchover.
 	before := c.State().Primary
 	if before.Node == target && target != "" {
 		return nil

@@ -60,7 +60,8 @@ type register struct {
 	// This host considers the lease expired one lease duration after that time.
 	claimSeenAt time.Duration
 	// The rival field tracks whether the cluster's other host was just elected Raft leader. If so, this host
-	// briefly starts no elections, because they could depose the winner before it becomes primary.
+	// cannot get the archive voter's vote for a while. Another election could depose the winner before it
+	// becomes primary.
 	rival       Rival
 	lastWriteID string // random ID of this host's last attempt to write the voter's state
 	lost        error

@@ -69,8 +69,8 @@ func TestClaimEndsElections(t *testing.T) {
 	old := Claim{Epoch: 1, Node: "a", Count: 1}
 	see(3, old)
 	lasts(0)
-	// The other host wins another election, so this host must back off again. Only a lease in a new epoch ends
-	// a back-off. The lease passed here is from the old epoch, so it must have no effect.
+	// The other host wins another election, so this host must back off again. A lease in a new epoch would end
+	// that back-off. The lease passed here is from the old epoch, so it must have no effect.
 	see(4, old)
 	lasts(3 * time.Second)
 	old.Count++ // a lease renewal in the same epoch does not reset the election back-off

@@ -267,8 +267,8 @@ func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	return err
 }
 
-// The Claim method makes each later [Voter.Write] also record this host's lease as primary in the archive. Each
-// such write counts as a lease grant from the archive voter. Claim(nil) stops the renewals, but does not
+// The Claim method makes [Voter.Write] record this host's lease as primary whenever it writes to the archive.
+// Each such write counts as a lease grant from the archive voter. Claim(nil) stops the renewals, but does not
 // release the lease.
 func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 

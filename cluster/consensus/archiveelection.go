@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// A two-host cluster uses the archive as a third Raft voter, but only when the other host is unreachable.
+// A candidate in a two-host cluster needs the archive voter's vote only if the other host is unreachable.
 // awaitSilence waits until no other voting host has responded for Timing.Silence. It then returns the client
 // for the archive voter.
 //

@@ -17,8 +17,9 @@ type timers struct {
 	current atomic.Pointer[Timing] // nil until Retime is called
 
 	mu sync.Mutex // held while Raft's timeouts are being changed
-	// The unhurried field extends Raft's election timeout while it is true. A cluster needs that when an object
-	// store casts the third vote, because the store is slow and Raft ignores late votes. Guarded by mu.
+	// The unhurried field extends Raft's election timeout while it is true. A cluster needs that when the
+	// archive voter casts the third vote, because object storage is slow and Raft ignores late votes. Guarded
+	// by mu.
 	unhurried bool
 }
 

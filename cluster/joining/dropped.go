@@ -169,8 +169,8 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 // shareMissed tells the other members about a recovery that they have missed: an operator has replaced their
 // cluster by running "lsnode recover".
 //
-// Each member saves the notice, and then refuses to become primary in the old cluster. If "lsnode recover" is
-// later run on such a member, it picks an epoch above the one in the notice.
+// A member that receives the notice saves it, and checks for that recovery before it becomes primary in the old
+// cluster. If "lsnode recover" is later run on such a member, it picks an epoch above the one in the notice.
 func (j *Joining) shareMissed(ctx context.Context, r state.Recovery) {
 	j.eachOtherMember(ctx, func(ctx context.Context, n state.Node) {
 		if err := j.member.CallAddress(ctx, member.At(n), methodMissed, r, nil); err != nil {

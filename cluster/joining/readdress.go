@@ -13,8 +13,8 @@ import (
 // handleAnnounce runs on the leader when a node reports its address and settings. It records them, after
 // checking that the node is still a member and that no other process uses its ID.
 //
-// It returns two epochs: that of the newest attempt to become primary, and that of the newest primary. The node
-// compares them with its own Raft state, to find out whether that state is up to date.
+// It returns the highest epoch allocated so far, and the epoch of the newest primary. The node compares them
+// with its own Raft state, to find out whether that state is up to date.
 func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Progress, error) {
 	if err := j.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Progress{}, err
