@@ -67,8 +67,8 @@ func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 }
 
 // NextRecord computes a new maximum lease duration for the caller to save to disk. A restarted voter waits that
-// long for its earlier leases to expire. The result is the largest of the floor argument, the configured
-// duration and the duration of any unexpired lease.
+// long for its earlier leases to expire. The result covers every unexpired lease, and any longer duration
+// recently passed to [Voter.Limit]. It is at least the floor argument and the configured duration.
 //
 // A decrease takes effect immediately. To apply an increase, save the result and then call [Voter.Recorded].
 // Only one save may be in progress at a time.
@@ -125,8 +125,8 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryEpoch = epoch }
 
 // Call Deposed when this node stops being primary but its databases may still be writable. The voter then makes
-// candidates wait until this node's old lease has certainly expired. The wait lasts as long as the longest
-// possible lease, which [Voter.Record] returns.
+// candidates wait for this node's old lease to expire. The wait lasts as long as the longest possible lease,
+// which [Voter.Record] returns. [Voter.Fenced] can end the wait early.
 func (v *Voter) Deposed(now time.Duration) {
 	v.primaryEpoch = 0
 	v.hold(now, v.record)

@@ -230,7 +230,7 @@ func (k *Keeper) Unheard(length time.Duration) {
 // In a two-host cluster, the primary can write its lease to the archive to block a takeover. The
 // ArchivePromised method makes such writes count as a voter's grants, until [Keeper.Strike] is called.
 //
-// After each write, call the returned function with the lease's new expiry time.
+// After each successful write, call the returned function with the lease's new expiry time.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
 	k.archiveIgnored = false

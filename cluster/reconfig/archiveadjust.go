@@ -36,8 +36,8 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 		return true, nil
 	}
 	// The archive gets a voter ID before it is added to Raft as a tie-breaker. A failed membership change can
-	// leave that ID behind in the replicated state. Delete the ID if no tie-breaker is wanted, or if this node
-	// cannot access the voter's stored state.
+	// leave that ID behind in the replicated state. Delete the ID if no tie-breaker is wanted or needed, or if
+	// this node cannot use the voter's record in the archive.
 	unneeded := len(hosts)+len(ready) != 2
 	if vote.ID != "" && (!wanted || unneeded || t.vote.lost(vote.ID)) {
 		return true, t.deleteArchiveVoter(ctx, vote.ID)

@@ -15,8 +15,8 @@ import (
 )
 
 // While its only follower is unreachable, a primary writes its lease to the archive to block a takeover. That
-// entry is obsolete once the follower is back. releaseDelay is the minimum time from then until the primary
-// erases the entry. It is also the delay before retrying a failed erase.
+// entry is obsolete once the follower is back. A node that remains primary then waits at least releaseDelay
+// before it erases the entry. It waits as long again before retrying a failed erase.
 const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig holds the dependencies of an [ArchiveSession], and the epoch and Raft term of the
@@ -54,7 +54,7 @@ type ArchiveSession struct {
 	demand atomic.Int32
 	// A claim is a lease that the primary of a two-host cluster writes to the archive, to block a takeover.
 	// mayHoldClaim is true if the archive might contain this primary's claim. The flag is set before the claim
-	// is written, and cleared after the claim is erased.
+	// is written, and cleared when claimState.release has erased it.
 	mayHoldClaim   atomic.Bool
 	lastAddFailure time.Time // when making the archive a voter last failed; used only by Adjust
 	// lastHostCheck is the time of Adjust's last check that the follower can still access the archive, as a
@@ -75,7 +75,7 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 }
 
 // The Begin method records that this node is now primary and has every acknowledged commit. From then on, the
-// node replaces the recent commits in the archive voter's record with its own. Doing so earlier could lose
+// node may replace the recent commits in the archive voter's record with its own. Doing so earlier could lose
 // commits that the previous primary stored there.
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
@@ -96,8 +96,8 @@ type claimState struct {
 	// from a third voter.
 	claims bool
 	// A primary that cannot rely on its follower renews its lease by writing to the archive. lastNeeded is the
-	// last time that this was necessary, or zero. The written lease is erased no sooner than releaseDelay after
-	// that time.
+	// last time that this was necessary, or zero. The step method waits at least releaseDelay from that time
+	// before it erases the written lease.
 	//
 	// A failed erase sets lastNeeded to the current time, to delay the retry.
 	lastNeeded time.Duration
@@ -234,8 +234,8 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	return nil
 }
 
-// heldNow returns the recent commits that regular archiving has not uploaded yet. A two-host cluster stores
-// these commits with the state of its tie-breaking voter, so that they survive a failover.
+// heldNow returns the recent commits that are not archived yet. A two-host cluster stores these commits in the
+// record of its tie-breaking archive voter, so that they survive a failover.
 //
 // Until this node is primary, heldNow returns nil, which leaves the stored commits unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
@@ -283,9 +283,9 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	}
 }
 
-// The Hold method writes this primary's latest commits to the archive, so that they survive a failover even if
-// the follower lacks them. The written object also contains the primary's lease, which is thereby renewed. Hold
-// returns the commits now stored.
+// The Hold method writes this primary's latest commits to the archive voter's record, so that they survive a
+// failover even if the follower lacks them. The record also contains the primary's lease, which the write
+// renews. Hold returns the commits now stored.
 //
 // The "enough" callback may be asked whether the commits already stored are sufficient. If it returns true, the
 // write is skipped.

@@ -28,8 +28,8 @@ type Archive interface {
 	// cannot vote, permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
 	// The Ready method returns nil if the archive can become the tie-breaking voter of a two-host cluster. This
-	// node must be primary, and every database with commits must already be archived. The voter stores only the
-	// recent commits that regular archiving has not uploaded yet.
+	// node must be primary, and every database with commits must already be in the archive. The voter's record
+	// then needs to hold only the recent commits that are not archived yet.
 	Ready() error
 	// The Held method returns the recent commits that are not archived yet, for the tie-breaking voter to
 	// store. The argument holds the commits that this voter stores now, which the result replaces.
@@ -223,9 +223,9 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	}
 }
 
-// The archive stores a tie-breaking voter's state with a sequence number, which each write increments. Each
-// node saves that number to disk, so that even after a restart it notices if the state reverts to an older
-// version. To limit disk writes, the node saves only after maxNumberLag increments.
+// The archive voter's record has a sequence number, which each write increments. Each node saves that number to
+// disk, so that even after a restart it notices if the record reverts to an older version. To limit disk
+// writes, a saved number is not updated until it is maxNumberLag behind.
 const maxNumberLag = 100
 
 // A two-host cluster stores the state of a third voter in the archive. The persist method saves a recent
@@ -283,9 +283,9 @@ func (a *ArchiveVoter) lost(id string) bool {
 // The Ask method requests the archive's tie-breaking vote for this node, a candidate for primary in a two-host
 // cluster. The answer gives each database's latest position among the commits that this voter stores.
 //
-// A previous primary, possibly this node, may have stored its lease in the archive. The request erases that
-// lease, so the local databases must be read-only first. Ask waits for the caller to signal this by closing the
-// channel argument.
+// A previous primary, possibly this node, may have stored its lease in the archive. A successful request erases
+// that lease, so the local databases must be read-only first. Ask waits for the caller to signal this by
+// closing the channel argument.
 //
 // If the other host is reachable, Ask also waits up to hostResponseWait, because that host's vote makes the
 // request unnecessary.

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// missedFile stores the epoch of a run of "lsnode recover" on another host, which this node learned of from the
-// archive.
+// missedFile stores the epoch of a run of "lsnode recover" on another host. This node learns of such a run from
+// the archive or from another member.
 //
 // If the command is later run on this node, it picks an epoch above the stored one. The archive would reject a
 // lower epoch.

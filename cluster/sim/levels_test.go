@@ -56,11 +56,11 @@ type levelRules struct {
 	lowerStarting bool
 	// guardMargin injects a bug into the guard, the process that stops writers shortly after a lease expires.
 	// The guard's delay should match the expiring lease's duration. With the bug, it matches the node's current
-	// lease setting, which may have been raised since that lease was granted.
+	// timing level, which may have been raised since that lease was granted.
 	guardMargin bool
 	// In a two-host cluster, the primary can write its lease to the archive to block a takeover. Both hosts
-	// must assume the same duration for that lease. This flag injects a bug: each host uses its own current
-	// lease setting, so the follower may take over too early.
+	// must assume the same duration for that lease. This flag injects a bug: each host uses the duration of its
+	// own current timing level, so the follower may take over too early.
 	archiveFollows bool
 	// An older lsnode binary ignores the maximum lease duration saved on disk, so it must refuse to start while
 	// that maximum is raised. oldStarts injects a bug: the binary starts anyway. It can then help elect a new
@@ -84,8 +84,8 @@ type levelWorld struct {
 	without levelRules
 	hosts   []*levelNode
 	voters  set
-	// The archive field models the file in object storage that serves as a two-host cluster's tie-breaking
-	// voter. It is nil for other cluster sizes.
+	// The archive field models the archive voter's record, the object that holds the state of a two-host
+	// cluster's tie-breaking voter. It is nil for other cluster sizes.
 	archive *levelArchive
 	// level selects the cluster's lease duration. Hosts learn of a change late or never.
 	level  lease.Level

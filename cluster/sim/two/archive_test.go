@@ -76,8 +76,8 @@ func (h *host) askArchive(now time.Duration) {
 		if !h.selfYes && h.handlePositionRequest(epoch, h.newest()) {
 			h.selfYes = true
 		}
-		// The updateRecord call below erases the previous primary's lease from the object store. This host may
-		// itself be that primary, and must not stay writable without its lease. So wait until this host's
+		// The updateRecord call below can erase the previous primary's lease from the object store. This host
+		// may itself be that primary, and must not stay writable without its lease. So wait until this host's
 		// databases are read-only.
 		if !h.selfYes && !rules.askEarly {
 			return
