@@ -146,16 +146,17 @@ type row struct {
 	CRC         uint32
 }
 
-// At returns the database position that the mirror has reached. The position comes from the ID of the last
-// event that ended a transaction.
+// At returns the database position that the mirror has reached. The position comes from the last event ID that
+// was a plain bookmark, a string that identifies a commit.
 func (m *Mirror) At() walstream.Position { return m.at }
 
 // Apply applies the next event. It returns an error if the event is malformed or inconsistent with the
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	// If an event ends a transaction, its ID is a bookmark: a string that encodes the database position. Save
-	// that position in m.at. The IDs of other events do not parse as bookmarks.
+	// An event ID starts with a bookmark, a string that encodes a database position. If the ID is just the
+	// bookmark, save that position in m.at. In the middle of a transaction or snapshot, IDs have a suffix and
+	// do not parse.
 	if at, err := walstream.ParseBookmark(c.ID); err == nil {
 		m.at = at
 	}

@@ -120,7 +120,8 @@ func (r *Replica) walFrames() uint32 {
 //
 // The blocked result is true in two cases:
 //
-//   - The checkpoint was skipped, because the database file may have been overwritten.
+//   - The checkpoint was skipped, because the database file may have been overwritten or has yet to be
+//     verified.
 //   - An idle or oversized WAL could not be restarted, usually because of readers.
 func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err error) {
 	if !r.Fenced() {
@@ -196,8 +197,8 @@ func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
 // during the call.
 //
 // If the pause argument is true, restart also checkpoints the remaining frames and waits briefly for existing
-// readers to finish. New readers do not prolong the wait: they read the latest commit, so they do not hold back
-// the checkpoint.
+// readers to finish. Readers that start after that checkpoint do not prolong the wait, because they read only
+// the database file.
 func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	r.apply.Lock()
 	defer r.apply.Unlock()

@@ -53,8 +53,8 @@ type Config struct {
 	// Poll is how often the database is checked if no file notification arrives. An idle database is checked
 	// less often (see RestAfter). The default is 1 s.
 	Poll time.Duration
-	// The RestAfter field is the period of inactivity after which a database counts as idle. The default is 5
-	// s.
+	// The RestAfter field is the period of inactivity after which a database counts as idle. The default is
+	// five seconds.
 	//
 	// For an idle database, the Capture frees its buffers and, if possible, its checkpoint file descriptor.
 	// Polling becomes 60 times less frequent. Capturing the next commit takes a few tenths of a millisecond

@@ -15,8 +15,8 @@ import (
 // commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
 	// Pages lists up to 4096 pages that were changed outside SQLite, in ascending order. It omits pages that
-	// the caller has passed to [Capture.Ignore]. The list can be empty only if the [Rewritten.Built] field is
-	// true.
+	// the caller has passed to [Capture.Ignore], except sometimes page 1. The list can be empty only if the
+	// [Rewritten.Built] field is true.
 	Pages []uint32
 	// Built is true if an application built on damaged data: it committed a change to a page that had been
 	// overwritten outside SQLite. That commit has not been shipped.

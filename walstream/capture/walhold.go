@@ -61,7 +61,7 @@ func (h *walHold) preventRestart() (bool, error) {
 		// Every available read lock has a read mark, which limits checkpoints. Take the highest-numbered lock
 		// for now.
 		//
-		// A checkpoint visits the locks in ascending order and resets the mark of each free lock. It thus
+		// A checkpoint visits the locks in ascending order and resets the outdated marks of free locks. It thus
 		// resets the lower locks before it waits for ours. A later call can switch to one of those, which lets
 		// the checkpoint continue.
 		next, err = h.tryLock(func(int) bool { return true })

@@ -64,9 +64,11 @@ type watch struct {
 // Target represents the watched files of one database.
 type Target struct {
 	w *Watcher
-	// C delivers notifications. It receives a value when a watched file may have been renamed or deleted, or
-	// when [Target.Wake] is called. Writes are reported only on request: call [Target.Arm] to be notified of
-	// the next one.
+	// C delivers notifications. Call [Target.Arm] to start watching the files and to be notified of the next
+	// write. Each further write notification needs another Arm call.
+	//
+	// C also receives a value when a watched file may have been renamed or deleted, or when [Target.Wake] is
+	// called.
 	C     chan struct{}
 	files [2]watch // the watches on the -wal file and the database file, in that order
 	moved bool     // a file may have been renamed or unlinked; guarded by w.mu

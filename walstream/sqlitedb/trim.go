@@ -17,8 +17,8 @@ import (
 )
 
 // These constants control when unused C and Go memory is returned to the operating system. The C library
-// retains memory freed by SQLite in per-thread arenas. After 1,000 databases have been opened, those arenas
-// make up more than half of the node's memory use.
+// retains memory freed by SQLite in per-thread arenas. Without trimming, those arenas make up more than half of
+// the node's memory use after 1,000 databases have been opened.
 const (
 	trimAfter = 100 // number of closed connections after which unused memory is returned to the OS
 	trimPause = 5 * time.Second

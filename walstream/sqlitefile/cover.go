@@ -10,8 +10,8 @@ import (
 // The Cover method repairs pages that another process has overwritten in the database file, and returns how
 // many it repaired.
 //
-// The WAL may still hold intact copies of those pages in checkpointed frames, but SQLite never checkpoints a
-// frame twice. Cover therefore adds the copies to w's current transaction as new frames. After the commit, the
+// The WAL may still hold intact copies of those pages, but a checkpoint skips frames that are already
+// checkpointed. Cover therefore adds the copies to w's current transaction as new frames. After the commit, the
 // next checkpoint corrects the file.
 //
 // Call Cover before the WAL restarts, because a restart discards the copies.

@@ -17,8 +17,9 @@ type Figures struct {
 	// Lost counts the commits that succeeded but are missing from the database at the end of the run, for
 	// example because of a failover.
 	Lost int `json:"lost"`
-	// The Excepted field counts the lost commits that an injected fault explains. Such a commit was made while
-	// the fault could leave a non-primary node writable. An [Exception] records each such period.
+	// The Excepted field counts the lost commits that an injected fault explains. Some faults can leave a node
+	// writable although it is not primary. A commit counts if that node made it during such a period, which an
+	// [Exception] records.
 	Excepted int `json:"excepted"`
 	// lsnode preserves lost commits by quarantining or renaming a database file. For some of those files, it
 	// reports no exact number of lost commits, only a lower bound at best. The AtLeast field counts these
