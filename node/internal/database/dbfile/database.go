@@ -133,9 +133,9 @@ type Database struct {
 	//
 	// Only the goroutine that runs this database as follower or primary accesses the field.
 	replacement *replacement
-	// lostWAL is true if the database may lack commits because its WAL was deleted or damaged. It is used for a
-	// warning in one-voter clusters, and is cleared when replication resumes. Only the primary's goroutine for
-	// this database accesses it.
+	// lostWAL is true if this node is the only voter and the database may lack commits because its WAL was
+	// deleted or damaged. It is used for a warning, and is cleared when replication resumes. Only the primary's
+	// goroutine for this database accesses it.
 	lostWAL bool
 
 	Parts

@@ -74,8 +74,8 @@ func (d *Database) RecordHandover(until int64) {
 	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load(), until: until})
 }
 
-// HandedSince reports whether an application's commit reached the next primary in the last switchover. The
-// argument is the [Clock] time at which the commit began.
+// HandedSince reports whether an application's commit is known to have reached the next primary in the last
+// switchover. The argument is the [Clock] time at which the commit began.
 //
 // A switchover transfers all commits from this node's time as primary, so HandedSince checks that the argument
 // falls within that period. If so, it also returns the database's position at the switchover.

@@ -40,8 +40,8 @@ func (d *Database) AwaitReplacement(ctx context.Context) error {
 // pollPath calls the "ended" function periodically, until it returns true or ctx is done.
 //
 // Another program may replace the database file during the wait, and writes to the new file would not be
-// replicated. If [Database.holdPath] has been called, pollPath therefore also checks for a new file and locks
-// writers out of it.
+// replicated. On a current or former primary, [Database.holdPath] turns on protection against that. While the
+// protection is on, pollPath also checks for a new file and locks writers out of it.
 func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
 		if !backoff.Sleep(ctx, pathPollInterval) {

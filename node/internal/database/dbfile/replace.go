@@ -29,8 +29,8 @@ func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, e
 // ReplaceForeign renames an unrelated file that occupies the replica's path. The database must be closed.
 //
 // The file is first made read-only, so that an application cannot keep committing to it unnoticed. After the
-// rename, ReplaceForeign asks the kernel whether any process has the file open. If none does, it restores the
-// file's original write access.
+// rename, ReplaceForeign restores the file's original write access, but only if it can confirm that no process
+// has the file open.
 func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := d.Thaw(); err != nil {
 		return err

@@ -117,7 +117,8 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 // An index is discarded in these cases:
 //   - It is damaged.
 //   - lsnode invalidated it on purpose, to block writers.
-//   - It refers to a deleted WAL. That WAL's unreplicated commits are lost.
+//   - The database file was truncated to zero bytes.
+//   - The index refers to a deleted WAL. That WAL's unreplicated commits are lost.
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
 		return nil

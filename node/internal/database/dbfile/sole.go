@@ -104,9 +104,9 @@ func (d *Database) repairSole(ctx context.Context) error {
 	return d.RepairFromLog(ctx)
 }
 
-// soleSink keeps a corrupt database from being logged and archived in a one-voter cluster. The primary of such
-// a cluster cannot step down when its file is changed outside SQLite, so it logs those changes. soleSink first
-// runs an integrity check on the database.
+// soleSink keeps a corrupt database out of the transaction log and the archive in a one-voter cluster. The
+// primary of such a cluster cannot step down when its file is changed outside SQLite, so it normally accepts
+// the changes. soleSink runs an integrity check on the database before it passes those changes on.
 type soleSink struct {
 	capture.Sink
 	d *Database

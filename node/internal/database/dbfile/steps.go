@@ -44,8 +44,8 @@ func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, er
 // can verify that they are application commits. As a last resort, it may also keep unverified changes if it has
 // the only reachable replica. The "alone" callback reports whether that is the case.
 //
-// Pass a nil callback if this node needs commits from other nodes. All unlogged changes are then moved to the
-// quarantine directory.
+// Pass a nil callback if this node needs commits from other nodes. Commits that the log lacks are then moved to
+// the quarantine directory, even if they can be verified.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})

@@ -268,7 +268,7 @@ func (w *fenceRound) blockedAt() (at, waited time.Duration) {
 }
 
 // nodeHung reports whether the node is suspended or has taken too long to make its databases read-only. The
-// time limit starts at the lease deadline, or when this process began making them read-only, whichever is
+// time limit starts at the lease deadline, or when the guard process began making them read-only, whichever is
 // later.
 func (w *fenceRound) nodeHung(now time.Duration) bool {
 	return w.g.node.stopped() || now >= max(w.v.deadline, w.began)+w.v.killTimeout()

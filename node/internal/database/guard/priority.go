@@ -21,9 +21,9 @@ const gcPercent = 100
 // node restarts it.
 const realTimeLimit = 1_000_000
 
-// prioritize helps this watchdog process react quickly. As far as permitted, it locks the process's memory in
-// RAM and raises the calling thread's priority. It returns a summary for the log. The caller must have called
-// runtime.LockOSThread.
+// prioritize helps the guard process block writers quickly. As far as permitted, it locks the process's memory
+// in RAM and raises the calling thread's priority. It returns a summary for the log. The caller must have
+// called runtime.LockOSThread.
 //
 // Other threads keep their normal priority, so that background work does not starve the node. [boostThreads]
 // raises their priority when writers must be blocked.

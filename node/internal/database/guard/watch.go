@@ -54,7 +54,7 @@ type guard struct {
 	// process has closed that database's files.
 	closing map[string]chan struct{}
 	opening chan struct{} // semaphore that limits concurrent opens
-	// To stop application writes promptly on a busy machine, this watchdog process temporarily gives all its
+	// To stop application writes promptly on a busy machine, the guard process temporarily gives all its
 	// threads real-time priority. restorePriority undoes that boost. It is nil while no boost is in effect.
 	restorePriority func()
 	// targetsKey detects changes in which databases need watching, so that most polls can skip updating them.
@@ -349,8 +349,8 @@ func (g *guard) seal(v view) view {
 // fenceAll makes the node's writable databases read-only. It runs in the guard, a watchdog process. It then
 // notifies the voters, so that they can elect a new primary without waiting for the lease to expire.
 //
-// The guard notifies them only if it has blocked writes to every database itself. If the node made any database
-// read-only, notifying the voters is the node's job.
+// The guard notifies them only if it has blocked writes to all of these databases itself. If the node makes one
+// of them read-only during the call, notifying the voters is the node's job.
 func (g *guard) fenceAll(v view) {
 	began := time.Now()
 	dead := g.node.dead()

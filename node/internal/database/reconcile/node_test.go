@@ -63,8 +63,8 @@ type node struct {
 	unproven        bool
 	lastQuarantined content // content most recently quarantined
 	// After the node downloads a copy of the database, repairedTo identifies the last commit in that copy.
-	// Otherwise it is 0. The next call to world.step clears the field. If the local log has not reached that
-	// commit, the call starts a new log there.
+	// Otherwise it is 0. The world.step method clears the field when it next finds a database file at the path.
+	// If necessary, that method also starts a new local log at the copy's last commit.
 	repairedTo int32
 	ready      bool
 	// The number of external changes to this follower's files at the time it last caught up.

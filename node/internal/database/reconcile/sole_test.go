@@ -73,7 +73,7 @@ func (s *sole) capture() Action {
 	return a
 }
 
-// TestSingleVoter checks two rules for the primary of a one-node cluster:
+// TestSingleVoter checks two rules for the primary of a one-voter cluster:
 //   - It never steps down, even if its database is replaced with an older copy.
 //   - If it reports corrupt pages, it keeps them out of its transaction log.
 func TestSingleVoter(t *testing.T) {

@@ -117,9 +117,10 @@ type comparison struct {
 	tables   []*Table
 	notes    []string // comments about differences that no statement resolves
 	steps    []*step
-	// The generated SQL restores rows that a failover discarded. This map holds the keys of rows that cannot be
-	// restored, for example because an unrelated row now has the key. Their child rows are skipped and added
-	// too, to avoid a wrong or missing parent.
+	// The generated SQL restores rows from the quarantined copy of the database. This map holds the keys of
+	// rows that cannot be restored, for example because an unrelated row now has the key. The SQL skips their
+	// child rows too, to avoid a wrong or missing parent. The key of a child whose insert is skipped also goes
+	// into the map.
 	taken             map[reference]bool
 	suspendedTriggers []object // triggers that the SQL drops and recreates
 }

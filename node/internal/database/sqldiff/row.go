@@ -33,8 +33,9 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	// a new rowid.
 	rowidCollision := t.implicitRowid && was == nil && now != nil && !t.baseUnknown
 	adds := kept != nil && was == nil && now == nil || rowidCollision
-	// A failover discarded the deletion of this row. Repeating the deletion is unsafe if the current table has
-	// columns that the comparison does not cover. Those columns may hold data written after the failover.
+	// blindDelete is set if the quarantined copy deleted this row, but the current table has columns that the
+	// comparison does not cover. Repeating the deletion is then unsafe, because those columns may hold data
+	// written after the failover.
 	blindDelete := kept == nil && t.currentRow != nil && !t.allColumns
 	if t.dropped || blindDelete || !adds && (t.baseUnknown || !sameRow(was, now)) {
 		if kept != nil && was == nil && now != nil {

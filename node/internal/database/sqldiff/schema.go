@@ -45,9 +45,8 @@ func (c *comparison) compareSchemas() {
 		now, there := find(c.now.schema, o.kind, o.name)
 		before, was := find(c.branch.schema, o.kind, o.name)
 		switch {
-		// The schema object o comes from a copy of the database that was saved after a failover. There is
-		// nothing to restore if the current database defines o identically, or if the copy has not changed o
-		// since the two diverged.
+		// The schema object o comes from the quarantined copy of the database. There is nothing to restore if
+		// the current database defines o identically, or if the copy has not changed o since the two diverged.
 		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now:
 			continue
 		case there:

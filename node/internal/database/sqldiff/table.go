@@ -22,9 +22,9 @@ type tableDiff struct {
 	// database. Only then can the generated SQL delete and reinsert a row without losing column values.
 	allColumns bool
 	dropped    bool // the table is missing from the current database
-	// baseUnknown is set if there is no telling which of the two compared databases changed a row. That
-	// requires the table's content from before they diverged. Either that content could not be reconstructed,
-	// or the table did not exist yet.
+	// baseUnknown is set if it is impossible to tell which of the two compared databases changed a row, because
+	// the table has no known common ancestor. Either the ancestor could not be reconstructed, or both databases
+	// created the table after they diverged.
 	baseUnknown bool
 	// currentRow looks up a row by key in the current database. It is nil unless this is a three-way
 	// comparison.
@@ -309,9 +309,10 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 	return scanRow(rows, len(t.columns))
 }
 
-// compareRow checks whether the commits that a failover discarded changed a row. If so, it decides how to apply
-// that change to the current database. The "kept" argument is the row with those commits, and "was" is the row
-// without them. A missing row is nil.
+// compareRow compares a row in the quarantined copy of the database ("kept") with its baseline version ("was").
+// If they differ, it decides how to apply that change to the current database. A missing row is nil.
+//
+// The baseline is the common ancestor of the two databases, or the current database if no ancestor is known.
 func (t *tableDiff) compareRow(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil
