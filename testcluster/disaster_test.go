@@ -26,8 +26,9 @@ type archived struct {
 	*world
 	url, dir string
 	token    string // path of the saved copy of the cluster token
-	// Each test writer lists its commits in a file. This field holds the paths of the files that were written
-	// before TestDisaster last destroyed the cluster. The archive must still have the commits in those files.
+	// Each test writer lists its commits in a file. The base field holds the paths of copies of those files,
+	// made before TestDisaster last destroyed the cluster. The archive must still have the commits in those
+	// copies.
 	base []string
 	// The before field is the number of test writers that were started before TestDisaster last destroyed the
 	// cluster.

@@ -44,9 +44,9 @@ func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
 // Offer accepts a connection from another node's proxy.
 func (s *Peers) Offer(conn net.Conn) { s.conns.Offer(conn) }
 
-// lingerTime is how long this node keeps connections from other nodes' proxies open after shutdown begins.
-// During that time, this node explicitly refuses forwarded writes. With a broken connection, the sender could
-// not tell whether its write took effect.
+// lingerTime is how long connections from other nodes' proxies stay open after shutdown begins, if they were
+// recently used. A late write can then get a clear refusal. With a broken connection, the sender could not tell
+// whether its write took effect.
 const lingerTime = 500 * time.Millisecond
 
 // Run serves requests that other nodes forward, until ctx is done. If there was recent traffic, it delays its

@@ -224,7 +224,8 @@ func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err erro
 }
 
 // writeStreamed streams an SQL result to the node that forwarded the request. If the request made a commit,
-// writeStreamed first waits until that commit is durable.
+// writeStreamed first waits until that commit is as durable as the client asked. If the wait fails, it sends an
+// error instead of the result.
 func writeStreamed(w http.ResponseWriter, r *http.Request, out *outcome) {
 	defer out.discard()
 	if out.confirm != nil {

@@ -179,9 +179,9 @@ func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Sum
 	s.count(result)
 	answer.Continued, answer.OpenFor = summary.Baton, max(q.Time, s.Config.SQLIdle, maxReadIdle)
 	if out.length < 0 && hrana.ParseBaton(summary.Baton).Transaction {
-		// The client sent the baton (session token) of an open transaction. A streamed response runs only
-		// queries, so it does not end the transaction. It also issues no new baton. Report the transaction as
-		// still open under the client's baton.
+		// The client sent the baton (session token) of an open transaction. A response of unknown length comes
+		// from reads alone, so the transaction has not ended. Such a response also issues no new baton. Report
+		// the transaction as still open under the client's baton.
 		answer.Open = summary.Baton
 	}
 	return answer, nil

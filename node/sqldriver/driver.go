@@ -89,9 +89,9 @@ func (c *conn) checkReadOnly(err error) error {
 // markIfReadOnly reports whether err is SQLite's read-only error, and if so marks the connection to be
 // discarded.
 //
-// The last argument is true if the connection has run earlier statements. Any connection that ran statements
-// while the node was a follower stays read-only after a promotion. So if that argument is true, markIfReadOnly
-// marks all of the driver's open connections.
+// The last argument is true if the connection has run earlier statements. A connection that was used while the
+// node was a follower can stay read-only after a promotion. The driver's other open connections may have the
+// same problem. So if that argument is true, markIfReadOnly marks them all.
 func (c *conn) markIfReadOnly(err error, used bool) bool {
 	if err == nil || !strings.Contains(err.Error(), "readonly database") {
 		return false

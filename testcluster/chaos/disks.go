@@ -155,8 +155,8 @@ func (a *injector) wipeFollower() error {
 	return a.start(n)
 }
 
-// Some faults must interrupt a node's initial download of the databases. bulkBytes is the total database size
-// for those faults. It is large enough for the download to take noticeable time.
+// One fault repeatedly kills a node during its initial download of the databases. bulkBytes is the total
+// database size for that fault. It is large enough for the download to take noticeable time.
 const bulkBytes = 40 << 20
 
 // withBulk adds about bulkBytes of data, divided among the databases, so that a node needs noticeable time to

@@ -21,8 +21,8 @@ type Row struct {
 	// Some faults leave a node writable although it is not primary, so its commits are expected to be lost. The
 	// Excepted field counts the lost commits that were made during such a fault.
 	Excepted int `json:"excepted"`
-	// lsnode preserves lost commits by quarantining or renaming a database file. For some of those files, the
-	// number of lost commits is known only as "at least N". This field counts such files.
+	// lsnode preserves lost commits by quarantining or renaming a database file. For some of those files, it
+	// reports no exact number of lost commits. AtLeast counts such files.
 	AtLeast     int             `json:"at_least"`
 	Restarts    int             `json:"restarts"`
 	Unwritten   time.Duration   `json:"unwritten"`

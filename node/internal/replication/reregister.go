@@ -63,9 +63,9 @@ func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]
 	return true
 }
 
-// checkNoNewerData runs before this node resumes replicating a database that was removed from the cluster. It
-// checks the other nodes' reports of their databases. If a node may have newer data than this node, the error
-// names that node and the operator's next step.
+// checkNoNewerData checks the other nodes' inventories before this primary resumes replicating a database from
+// its own file. An inventory is a node's report of the databases that it has. If a node may have newer data,
+// the error names that node and the operator's next step.
 func checkNoNewerData(nodes map[string]state.Node, name string, own quorum.LastTxn, all map[string]quorum.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		inventory, node := all[id], nodes[id].Name

@@ -11,9 +11,9 @@ import (
 // {"statements": [SQL, {"q": SQL, "params": VALUES}]}, where VALUES is an array or an object keyed by name.
 // Each request gets its own connection. The response is an array with a result or an error for each statement.
 //
-// Normally, package api converts such a request to a pipeline and builds the response itself. Earlier lsnode
-// versions forward the request unconverted and expect a response in this format. The encoder in this file
-// exists only for them.
+// Normally, package api builds that response on the node that the client contacted. A node that runs an earlier
+// lsnode version instead asks for this format when it forwards the request. The encoder in this file exists
+// only for such nodes.
 
 // readStatements converts a request in libSQL's older HTTP protocol, {"statements": […]}, to a [Pipeline].
 func readStatements(body []byte) (*Pipeline, error) {

@@ -67,8 +67,9 @@ type Response struct {
 type Inventory struct {
 	Epoch     uint64             `json:"epoch,omitempty"` // highest epoch that the node knows of
 	Databases map[string]LastTxn `json:"databases,omitempty"`
-	// Files lists the databases for which this node has an unreplicated, nonempty SQLite file. Only a primary
-	// can start replicating a file. If the current primary has no such file, it may hand its role to this node.
+	// Files lists the databases for which this node has a SQLite file that contains rows and is not replicated
+	// yet. Only a primary can start replicating a file. If the current primary has no such file, it may hand
+	// its role to this node.
 	Files []string `json:"files,omitempty"`
 	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
 	// it.

@@ -107,15 +107,15 @@ func (r *request) flushRows(s *stmt, deadline time.Time) error {
 // canStream reports whether a request's rows can be sent as they are produced. Only a batch of read-only
 // queries qualifies.
 //
-// A streamed response begins with a token that encodes the client's session state. The token is sent before the
-// statements run, so it would miss any change that they made to the session.
+// A streamed response begins with the baton, a token that encodes the client's session state. The baton is
+// written before the statements run, so it would miss any change that they made to that state.
 func (r *request) canStream(p *hrana.Pipeline) bool {
 	if len(p.Requests) != 1 || p.Requests[0].Batch == nil || r.lost != nil {
 		return false
 	}
 	// Do not stream if this query might commit. The session's connection may be writable, and outside a
 	// transaction an SQL function could then commit a change. The node must learn of each commit to make it
-	// durable. A streamed response sends its header before the query runs, too early to report a commit.
+	// durable, but a streamed response cannot report a commit.
 	if r.conn != nil && !r.inTransaction() {
 		return false
 	}

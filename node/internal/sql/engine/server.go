@@ -164,11 +164,11 @@ func (r *request) admit(p *hrana.Pipeline) error {
 }
 
 // The undo method prepares for a retry of the request. It releases the SQLite connection and restores the
-// client's session to the given earlier state.
+// client's stream to the given earlier value. A stream is a client's state across requests.
 //
-// If the earlier state held a connection, it cannot be restored, because the connection's transaction and
-// temporary objects are gone. The retry then rebuilds the session from the token that the client sends with
-// each request.
+// If the earlier stream held a connection, it cannot be restored, because the connection's transaction and
+// temporary objects are gone. The retry then rebuilds the stream from the baton, the token that the client
+// sends with each request.
 func (r *request) undo(before stream) {
 	r.disconnect()
 	if before.conn == nil {
