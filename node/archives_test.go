@@ -132,8 +132,8 @@ func TestRotationWaitsForAllDestinations(t *testing.T) {
 }
 
 // When a lost cluster is restored from two archive destinations, the newest readable data is used. Both
-// destinations must then record the same epoch floor, the lowest epoch that may write to them. The floor locks
-// out any surviving nodes of the lost cluster.
+// destinations must then record the same epoch floor. The lost cluster started below that epoch, so its
+// surviving nodes may no longer write there.
 //
 // The restore fails if the only readable destination is empty, or if a destination belongs to another cluster.
 func TestBootstrapFromDestinations(t *testing.T) {

@@ -178,9 +178,9 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 	}
 }
 
-// registerRecreated watches the databases that "lsnode unregister" has removed. When such a database's file is
-// deleted and then created again, registerRecreated starts replicating the new file. If another node may still
-// have a replica of the old file, it logs a warning instead.
+// registerRecreated handles the databases that "lsnode unregister" has removed. When such a database's file is
+// deleted from the watched directory and then created again, registerRecreated starts replicating the new file.
+// If another node may still have a replica of the old file, it logs a warning instead.
 //
 // Between calls, the vacant map remembers the databases whose files have disappeared.
 func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {

@@ -14,7 +14,7 @@ func sentIn(epoch uint64, cursors map[string]string, receivers ...string) Comman
 
 // The cluster state stores cursors that record how far each consumer has read a database's row changes. The
 // cursors survive a failover, cannot be overwritten by the old primary, and are deleted with their database. A
-// Raft snapshot with cursors must use format version 3, so that older binaries reject it.
+// Raft snapshot with cursors must use at least format version 3, so that older binaries reject it.
 func TestSent(t *testing.T) {
 	s := mustApply(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "web"}}, candidacy("n1"), promote(1, "n1", Position{}),
 		sentIn(1, map[string]string{"crm/app": "a1", "crm/web": "w1", "crm/gone": "g1"}),

@@ -20,8 +20,8 @@ const (
 	TimingStall TimingCause = "stall"
 	TimingSlow  TimingCause = "slow"  // lease renewals repeatedly took more than half the lease
 	TimingQuiet TimingCause = "quiet" // no lease renewal was slow for a long time
-	// TimingSetting means that the cluster's lease duration changed because of a --timing flag. Either a node
-	// has set a fixed duration, or all voters have returned to --timing auto.
+	// TimingSetting means that a --timing flag caused the change. Either a node has set a fixed lease duration,
+	// or all voters have returned to --timing auto.
 	TimingSetting TimingCause = "setting"
 )
 

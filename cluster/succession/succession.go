@@ -189,9 +189,9 @@ func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, 
 	return s.evaluateResponses(voters, answers)
 }
 
-// Before starting an election, a node asks each voter whether the primary's lease has expired. The archive
-// voter cannot answer, because it is only a tie-breaking record in an object store. pollArchive reads that
-// record and returns an answer on its behalf.
+// When the primary falls silent, a node asks the other voters whether the primary's lease has expired. The
+// archive voter cannot answer, because it is only a tie-breaking record in an object store. pollArchive reads
+// that record and returns an answer on its behalf.
 func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	answer := quietResponse{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {

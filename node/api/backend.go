@@ -126,7 +126,8 @@ type Synced struct {
 	// commits.
 	Archived bool `json:"archived,omitempty"`
 	// OpenMS is the number of milliseconds since this node last made the database writable. The response
-	// vouches only for commits made since that moment, because a failover may have lost earlier ones.
+	// vouches only for commits made since that moment, because a failover may have lost earlier ones. A
+	// canceled switchover does not reset the value.
 	//
 	// OpenMS is 0 if the database has been writable ever since the node started.
 	OpenMS int64 `json:"open_ms,omitempty"`

@@ -54,8 +54,8 @@ type SQLAnswer struct {
 	// bookmark, which it can send with a later request to avoid reading older data.
 	At walstream.Position
 
-	// The Continued field holds the baton that the client sent, if any. A baton is the Hrana protocol's
-	// single-use handle for a session. This baton is now spent, so the server can stop tracking it.
+	// The Continued field holds the baton that the client sent, if any. A baton is the Hrana protocol's handle
+	// for a session. The server stops tracking this baton, unless the Open field returns the same one.
 	Continued string
 	// Open is the handle (Hrana baton) with which the client continues a transaction that the request left
 	// open. It is empty if no transaction is open.

@@ -14,8 +14,8 @@ type storage interface {
 	reserve(id uint64) error
 	// append adds an event without an fsync.
 	append(e Event) error
-	// The rewrite method durably replaces all stored events with the given ones. It also saves the ID most
-	// recently passed to the reserve method, even if that call failed.
+	// The rewrite method durably replaces all stored events with the given ones. It also saves the latest
+	// reservation of event IDs, even if the reserve method failed to write that reservation.
 	rewrite(events []Event) error
 	// length returns the number of stored lines, counting both events and bookkeeping lines.
 	length() int

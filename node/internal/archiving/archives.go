@@ -15,11 +15,11 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
-	// An epoch floor is the lowest epoch that may write to the archive. A restore from the archive raises the
-	// floor to lock out nodes that predate the restore.
+	// EpochFloor is the highest epoch floor that this node knows. A cluster that started below the floor may
+	// not write to the archive. A restore from the archive raises the floor to lock out nodes that predate the
+	// restore.
 	//
-	// EpochFloor is the highest floor that this node knows. The node later writes it to destinations that were
-	// unreachable during the restore.
+	// The node later writes this value to destinations that were unreachable during the restore.
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config

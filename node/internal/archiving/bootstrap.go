@@ -106,8 +106,8 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	// The cluster is being restored from its own archive. Nodes from before the restore may still be running,
 	// so stop them from writing to the archive.
 	if ownership.Cluster != "" {
-		// Nodes from before this restore may still be running. Lock them out of the archive by recording an
-		// epoch floor: the lowest epoch that may write, set far above their epochs.
+		// Lock the old cluster out of the archive by recording an epoch floor far above its known epochs. A
+		// cluster that started below the floor may not write to the archive.
 		//
 		// Also keep the floor in memory, so that it can be written later to destinations that are unreachable
 		// now.

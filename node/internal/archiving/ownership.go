@@ -188,9 +188,10 @@ func (p *Ownership) HighestEpoch() (epoch uint64) {
 	return epoch
 }
 
-// Renew is called while a cluster is being restored from its archive. It records the given epoch as the lowest
-// that may write to the archive, which locks out nodes that predate the restore. Renew fails unless it updates
-// at least one of the archive's destinations.
+// Renew hands the archive over to a cluster that is being restored from it. It records the given epoch as the
+// archive's floor. The old cluster started below that floor, so its nodes may no longer write to the archive.
+//
+// Renew fails unless it updates at least one destination that the cluster owns.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	owned := slices.DeleteFunc(slices.Clone(p.readable), func(at readableDestination) bool { return !p.owns(at) })
 	return p.writeAll(owned, func(at readableDestination) error { return at.owner.Renew(ctx, at.store, floor) })
