@@ -175,6 +175,7 @@ func (db *DB) Close() error {
 	if len(errs) > 0 {
 		// A connection failed to close, so leak the open files. Closing them would drop the POSIX locks that
 		// protect that connection.
+		leak(db.ckpt.shm, db.shm, db.wal, db.main)
 		return errors.Join(errs...)
 	}
 	if db.index != nil {

@@ -17,7 +17,16 @@ import (
 // The variable is global because those locks belong to the whole process.
 var retained struct {
 	sync.Mutex
-	files map[fileKey][]*os.File
+	files  map[fileKey][]*os.File
+	leaked []*os.File // never reused; see leak
+}
+
+// leak keeps files open until the process exits. Dropping the last reference is not enough, because the garbage
+// collector closes an unreachable file.
+func leak(files ...*os.File) {
+	retained.Lock()
+	defer retained.Unlock()
+	retained.leaked = append(retained.leaked, files...)
 }
 
 // fileKey identifies a file independently of its name.
@@ -59,6 +68,7 @@ func (db *DB) closeFile(f *os.File) error {
 	if statErr != nil {
 		// Without an inode number, f cannot be saved for reuse. Leak it, because closing it would drop the
 		// application's POSIX locks.
+		leak(f)
 		return errors.Join(err, statErr)
 	}
 	retained.Lock()

@@ -2,8 +2,10 @@ package sqlitedb
 
 import (
 	"database/sql"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -73,5 +75,24 @@ func TestSharedKeepsTheApplicationsLocks(t *testing.T) {
 		if err := again.Close(); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// If stat fails on a shared file, the file must stay referenced, so that the garbage collector does not close it.
+func TestFileStaysReferencedIfStatFails(t *testing.T) {
+	f, err := os.Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Close(); err != nil { // Stat fails on a closed file.
+		t.Fatal(err)
+	}
+	if err := (&DB{shared: true}).closeFile(f); err == nil {
+		t.Error("closeFile reports no error")
+	}
+	retained.Lock()
+	defer retained.Unlock()
+	if !slices.Contains(retained.leaked, f) {
+		t.Error("the file is not referenced")
 	}
 }
