@@ -224,18 +224,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 			p.out.close()
 		}
 	}()
-	// Halt may have been called since the decision to start, and may already have reported the application as
-	// stopped. Check again, under the lock that marks the application as running.
-	wanted := false
-	c.set(func() {
-		if wanted = c.wanted == req.life; !wanted {
-			return
-		}
-		c.up, c.current = true, req.life
-		c.state.Run++
-		c.state.PID, c.state.Since, c.state.Applied, c.state.BackingOff = p.pid, time.Now(), req.restarts, false
-	})
-	if !wanted {
+	if !c.markRunning(req, p.pid) {
 		p.signal(syscall.SIGKILL) // The shell has not run the command yet.
 		_ = p.gate.Close()
 		<-p.ended
@@ -293,6 +282,23 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 	}
 	c.config.Logger.Info("application stopped", "status", p.status)
 	return end
+}
+
+// markRunning records that the application is running as process pid. It records nothing and returns false if
+// the request has been withdrawn.
+//
+// Halt may have been called since the decision to start, and may already have reported the application as
+// stopped. The check and the update therefore share one lock.
+func (c *Child) markRunning(req request, pid int) (wanted bool) {
+	c.set(func() {
+		if wanted = c.wanted == req.life; !wanted {
+			return
+		}
+		c.up, c.current = true, req.life
+		c.state.Run++
+		c.state.PID, c.state.Since, c.state.Applied, c.state.BackingOff = pid, time.Now(), req.restarts, false
+	})
+	return wanted
 }
 
 // process is the process group of one run of the application.
