@@ -80,7 +80,7 @@ func (k *testArchive) addSnapshot(name string, epoch walstream.Epoch, txid walst
 		return err
 	})
 	dbtest.Must(k.t, err)
-	defer file.Close() //nolint:errcheck // a temporary file
+	defer file.Close()
 	meta := layout.Contents{Epoch: epoch, Post: at.Checksum, Time: time.UnixMilli(1e12), Sum: file.Sum}.Meta()
 	key := k.addEpoch(name, epoch).Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: txid})
 	dbtest.Must(k.t, k.store.Put(k.t.Context(), key, file, meta))

@@ -38,7 +38,7 @@ func newHost(n *Node, dir string) (*Host, error) {
 // newBoot generates a new boot ID, so that the node's next process sees a rebooted machine.
 func (h *Host) newBoot() error {
 	b := make([]byte, 16)
-	rand.Read(b) //nolint:errcheck // it never fails
+	rand.Read(b) // never fails
 	text := fmt.Sprintf("%x-%x-%x-%x-%x\n", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 	if err := os.WriteFile(h.boot, []byte(text), 0o444); err != nil {
 		return fmt.Errorf("boot host of %s: %w", h.Name, err)

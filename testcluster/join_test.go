@@ -119,7 +119,7 @@ func TestJoinOverEmptyFile(t *testing.T) {
 	w.must(early.Start())
 	t.Cleanup(func() {
 		in.Close()
-		early.Wait() //nolint:errcheck // it has done its part
+		early.Wait()
 	})
 	if _, err := out.Read(make([]byte, 100)); err != nil {
 		t.Fatal(err)

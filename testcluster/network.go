@@ -256,6 +256,6 @@ func runTool(argv ...string) error {
 
 func randomHex(n int) string {
 	b := make([]byte, n)
-	rand.Read(b) //nolint:errcheck // it never fails
+	rand.Read(b) // never fails
 	return hex.EncodeToString(b)
 }

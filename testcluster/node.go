@@ -199,7 +199,7 @@ func (n *Node) Kill() {
 		return
 	}
 	if err := n.signal(syscall.SIGKILL); err != nil && n.Running() {
-		p.cmd.Process.Kill() //nolint:errcheck // it may just have ended
+		p.cmd.Process.Kill() // may have exited already
 	}
 	<-p.exited
 }
@@ -214,7 +214,7 @@ func (n *Node) Crash() {
 	// Suspend the node first, so that it cannot restart the children that are killed.
 	if err := n.Stop(); err == nil {
 		for _, pid := range descendants(p.cmd.Process.Pid) {
-			syscall.Kill(pid, syscall.SIGKILL) //nolint:errcheck // it may just have ended
+			syscall.Kill(pid, syscall.SIGKILL) // may have exited already
 		}
 	}
 	n.Kill()

@@ -114,7 +114,7 @@ func (r *relay) send(i int, queue <-chan delayedFrame) {
 		time.Sleep(time.Until(f.due))
 		for j, port := range r.ports {
 			if j != i {
-				port.Write(f.data) //nolint:errcheck // it is lost, as on a wire
+				port.Write(f.data) // on error the frame is lost, as on a wire
 			}
 		}
 	}

@@ -277,7 +277,7 @@ func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	a.must(os.WriteFile(a.dir, nil, 0o600))
 	asking, gone := context.WithCancel(a.ctx)
 	defer gone()
-	go primary.Exec(asking, "token", "rotate", "--data-dir", primary.DataDir) //nolint:errcheck // the node dies before it can answer
+	go primary.Exec(asking, "token", "rotate", "--data-dir", primary.DataDir) // the node dies before it can answer
 	a.killInPhase("accept", primary, away)
 
 	primary = a.ready(banks)

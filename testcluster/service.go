@@ -35,7 +35,7 @@ func (s *Service) Kill() {
 	if s.process == nil {
 		return
 	}
-	syscall.Kill(-s.process.cmd.Process.Pid, syscall.SIGKILL) //nolint:errcheck // it may have ended
+	syscall.Kill(-s.process.cmd.Process.Pid, syscall.SIGKILL) // may have exited already
 	<-s.process.exited
 	s.process = nil
 }
@@ -49,7 +49,7 @@ func (s *Service) Resume() { s.signal(syscall.SIGCONT) }
 
 func (s *Service) signal(sig syscall.Signal) {
 	if s.process != nil {
-		syscall.Kill(-s.process.cmd.Process.Pid, sig) //nolint:errcheck // it may have ended
+		syscall.Kill(-s.process.cmd.Process.Pid, sig) // may have exited already
 	}
 }
 

@@ -109,7 +109,7 @@ type file struct {
 // only a holder of that token can compute the result.
 func proofOf(cluster string, key []byte) []byte {
 	h := hmac.New(sha256.New, key)
-	io.WriteString(h, "lsnode 1 archive of cluster "+cluster) //nolint:errcheck // a hash never fails
+	io.WriteString(h, "lsnode 1 archive of cluster "+cluster) // a hash never fails
 	return h.Sum(nil)
 }
 

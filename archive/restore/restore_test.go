@@ -341,7 +341,7 @@ func TestRestoreInBoundedMemory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close() //nolint:errcheck // a temporary file
+	defer f.Close()
 	if err := st.Put(t.Context(), "ltx/9/0000000000000001-0000000000000001.ltx", f, nil); err != nil {
 		t.Fatal(err)
 	}

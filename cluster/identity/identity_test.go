@@ -123,7 +123,7 @@ func TestLockIsReleasedWhileAProcessStarts(t *testing.T) {
 			if kept, err = unix.Dup(fd); err != nil {
 				t.Fatal(err)
 			}
-			defer unix.Close(kept) //nolint:errcheck // nothing was written
+			defer unix.Close(kept)
 		}
 	}
 	if kept < 0 {

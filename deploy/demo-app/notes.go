@@ -54,7 +54,7 @@ func (n notes) add(ctx context.Context, node, text string) (err error) {
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
-	defer tx.Rollback() //nolint:errcheck // it does nothing after the commit
+	defer tx.Rollback()
 	if _, err := tx.ExecContext(ctx, schema); err != nil {
 		return fmt.Errorf("create table: %w", err)
 	}

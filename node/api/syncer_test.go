@@ -206,7 +206,7 @@ func TestSyncLines(t *testing.T) {
 // buffering the line.
 func TestSyncLineIsBounded(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}})
-	defer stop() //nolint:errcheck // what it returns is tested elsewhere
+	defer stop()
 	conn, err := net.Dial("tcp", c.Address)
 	if err != nil {
 		t.Fatal(err)

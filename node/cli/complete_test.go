@@ -88,7 +88,7 @@ func programDir(t *testing.T) string {
 		t.Fatal(err)
 	}
 	program := fmt.Sprintf("#!/bin/sh\n%s=1 exec %q \"$@\"\n", asProgram, self)
-	if err := os.WriteFile(filepath.Join(dir, "lsnode"), []byte(program), 0o700); err != nil { //nolint:gosec // it is a program
+	if err := os.WriteFile(filepath.Join(dir, "lsnode"), []byte(program), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	return dir

@@ -135,7 +135,7 @@ func (s *Server) SyncPermissions() (exists bool, err error) {
 func (s *Server) syncPermissions(socket string) (exists bool, err error) {
 	var file, own unix.Stat_t
 	if err := unix.Stat(s.path, &file); err != nil {
-		return false, nil //nolint:nilerr // it may come
+		return false, nil // the file may appear later
 	}
 	if err := unix.Lstat(socket, &own); err != nil {
 		return true, err
@@ -160,7 +160,7 @@ func (s *Server) Remove() error { return Remove(s.path) }
 func Remove(database string) error {
 	at := SocketPath(database)
 	if is, err := os.Lstat(at); err != nil || is.Mode().Type() != fs.ModeSocket {
-		return nil //nolint:nilerr // there is none
+		return nil // no such file
 	}
 	return os.Remove(at)
 }

@@ -194,7 +194,7 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 		return nil, driver.ErrSkip
 	}
 	result, err := e.ExecContext(ctx, query, args)
-	if err == driver.ErrSkip { //nolint:errorlint // it is never wrapped
+	if err == driver.ErrSkip { // ErrSkip is never wrapped
 		return nil, err
 	}
 	return result, c.afterCommit(ctx, err)
@@ -207,7 +207,7 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 		return nil, driver.ErrSkip
 	}
 	rows, err := q.QueryContext(ctx, query, args)
-	if err == driver.ErrSkip { //nolint:errorlint // it is never wrapped
+	if err == driver.ErrSkip { // ErrSkip is never wrapped
 		return nil, err
 	}
 	return c.rows(ctx, query, rows, err)

@@ -90,7 +90,7 @@ func (r *run) commitWithExtension(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		defer c.Close() //nolint:errcheck // all was committed
+		defer c.Close()
 		if err := c.Load(r.extension); err != nil {
 			return err
 		}

@@ -26,7 +26,7 @@ func runSpread(ctx context.Context, r *run) (err error) {
 		if err != nil {
 			return err
 		}
-		defer c.Close() //nolint:errcheck // nothing is left to be written
+		defer c.Close()
 		if inserts[i], err = c.Prepare("INSERT INTO load(payload) VALUES(randomblob(?))"); err != nil {
 			return fmt.Errorf("prepare insert into %s: %w", path, err)
 		}

@@ -140,6 +140,6 @@ func waitFile(fd int, timeout time.Duration) error {
 func sleepUntil(at int64) {
 	if d := at - Clock(); d > 0 {
 		t := unix.NsecToTimespec(d)
-		unix.Nanosleep(&t, nil) //nolint:errcheck // a signal ends it early, which is fine
+		unix.Nanosleep(&t, nil) // a signal may end the sleep early
 	}
 }

@@ -85,7 +85,7 @@ func runLand(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { l.Close() })() //nolint:errcheck // it ends Accept
+	defer context.AfterFunc(ctx, func() { l.Close() })()
 	if err := r.ready(); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (r *run) eachMark(ctx context.Context, do func(page []byte) error) error {
 	if err != nil {
 		return err
 	}
-	defer unix.Close(watch) //nolint:errcheck // nothing was written
+	defer unix.Close(watch)
 	if err := r.ready(); err != nil {
 		return err
 	}

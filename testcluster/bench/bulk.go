@@ -20,7 +20,7 @@ func (b *bench) bulk(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	bytes := b.SizeMB / 4 * mega
 	for _, kind := range []struct {
 		name  string
@@ -80,7 +80,7 @@ func waitVisible(ctx context.Context, n *testcluster.Node, row int64) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close() //nolint:errcheck // it only reads
+	defer conn.Close()
 	for limit := time.Now().Add(5 * time.Minute); ; {
 		var last int64
 		if err := conn.Row("SELECT coalesce(max(id), 0) FROM load", &last); err != nil {
@@ -119,7 +119,7 @@ func (b *bench) lastRow(db string) (last int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	defer conn.Close() //nolint:errcheck // it only reads
+	defer conn.Close()
 	if err := conn.Row("SELECT coalesce(max(id), 0) FROM load", &last); err != nil {
 		return 0, fmt.Errorf("look for the last row of %s: %w", db, err)
 	}

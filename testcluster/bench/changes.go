@@ -41,7 +41,7 @@ func (b *bench) changes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // as above
+	defer c.Close()
 	if err := b.warm(ctx, c); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (b *bench) changeLogCost(ctx context.Context, size int, hook string) (err e
 		if err != nil {
 			return err
 		}
-		defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+		defer c.Close()
 		all[i].db, primaries = firstDB(c), append(primaries, c.Nodes[0].PID())
 		for _, n := range c.Nodes[1:] {
 			followers = append(followers, n.PID())

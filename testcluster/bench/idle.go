@@ -112,7 +112,7 @@ func (b *bench) idleNode(ctx context.Context, databases int) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	logf("idle: %d databases are served after %.1f s", databases, time.Since(begun).Seconds())
 	name := fmt.Sprintf("%d idle databases, lsnode", databases)
 	if databases < 1000 {

@@ -16,7 +16,7 @@ func (b *bench) lag(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	if err := b.warm(ctx, c); err != nil {
 		return err
 	}

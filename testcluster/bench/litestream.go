@@ -80,8 +80,8 @@ func (b *bench) serve(name string, env []string, argv ...string) (*server, error
 
 // stop kills the process and waits for it to exit.
 func (s *server) stop() {
-	s.cmd.Process.Kill() //nolint:errcheck // it may have ended
-	s.cmd.Wait()         //nolint:errcheck // it was killed
+	s.cmd.Process.Kill() // may have exited already
+	s.cmd.Wait()
 }
 
 // until polls the cond callback until it returns true, for at most two minutes. On timeout or cancellation, the

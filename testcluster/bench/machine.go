@@ -44,7 +44,7 @@ func describeMachine(ctx context.Context, dir, binary string) machine {
 		Load:     strings.Join(firstFields(read("/proc/loadavg"), 3), " "),
 		Versions: map[string]string{"sqlite": version, "go": runtime.Version()},
 	}
-	fmt.Sscanf(field("/proc/meminfo", "MemTotal"), "%d", &m.MemoryMB) //nolint:errcheck // left 0
+	fmt.Sscanf(field("/proc/meminfo", "MemTotal"), "%d", &m.MemoryMB)
 	m.MemoryMB /= 1024
 	if out, err := exec.CommandContext(ctx, binary, "version").Output(); err == nil {
 		m.Versions["lsnode"] = strings.Join(strings.Fields(string(out)), " ")

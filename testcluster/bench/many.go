@@ -34,7 +34,7 @@ func (b *bench) failoverWith(ctx context.Context, databases int) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	for _, change := range []struct {
 		name     string
 		do, undo func(*testcluster.Node) error

@@ -70,7 +70,7 @@ func (b *bench) proxy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	dir := b.partPath("")
 	for name, text := range map[string]string{
 		"nginx.conf": fmt.Sprintf(nginxConfig, dir, application, strings.Repeat("x", 2048)),

@@ -47,7 +47,7 @@ func (b *bench) rate(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+		defer c.Close()
 		all = append(all, contender{kind.name, c.Nodes[0].DB(testcluster.DatabaseName), []aim{atLeast("ratio", kind.aim)}})
 	}
 	litestreamed, err := b.plain("litestream")
@@ -101,12 +101,12 @@ func (b *bench) latency(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer alone.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer alone.Close()
 	c, err := b.startCluster(ctx, "cluster", testcluster.Options{})
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // as above
+	defer c.Close()
 	if err := b.paced([]contender{
 		{name: "bare SQLite", db: bare},
 		{name: "lsnode", db: firstDB(c), aims: []aim{atMost("ratio", 1.1)}},

@@ -30,7 +30,7 @@ func (b *bench) reads(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	primary := c.Nodes[0].DB(testcluster.DatabaseName)
 	for _, db := range []string{primary, plain, still} {
 		if _, err := b.runApp("load", "--db", db, "--grow-to", fmt.Sprint(200*readRows)); err != nil {

@@ -25,7 +25,7 @@ func (b *bench) repair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	if err := b.fill(firstDB(c), b.SizeMB*mega); err != nil {
 		return err
 	}

@@ -41,14 +41,14 @@ func (b *bench) requests(ctx context.Context) error {
 		if all[i].proxy, err = s3server.StartProxy(endpoint, 1, nil); err != nil {
 			return err
 		}
-		defer all[i].proxy.Close() //nolint:errcheck // it serves nobody any more
+		defer all[i].proxy.Close()
 	}
 	c, err := b.cluster("cluster", testcluster.Options{Size: 1,
 		Args: []string{"--archive", s3server.URL(all[0].proxy.Endpoint(), "lsnode")}})
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	c.Nodes[0].Env = awsEnv
 	all[0].db = firstDB(c)
 	if err := b.startFirst(ctx, c); err != nil {

@@ -41,7 +41,7 @@ func (b *bench) restore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	c.Nodes[0].Env = awsEnv
 	if err := b.fill(firstDB(c), b.SizeMB*mega); err != nil {
 		return err

@@ -87,7 +87,7 @@ func (b *bench) withDatabases(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	if err := b.warm(ctx, c); err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (b *bench) withFollowers(ctx context.Context, n int) ([]loadResult, error) 
 	if err != nil {
 		return nil, err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	limited, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
 	if err := c.Start(limited); err != nil {
@@ -205,7 +205,7 @@ func (b *bench) withSize(ctx context.Context, mb int64) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	if err := b.fill(firstDB(c), mb*mega); err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func (b *bench) sql(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	token, err := api.ReadToken(filepath.Join(c.Nodes[0].DataDir, api.TokenFile))
 	if err != nil {
 		return err

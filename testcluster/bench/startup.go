@@ -18,7 +18,7 @@ func (b *bench) start(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+		defer c.Close()
 		if err := b.fill(firstDB(c), mb*mega); err != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ func (b *bench) syncs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	defer c.Close()
 	library := b.partPath("lsnode.so")
 	if built, err := native.Load(ctx); err != nil {
 		return err

@@ -47,7 +47,7 @@ func (b *bench) twoWith(ctx context.Context, endpoint string, latency time.Durat
 		return err
 	}
 	defer p.close()
-	defer p.proxy.Close() //nolint:errcheck // it serves nobody any more
+	defer p.proxy.Close()
 	for _, f := range []failure{
 		{name: "lsnode of the primary is killed, its guard lives",
 			do: func(_ *group, n *testcluster.Node) error { n.Kill(); return nil }},

@@ -184,7 +184,7 @@ func displaceOnce(hows []displacement) func(*injector) error {
 		go func() {
 			defer close(switched)
 			if role == "a node during a switchover" {
-				primary.Run(a.ctx, "switchover", "--to", follower.Name) //nolint:errcheck // it may well be refused
+				primary.Run(a.ctx, "switchover", "--to", follower.Name) // may be refused
 			}
 		}()
 		at, err := a.displaceNow(&how, d, role)

@@ -56,5 +56,5 @@ func (s *screen) writeLocked(lines []string) {
 		b.WriteString(line)
 		b.WriteByte('\n')
 	}
-	io.WriteString(s.out, b.String()) //nolint:errcheck // see above
+	io.WriteString(s.out, b.String())
 }

@@ -94,7 +94,7 @@ func transaction(db *sql.DB, query string) error {
 	if err != nil {
 		return err
 	}
-	defer tx.Rollback() //nolint:errcheck // after a commit it does nothing
+	defer tx.Rollback()
 	if err := tx.QueryRow("SELECT count(*) FROM item").Scan(new(int)); err != nil {
 		return err
 	}

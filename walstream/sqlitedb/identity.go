@@ -150,7 +150,7 @@ func (db *DB) RemoveWAL() error {
 // removeOpen unlinks path, unless it no longer refers to the open file f.
 func removeOpen(path string, f *os.File) error {
 	if same, err := sameFile(path, f); !same || err != nil {
-		return nil //nolint:nilerr // it has no name
+		return nil // the file has no name
 	}
 	return os.Remove(path)
 }

@@ -92,7 +92,7 @@ func (db *DB) lockOut(ctx context.Context) (err error) {
 		return err
 	}
 	if err := sqlitefile.RevokeIndex(db.shm, db.index); err != nil {
-		return nil //nolint:nilerr // the write lock stays held instead, for example on a full disk
+		return nil // the write lock stays held instead, for example on a full disk
 	}
 	return sqlitefile.Unlock(db.shm, sqlitefile.LockWrite, 1)
 }
@@ -194,7 +194,7 @@ func CheckIndex(path string, shared bool) error {
 	defer db.Close() // nothing is written, so a close error does not matter
 	var err error
 	if db.realPath, err = filepath.EvalSymlinks(path); err != nil || db.openIndex() != nil {
-		return nil //nolint:nilerr // see above
+		return nil
 	}
 	if _, used, err := sqlitefile.Holder(db.shm, sqlitefile.LockDMS); err != nil || !used {
 		return err

@@ -132,7 +132,7 @@ func TestTooManyFiles(t *testing.T) {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		t.Fatal(err)
 	}
-	defer unix.Setrlimit(unix.RLIMIT_NOFILE, &limit) //nolint:errcheck // back to what it was
+	defer unix.Setrlimit(unix.RLIMIT_NOFILE, &limit)
 	refused := 0
 	for more := uint64(0); ; more++ {
 		if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: first + more, Max: limit.Max}); err != nil {

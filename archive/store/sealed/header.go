@@ -152,6 +152,6 @@ func openHeader(raw []byte, name string, identities []age.Identity) (*header, er
 // newNonce returns a random nonce. Age uses it to derive the key that encrypts an object's content.
 func newNonce() []byte {
 	b := make([]byte, nonceSize)
-	rand.Read(b) //nolint:errcheck // never fails
+	rand.Read(b) // never fails
 	return b
 }

@@ -57,7 +57,7 @@ func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (sto
 		return nil, fmt.Errorf("encrypt metadata: %w", err)
 	}
 	nonce := make([]byte, aead.NonceSize(), aead.NonceSize()+len(text)+aead.Overhead())
-	rand.Read(nonce) //nolint:errcheck // never fails
+	rand.Read(nonce) // never fails
 	sealed := store.Meta{metaKey(folder): encode(aead.Seal(nonce, nonce, text, []byte(name)))}
 	if at, ok := meta[store.MetaTime]; ok {
 		sealed[store.MetaTime] = at

@@ -91,7 +91,7 @@ func openCached(path, key string, offset, length int64) (*os.File, store.Object,
 		return nil, object, false
 	}
 	if info, err := f.Stat(); err != nil || info.Size() != span(object, offset, length) {
-		f.Close() //nolint:errcheck // only opened for reading
+		f.Close()
 		return nil, object, false
 	}
 	return f, object, true
@@ -159,7 +159,7 @@ func (k *cachingReader) Read(p []byte) (int, error) {
 			cerr = os.Rename(k.tmp.Name(), k.path)
 		}
 		if cerr != nil {
-			os.Remove(k.tmp.Name()) //nolint:errcheck // a leftover is removed with the spool
+			os.Remove(k.tmp.Name()) // a leftover is removed with the spool
 		}
 		k.tmp = nil
 	}
@@ -174,8 +174,8 @@ func (k *cachingReader) Close() error {
 
 func (k *cachingReader) drop() {
 	if k.tmp != nil {
-		k.tmp.Close()           //nolint:errcheck // the content is being discarded
-		os.Remove(k.tmp.Name()) //nolint:errcheck // a leftover is removed with the spool
+		k.tmp.Close()
+		os.Remove(k.tmp.Name()) // a leftover is removed with the spool
 		k.tmp = nil
 	}
 }

@@ -316,7 +316,7 @@ func RunAll(ctx context.Context, o Options, plans []Plan, parallel int) iter.Seq
 					group.Go(func() error { results <- Run(ctx, o, p); return nil })
 				}
 			}
-			group.Wait() //nolint:errcheck // there is no error
+			group.Wait()
 			close(results)
 		}()
 		more := true

@@ -162,7 +162,7 @@ func (l *life) drill(ctx context.Context) error {
 	if _, err := l.pickOther(primary).Run(ctx, "drill", "--kill", "--yes"); err != nil {
 		return err
 	}
-	primary.WaitExit(ctx) //nolint:errcheck // it was killed
+	primary.WaitExit(ctx)
 	return l.start(primary)
 }
 

@@ -44,7 +44,7 @@ func (l *lonePrimary) checkSnapshot(s *Source, want walstream.TXID) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	defer snap.Close() //nolint:errcheck // a file without a name
+	defer snap.Close()
 	got := make([]byte, int(snap.PageCount)*int(snap.PageSize))
 	if err := snap.ReadPages(1, got); err != nil || snap.Position.TXID != want || !bytes.Equal(got, l.world.At(1, want)) {
 		l.t.Errorf("it makes another database than that at %d: %s, %v", want, snap.Position, err)

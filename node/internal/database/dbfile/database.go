@@ -397,7 +397,7 @@ func (d *Database) openAndFence(ctx context.Context) error {
 // A later [Database.Fence] then needs the open files to lock out applications that are still connected.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
-		return nil //nolint:nilerr // Fence retries and reports
+		return nil // Fence retries and reports
 	}
 	return d.Close(ctx)
 }

@@ -37,7 +37,7 @@ func TestOneStuck(t *testing.T) {
 		})
 		defer b.Close()
 		defer cancel()
-		go b.Wait(ctx, ctx, "stuck", dbtest.At(7, 1)) //nolint:errcheck // it waits to the end
+		go b.Wait(ctx, ctx, "stuck", dbtest.At(7, 1))
 		for txid := walstream.TXID(1); txid < 10; txid++ {
 			time.Sleep(10 * time.Second)
 			pos := dbtest.At(7, txid)
