@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
@@ -177,7 +178,7 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 		case <-ctx.Done():
 			return nil, fmt.Errorf("request positions in epoch %d: %w", d.epoch, context.Cause(ctx))
 		}
-		if len(answers) <= len(d.voters)/2 || !slices.ContainsFunc(answers,
+		if !majority.Of(len(d.voters)).Reached(len(answers)) || !slices.ContainsFunc(answers,
 			func(a promote.Answer) bool { return a.Node == d.c.Self() }) {
 			continue
 		}

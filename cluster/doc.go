@@ -14,6 +14,7 @@
 //     with mutual TLS.
 //   - Package founding chooses the node that bootstraps a cluster.
 //   - Package joining adds members.
+//   - Package majority counts quorums.
 //   - Package lease defines the timing rules of the primary's lease.
 //   - Package promise grants and renews leases according to those rules.
 //   - Package adaptive adjusts the length of the lease.

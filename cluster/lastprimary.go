@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
@@ -114,5 +115,5 @@ func (d *candidate) replicasFormQuorum(answers []promote.Answer) bool {
 			copies++
 		}
 	}
-	return copies > len(d.voters)/2
+	return majority.Of(len(d.voters)).Reached(copies)
 }

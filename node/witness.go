@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
@@ -83,7 +84,7 @@ func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []s
 			unreachable = append(unreachable, s.Nodes[id].Name)
 		}
 	}
-	if len(keepers)-len(unreachable) > len(voters)/2 || len(unreachable) == 0 {
+	if majority.Of(len(voters)).Reached(len(keepers)-len(unreachable)) || len(unreachable) == 0 {
 		return nil
 	}
 	slices.Sort(unreachable)

@@ -9,6 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -111,5 +112,5 @@ func quorumSurvived(voters []string, settings map[string]setting, age time.Durat
 			running++
 		}
 	}
-	return running > len(voters)/2
+	return majority.Of(len(voters)).Reached(running)
 }

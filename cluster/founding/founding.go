@@ -16,6 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/discover"
 	"github.com/lsnode/lsnode/cluster/internal/retry"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
@@ -211,7 +212,7 @@ func (f *founder) elect(ctx context.Context, met map[string]string) (begin, join
 		}
 		votes++
 	}
-	if votes <= f.expect/2 {
+	if !majority.Of(f.expect).Reached(votes) {
 		return false, false, fmt.Errorf("%d of %d nodes voted for this node to bootstrap: %w", votes, f.expect,
 			errors.Join(errs...))
 	}

@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/lsnode/lsnode/cluster/majority"
 )
 
 // Forever is the expiry time of a sole voter's lease.
@@ -122,12 +124,7 @@ func (h *Holder) Until() time.Duration {
 			times = append(times, t)
 		}
 	}
-	need := len(h.voters)/2 + 1
-	if len(times) < need {
-		return 0
-	}
-	slices.Sort(times)
-	return times[len(times)-need]
+	return majority.Highest(majority.Of(len(h.voters)), times)
 }
 
 // The Timing method returns the duration and safety margin of the current lease. No other primary can start

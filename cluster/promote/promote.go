@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
@@ -69,7 +70,7 @@ type Input struct {
 // Choose returns the candidate's plan. It ignores answers from nodes that are not voters.
 func Choose(in Input) (Plan, error) {
 	answers := in.voterAnswers()
-	if need := len(in.Voters)/2 + 1; len(answers) < need {
+	if need := majority.Of(len(in.Voters)).Size(); len(answers) < need {
 		return Plan{}, fmt.Errorf("choose positions: %w: %d of %d voters, %d needed", ErrNoMajority, len(answers),
 			len(in.Voters), need)
 	}

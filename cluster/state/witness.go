@@ -1,6 +1,10 @@
 package state
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/lsnode/lsnode/cluster/majority"
+)
 
 // The Caught function returns how many voters must have caught up on replication before a new set of voters may
 // take effect. The number is large enough that every quorum includes a caught-up node. The first argument
@@ -10,9 +14,9 @@ import "slices"
 // majority to survive later changes of voters.
 func Caught(voters, witnesses int) int {
 	if witnesses == 0 {
-		return voters/2 + 1
+		return majority.Of(voters).Size()
 	}
-	return voters - voters/2
+	return majority.Of(voters).Blocking()
 }
 
 // IsWitness reports whether a member is a witness, which votes but stores no databases.

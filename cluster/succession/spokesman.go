@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/founding"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/rpc"
@@ -158,7 +159,7 @@ func (s *Spokesman) notifyAll(ctx context.Context, epoch uint64, voters []Peer) 
 		}
 		// The quorum is computed from len(voters)+1, because the dead primary is a voter too but is not in the
 		// list.
-		if grace == nil && heard > (len(voters)+1)/2 {
+		if grace == nil && majority.Of(len(voters)+1).Reached(heard) {
 			grace = time.After(notifyGrace)
 		}
 	}

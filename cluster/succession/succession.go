@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
@@ -223,8 +224,7 @@ func (s *Succession) evaluateResponses(voters []string, answers []quietResponse)
 	if own.Abstains {
 		rank = -1
 	}
-	slices.Sort(lengths)
-	return rank, max(s.renewals.limit()-lengths[(len(lengths)-1)/2], 0)
+	return rank, max(s.renewals.limit()-majority.Highest(majority.Of(len(voters)), lengths), 0)
 }
 
 // Fitness returns this node's suitability as a candidate.

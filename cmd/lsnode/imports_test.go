@@ -19,7 +19,7 @@ const module = "github.com/lsnode/lsnode/"
 // "itself", as in "walstream itself".
 var clusterBase = []string{
 	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/gossip", "cluster/identity", "cluster/internal",
-	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify", "walstream/rawio",
+	"cluster/lease", "cluster/majority", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify", "walstream/rawio",
 }
 
 // clusterBaseAnd returns packages plus clusterBase, for a subpackage of cluster that builds on other

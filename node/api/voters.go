@@ -3,6 +3,8 @@ package api
 import (
 	"fmt"
 	"strings"
+
+	"github.com/lsnode/lsnode/cluster/majority"
 )
 
 // Voters describes how close the cluster is to losing its quorum, as seen by the responding node.
@@ -41,7 +43,7 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	if vote != nil && (vote.State == VoteReady || vote.State == VoteNeeded || vote.State == VoteUnreachable) {
 		count(vote.State != VoteUnreachable)
 	}
-	spare := alive - all/2 - 1
+	spare := majority.Of(all).Spare(alive)
 	v.MayFail = max(0, spare)
 	var notes []string
 	if len(v.Dead) > 0 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
@@ -100,7 +101,7 @@ func (d *Driller) checkCanFailOver() error {
 			available++
 		}
 	}
-	if available <= len(voters)/2 {
+	if !majority.Of(len(voters)).Reached(available) {
 		return fmt.Errorf("too few other voters are reachable and caught up to elect a primary (%d of %d voters)", available,
 			len(voters))
 	}

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
@@ -60,7 +61,7 @@ func (s Survey) hasQuorum() bool {
 			}
 		}
 	}
-	return voters > 0 && responding > voters/2
+	return majority.Of(voters).Reached(responding)
 }
 
 // Recover makes the node in dataDir the only member of a cluster that has permanently lost its quorum. The node

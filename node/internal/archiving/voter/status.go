@@ -7,6 +7,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
@@ -64,7 +65,7 @@ func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 		}
 		s = votingStatus(vote, alive == len(hosts) && len(hosts) == 2)
 	case vote.Wanted && len(hosts) > 2:
-		s.State, s.MayFail = api.VoteUnneeded, max(0, alive-len(hosts)/2-1)
+		s.State, s.MayFail = api.VoteUnneeded, max(0, majority.Of(len(hosts)).Spare(alive))
 	case vote.Wanted:
 		s.State = api.VoteWaiting
 	case able == 2 && !witness && config.MayVote(v.Config.Archive) == nil:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
@@ -191,7 +192,7 @@ func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Posit
 		}
 		nodes := b.holdersLocked(db, pos, voters)
 		required := slices.Collect(maps.Keys(b.required))
-		if len(nodes) > len(voters)/2 && slices.Contains(nodes, b.self) &&
+		if majority.Of(len(voters)).Reached(len(nodes)) && slices.Contains(nodes, b.self) &&
 			len(b.holdersLocked(db, pos, required)) == len(required) {
 			if pos.Compare(b.acked[db]) > 0 {
 				b.acked[db] = pos
@@ -293,7 +294,7 @@ func (b *Barrier) chosenLocked(voters []string) []string {
 		return dataVoters
 	}
 	slices.SortStableFunc(others, func(x, y string) int { return b.late[x].Compare(b.late[y]) })
-	return others[:min(len(others), len(voters)/2)]
+	return others[:min(len(others), majority.Of(len(voters)).Size()-1)] // the primary completes the quorum
 }
 
 // askAllLocked makes the primary ask every voter that stores data to acknowledge commits, for at least the
@@ -465,8 +466,7 @@ func (b *Barrier) Majority() *Majority {
 		for i, id := range voters {
 			have[i] = b.durable[id][db].TXID
 		}
-		slices.Sort(have)
-		b.cached.TXIDs[db] = have[(len(have)-1)/2]
+		b.cached.TXIDs[db] = majority.Highest(majority.Of(len(voters)), have)
 	}
 	return b.cached
 }
