@@ -89,6 +89,25 @@ func errorsByCode() map[string]error {
 	}
 }
 
+// transientErrors lists the errors after which a request may be retried, with their RPC error codes. An
+// unknown outcome comes first, because a caller must not mistake it for a request that had no effect.
+//
+// The errors without a code describe one node's own call. They are not passed on as retryable to that node's
+// caller.
+var transientErrors = []struct {
+	err  error
+	code string
+}{
+	{consensus.ErrUnknown, "unknown"},
+	{errNotLeader, "not-leader"},
+	{consensus.ErrNotLeader, "not-leader"},
+	{ErrNoPrimary, "no-primary"},
+	{ErrUnreachable, "unreachable"},
+	{rpc.ErrUnreachable, ""},
+	{rpc.ErrLost, ""},
+	{context.DeadlineExceeded, ""},
+}
+
 // encodeError converts an error that wraps a sentinel from errorsByCode to an RPC error with that sentinel's
 // code. It returns other errors unchanged.
 //
@@ -98,11 +117,14 @@ func encodeError(err error) error {
 	if err == nil {
 		return nil
 	}
+	for _, transient := range transientErrors {
+		if transient.code != "" && errors.Is(err, transient.err) {
+			return rpc.Errorf(transient.code, "%s", err.Error())
+		}
+	}
 	byCode := errorsByCode()
-	retryable := []string{"unknown", "not-leader", "no-primary", "unreachable"}
-	for _, code := range slices.Concat(retryable, slices.Sorted(maps.Keys(byCode))) {
-		known := byCode[code]
-		if errors.Is(err, known) || known == errNotLeader && errors.Is(err, consensus.ErrNotLeader) {
+	for _, code := range slices.Sorted(maps.Keys(byCode)) {
+		if errors.Is(err, byCode[code]) {
 			return rpc.Errorf(code, "%s", err.Error())
 		}
 	}
@@ -121,11 +143,8 @@ func DecodeError(err error) error {
 
 // Retryable reports whether a failed request may succeed later or at another leader.
 func Retryable(err error) bool {
-	for _, transient := range []error{
-		ErrNoPrimary, errNotLeader, consensus.ErrNotLeader, consensus.ErrUnknown,
-		rpc.ErrUnreachable, rpc.ErrLost, ErrUnreachable, context.DeadlineExceeded,
-	} {
-		if errors.Is(err, transient) {
+	for _, transient := range transientErrors {
+		if errors.Is(err, transient.err) {
 			return true
 		}
 	}
