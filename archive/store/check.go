@@ -8,6 +8,8 @@ import (
 	"io"
 	"strings"
 	"time"
+
+	"github.com/lsnode/lsnode/archive/store/internal/checkkey"
 )
 
 // Check verifies that s enforces conditional writes and preserves content and metadata, by writing a probe
@@ -20,7 +22,7 @@ func Check(ctx context.Context, s Store) (err error) {
 	if err := sweepProbes(ctx, s); err != nil {
 		return fmt.Errorf("probe %s: %w", s.URL(), err)
 	}
-	key := probePrefix + time.Now().UTC().Format(probeTime) + "-" + rand.Text()
+	key := checkkey.Prefix + time.Now().UTC().Format(probeTime) + "-" + rand.Text()
 	defer func() {
 		// Clean up even if ctx has been canceled.
 		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
@@ -43,18 +45,15 @@ func deleteIfAllowed(ctx context.Context, s Store, keys ...string) error {
 	return err
 }
 
-const (
-	probePrefix = "lsnode-check-"
-	probeTime   = "20060102T150405"
-)
+const probeTime = "20060102T150405"
 
 func sweepProbes(ctx context.Context, s Store) error {
 	var old []string
-	for o, err := range s.List(ctx, probePrefix, "", true) {
+	for o, err := range s.List(ctx, checkkey.Prefix, "", true) {
 		if err != nil {
 			return err
 		}
-		began, _, _ := strings.Cut(strings.TrimPrefix(o.Key, probePrefix), "-")
+		began, _, _ := strings.Cut(strings.TrimPrefix(o.Key, checkkey.Prefix), "-")
 		if at, err := time.Parse(probeTime, began); err == nil && time.Since(at) > time.Hour {
 			old = append(old, o.Key)
 		}

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/lsnode/lsnode/archive/store/internal/checkkey"
 )
 
 // clockKey names an object that is written only to read back its modification time.
-const clockKey = probePrefix + "clock"
+const clockKey = checkkey.Prefix + "clock"
 
 // The Now function returns the current time on the store's server, by writing an empty object and reading its
 // modification time. This takes three store calls.

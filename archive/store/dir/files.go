@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/checkkey"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -39,10 +40,10 @@ func sweep(root *os.Root) error {
 func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, err error) {
 	first, _, nested := strings.Cut(key, "/")
 	// A key without a slash normally gets its own lock file, which is never removed. The store's self-test,
-	// store.Check, uses a new "lsnode-check-" key on every run. Give all those keys one lock file, so that lock
-	// files do not pile up.
-	if !nested && strings.HasPrefix(first, "lsnode-check-") {
-		first = "lsnode-check"
+	// store.Check, uses a new key on every run. Give all those keys one lock file, so that lock files do not
+	// pile up.
+	if !nested && strings.HasPrefix(first, checkkey.Prefix) {
+		first = strings.TrimSuffix(checkkey.Prefix, "-")
 	}
 	f, err := w.root.OpenFile(path.Join(lockDir, first), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
