@@ -107,8 +107,8 @@ type Database struct {
 	captureEnd chan struct{}
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
-	fsyncs    batch.Group[struct{}] // batches concurrent SyncFiles calls
-	flushes   sharedFlush           // batches concurrent FlushShared calls
+	fsyncs    batch.Group[struct{}]           // batches concurrent SyncFiles calls
+	flushes   batch.Group[walstream.Position] // batches concurrent FlushShared calls
 
 	writable atomic.Bool               // Set while this process, as primary, lets applications write to the file.
 	OpenedAt atomic.Pointer[time.Time] // When this process last made the database writable; nil if it never has.
@@ -155,7 +155,8 @@ type Parts struct {
 // New returns an unopened database that stores its state in dir. The moved callback runs whenever the position
 // visible to readers changes, and must not block.
 func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func()) *Database {
-	d := &Database{Shared: s, Name: name, Path: path, Dir: dir, Progress: NewProgress(), Counts: counts}
+	d := &Database{Shared: s, Name: name, Path: path, Dir: dir, Progress: NewProgress(), Counts: counts,
+		flushes: newFlushGroup()}
 	d.Progress.OnStateChange = d.emitStateChange
 	d.Progress.OnAdvance = moved
 	return d

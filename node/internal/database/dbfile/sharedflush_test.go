@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -14,7 +15,7 @@ import (
 // get a position older than its own commit.
 func TestSharedFlushIncludesOwnCommit(t *testing.T) {
 	var (
-		s       sharedFlush
+		s       = newFlushGroup()
 		last    atomic.Uint64
 		writers sync.WaitGroup
 	)
@@ -26,7 +27,7 @@ func TestSharedFlushIncludesOwnCommit(t *testing.T) {
 		writers.Go(func() {
 			for range 200 {
 				own := last.Add(1)
-				if pos, err := s.do(t.Context(), flush); err != nil || uint64(pos.TXID) < own {
+				if pos, err := shareFlush(t.Context(), &s, flush); err != nil || uint64(pos.TXID) < own {
 					t.Errorf("commit %d: got %v, %v", own, pos, err)
 					return
 				}
@@ -34,4 +35,29 @@ func TestSharedFlushIncludesOwnCommit(t *testing.T) {
 		})
 	}
 	writers.Wait()
+}
+
+// A flush that blocks does not hold up later callers, and its cancellation does not fail the callers that share
+// it.
+func TestSharedFlushIsolatesCallers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		group := newFlushGroup()
+		stuck, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		canceled, cancelNow := context.WithCancel(t.Context())
+		cancelNow()
+		flush := func(ctx context.Context) (walstream.Position, error) {
+			if ctx == stuck {
+				<-ctx.Done()
+			}
+			return walstream.Position{TXID: 1}, ctx.Err()
+		}
+		for _, ctx := range []context.Context{stuck, canceled} {
+			go shareFlush(ctx, &group, flush)
+			synctest.Wait()
+		}
+		if pos, err := shareFlush(t.Context(), &group, flush); err != nil || pos.TXID != 1 {
+			t.Errorf("got %v, %v", pos, err)
+		}
+	})
 }

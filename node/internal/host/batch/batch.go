@@ -3,6 +3,7 @@ package batch
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"time"
 )
@@ -18,6 +19,9 @@ type Group[T any] struct {
 	// that call [Group.Do] in a loop. Without the wait, the next batch starts just before they can call again,
 	// so they catch only every second batch.
 	Gather bool
+	// If Yield is set, a batch lets other runnable goroutines join it before its work starts. This suits work
+	// that takes less time than the shortest sleep.
+	Yield bool
 
 	mu sync.Mutex
 	// next is the batch of callers whose work has not started yet, or nil. Guarded by mu.
@@ -68,6 +72,9 @@ func (s *Group[T]) Do(ctx context.Context, work func() (T, error)) (T, error) {
 	if leads {
 		if previous != nil && previous.await(s.Overlap) && s.Gather {
 			s.gather(current, previous)
+		}
+		if s.Yield {
+			runtime.Gosched()
 		}
 		s.mu.Lock()
 		current.started = time.Now()
