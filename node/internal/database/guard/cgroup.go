@@ -3,6 +3,7 @@ package guard
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -31,9 +32,9 @@ func newCgroup() *cgroup {
 	if own != root {
 		parent = filepath.Dir(own)
 	}
-	if old, err := filepath.Glob(filepath.Join(parent, cgroupPrefix+"*")); err == nil {
-		for _, dir := range old {
-			_ = os.Remove(dir) // fails for cgroups that are in use
+	if old, err := fs.Glob(os.DirFS(parent), cgroupPrefix+"*"); err == nil {
+		for _, name := range old {
+			_ = os.Remove(filepath.Join(parent, name)) // fails for cgroups that are in use
 		}
 	}
 	dir := filepath.Join(parent, cgroupPrefix+strconv.Itoa(os.Getpid()))

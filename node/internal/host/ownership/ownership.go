@@ -49,7 +49,11 @@ func (a Advisor) ExplainDatabase(text, path, stateDir string) string {
 	if !strings.Contains(text, syscall.EACCES.Error()) && !strings.Contains(text, string(sqlitedb.NoAccess)) {
 		return text
 	}
-	state, _ := filepath.Glob(filepath.Join(stateDir, "*")) // If Glob fails, stateDir itself is still checked.
+	var state []string
+	entries, _ := os.ReadDir(stateDir) // If ReadDir fails, stateDir itself is still checked.
+	for _, e := range entries {
+		state = append(state, filepath.Join(stateDir, e.Name()))
+	}
 	if advice := a.suggest(append(state, stateDir), path); advice != "" {
 		return text + "; " + advice
 	}

@@ -61,3 +61,16 @@ func TestAdvice(t *testing.T) {
 		t.Errorf("no error: %v", err)
 	}
 }
+
+// The state directory's name is not a pattern.
+func TestAdviceWithGlobCharacters(t *testing.T) {
+	state := filepath.Join(t.TempDir(), `app[1]\x2d`)
+	file := filepath.Join(state, "position")
+	if err := errors.Join(os.Mkdir(state, 0o700), os.WriteFile(file, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	a := Advisor{uid: 54321, root: os.Geteuid()}
+	if got := a.ExplainDatabase(syscall.EACCES.Error(), "", state); !strings.Contains(got, quote(file)) {
+		t.Errorf("the advice omits %s: %s", file, got)
+	}
+}
