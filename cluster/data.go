@@ -108,7 +108,9 @@ type PrimaryTerm struct {
 	Silent func(node string) bool
 }
 
-// Reign is an alias of PrimaryTerm, kept for compatibility.
+// Reign is the former name of [PrimaryTerm].
+//
+// Deprecated: Use [PrimaryTerm].
 type Reign = PrimaryTerm
 
 // FollowerTerm describes a follower's time under one primary.
@@ -126,7 +128,9 @@ type FollowerTerm struct {
 	Line state.Line
 }
 
-// Term is an alias of FollowerTerm, kept for compatibility.
+// Term is the former name of [FollowerTerm].
+//
+// Deprecated: Use [FollowerTerm].
 type Term = FollowerTerm
 
 // Lease reports how long a primary may write. It is safe for concurrent use.

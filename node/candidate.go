@@ -45,7 +45,9 @@ func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (ma
 	return positions, nil
 }
 
-// Prepare does nothing. It remains for compatibility with programs that call it.
+// Prepare does nothing.
+//
+// Deprecated: A node needs no preparation; remove the call.
 func (n *Node) Prepare() {}
 
 // Advance implements [cluster.Data]. Before this node becomes primary, Advance brings each database's log
@@ -237,7 +239,7 @@ var (
 )
 
 // Follow implements [cluster.Data].
-func (n *Node) Follow(ctx context.Context, t cluster.Term) error {
+func (n *Node) Follow(ctx context.Context, t cluster.FollowerTerm) error {
 	maxprocs.Boost() // Raise GOMAXPROCS, because all databases start at the same time.
 	return n.follower.Follow(ctx, t, n.verifier.ExamineWritten)
 }

@@ -31,8 +31,10 @@ const (
 	flushInterval = 30 * time.Second
 )
 
-// Reign is the former name of [Node.RunPrimary]. It remains for compatibility.
-func (n *Node) Reign(ctx context.Context, r cluster.Reign) error { return n.RunPrimary(ctx, r) }
+// Reign is the former name of [Node.RunPrimary].
+//
+// Deprecated: Use [Node.RunPrimary].
+func (n *Node) Reign(ctx context.Context, r cluster.PrimaryTerm) error { return n.RunPrimary(ctx, r) }
 
 // RunPrimary implements [cluster.Data].
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {
