@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // copyAll copies every object from one store to another, like a bucket sync.
@@ -213,7 +214,7 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	bootstrapApp(w, first)
 	first.pinAddress()
 	second.start(first.c.Address())
-	second.c.Server.Handle("cluster.absent", nil) // simulate an older version
+	second.downgrade(feature.Base)
 	refused := func(n *node) {
 		t.Helper()
 		w.eventually(n.name+" names the older one", func() bool {

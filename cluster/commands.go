@@ -3,10 +3,12 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // AddDatabase registers a database for replication, and returns once Raft has committed the change. Pass epoch
@@ -63,10 +65,10 @@ func (c *Cluster) RecordQuarantined(ctx context.Context, q state.Quarantined) er
 // cluster. The error wraps state.ErrTaskBusy if the task is running, has already succeeded, or conflicts with a
 // running task.
 //
-// Older versions of lsnode exit on reading such a Raft entry, so BeginTask fails if a reachable member is too
-// old.
+// Older versions of lsnode exit on reading such a Raft entry, so BeginTask fails if a member is known to be
+// too old.
 func (c *Cluster) BeginTask(ctx context.Context, t state.Task) error {
-	if err := c.AllKnow(ctx, methodTasks, "does not support run-once tasks"); err != nil {
+	if err := c.AllSupport(ctx, feature.Tasks); errors.Is(err, ErrInvalid) {
 		return fmt.Errorf("start task %s: %w", t.ID, err)
 	}
 	t.Node, t.Began = c.Self(), time.Now().UTC()
@@ -84,10 +86,10 @@ func (c *Cluster) EndTask(ctx context.Context, e state.EndTask) error {
 // change is committed and applied locally.
 //
 // A node of an older version would exit on reading this kind of Raft entry. Before writing the first one,
-// NoteSent therefore asks every member whether it understands such entries, and fails unless all do.
+// NoteSent therefore fails unless every member is known to support such entries.
 func (c *Cluster) NoteSent(ctx context.Context, sent state.Sent) error {
 	if len(c.State().Sent) == 0 {
-		if err := c.EachKnows(ctx, methodSent); err != nil {
+		if err := c.AllSupport(ctx, feature.Sinks); err != nil {
 			return fmt.Errorf("record sink cursors: %w", err)
 		}
 	}

@@ -5,9 +5,10 @@ import (
 	"fmt"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
-// methodResume is an RPC method that does nothing. A successful call shows that the node's version supports the
+// methodResume is an RPC method that does nothing. Older binaries call it to check for support of the
 // [state.ResumeDatabase] command.
 const methodResume = "cluster.resume"
 
@@ -22,7 +23,7 @@ func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64,
 	if !c.State().Line().Resumable(name, epoch, from) {
 		return nil
 	}
-	if err := c.EachKnows(ctx, methodResume); err != nil {
+	if err := c.AllSupport(ctx, feature.Timing); err != nil {
 		c.logger.Info("not recording where a database continues; a replica that misses this term may quarantine "+
 			"commits that the cluster has", "database", name, "reason", err)
 		return ctx.Err()

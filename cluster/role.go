@@ -56,6 +56,7 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	defer wg.Wait()
 	defer stop(nil)
 	wg.Go(func() { c.joining.Run(ctx) })
+	wg.Go(func() { c.ShareFeatureLevels(ctx) })
 	wg.Go(func() { c.Keys.Run(ctx) })
 	wg.Go(func() { c.succession.Run(ctx) })
 	wg.Go(func() { c.archive.Run(ctx) })

@@ -1,13 +1,13 @@
 package cluster_test
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // TestNoteSentAfterUpgrade checks that the progress of change data capture is stored in Raft only once every
@@ -19,7 +19,7 @@ func TestNoteSentAfterUpgrade(t *testing.T) {
 	bootstrapApp(w, first)
 	second := w.add("n2", nil)
 	second.start(first.c.Address())
-	second.c.Server.Handle("cluster.sent", nil) // simulate an older version
+	second.downgrade(feature.Tasks)
 	key := state.SentKey("crm", "app")
 	note := func(place string) error {
 		s := first.c.State()
@@ -28,15 +28,9 @@ func TestNoteSentAfterUpgrade(t *testing.T) {
 	if err := note("a"); !errors.Is(err, cluster.ErrInvalid) || !strings.Contains(err.Error(), "node n2 runs an older lsnode") || first.c.State().Sent != nil {
 		t.Fatalf("noted where n2 would stop: %v", err)
 	}
-	answers := func(err error) {
-		second.c.Server.Handle("cluster.sent", func(context.Context, string, []byte) (any, error) { return struct{}{}, err })
-	}
-	answers(errors.New("it is busy"))
-	if err := note("a"); err == nil || !strings.Contains(err.Error(), "lsnode remove n2") {
-		t.Fatalf("noted while it isn't known what n2 runs: %v", err)
-	}
-	// Simulate upgrading n2, so that it passes the primary's version check.
-	answers(nil)
+	second.kill()
+	second.start() // upgrade
+	w.eventually("n2 is upgraded", func() bool { return first.c.FeatureLevel(second.id) == feature.Current })
 	if err := note("a"); err != nil || first.c.State().Sent[key] != "a" {
 		t.Fatalf("not noted: %v", err)
 	}

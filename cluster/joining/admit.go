@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // addressConflictError returns the error for a joining node whose address is already used by the member named
@@ -33,6 +34,10 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	}
 	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
+	}
+	if need := j.member.State().FeatureLevel(); need >= feature.Reported && r.FeatureLevel < need {
+		return joinResponse{}, fmt.Errorf("admit node %s: %w: it runs an older lsnode, which cannot read this cluster's state "+
+			"(feature level %d is required); upgrade it, then join", r.Node.Name, member.ErrInvalid, need)
 	}
 	// The joining node has seen a higher epoch than this primary's, so it would reject this primary. GoBeyond
 	// forces a new election in an even higher epoch.
@@ -62,6 +67,10 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 				addressConflictError(r.Node.Address, other.Name, other.ID == j.member.Self()))
 		}
 	}
+	if r.FeatureLevel == 0 && r.KnowsTimingLevels {
+		r.FeatureLevel = feature.Timing
+	}
+	j.member.RecordFeatureLevel(r.Node.ID, r.FeatureLevel)
 	_, known := j.member.State().Nodes[r.Node.ID]
 	if _, err := j.member.Apply(ctx, state.Command{PutNode: &r.Node}); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
@@ -88,7 +97,7 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 // rejects the request in these cases:
 //   - The archive is configured to cast the third vote, which is the job that the witness would do.
 //   - The cluster already has a witness with a different name and ID.
-//   - A reachable member runs a version that predates witnesses. That member would treat the witness as a
+//   - A member is known to run a version that predates witnesses. That member would treat the witness as a
 //     replica that never catches up.
 func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse, error) {
 	if _, err := j.primaries.Current(); err != nil {
@@ -110,16 +119,9 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 					member.ErrInvalid, n.Name, n.Name)
 		}
 	}
-	err := j.member.AskMembers(ctx, j.member.State().Members(), methodKnowsWitness, func(n state.Node, err error) error {
-		if rpc.Code(err) == rpc.CodeUnknownMethod {
-			return errOldMember("node " + n.Name)
-		}
-		// The member's version is either new enough or unknown. Neither is a reason to reject the witness. At
-		// worst, a member with an old version mistakes the witness for a replica. That risks no data, because a
-		// witness never acknowledges commits.
-		return nil
-	})
-	if err != nil {
+	// A member of unknown version is no reason to reject the witness. At worst, that member mistakes the witness for
+	// a replica. That risks no data, because a witness never acknowledges commits.
+	if err := j.member.AllSupport(ctx, feature.Tasks); errors.Is(err, member.ErrInvalid) {
 		return joinResponse{}, fmt.Errorf("admit witness %s: %w", r.Node.Name, err)
 	}
 	return j.admit(ctx, r)

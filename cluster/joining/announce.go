@@ -9,6 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // Run announces this node's address and settings to the leader, retrying until it succeeds. If the leader
@@ -100,7 +101,7 @@ func (j *Joining) awaitLeaderless(ctx context.Context) {
 // announce makes one attempt to send this node's address and settings to the leader. If the direct call fails
 // with a retryable error, announce tries to reach the leader through each known peer.
 func (j *Joining) announce(ctx context.Context) error {
-	request := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life}
+	request := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life, FeatureLevel: feature.Current}
 	response, err := member.Attempt(ctx, j.member, methodAnnounce, request, j.handleAnnounce)
 	if err == nil {
 		j.member.Confirm(response)

@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // The Greet method asks the other members at startup whether another process is already running with this
@@ -24,7 +25,7 @@ import (
 func (j *Joining) Greet(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 	defer cancel()
-	own := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life}
+	own := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life, FeatureLevel: feature.Current}
 	var asking sync.WaitGroup
 	for _, m := range j.member.Raft.Configuration() {
 		asking.Go(func() {
@@ -52,7 +53,11 @@ func (j *Joining) handleGreet(ctx context.Context, r nodeRequest) error {
 		// the leader will tell it.
 		return nil
 	}
-	return j.checkNoClone(ctx, known, r)
+	if err := j.checkNoClone(ctx, known, r); err != nil {
+		return err
+	}
+	j.member.RecordFeatureLevel(r.Node.ID, r.FeatureLevel)
+	return nil
 }
 
 // AwaitGreeted blocks until this node may vote and grant leases. A restarted member must first run

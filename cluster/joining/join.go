@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // joinAdviceAfter is how long Join retries before it logs advice about unreachable peers. Nodes that start
@@ -78,7 +79,7 @@ func (j *Joining) requestJoin(ctx context.Context, peers []string, self state.No
 		var response joinResponse
 		err := j.member.CallAddress(ctx, peer, method,
 			nodeRequest{Node: self, Promised: j.config.Promised(), KnowsArchiveVote: true,
-				KnowsTimingLevels: true, FixedLease: j.fixedLease()}, &response)
+				KnowsTimingLevels: true, FeatureLevel: feature.Current, FixedLease: j.fixedLease()}, &response)
 		cancel()
 		if err == nil {
 			return response.ClusterID, nil
@@ -112,6 +113,8 @@ func (j *Joining) nodeRecord() state.Node {
 type nodeRequest struct {
 	Node state.Node `json:"node"`
 	Life string     `json:"life,omitempty"` // random ID of the process; older versions omit it
+	// FeatureLevel is the level of the sender's binary. Older versions omit it, also when they forward a request.
+	FeatureLevel feature.Level `json:"featureLevel,omitempty"`
 	// Promised is the sender's minimum epoch: the sender rejects any primary with a lower one. Only a join
 	// request sets it.
 	Promised uint64 `json:"promised,omitempty"`

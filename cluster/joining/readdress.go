@@ -36,6 +36,7 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	if err := j.checkNoClone(ctx, known, r); err != nil {
 		return member.Progress{}, err
 	}
+	j.member.RecordFeatureLevel(r.Node.ID, r.FeatureLevel)
 	wanted := r.Node
 	wanted.Joined = known.Joined
 	if wanted != known {

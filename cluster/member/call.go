@@ -80,7 +80,8 @@ func Method[In, Out any](f func(ctx context.Context, from string, in In) (Out, e
 	}
 }
 
-// Know registers a no-op method that other nodes call to probe whether this binary supports a feature.
+// Know registers a no-op method that older nodes call to probe whether this binary supports a feature. New
+// features use [Member.AllSupport] instead.
 func (m *Member) Know(method string) {
 	m.Server.Handle(method, Method(func(context.Context, string, Empty) (Empty, error) { return Empty{}, nil }))
 }
@@ -92,6 +93,8 @@ type Empty struct{}
 // versions have (see [Member.Know]). It returns an error if a member lacks the method. The last argument
 // describes the missing feature in that error, for example "does not support token rotation". Unreachable
 // members are ignored: when they return, they either catch up or report that they need an upgrade.
+//
+// Deprecated: Use [Member.AllSupport].
 func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
@@ -104,6 +107,8 @@ func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 // EachKnows checks that every other member supports a feature, by calling an RPC method that only supporting
 // versions have. Unlike [Member.AllKnow], it also fails if a member is unreachable. Use it before proposing a
 // Raft command that would make an older version exit.
+//
+// Deprecated: Use [Member.AllSupport].
 func (m *Member) EachKnows(ctx context.Context, method string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		switch {

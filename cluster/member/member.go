@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
@@ -59,6 +60,7 @@ type Member struct {
 	adopted atomic.Int32
 	// rejoined tracks the nodes that have come back after "lsnode recover" rebuilt the cluster without them.
 	rejoined rejoined
+	features features // the members' feature levels
 
 	// The Start method sets keys, advertise, Mux, Server, Client and Raft. The Serve method sets stop. These
 	// fields do not change afterwards.
@@ -83,6 +85,7 @@ type Member struct {
 func New(config Config, self, id string) *Member {
 	m := &Member{config: config, logger: config.Logger, self: self, Life: identity.NewID(), removed: make(chan struct{})}
 	m.id.Store(&id)
+	m.features.table, m.features.next, m.features.asked = feature.Table{}, map[string]time.Time{}, map[string]bool{}
 	m.Machine = NewMachine(&m.changed, config.Logger)
 	m.Machine.onFailure = m.SetRemoved
 	return m
@@ -104,6 +107,7 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 	m.Server = rpc.NewServer(m.logger)
 	m.registerPing()
 	m.registerRecovered()
+	m.openFeatures()
 	AnswerAtLeader(m, methodPropose, m.propose)
 	m.Raft, err = consensus.Open(consensus.Config{
 		Dir:       filepath.Join(m.config.DataDir, "raft"),

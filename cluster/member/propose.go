@@ -9,6 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // methodPropose is the RPC method that submits a command to the Raft leader. A node that is not the leader
@@ -18,7 +19,7 @@ const methodPropose = "cluster.propose"
 // MethodAbsent names the RPC with which the primary of a two-host cluster checks the other host's access to the
 // archive. Both hosts need that access, because the archive votes in place of an absent third host.
 //
-// Older versions lack this RPC, so it also serves as a version check.
+// Older binaries also call it as a version check.
 const MethodAbsent = "cluster.absent"
 
 // Apply proposes a command to Raft and waits until it is applied. It works only on the Raft leader. It returns
@@ -156,7 +157,7 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 //
 // The setting cannot be enabled if a witness, a node without databases, already provides the third vote.
 //
-// Before the first change, every member must confirm that its version supports the setting. An older version
+// Before the first change, every member must be known to support the setting. An older version
 // would exit on reading the Raft entry.
 func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done bool, err error) {
 	// Apply all committed log entries first, because a new leader's state may lag behind its log.
@@ -177,7 +178,7 @@ func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done 
 		// The first change to this setting already verified that all members are new enough to support it.
 		return false, nil
 	}
-	if err := m.EachKnows(ctx, MethodAbsent); err != nil {
+	if err := m.AllSupport(ctx, feature.Tasks); err != nil {
 		return false, fmt.Errorf("enable the archive voter: %w", err)
 	}
 	return false, nil

@@ -52,10 +52,6 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 	if next.Equal(old) {
 		return "", fmt.Errorf("new token %v: %w: the cluster already uses this token", next, member.ErrInvalid)
 	}
-	// A node of an older version could not apply the rotation's commands.
-	if err := k.member.AllKnow(ctx, methodTokens, "does not support token rotation"); err != nil {
-		return "", err
-	}
 	to = next.KeyID()
 	sealed, err := old.SealSuccessor(next, sealContext(k.member.ID(), old.KeyID(), to))
 	if err != nil {

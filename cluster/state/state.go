@@ -7,20 +7,17 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
-// Format versions of the Raft snapshot. An older binary silently drops fields that it does not know, but
-// rejects a version that it does not know. [State.Encode] therefore writes a version above 1 only if the state
-// has data that must not be dropped:
+// Version is the lowest format version of the Raft snapshot. An older binary silently drops fields that it does
+// not know, but rejects a version that it does not know. [State.Encode] therefore writes a higher version only if
+// the state has data that must not be dropped; see [State.FeatureLevel]:
 //   - version 2: records of run-once tasks, without which the tasks would run again
 //   - version 3: delivery positions of row changes, without which consumers would miss changes
 //   - version 4: changes of the lease duration
-const (
-	Version       = 1
-	versionTasks  = 2
-	versionSent   = 3
-	versionTiming = 4
-)
+const Version = 1
 
 // State is everything that Raft replicates. A published State is immutable: it may be read without a lock
 // and must not be modified.
@@ -155,18 +152,24 @@ func (s *State) IsUnregistered(db string) bool {
 	return found
 }
 
+// FeatureLevel returns the level that a binary needs to read the state. It is also the format version of the
+// snapshot.
+func (s *State) FeatureLevel() feature.Level {
+	switch {
+	case len(s.TimingChanges) > 0:
+		return feature.Timing
+	case len(s.Sent) > 0:
+		return feature.Sinks
+	case len(s.Tasks) > 0:
+		return feature.Tasks
+	}
+	return feature.Base
+}
+
 // Encode returns the state as a Raft snapshot, using the lowest format version that can represent it.
 func (s *State) Encode() ([]byte, error) {
 	kept := *s
-	if kept.Version = Version; len(s.Tasks) > 0 {
-		kept.Version = versionTasks
-	}
-	if len(s.Sent) > 0 {
-		kept.Version = versionSent
-	}
-	if len(s.TimingChanges) > 0 {
-		kept.Version = versionTiming
-	}
+	kept.Version = int(s.FeatureLevel())
 	b, err := json.Marshal(&kept)
 	if err != nil {
 		return nil, fmt.Errorf("encode cluster state: %w", err)
@@ -183,9 +186,9 @@ func Decode(b []byte) (*State, error) {
 		return nil, fmt.Errorf("decode cluster state: %w", err)
 	}
 	switch v := version.Version; {
-	case v > versionTiming:
+	case v > int(feature.Current):
 		return nil, fmt.Errorf("decode cluster state: %w: version %d, supported up to %d", ErrVersion, v,
-			versionTiming)
+			feature.Current)
 	case v < 1:
 		return nil, fmt.Errorf("decode cluster state: %w: version %d", ErrInvalid, v)
 	}

@@ -36,6 +36,7 @@ var allowed = []struct {
 	part string
 	may  []string
 }{
+	{"internal", nil},
 	{"cmd/lsnode", []string{"node/cli", "testcluster/demo"}},
 	{"node/cli", []string{"node", "archive", "walstream"}},
 	// Package dbfile manages local database files and makes no RPCs, so it may import only two subpackages of
@@ -128,6 +129,9 @@ func importViolation(dir, path string) string {
 	}
 	target, ours := strings.CutPrefix(path, module)
 	if !ours {
+		return ""
+	}
+	if within(target, "internal") { // pure packages that every layer may use
 		return ""
 	}
 	if target == "node/internal/sql/engine" && dir != "node/cli" && dir != "node" {

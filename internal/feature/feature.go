@@ -1,0 +1,66 @@
+// Package feature defines feature levels, which tell whether all members of a cluster understand a Raft command,
+// a stored format or a request. Each binary has one level, and supports everything of the lower levels.
+//
+// The package is pure. Package member records the members' levels and offers the check, Member.AllSupport.
+package feature
+
+import (
+	"maps"
+	"time"
+)
+
+// Level identifies the features of a binary. Zero means unknown. A level equals the highest version of the Raft
+// snapshot that its binaries read.
+type Level int
+
+// The levels. A release that adds something that older members must not receive adds one level.
+const (
+	Base   Level = 1 // the first release
+	Tasks  Level = 2 // run-once tasks, witnesses and the archive voter
+	Sinks  Level = 3 // delivery positions of change data capture
+	Timing Level = 4 // timing levels and the command that resumes a database
+	// Reported is the first level that a binary reports itself. The lower levels are found by probing.
+	Reported Level = 5
+
+	Current = Reported // the level of this binary
+)
+
+// Record is an observation of one member's level.
+type Record struct {
+	Level Level `json:"level"`
+	// Seen orders the observations of one member. It is the observer's time in Unix milliseconds, but always
+	// above the value that it replaces, so that a wrong clock cannot keep an outdated record in force.
+	Seen int64 `json:"seen"`
+}
+
+// Table holds the newest observation of each member, by node ID.
+type Table map[string]Record
+
+// Observe records a level that was learned from the member itself. It reports whether the level has changed.
+func (t Table) Observe(id string, level Level, now time.Time) bool {
+	old := t[id]
+	t[id] = Record{Level: level, Seen: max(old.Seen+1, now.UnixMilli())}
+	return old.Level != level
+}
+
+// Merge adopts the newer observations of another node's table. Of two equally new observations, the lower level
+// wins. Merge reports whether any level has changed.
+func (t Table) Merge(other Table) (changed bool) {
+	for id, r := range other {
+		old, known := t[id]
+		if r.Level >= Base && (!known || r.Seen > old.Seen || r.Seen == old.Seen && r.Level < old.Level) {
+			t[id] = r
+			changed = changed || r.Level != old.Level
+		}
+	}
+	return changed
+}
+
+// retention is how long the record of a node that is not a member is retained. A record can arrive before the
+// Raft entry that adds its node.
+const retention = 10 * time.Minute
+
+// Prune deletes the records of former members.
+func (t Table) Prune(isMember func(id string) bool, now time.Time) {
+	maps.DeleteFunc(t, func(id string, r Record) bool { return !isMember(id) && now.Sub(time.UnixMilli(r.Seen)) > retention })
+}
