@@ -59,7 +59,7 @@ type Database struct {
 	// Database.logged counts the bytes of new transactions. Database.written is the value that this counter had
 	// when the last successful upload started. The difference is roughly the number of bytes left to archive.
 	written         int64
-	errs            [lanes]error
+	testErr         error   // the damage that the last test restore found
 	snapshotWaiters waiters // callers waiting for a snapshot
 	flushWaiters    waiters // callers waiting for an upload to finish
 	testWaiters     waiters // callers waiting for a test restore to finish
@@ -114,6 +114,9 @@ func New(cfg Config) *Archiver {
 	if cfg.Agree == nil {
 		cfg.Agree = func(string, time.Time) error { return nil }
 	}
+	if cfg.DeleteStore == nil {
+		cfg.DeleteStore = func(ctx context.Context) (store.Store, error) { return cfg.Node.Store(ctx) }
+	}
 	return &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}}
 }
 
@@ -130,14 +133,17 @@ func (a *Archiver) Database(name string) *Database {
 	for l := range lanes {
 		d.tasks[l] = &task{d: d, lane: l, index: -1}
 	}
-	a.databases[name] = d
+	a.databases[name], d.plan.hold = d, a.cfg.Hold
 	if last := a.cfg.Log.Last(name); last.TXID != lastReport.TXID || last.Checksum != lastReport.Checksum {
 		d.touchLocked(now)
 	}
 	if lastReport.TXID != 0 {
 		// The Raft state says that this database was archived before. Objects may have been deleted since then,
 		// or the encryption keys may have changed. Check the archive soon, even if the database stays idle.
-		d.plan.proveBy(now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach))
+		// Also search for expired objects, or a host that restarts often would never get to it.
+		soon := now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach)
+		d.plan.proveBy(soon)
+		d.plan.sweepBy(soon)
 	}
 	a.scheduleLocked(d, now)
 	return d
@@ -255,19 +261,18 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	case t.lane == laneTest:
 		t.d.testWaiters.notify(err)
 	case err == nil:
-		if t.d.plan.succeeded(t.lane, j) {
-			t.d.errs[t.lane] = nil
-		}
+		t.d.plan.succeeded(t.lane, j, now)
 		if !t.d.plan.wanted {
 			t.d.snapshotWaiters.notify(nil)
 		}
 	case ctx.Err() == nil:
-		t.d.plan.failed(t.lane, j, now)
-		t.d.errs[t.lane] = err
-		t.d.snapshotWaiters.notify(err)
+		t.d.plan.failed(t.lane, j, err, now)
+		if !j.expires() {
+			t.d.snapshotWaiters.notify(err)
+		}
 		a.cfg.Observe(Event{Database: t.d.name, Kind: KindError, Time: now})
 		a.cfg.Logger.Warn("archiving failed; retrying", "database", t.d.name, "error", err,
-			"retry_in", t.d.plan.retry[t.lane].Sub(now))
+			"retry_in", t.d.plan.failures[j].retry.Sub(now))
 	}
 	if t.lane == laneUpload {
 		t.d.flushWaiters.notify(err)
@@ -284,27 +289,34 @@ func (a *Archiver) do(ctx context.Context, d *Database, j job) error {
 		return a.publishReport(ctx, d)
 	case jobSnapshot:
 		return a.snapshot(ctx, d)
-	case jobCompact, jobProve, jobSweep, jobRemove:
+	case jobCompact, jobProve:
 		return a.maintain(ctx, d, j)
+	case jobSweep, jobRemove:
+		return a.expire(ctx, d, j)
 	case jobTest:
 		return a.test(ctx, d)
 	}
 	return fmt.Errorf("archive %s: unknown job %d", d.name, j)
 }
 
-// maintain runs one maintenance job on a database's archive: compacting it, checking it, finding expired
-// objects, or deleting them. Expiry depends on the time, so the last two jobs are postponed if this host's or
-// the store's clock may be wrong.
+// maintain compacts or checks a database's archive.
 func (a *Archiver) maintain(ctx context.Context, d *Database, j job) error {
 	s, err := a.cfg.Node.Store(ctx)
 	if err != nil {
 		return err
 	}
-	switch j {
-	case jobCompact:
+	if j == jobCompact {
 		return a.compact(ctx, s, d)
-	case jobProve:
-		return a.prove(ctx, s, d)
+	}
+	return a.prove(ctx, s, d)
+}
+
+// expire finds or deletes a database's expired objects, neither of which needs a successful write. Expiry depends
+// on the time, so it is postponed if this host's or the store's clock may be wrong.
+func (a *Archiver) expire(ctx context.Context, d *Database, j job) error {
+	s, err := a.cfg.DeleteStore(ctx)
+	if err != nil {
+		return err
 	}
 	now, err := a.storeTime(ctx, s)
 	if errors.Is(err, errClocks) {
@@ -395,6 +407,8 @@ type Status struct {
 	// Err joins the archive's current problems, or is nil if there are none. A problem is a failing upload or
 	// maintenance job, damage to the archive, or an overdue verification of the archive.
 	Err error
+	// Warning says why expired objects stay in the store, or is nil. Restores are unaffected.
+	Warning error
 	// The Found field is true once this archiver has seen the database in the object store. Until then,
 	// Status.TXID is merely copied from the Raft state and has not been checked against the store.
 	Found bool
@@ -410,8 +424,9 @@ func (a *Archiver) Status(name string) Status {
 	}
 	s := Status{TXID: d.plan.archived.TXID, Checksum: d.plan.archived.Checksum, Time: d.plan.at, Since: d.plan.dirty,
 		Proven: d.plan.proven.TXID, ProvenAt: d.plan.proven.At, Tested: d.plan.tests.last,
-		Found: !d.plan.archived.IsZero() || d.checked.outline != nil,
-		Err:   errors.Join(append(d.errs[:], d.plan.expired(time.Now()))...)}
+		Found:   !d.plan.archived.IsZero() || d.checked.outline != nil,
+		Err:     errors.Join(d.plan.err(), d.testErr, d.plan.expired(time.Now())),
+		Warning: errors.Join(d.plan.unjudged, d.plan.undeleted)}
 	if s.TXID == 0 {
 		s.TXID, s.Checksum, s.Time = d.plan.lastReport.TXID, d.plan.lastReport.Checksum, d.plan.lastReport.Time
 	}
@@ -454,7 +469,7 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 	d.snapshotWaiters = slices.DeleteFunc(d.snapshotWaiters, func(c chan error) bool { return c == done })
 	if err != nil {
 		return walstream.Position{}, fmt.Errorf("archive a snapshot of %s: %w", name,
-			errors.Join(err, d.errs[laneUpload], d.errs[laneMaintenance]))
+			errors.Join(err, d.plan.err()))
 	}
 	return d.plan.snapshotPos, nil
 }

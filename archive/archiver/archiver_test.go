@@ -55,7 +55,8 @@ func TestArchive(t *testing.T) {
 }
 
 // TestTerms checks that a new primary continues the existing archive without taking a snapshot. If there are no
-// new commits, the primary must write nothing, and must send no requests for a minute after its initial check.
+// new commits, the primary must write only the probe of the store's clock, and must send no requests for a minute
+// after its initial check.
 func TestTerms(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -82,7 +83,7 @@ func TestTerms(t *testing.T) {
 				t.Errorf("idle term: %d requests after the first check", more)
 			}
 		}
-		if after, written := len(w.store.Keys()), w.requestCount(store.KindPut); after != objects || written != puts {
+		if after, written := len(w.store.Keys()), w.requestCount(store.KindPut); after != objects || written != puts+5 {
 			t.Errorf("idle terms: %d objects more, %d writes", after-objects, written-puts)
 		}
 	})

@@ -74,8 +74,8 @@ const (
 	KindDamage     EventKind = "damage" // a test restore found damage
 )
 
-// Config configures an [Archiver]. All fields are required except Name, File, Encrypted, Observe, Test and
-// Agree.
+// Config configures an [Archiver]. All fields are required except Name, File, Encrypted, Hold, DeleteStore,
+// Observe, Test and Agree.
 type Config struct {
 	Log     Log
 	Node    Node
@@ -92,8 +92,14 @@ type Config struct {
 	Dir   string // directory for unnamed temporary files
 	// Policy must already have its defaults applied. After New, it is guarded by Archiver.mu, because
 	// SetPolicy changes it.
-	Policy  Policy
-	Observe func(Event) // called after each event; must not block
+	Policy Policy
+	// Hold exempts the objects of all earlier epochs from expiry. [HoldAll] suspends expiry altogether. After
+	// New, it is guarded by Archiver.mu, because SetHold changes it.
+	Hold walstream.Epoch
+	// DeleteStore returns the store for deleting expired objects. Unlike [Node.Store], which is the default, it
+	// should succeed even if the store is full.
+	DeleteStore func(ctx context.Context) (store.Store, error)
+	Observe     func(Event) // called after each event; must not block
 	// Test runs a test restore of a database, as [restore.Source.Test] does, possibly on a less busy node. By
 	// default this node runs it, limited to Policy.TestRate.
 	Test func(ctx context.Context, db string) (restore.Result, error)

@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -21,7 +22,11 @@ const (
 	jobRemove       // delete expired objects after the grace period
 	jobProve        // check that the archive is restorable
 	jobTest         // run a test restore
+	jobKinds
 )
+
+// expires reports whether j finds or deletes expired objects.
+func (j job) expires() bool { return j == jobSweep || j == jobRemove }
 
 // lane is a group of jobs that run one at a time for a database. Different lanes run concurrently, so that
 // slow jobs do not delay segment uploads.
@@ -35,7 +40,7 @@ const (
 )
 
 // A failed upload or maintenance job is retried with a backoff that doubles from retryFirst to retryLongest. A
-// deletion that the store denied is retried after retryDenied.
+// deletion that the store denied or ignored is retried after retryDenied.
 const (
 	retryFirst   = time.Second
 	retryLongest = time.Minute
@@ -103,10 +108,21 @@ type planner struct {
 	wanted     bool           // A snapshot was requested, either by a caller or because of damage or new encryption keys.
 	wantedTXID walstream.TXID // the requested snapshot must include this transaction
 
-	failures [lanes]int
-	// lastFailed is the job that failed most recently in each lane, such as uploads or maintenance.
-	lastFailed [lanes]job
-	retry      [lanes]time.Time
+	hold walstream.Epoch // see [Config.Hold]
+	// The reasons why expired objects stay in the store, for the status: the last search could not judge them,
+	// or the last deletion had no effect.
+	unjudged, undeleted error
+
+	// Each job backs off separately, so that a failing job does not starve the others of its lane. In a full
+	// store, only deletions can succeed.
+	failures [jobKinds]failure
+}
+
+// failure is the state of a job whose last attempt failed. The zero value means no failure.
+type failure struct {
+	err   error
+	count int       // consecutive failures
+	retry time.Time // earliest time of the next attempt
 }
 
 // newPlanner returns a planner for a newly registered database. lastReport is the database's archive
@@ -132,15 +148,12 @@ func newPlanner(p Policy, lastReport Report, now time.Time) *planner {
 // next returns the job that is due in the given lane: uploads, maintenance or test restores. If none is due, it
 // returns jobNone and the time at which to ask again. That time is zero if nothing is scheduled.
 func (s *planner) next(l lane, now time.Time) (job, time.Time) {
-	if now.Before(s.retry[l]) {
-		return jobNone, s.retry[l]
-	}
 	var first time.Time
 	for _, c := range s.candidates(l) {
 		if c.at.IsZero() {
 			continue
 		}
-		if !c.at.After(now) {
+		if c.at = later(c.at, s.failures[c.job].retry); !c.at.After(now) {
 			return c.job, now
 		}
 		if first.IsZero() || c.at.Before(first) {
@@ -164,11 +177,15 @@ func (s *planner) candidates(l lane) []candidate {
 	case laneTest:
 		return []candidate{{jobTest, s.testAt()}}
 	}
-	all := []candidate{{jobProve, s.proveAt}, {jobRemove, s.removeDue()}}
+	removeAt, sweepAt := s.removeDue(), s.sweepAt
+	if s.hold == HoldAll {
+		removeAt, sweepAt = time.Time{}, time.Time{}
+	}
+	all := []candidate{{jobProve, s.proveAt}, {jobRemove, removeAt}}
 	for _, at := range s.due {
 		all = append(all, candidate{jobCompact, at})
 	}
-	return append(all, candidate{jobSnapshot, s.snapshotAt()}, candidate{jobSweep, s.sweepAt})
+	return append(all, candidate{jobSnapshot, s.snapshotAt()}, candidate{jobSweep, sweepAt})
 }
 
 // after returns t+d, or the zero time if t is zero.
@@ -408,6 +425,9 @@ func (s *planner) swept(ranges []Range, next, now time.Time) {
 			s.deletes = append(s.deletes, r)
 		}
 	}
+	if len(s.deletes) == maxDeletes {
+		next = now // the rest must be found again
+	}
 	s.sweepAt = next
 	if earliest := now.Add(s.policy.SweepEvery()); !next.IsZero() && next.Before(earliest) {
 		s.sweepAt = earliest
@@ -451,34 +471,59 @@ func (s *planner) removed(ranges []Range, next time.Time) {
 	s.removeAt = next
 }
 
-// deleteDenied records that the store refused a deletion for lack of permission. It suspends the deletion of
-// expired objects until retryDenied has elapsed. Other jobs are unaffected.
-func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
+// deleteRefused records that the store denied or ignored a deletion. It suspends the deletion of expired objects
+// until retryDenied has elapsed. Other jobs are unaffected.
+func (s *planner) deleteRefused(why error, now time.Time) {
+	s.undeleted, s.noDeletesUntil = why, now.Add(retryDenied)
+}
 
-// The failed method records the failure of job j. It delays further jobs in the same lane with exponential
-// backoff. The lane is either uploads or maintenance.
+// failed records the failure of job j in lane l, and delays its next attempt with exponential backoff.
 //
 // A maintenance failure may mean that the archive is damaged. It therefore triggers a check of the archive,
 // unless a repair is already scheduled.
-func (s *planner) failed(l lane, j job, now time.Time) {
+func (s *planner) failed(l lane, j job, err error, now time.Time) {
 	if l == laneMaintenance && s.healAt.IsZero() {
-		s.proveBy(now)
+		s.proveBy(now.Add(retryFirst))
 	}
-	wait := min(retryFirst<<min(s.failures[l], 16), retryLongest)
-	s.failures[l]++
-	s.lastFailed[l], s.retry[l] = j, now.Add(wait)
+	f := &s.failures[j]
+	*f = failure{err: err, count: f.count + 1, retry: now.Add(min(retryFirst<<min(f.count, 16), retryLongest))}
 }
 
-// The succeeded method records that job j succeeded, and ends any retry delay. It returns true if the caller
-// should clear the error stored for lane l.
+// succeeded records that job j of lane l succeeded.
 //
-// A successful check of the archive does not clear the error of a different job, such as compaction. That job
-// may still be failing.
-func (s *planner) succeeded(l lane, j job) bool {
-	s.retry[l] = time.Time{}
-	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {
-		return false
+// A job that writes can also make a failed job unnecessary, as when a snapshot replaces the lost segments that
+// a compaction or a check reported. The failure of a job that is no longer due is then cleared too.
+func (s *planner) succeeded(l lane, j job, now time.Time) {
+	s.failures[j] = failure{}
+	if j == jobProve || j.expires() {
+		return
 	}
-	s.failures[l] = 0
-	return true
+	all := s.candidates(l)
+	for _, c := range all {
+		due := func(o candidate) bool {
+			return o.job == c.job && !o.at.IsZero() && !o.at.After(later(now, s.failures[c.job].retry))
+		}
+		if !slices.ContainsFunc(all, due) {
+			s.failures[c.job] = failure{}
+		}
+	}
+}
+
+// retryNow ends the backoff of all failed jobs.
+func (s *planner) retryNow() {
+	for j := range s.failures {
+		s.failures[j].retry = time.Time{}
+	}
+}
+
+// err joins the errors of the jobs whose last attempt failed. A store outage fails several jobs with the same
+// error, which is listed once.
+func (s *planner) err() error {
+	var errs []error
+	for _, f := range s.failures {
+		if f.err != nil && !slices.ContainsFunc(errs, func(e error) bool { return e.Error() == f.err.Error() }) {
+			errs = append(errs, f.err)
+		}
+	}
+	return errors.Join(errs...)
 }

@@ -73,8 +73,9 @@ func (d *Database) resetLocked(now time.Time) {
 	old := d.plan
 	d.plan = newPlanner(old.policy, Report{}, now)
 	d.plan.restorePoint, d.plan.wanted, d.plan.wantedTXID = old.restorePoint, old.wanted, old.wantedTXID
+	d.plan.hold = old.hold
 	d.plan.requestFlush(now)
-	d.errs, d.uploadedSizes, d.checked, d.retryEnd = [lanes]error{}, nil, checked{}, 0
+	d.testErr, d.uploadedSizes, d.checked, d.retryEnd = nil, nil, checked{}, 0
 	d.heal, d.proven, d.outline, d.rekeyRequested = false, nil, nil, false
 	d.testWaiters.notify(errReset)
 

@@ -59,7 +59,7 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	pos := walstream.Position{Epoch: c.Epoch, TXID: o.Max, Checksum: c.Post}
 	a.update(d, func(p *planner, now time.Time) {
 		if p.tests.damaged {
-			d.errs[laneTest] = nil
+			d.testErr = nil
 		}
 		p.madeSnapshot(pos, now)
 	})

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"path"
 	"slices"
 	"time"
 
@@ -22,58 +22,100 @@ type epochFolder struct {
 	// archive folder. Beyond that TXID, the timeline continues in a later epoch's folder. The limit is 0 if the
 	// whole folder is off that timeline.
 	limit walstream.TXID
+	// unreadable is true if the manifest is missing or cannot be decrypted. Only the epoch's number is known then.
+	unreadable bool
+	// uncertain is true if the timeline may use the folder, but a manifest that would show how is unreadable.
+	uncertain bool
+	// manifestWritten is the manifest's modification time, or zero if it is missing.
+	manifestWritten time.Time
 }
 
-// listFolders lists the archive folders in which to look for expired objects, oldest epoch first. Nothing
-// expires in a folder that is omitted.
+// list reads the names and modification times of the folder's objects into f.
+func (f *epochFolder) list(ctx context.Context, s store.Store, db string) error {
+	dir := layout.EpochFolder(db, f.Epoch.Epoch, s.Directory())
+	levels := map[string]layout.Level{}
+	for _, l := range layout.Levels() {
+		levels[dir.Level(l)], f.levels[l] = l, nil
+	}
+	f.manifestWritten = time.Time{}
+	for o, err := range s.List(ctx, dir.Prefix+"/", "", false) {
+		if err != nil {
+			return fmt.Errorf("list %s: %w", dir.Prefix, err)
+		}
+		if o.Key == dir.Manifest() {
+			f.manifestWritten = o.Modified
+		}
+		prefix, name := path.Split(o.Key)
+		if l, ok := levels[prefix]; ok {
+			if segment, err := layout.ParseName(l, name); err == nil {
+				f.levels[l] = append(f.levels[l], layout.Listed{Segment: segment, Written: o.Modified})
+			}
+		}
+	}
+	return nil
+}
+
+// newest returns when the folder was created or last received an object. It is zero for an empty folder.
+func (f *epochFolder) newest() time.Time {
+	newest := f.Created
+	if f.unreadable {
+		newest = f.manifestWritten
+	}
+	for _, level := range f.levels {
+		for _, o := range level {
+			newest = later(newest, o.Written)
+		}
+	}
+	return newest
+}
+
+// listFolders lists the archive folders in which to look for expired objects, oldest epoch first.
 //
-// A folder is omitted if its manifest is missing, cannot be decrypted or is corrupt. A corrupt manifest also
-// causes a warning and the omission of all older folders, because a restore might need any of them.
-func listFolders(ctx context.Context, s store.Store, db string, log *slog.Logger) ([]*epochFolder, error) {
+// It omits a folder whose manifest is corrupt, and all older folders, because a restore might need any of them
+// once the manifest is repaired. Nothing expires there, and corrupt is the key of that manifest.
+func listFolders(ctx context.Context, s store.Store, db string) (folders []*epochFolder, corrupt string, err error) {
 	epochs, err := restore.NewSource(s, db).Epochs(ctx)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	var folders []*epochFolder
-	for _, epoch := range epochs {
-		termDir := layout.EpochFolder(db, epoch, s.Directory())
-		text, err := readManifest(ctx, s, termDir.Manifest())
-		// Skip a folder whose manifest is missing or cannot be decrypted.
-		if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrSealed) {
-			continue
-		}
-		f := &epochFolder{}
+	for _, epoch := range slices.Backward(epochs) {
+		key := layout.EpochFolder(db, epoch, s.Directory()).Manifest()
+		f := &epochFolder{Epoch: layout.Epoch{Epoch: epoch}}
+		text, err := readManifest(ctx, s, key)
 		if err == nil {
 			f.Epoch, err = layout.DecodeEpoch(text, db, epoch)
 		}
 		if errors.Is(err, store.ErrDamaged) || errors.Is(err, layout.ErrManifest) {
-			log.Warn("an archive manifest is corrupt; objects of its epoch and earlier epochs will not expire",
-				"database", db, "manifest", termDir.Manifest(), "error", err)
-			folders = nil
-			continue
+			corrupt = key
+			break
 		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", termDir.Manifest(), err)
+		f.unreadable = errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrSealed)
+		if err != nil && !f.unreadable {
+			return nil, "", fmt.Errorf("%s: %w", key, err)
 		}
-		for _, l := range layout.Levels() {
-			if f.levels[l], err = termDir.List(ctx, s, l, 0); err != nil {
-				return nil, err
-			}
+		if err := f.list(ctx, s, db); err != nil {
+			return nil, "", err
 		}
-		folders = append(folders, f)
+		if !f.unreadable || !f.newest().IsZero() { // some stores list directories that have become empty
+			folders = append(folders, f)
+		}
 	}
+	slices.Reverse(folders)
 	setChainLimits(folders)
-	return folders, nil
+	return folders, corrupt, nil
 }
 
 // setChainLimits sets each epoch folder's limit field to the last TXID that the current timeline uses from that
 // folder. For example, if the newest epoch continues from TXID 7 of epoch 1, then epoch 1 gets 7.
 //
-// The newest folder gets the maximum TXID. A folder outside the timeline keeps 0.
+// The newest folder gets the maximum TXID. A folder outside the timeline keeps 0. If the timeline leads to an
+// unreadable folder, that folder and all older ones are marked uncertain.
 func setChainLimits(folders []*epochFolder) {
-	want, limit := walstream.Epoch(0), ^walstream.TXID(0)
+	want, limit, lost := walstream.Epoch(0), ^walstream.TXID(0), false
 	for i, f := range slices.Backward(folders) {
-		if i == len(folders)-1 || f.Epoch.Epoch == want {
+		onTimeline := i == len(folders)-1 || f.Epoch.Epoch == want
+		lost = lost || onTimeline && f.unreadable
+		if f.uncertain = lost || f.unreadable; onTimeline && !lost {
 			f.limit = limit
 			want, limit = f.Parent, min(limit, f.Branch)
 		}
@@ -89,16 +131,22 @@ func setChainLimits(folders []*epochFolder) {
 //   - A segment that was merged into a larger one expires sooner; see Policy.Detail.
 //   - A folder that is not on the database's current timeline expires once all its objects are older than the
 //     retention period.
-func sweepable(p Policy, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
-	w := &sweep{policy: p, now: now}
+//   - So does a folder that cannot be read, such as one that is encrypted to a removed key, but only if a newer,
+//     readable snapshot is older than the retention period too.
+//   - Nothing expires in the epochs before hold. While such a folder exists, newer folders keep their manifests,
+//     through which a restore finds it.
+func sweepable(p Policy, hold walstream.Epoch, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
+	w := &sweep{policy: p, now: now, keepManifests: len(folders) > 0 && folders[0].Epoch.Epoch < hold}
 	based := false
 	for _, f := range slices.Backward(folders) {
-		if f.limit == 0 || based {
+		switch {
+		case f.Epoch.Epoch < hold, f.uncertain && !based:
+		case f.limit == 0 || based:
 			w.folder(f, based && f.limit != 0)
-			continue
+		default:
+			based = w.base(f)
+			w.merged(f)
 		}
-		based = w.base(f)
-		w.merged(f)
 	}
 	return w.ranges, w.next
 }
@@ -109,6 +157,8 @@ type sweep struct {
 	now    time.Time
 	ranges []Range
 	next   time.Time
+
+	keepManifests bool
 }
 
 // sweep.old reports whether an object written at time t has reached the age limit. For a younger object, it
@@ -202,109 +252,16 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 // If the boolean argument is true, f expires regardless of its age. Pass true if newer folders alone cover the
 // whole retention period.
 func (w *sweep) folder(f *epochFolder, based bool) {
-	newest := f.Created
-	for _, level := range f.levels {
-		for _, o := range level {
-			newest = later(newest, o.Written)
-		}
+	if !based && !w.old(f.newest(), w.policy.Retention) {
+		return
 	}
-	if based || w.old(newest, w.policy.Retention) {
+	if !w.keepManifests {
 		w.ranges = append(w.ranges, Range{Epoch: f.Epoch.Epoch, Folder: true, At: w.now})
+		return
 	}
-}
-
-// sweep finds the expired objects in the archive of d and queues them for deletion. They are deleted later,
-// once the queue has been saved in the Raft state.
-func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now time.Time) error {
-	folders, err := listFolders(ctx, s, d.name, a.cfg.Logger)
-	if err != nil {
-		return fmt.Errorf("find expired objects in the archive of %s: %w", d.name, err)
-	}
-	ranges, next := sweepable(a.policy(), folders, now)
-	a.update(d, func(p *planner, here time.Time) {
-		if !next.IsZero() {
-			next = here.Add(next.Sub(now))
-		}
-		p.swept(ranges, next, here)
-	})
-	return nil
-}
-
-// deleteBatchSize is the maximum number of objects per delete request.
-const deleteBatchSize = 1000
-
-// remove deletes the expired objects whose grace period has passed. It first checks that they are still
-// unneeded. A recovery from quorum loss can take the database back to an older position, which makes old
-// objects necessary again.
-//
-// If the store denies a deletion, remove logs a warning and returns nil, because backup credentials often lack
-// that permission.
-func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now time.Time) error {
-	a.mu.Lock()
-	decided, void, next := d.plan.removable(now)
-	a.mu.Unlock()
-	done := func(p *planner, here time.Time) { p.removed(append(void, decided...), here.Add(next)) }
-	if len(decided) == 0 {
-		a.update(d, done)
-		return nil
-	}
-	folders, err := listFolders(ctx, s, d.name, a.cfg.Logger)
-	if err != nil {
-		return fmt.Errorf("find expired objects in the archive of %s: %w", d.name, err)
-	}
-	still, _ := sweepable(a.policy(), folders, now)
-	deleted := 0
-	for _, r := range decided {
-		if !slices.ContainsFunc(still, func(s Range) bool { return s.covers(r) }) {
-			continue
-		}
-		n, err := removeRange(ctx, s, d.name, r)
-		deleted += n
-		if errors.Is(err, store.ErrDenied) {
-			a.update(d, func(p *planner, now time.Time) { p.deleteDenied(now) })
-			a.cfg.Logger.Warn("the archive credentials do not permit deletion; "+
-				"remove expired objects with a lifecycle rule or another tool",
-				"database", d.name, "retry_in", retryDenied, "error", err)
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("delete expired objects from the archive of %s: %w", d.name, err)
+	for l, all := range f.levels {
+		if len(all) > 0 {
+			w.upTo(f, layout.Level(l), all[len(all)-1].Max)
 		}
 	}
-	a.update(d, done)
-	if deleted > 0 {
-		a.cfg.Observe(Event{Database: d.name, Kind: KindDelete, Objects: deleted, Time: time.Now()})
-		a.cfg.Logger.Info("deleted expired archive objects", "database", d.name, "objects", deleted)
-	}
-	return nil
-}
-
-// removeRange deletes the objects of a range and returns their number. It deletes a folder's manifest last.
-func removeRange(ctx context.Context, s store.Store, db string, r Range) (int, error) {
-	f := layout.EpochFolder(db, r.Epoch, s.Directory())
-	levels, through := []layout.Level{r.Level}, r.Max
-	if r.Folder {
-		levels, through = layout.Levels(), ^walstream.TXID(0)
-	}
-	var keys []string
-	for _, l := range levels {
-		all, err := f.List(ctx, s, l, 0)
-		if err != nil {
-			return 0, err
-		}
-		for _, o := range all {
-			if o.Max <= through {
-				keys = append(keys, f.Key(o.Segment))
-			}
-		}
-	}
-	for part := range slices.Chunk(keys, deleteBatchSize) {
-		if err := s.Delete(ctx, part...); err != nil {
-			return 0, err
-		}
-	}
-	if r.Folder {
-		return len(keys) + 1, s.Delete(ctx, f.Manifest())
-	}
-	return len(keys), nil
 }

@@ -1,7 +1,7 @@
 package archiver
 
 import (
-	"log/slog"
+	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -112,6 +112,9 @@ func TestKeptWithoutDelete(t *testing.T) {
 		if s := w.archiver.Status(testDB); s.Err != nil || w.eventCount(KindError) != 0 || w.eventCount(KindDelete) != 0 {
 			w.t.Errorf("%v; %d errors, %d deletes", s.Err, w.eventCount(KindError), w.eventCount(KindDelete))
 		}
+		if s := w.archiver.Status(testDB); !errors.Is(s.Warning, store.ErrDenied) {
+			w.t.Errorf("warning: %v", s.Warning)
+		}
 		if tries := w.requestCount(store.KindDelete); tries == 0 || tries > 2 {
 			w.t.Errorf("%d requests to delete in half an hour", tries)
 		}
@@ -129,15 +132,14 @@ func TestSweepWithCorruptManifest(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nepoch 2 parent 1 branch 1\nraw 2-3\nepoch 3 parent 2 branch 3\nraw 4-5\nsnapshot 5")
 	st.Corrupt(layout.EpochFolder("app", 2, false).Manifest(), []byte("{"))
-	var log strings.Builder
-	folders, err := listFolders(t.Context(), st, "app", slog.New(slog.NewTextHandler(&log, nil)))
+	folders, corrupt, err := listFolders(t.Context(), st, "app")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(log.String(), layout.EpochFolder("app", 2, false).Manifest()) {
-		t.Errorf("the log does not name the corrupt manifest: %q", log.String())
+	if corrupt != layout.EpochFolder("app", 2, false).Manifest() {
+		t.Errorf("corrupt manifest: %q", corrupt)
 	}
-	ranges, _ := sweepable(sweepPolicy(), folders, time.Now().AddDate(1, 0, 0))
+	ranges, _ := sweepable(sweepPolicy(), 0, folders, time.Now().AddDate(1, 0, 0))
 	if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r Range) bool { return r.Epoch != 3 }) {
 		t.Errorf("expired: %+v, want only objects of epoch 3", ranges)
 	}

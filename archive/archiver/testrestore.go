@@ -88,7 +88,7 @@ func (a *Archiver) test(ctx context.Context, d *Database) error {
 	}
 	a.update(d, func(p *planner, now time.Time) {
 		p.tests.passed(Proof{TXID: r.Position.TXID, At: now.UTC()})
-		d.errs[laneTest] = nil
+		d.testErr = nil
 	})
 	a.cfg.Observe(Event{Database: d.name, Kind: KindTest, TXID: r.Position.TXID, Bytes: r.Bytes, Time: time.Now()})
 	a.cfg.Logger.Info("test restore succeeded", "database", d.name, "txid", r.Position.TXID,
@@ -116,7 +116,7 @@ func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error
 	a.update(d, func(p *planner, now time.Time) {
 		p.tests.failed(now, true)
 		p.broken(now)
-		p.distrusted, d.errs[laneTest] = true, err
+		p.distrusted, d.testErr = true, err
 	})
 	a.cfg.Logger.Error("the archive is damaged", "database", d.name, "error", err)
 	return err

@@ -38,8 +38,10 @@ type world struct {
 	// sealKeys are the encryption keys for restores and for archivers that are started from now on. If nil,
 	// encryption is off.
 	sealKeys  *sealed.Keys
-	termStore store.Store   // the store that the current archiver uses, with encryption and clock skew applied
-	skew      time.Duration // How far the store's clock lags behind the host's. It takes effect at the next newTerm call.
+	termStore store.Store                   // the store that the current archiver uses, with encryption and clock skew applied
+	skew      time.Duration                 // How far the store's clock lags behind the host's. It takes effect at the next newTerm call.
+	wrap      func(store.Store) store.Store // if set, wraps the store of the archivers that are started from now on
+	hold      walstream.Epoch               // Config.Hold of those archivers
 	log       *txlog.Log
 	epoch     walstream.Epoch
 
@@ -215,8 +217,12 @@ func (w *world) newTerm(p Policy) {
 	if w.termStore = w.open(w.sealKeys); w.skew != 0 {
 		w.termStore = skewedStore{w.termStore, w.skew}
 	}
+	if w.wrap != nil {
+		w.termStore = w.wrap(w.termStore)
+	}
 	a := New(Config{
-		Log: w.log, Node: w, Cluster: "c", Self: "n1", Epoch: w.epoch, Start: func(string) walstream.Position { return start },
+		Hold: w.hold,
+		Log:  w.log, Node: w, Cluster: "c", Self: "n1", Epoch: w.epoch, Start: func(string) walstream.Position { return start },
 		Dir: filepath.Join(w.dir, "spool"), Encrypted: w.sealKeys != nil, Policy: p, Logger: slog.New(slog.DiscardHandler),
 		Agree: func(string, time.Time) error {
 			w.mu.Lock()

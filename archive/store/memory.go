@@ -145,6 +145,7 @@ func (m *Memory) Stat(ctx context.Context, key string) (_ Object, err error) {
 	if _, err := m.applyFault(ctx, KindHead, key); err != nil {
 		return Object{}, fmt.Errorf("stat %s: %w", key, err)
 	}
+	ReportServerTime(ctx, time.Now())
 	o, err := m.find(key)
 	if err != nil {
 		return Object{}, fmt.Errorf("stat %s: %w", key, err)

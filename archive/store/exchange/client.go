@@ -106,6 +106,9 @@ func (c *Client) Do(r *http.Request) (*http.Response, error) {
 	if c.Answered != nil {
 		c.Answered(resp.Header)
 	}
+	if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
+		store.ReportServerTime(r.Context(), at)
+	}
 	e.status = resp.StatusCode
 	resp.Body = &responseBody{ReadCloser: resp.Body, e: e}
 	return resp, nil
