@@ -126,3 +126,21 @@ func TestSignatureStaysSecret(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+// An identity endpoint that responds with 404 or 410 is being updated, so the error must not count as a denial.
+func TestIdentityEndpointUpdating(t *testing.T) {
+	for status, denied := range map[int]bool{http.StatusNotFound: false, http.StatusGone: false, http.StatusBadRequest: true} {
+		identity := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		defer identity.Close()
+		server := httptest.NewTLSServer(azuretest.New())
+		defer server.Close()
+		t.Setenv("AZURE_STORAGE_KEY", "")
+		t.Setenv("AZURE_CLIENT_ID", fmt.Sprint("uncached-", status))
+		t.Setenv("IDENTITY_ENDPOINT", identity.URL)
+		t.Setenv("IDENTITY_HEADER", "SESAME")
+		_, err := open(t, options(server.URL+"/"+azuretest.Account)).Stat(t.Context(), "a")
+		if err == nil || !strings.Contains(err.Error(), fmt.Sprint("status ", status)) || errors.Is(err, store.ErrDenied) != denied {
+			t.Errorf("status %d: %v", status, err)
+		}
+	}
+}

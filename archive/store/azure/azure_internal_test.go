@@ -48,3 +48,10 @@ func TestNoTokenUnasked(t *testing.T) {
 		}
 	}
 }
+
+// The SDK applies its retry schedule for the identity service only to options that are left zero.
+func TestIdentityKeepsSDKRetries(t *testing.T) {
+	if r := identityOptions(nil).Retry; r.MaxRetries != 0 || r.RetryDelay != 0 || r.MaxRetryDelay != 0 || r.StatusCodes != nil {
+		t.Errorf("the options override the SDK's retries: %+v", r)
+	}
+}

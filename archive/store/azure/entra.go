@@ -43,6 +43,7 @@ func entra(env func(string) string) (azcore.TokenCredential, error) {
 	// trustworthy. That check contacts Azure's public cloud even if the login server is elsewhere.
 	switch {
 	case strings.EqualFold(env("AZURE_TOKEN_CREDENTIALS"), "ManagedIdentityCredential"):
+		c.managed = true
 		c.source, err = managedIdentity(client)
 	case application && secret != "":
 		c.source, err = azidentity.NewClientSecretCredential(tenant, client, secret,
@@ -52,6 +53,7 @@ func entra(env func(string) string) (azcore.TokenCredential, error) {
 		c.source, err = azidentity.NewClientAssertionCredential(tenant, client, file.read,
 			&azidentity.ClientAssertionCredentialOptions{ClientOptions: options, DisableInstanceDiscovery: true})
 	case env("IDENTITY_ENDPOINT") != "" && env("IDENTITY_HEADER") != "":
+		c.managed = true
 		c.source, err = managedIdentity(client)
 	default:
 		return nil, nil
@@ -67,14 +69,21 @@ func entra(env func(string) string) (azcore.TokenCredential, error) {
 func managedIdentity(client string) (azcore.TokenCredential, error) {
 	via := tokenTransport()
 	via.Proxy = nil // Identity endpoints have local addresses, which a proxy cannot reach.
-	o := &azidentity.ManagedIdentityCredentialOptions{ClientOptions: tokenOptions(via)}
+	o := &azidentity.ManagedIdentityCredentialOptions{ClientOptions: identityOptions(via)}
 	if client != "" {
 		o.ID = azidentity.ClientID(client)
 	}
 	return azidentity.NewManagedIdentityCredential(o)
 }
 
-// tokenOptions returns the SDK options for token requests. They limit a request and its retries to less than a
+// identityOptions returns the SDK options for requests to a managed identity's endpoint. They leave the number of
+// retries and their delays to the SDK, which retries for the 70 seconds that an update of a virtual machine's
+// identity service may take.
+func identityOptions(via *http.Transport) azcore.ClientOptions {
+	return azcore.ClientOptions{Transport: direct{via}, Retry: policy.RetryOptions{TryTimeout: 10 * time.Second}}
+}
+
+// tokenOptions returns the SDK options for requests to the login server. They limit a request and its retries to less than a
 // minute. With the SDK's defaults, the retries can take minutes.
 func tokenOptions(via *http.Transport) azcore.ClientOptions {
 	return azcore.ClientOptions{Transport: direct{via}, Retry: policy.RetryOptions{
@@ -97,8 +106,9 @@ func (f tokenFile) read(context.Context) (string, error) {
 // credential wraps an SDK credential and shortens its errors to one line. An error wraps [store.ErrDenied] if a
 // retry cannot help.
 type credential struct {
-	source azcore.TokenCredential
-	file   tokenFile // path of the Kubernetes token; empty unless source is a workload identity
+	source  azcore.TokenCredential
+	file    tokenFile // path of the Kubernetes token; empty unless source is a workload identity
+	managed bool      // source is a managed identity
 }
 
 // GetToken implements [azcore.TokenCredential].
@@ -112,14 +122,14 @@ func (c credential) GetToken(ctx context.Context, o policy.TokenRequestOptions) 
 	}
 	token, err := c.source.GetToken(ctx, o)
 	if err != nil {
-		err = fmt.Errorf("request a Microsoft Entra ID token: %w", cmp.Or(context.Cause(ctx), tokenError(err)))
+		err = fmt.Errorf("request a Microsoft Entra ID token: %w", cmp.Or(context.Cause(ctx), tokenError(err, c.managed)))
 	}
 	return token, err
 }
 
 // tokenError shortens an error from the SDK's credentials to one line. The result wraps [store.ErrDenied] if
-// a retry cannot help.
-func tokenError(err error) error {
+// a retry cannot help. The endpoint of a managed identity responds with 404 or 410 while it is being updated.
+func tokenError(err error, managed bool) error {
 	failed, ok := errors.AsType[*azidentity.AuthenticationFailedError](err)
 	if !ok {
 		// An error other than AuthenticationFailedError means that the credential is unusable, as on an Azure
@@ -140,7 +150,9 @@ func tokenError(err error) error {
 	status := failed.RawResponse.StatusCode
 	err = fmt.Errorf("status %d %s: %s", status, response.Code,
 		firstLine(cmp.Or(response.Description, response.Message, "the response holds no token")))
-	if status >= 400 && status < 500 && status != http.StatusTooManyRequests {
+	temporary := status == http.StatusTooManyRequests || status == http.StatusRequestTimeout ||
+		managed && (status == http.StatusNotFound || status == http.StatusGone)
+	if status >= 400 && status < 500 && !temporary {
 		return fmt.Errorf("%w: %w", store.ErrDenied, err)
 	}
 	return err

@@ -1,6 +1,7 @@
 package s3_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -8,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lsnode/lsnode/archive/store"
 )
 
 // A delimited listing that starts after "a/" does not include "a/", even if the server returns that prefix.
@@ -95,6 +98,45 @@ func TestFirstVersionOfLists(t *testing.T) {
 			if strings.Join(got, " ") != tt.want {
 				t.Errorf("after %q, delimited %t, version 2 refused %t: %v, want %s", tt.after, tt.delimited, refuses, got, tt.want)
 			}
+		}
+	}
+}
+
+// A listing whose pages are out of order fails instead of omitting keys.
+func TestListPagesOutOfOrder(t *testing.T) {
+	prefix := ""
+	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		key, more := "b", true
+		if r.URL.Query().Has("continuation-token") {
+			key, more = "a", false
+		}
+		fmt.Fprintf(w, "<ListBucketResult><IsTruncated>%t</IsTruncated><NextContinuationToken>t</NextContinuationToken>"+
+			"<Contents><Key>%s/%s</Key></Contents></ListBucketResult>", more, prefix, key)
+	}))
+	defer fake.Close()
+	o := options(fake.URL)
+	prefix = o.Prefix
+	var err error
+	for _, err = range open(t, o).List(t.Context(), "", "", false) {
+	}
+	if err == nil || !strings.Contains(err.Error(), "lists a after b") {
+		t.Errorf("got %v, want an error about the order", err)
+	}
+}
+
+// Status 403 is reported as a denial only if it concerns credentials or permissions.
+func TestForbiddenNamesItsCause(t *testing.T) {
+	for code, want := range map[string]string{
+		"AccessDenied": "denies access", "QuotaExceeded": "is full or over its quota", "InvalidObjectState": "storage class",
+	} {
+		fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusForbidden)
+			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
+		}))
+		defer fake.Close()
+		_, _, err := open(t, options(fake.URL)).Get(t.Context(), "a", 0, -1)
+		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, store.ErrDenied) != (code == "AccessDenied") {
+			t.Errorf("%s: %v", code, err)
 		}
 	}
 }

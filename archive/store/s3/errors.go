@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/aws/smithy-go"
@@ -17,6 +18,7 @@ import (
 const (
 	codeNoBucket = "NoSuchBucket"
 	codeNoUpload = "NoSuchUpload"
+	codeArchived = "InvalidObjectState"
 )
 
 // deniedCodes holds the error codes that mean rejected credentials. Some servers send them with a status
@@ -59,6 +61,12 @@ func (s *Store) classify(err error) error {
 		return wrap(store.ErrDenied)
 	case code(err) == codeNoBucket:
 		return fmt.Errorf("%w: %s: %w", store.ErrNoBucket, s.options.Bucket, err)
+	// Servers send the next two with status 403, although the credentials are fine. Each has its own code for a quota.
+	case strings.Contains(code(err), "Quota"):
+		return fmt.Errorf("the store is full or over its quota: %w", err)
+	case code(err) == codeArchived:
+		return fmt.Errorf("the object is in a storage class that cannot be read directly; "+
+			"restore it at the provider, and remove the lifecycle rule that moved it: %w", err)
 	}
 	if unimplemented(err) {
 		return fmt.Errorf("the store does not support this operation: %w; see docs/stores.md for supported stores", err)

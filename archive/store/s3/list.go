@@ -32,16 +32,23 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 			l.delimiter = aws.String("/")
 		}
 		for last := after; !l.done; {
+			wasV1 := l.useV1
 			page, err := l.next(ctx)
 			if err != nil {
 				return s.explainListError(s.classify(err))
 			}
+			if l.useV1 && !wasV1 { // The fallback restarts the listing.
+				after = last
+			}
 			for _, o := range page {
-				// Yield only keys greater than both the after argument and the previous key. Some servers
-				// ignore the requested start of a listing. Others return the start itself if it is a directory
-				// prefix such as "a/".
-				if o.Key <= last {
+				// Some servers ignore the requested start of a listing. Others return the start itself if it is
+				// a directory prefix such as "a/", or repeat such a prefix on the next page.
+				if o.Key <= after || o.Key == last {
 					continue
+				}
+				if o.Key < last {
+					return fmt.Errorf("the server lists %s after %s; lsnode needs a bucket that lists keys in ascending order",
+						o.Key, last)
 				}
 				if last = o.Key; !yield(o, nil) {
 					return nil
