@@ -141,6 +141,10 @@ func Read(ctx context.Context, s store.Store) (Owner, error) {
 		return fail(err)
 	}
 	o, err := parse(text)
+	if errors.Is(err, layout.ErrManifest) {
+		err = fmt.Errorf("%w; delete the object, then run \"lsnode snapshot DB --new-disk\" on the primary, "+
+			"or pass --adopt-archive if no cluster is left", err)
+	}
 	if err != nil {
 		return fail(err)
 	}

@@ -91,6 +91,12 @@ func probe(ctx context.Context, s Store, key string) error {
 		return fmt.Errorf("the store does not preserve metadata: wrote %v, read %v", meta, o.Meta)
 	}
 	version, err := s.Replace(ctx, key, o.Version, []byte("third"), nil)
+	// If the response was lost, the retried request conflicts with its own first attempt.
+	if errors.Is(err, ErrChanged) {
+		if now, readErr := expectContent(ctx, s, key, "third"); readErr == nil {
+			version, err = now.Version, nil
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("conditionally replace an object%s: %w", replace, err)
 	}

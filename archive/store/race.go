@@ -67,6 +67,8 @@ const (
 	// races is how many times CheckRace runs its test with two concurrent writers, because a faulty server may
 	// pass once by chance.
 	races = 3
+	// raceTries limits the attempts at a race in which the store throttles both writes.
+	raceTries = 4
 	// raceBodySize is the size of each upload in [CheckRace]. That check makes two uploads overlap by pausing
 	// both halfway. The body must be large enough for its first half to reach the server instead of waiting in
 	// a send buffer.
@@ -111,8 +113,11 @@ func race(ctx context.Context, s Store, key string) error {
 	for _, condition := range []string{"If-None-Match: *", "If-Match and one ETag"} {
 		versions, errs := replaceTwice(ctx, s, key, version)
 		// The two concurrent writes test that the store accepts only one. If the store throttled both, nothing
-		// was tested, so try once more after a pause.
-		if busy := new(BusyError); errors.As(errs[0], &busy) && errors.As(errs[1], &busy) {
+		// was tested, so try again after a pause.
+		for try := 1; isBusy(errs[0]) && isBusy(errs[1]); try++ {
+			if try == raceTries {
+				return fmt.Errorf("the store throttled all concurrent PUTs with %s, so nothing was tested: %w", condition, errs[0])
+			}
 			// Pause waits one to two seconds, long enough for a store that allows one write per second.
 			if err := Pause(ctx, 2*time.Second); err != nil {
 				return err
@@ -124,10 +129,10 @@ func race(ctx context.Context, s Store, key string) error {
 				condition, ErrUnconditional)
 		}
 		for _, err := range errs {
-			switch busy := new(BusyError); {
+			switch {
 			case err == nil || errors.Is(err, ErrChanged):
 			// The store may allow only one write per second to a key, so wait before the next write.
-			case errors.As(err, &busy):
+			case isBusy(err):
 				time.Sleep(time.Second)
 			default:
 				return err
@@ -144,6 +149,12 @@ func race(ctx context.Context, s Store, key string) error {
 		}
 	}
 	return nil
+}
+
+// isBusy reports whether the store throttled a request.
+func isBusy(err error) bool {
+	_, busy := errors.AsType[*BusyError](err)
+	return busy
 }
 
 // replaceTwice sends two overlapping writes that both replace the given version, and returns their results.

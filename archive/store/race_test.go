@@ -43,3 +43,35 @@ func TestRaceBothThrottled(t *testing.T) {
 		}
 	})
 }
+
+// A store that throttles every racing write has not passed the check.
+func TestRaceAlwaysThrottled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := store.NewMemory(nil)
+		err := store.CheckRace(t.Context(), busyReplacements{s})
+		if _, busy := errors.AsType[*store.BusyError](err); !busy {
+			t.Errorf("got %v, want a BusyError", err)
+		}
+	})
+}
+
+// busyReplacements throttles every Replace of an existing object.
+type busyReplacements struct{ store.Store }
+
+func (s busyReplacements) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
+	if version != "" {
+		return "", &store.BusyError{Err: errors.New("slow down")}
+	}
+	return s.Store.Replace(ctx, key, version, content, meta)
+}
+
+// Check passes if the response to any one of its writes is lost, so that the retry conflicts with the first attempt.
+func TestCheckSurvivesLostResponse(t *testing.T) {
+	for skip, lost := range map[int]error{0: store.ErrExists, 2: store.ErrChanged} {
+		s := store.NewMemory(nil)
+		s.Inject(store.Fault{Kind: store.KindPut, Skip: skip, Times: 1, Lost: lost})
+		if err := store.Check(t.Context(), s); err != nil {
+			t.Errorf("write %d: %v", skip, err)
+		}
+	}
+}

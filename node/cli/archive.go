@@ -2,13 +2,17 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strconv"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
 )
 
 // archiveCmd groups the commands that inspect and test an archive, and the command that generates its
@@ -33,7 +37,7 @@ func (c *archiveListCmd) Run(a *app) error {
 		return err
 	}
 	listings := []*restore.Listing{}
-	_, sources := sourcesOf(locations)
+	_, _, sources := sourcesOf(locations)
 	for _, source := range sources {
 		l, err := source.List(a.ctx)
 		if err != nil {
@@ -139,12 +143,16 @@ func (c *archiveCheckCmd) Run(a *app) error {
 	}
 	all := []*restore.Checked{}
 	var first string
-	names, sources := sourcesOf(locations)
+	owners := map[string]bool{}
+	names, stores, sources := sourcesOf(locations)
 	for i, source := range sources {
 		bar := newBar(a.err)
 		checked, err := source.Check(a.ctx, c.Parallelism, bar.show)
 		bar.finish()
 		if err != nil {
+			return err
+		}
+		if err := addOwnerProblem(a.ctx, checked, stores[i], owners); err != nil {
 			return err
 		}
 		all = append(all, checked)
@@ -162,6 +170,25 @@ func (c *archiveCheckCmd) Run(a *app) error {
 	}
 	if first != "" {
 		return fmt.Errorf("check %s: %w: %s", locations[0].url, errBadArchive, first)
+	}
+	return nil
+}
+
+// addOwnerProblem adds a problem to c if the archive's cluster.json is damaged, which blocks archiving and disaster
+// recovery. It checks each archive once, and records that in done. A missing cluster.json is no problem, because
+// a copy of one database has none.
+func addOwnerProblem(ctx context.Context, c *restore.Checked, st store.Store, done map[string]bool) error {
+	if c.Database == "" || done[st.URL()] {
+		return nil
+	}
+	done[st.URL()] = true
+	_, err := owner.Read(ctx, st)
+	switch {
+	case errors.Is(err, layout.ErrManifest), errors.Is(err, store.ErrDamaged):
+		c.Problems = append(c.Problems, restore.Problem{Err: err, Text: err.Error()})
+	// A reader may have access to one database only, or lack the newest key.
+	case err != nil && !errors.Is(err, owner.ErrNone) && !errors.Is(err, store.ErrDenied) && !errors.Is(err, store.ErrSealed):
+		return err
 	}
 	return nil
 }

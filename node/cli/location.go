@@ -94,19 +94,22 @@ func (p *archiveLocation) source() (*restore.Source, error) {
 	return restore.NewSource(p.store, p.name), nil
 }
 
-// sourcesOf returns the names and sources of all databases at the given locations.
-func sourcesOf(locations []*archiveLocation) (names []string, sources []*restore.Source) {
+// sourcesOf returns the names, stores and sources of all databases at the given locations.
+func sourcesOf(locations []*archiveLocation) (names []string, stores []store.Store, sources []*restore.Source) {
 	for _, p := range locations {
+		add := func(name string, source *restore.Source) {
+			names, stores, sources = append(names, name), append(stores, p.store), append(sources, source)
+		}
 		switch {
 		case p.litestream:
-			names, sources = append(names, p.url), append(sources, restore.NewReplica(p.store))
+			add(p.url, restore.NewReplica(p.store))
 		case p.name != "":
-			names, sources = append(names, p.name), append(sources, restore.NewSource(p.store, p.name))
+			add(p.name, restore.NewSource(p.store, p.name))
 		default:
 			for _, name := range p.databases {
-				names, sources = append(names, name), append(sources, restore.NewSource(p.store, name))
+				add(name, restore.NewSource(p.store, name))
 			}
 		}
 	}
-	return names, sources
+	return names, stores, sources
 }

@@ -327,3 +327,16 @@ func TestRestoreBesideARunningNode(t *testing.T) {
 		return nil
 	})
 }
+
+// An empty cluster.json blocks archiving and disaster recovery, so "archive check" must report it.
+func TestCheckReportsDamagedOwner(t *testing.T) {
+	url, _ := buildArchive(t)
+	if err := os.WriteFile(strings.TrimPrefix(url, "file://")+"/cluster.json", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, at := range []string{url, url + "/app"} {
+		if got := call(t, nil, nil, "archive", "check", at); got.code != 1 || !strings.Contains(got.err, "cluster.json") {
+			t.Errorf("%s: exit %d, %s%s", at, got.code, got.out, got.err)
+		}
+	}
+}
