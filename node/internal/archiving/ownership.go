@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
@@ -45,6 +46,7 @@ type OwnershipOptions struct {
 
 type readableDestination struct {
 	store   store.Store
+	watched *watchedStore // store, for the reads of a restore
 	owner   owner.Owner
 	unowned bool // no cluster owns the destination
 }
@@ -113,6 +115,7 @@ func (p *Ownership) read(ctx context.Context, url string) (dest readableDestinat
 	if dest.store, err = p.opts.Open(ctx, url); err != nil {
 		return dest, err
 	}
+	dest.watched = &watchedStore{Store: dest.store}
 	dest.owner, err = owner.Read(ctx, dest.store)
 	if dest.unowned = errors.Is(err, owner.ErrNone); dest.unowned {
 		err = nil
@@ -144,7 +147,7 @@ func (p *Ownership) RestoreSources() (all []restore.Place) {
 	for _, at := range p.readable {
 		if !p.isSilent(at) && (!at.unowned || len(p.Owned) == 0) {
 			all = append(all, restore.Place{URL: at.store.URL(),
-				Open: func(context.Context) (store.Store, error) { return at.store, nil }})
+				Open: func(context.Context) (store.Store, error) { return at.watched, nil }})
 		}
 	}
 	return all
@@ -163,7 +166,7 @@ func (p *Ownership) Claim(ctx context.Context, save func() error) (id string, er
 		}
 		id = identity.NewID()
 	}
-	return id, p.writeAll(p.readable, func(at readableDestination) error {
+	return id, p.writeAll(ctx, p.readable, func(ctx context.Context, at readableDestination) error {
 		switch {
 		case p.owns(at):
 			return nil
@@ -194,29 +197,54 @@ func (p *Ownership) HighestEpoch() (epoch uint64) {
 // Renew fails unless it updates at least one destination that the cluster owns.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	owned := slices.DeleteFunc(slices.Clone(p.readable), func(at readableDestination) bool { return !p.owns(at) })
-	return p.writeAll(owned, func(at readableDestination) error { return at.owner.Renew(ctx, at.store, floor) })
+	return p.writeAll(ctx, owned, func(ctx context.Context, at readableDestination) error {
+		return at.owner.Renew(ctx, at.store, floor)
+	})
 }
 
 // writeAll updates the owner records of the given archive destinations, by running the callback for each that
-// still responds. One successful call is enough.
+// still responds. One successful call is enough, and the others then have [restore.ShortPatience] to finish.
 //
 // However, a conflict with another writer always makes writeAll fail. Two nodes may be bootstrapping from the
-// same archive concurrently, and they must not both succeed.
-func (p *Ownership) writeAll(dests []readableDestination, write func(readableDestination) error) error {
-	var errs []error
-	for _, at := range dests {
-		if p.isSilent(at) {
-			errs = append(errs, fmt.Errorf("%s: %w", at.store.URL(), restore.ErrNoResponse))
-			continue
+// same archive concurrently, and they must not both succeed. So that one of them wins every destination, the
+// destinations are written in order, unless a write is slow.
+func (p *Ownership) writeAll(ctx context.Context, dests []readableDestination,
+	write func(context.Context, readableDestination) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		index int
+		err   error
+	}
+	results, outcomes := make(chan result, len(dests)), make([]error, len(dests))
+	var late <-chan time.Time
+	for next, running, expired := 0, 0, false; !expired && (next < len(dests) || running > 0); {
+		var slow <-chan time.Time
+		if i := next; i < len(dests) {
+			next, outcomes[i] = i+1, fmt.Errorf("%s: %w", dests[i].store.URL(), restore.ErrNoResponse)
+			if p.isSilent(dests[i]) {
+				continue
+			}
+			running++
+			go func() { results <- result{i, write(ctx, dests[i])} }()
+			if next < len(dests) {
+				slow = time.After(restore.NoticeAfter)
+			}
 		}
-		err := write(at)
-		if errors.Is(err, owner.ErrForeign) || errors.Is(err, store.ErrChanged) {
-			return err
-		}
-		if err != nil {
-			errs = append(errs, err)
+		select {
+		case r := <-results:
+			if errors.Is(r.err, owner.ErrForeign) || errors.Is(r.err, store.ErrChanged) {
+				return r.err
+			}
+			if running, outcomes[r.index] = running-1, r.err; r.err == nil {
+				late = time.After(restore.ShortPatience)
+			}
+		case <-slow:
+		case <-late:
+			late, expired = time.After(restore.ShortPatience), next == len(dests)
 		}
 	}
+	errs := slices.DeleteFunc(outcomes, func(err error) bool { return err == nil })
 	if len(errs) == len(dests) {
 		return errors.Join(errs...)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
@@ -102,5 +103,40 @@ func TestRenewNeedsOneWrite(t *testing.T) {
 	stores["owned"].Inject(store.Fault{Err: store.ErrDenied})
 	if err := p.Renew(t.Context(), 100); !errors.Is(err, store.ErrDenied) {
 		t.Errorf("Renew returned %v, want the error of the owned destination", err)
+	}
+}
+
+// Once one destination has succeeded, a recovery does not wait long for another that stalls only some requests,
+// wherever that destination is in the list.
+func TestRecoveryWithPartlyStalledDestination(t *testing.T) {
+	for name, fault := range map[string]store.Fault{
+		"writes": {Kind: store.KindPut}, "listings": {Kind: store.KindList}, "one listing": {Kind: store.KindList, Key: "app/"},
+		"manifests": {Kind: store.KindGet, Key: "app/*/epoch.json"}, "attributes": {Kind: store.KindHead, Key: "app/*/*/*"},
+	} {
+		for _, urls := range [][]string{{"stalling", "healthy"}, {"healthy", "stalling"}} {
+			synctest.Test(t, func(t *testing.T) {
+				key := []byte(strings.Repeat("k", 32))
+				stores := map[string]*store.Memory{"stalling": store.NewMemory(nil), "healthy": store.NewMemory(nil)}
+				for _, st := range stores {
+					dbtest.Must(t, owner.Claim(t.Context(), st, "cluster", key))
+					archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1")
+				}
+				fault.Delay = time.Hour
+				stores["stalling"].Inject(fault)
+				began := time.Now()
+				p, err := FindOwnership(t.Context(), OwnershipOptions{URLs: urls, Key: key, Logger: slog.New(slog.DiscardHandler),
+					Open: func(_ context.Context, url string) (store.Store, error) { return namedStore{stores[url], url}, nil }})
+				dbtest.Must(t, err)
+				dbtest.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, sources []restore.Place) error {
+					_, _, err := restore.Newest(ctx, sources, "app", restore.Target{}, restore.Patience)
+					return err
+				}))
+				dbtest.Must(t, p.Renew(t.Context(), 100))
+				own, err := owner.Read(t.Context(), stores["healthy"])
+				if waited := time.Since(began); waited > 20*time.Second || err != nil || own.Floor != 100 {
+					t.Errorf("%s stall with %v: floor %d after %s: %v", name, urls, own.Floor, waited, err)
+				}
+			})
+		}
 	}
 }

@@ -46,26 +46,50 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 // awaitSilent polls the given archive destinations until some stop responding, and returns their URLs. It
 // returns nil when ctx is done.
 //
-// A destination's timeout starts only after another destination has confirmed that it holds this cluster's
-// archive. The caller therefore always has a destination left to read from.
+// A destination has stopped responding if it ignores the poll, or if any read from it has stalled. That counts
+// only while another destination holds this cluster's archive and responds. The caller therefore always has a
+// destination left to read from.
 func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (urls []string) {
+	stalled := func(url string) bool {
+		return slices.ContainsFunc(p.readable, func(d readableDestination) bool {
+			return d.store.URL() == url && d.watched.stalled(restore.ShortPatience)
+		})
+	}
 	for len(urls) == 0 && store.Pause(ctx, restore.NoticeAfter) == nil {
-		_, errs := restore.Query(ctx, restore.Search{Timeout: restore.ShortPatience}, sources,
-			func(ctx context.Context, at restore.Place) (_ struct{}, owned bool, err error) {
-				st, err := at.Open(ctx)
-				if err != nil {
-					return struct{}{}, false, err
-				}
-				record, err := owner.Read(ctx, st)
-				return struct{}{}, err == nil && record.ProvedBy(p.opts.Key), err
+		owned, errs := restore.Query(ctx, restore.Search{Timeout: restore.ShortPatience}, sources,
+			func(ctx context.Context, at restore.Place) (bool, bool, error) {
+				owned, err := p.poll(ctx, at)
+				return owned, owned, err
 			})
-		for i, err := range errs {
-			if errors.Is(err, restore.ErrNoResponse) {
-				urls = append(urls, sources[i].URL)
+		usable := false
+		for i, at := range sources {
+			if errors.Is(errs[i], restore.ErrNoResponse) || stalled(at.URL) {
+				urls = append(urls, at.URL)
+			} else if owned[i] {
+				usable = true
 			}
+		}
+		if !usable {
+			urls = nil
 		}
 	}
 	return urls
+}
+
+// poll reports whether a destination holds this cluster's archive and responds to both reads and listings.
+func (p *Ownership) poll(ctx context.Context, at restore.Place) (owned bool, err error) {
+	st, err := at.Open(ctx)
+	if err != nil {
+		return false, err
+	}
+	record, err := owner.Read(ctx, st)
+	if err != nil {
+		return false, err
+	}
+	for _, err = range st.List(ctx, "", "", true) {
+		break
+	}
+	return err == nil && record.ProvedBy(p.opts.Key), err
 }
 
 // isSilent reports whether a destination has stopped responding since [FindOwnership] read it.
