@@ -1,6 +1,7 @@
 package restore_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -33,31 +34,60 @@ func TestDatedAhead(t *testing.T) {
 	})
 }
 
-// TestTimesThatGoBack checks that a restore by time finds recent commits even if older ones have wrong times.
-// Transactions 11 to 20 are dated two hours ahead. Restores to the times of transactions 25 to 40 must select
-// exactly those transactions.
+// In an archive of an early version, transactions 11 to 20 are dated by a wrong clock. A restore to the true time of
+// any transaction selects that transaction or warns. A small error causes warnings only near the step.
 func TestTimesThatGoBack(t *testing.T) {
-	st := store.NewMemory(nil)
-	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1")
-	for txid := walstream.TXID(2); txid <= 40; txid++ {
-		s := layout.Segment{Min: txid, Max: txid}
-		b := w.Encode(1, s)
-		c, err := layout.ParseContents(w.Meta(1, s, b))
+	for _, wrong := range []time.Duration{2 * time.Hour, -2 * time.Hour, 1500 * time.Millisecond} {
+		st := store.NewMemory(nil)
+		w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1")
+		for txid := walstream.TXID(2); txid <= 40; txid++ {
+			s := layout.Segment{Min: txid, Max: txid}
+			b := w.Encode(1, s)
+			c, err := layout.ParseContents(w.Meta(1, s, b))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if txid > 10 && txid <= 20 {
+				c.Time = c.Time.Add(wrong)
+			}
+			if err := st.Put(t.Context(), w.Key(1, layout.LevelRaw, txid, txid), store.Bytes(b), c.Meta()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for txid := walstream.TXID(1); txid <= 40; txid++ {
+			plan, err := restore.NewSource(st, "app").Plan(t.Context(), restore.Target{Time: archivetest.Time(txid)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			warned := plan.RequireExact() != nil
+			if warned != (wrong.Abs() > time.Hour || txid == 21) || txid > 20 && plan.TXID != txid {
+				t.Errorf("clock off by %s, to the time of transaction %d: transaction %d, warning %v", wrong, txid, plan.TXID, plan.Inexact)
+			}
+		}
+	}
+}
+
+// A restore by time is inexact if its destination ends before that time and another destination cannot be read.
+func TestStaleDestinationIsInexact(t *testing.T) {
+	stale, current := store.NewMemory(nil), store.NewMemory(nil)
+	archivetest.Build(t, stale, "app", "epoch 1\nsnapshot 1\nraw 2-2")
+	var places []restore.Place
+	for _, st := range []store.Store{current, stale} {
+		places = append(places, restore.Place{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
+	}
+	exact := func(txid walstream.TXID) bool {
+		p, _, err := restore.Newest(t.Context(), places, "app", restore.Target{Time: archivetest.Time(txid)}, time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if txid > 10 && txid <= 20 {
-			c.Time = c.Time.Add(2 * time.Hour)
-		}
-		if err := st.Put(t.Context(), w.Key(1, layout.LevelRaw, txid, txid), store.Bytes(b), c.Meta()); err != nil {
-			t.Fatal(err)
-		}
+		return p.Plan.RequireExact() == nil
 	}
-	for txid := walstream.TXID(25); txid <= 40; txid++ {
-		plan, err := restore.NewSource(st, "app").Plan(t.Context(), restore.Target{Time: archivetest.Time(txid)})
-		if err != nil || plan.TXID != txid {
-			t.Errorf("to the time of transaction %d: %+v, %v", txid, plan, err)
-		}
+	if !exact(5) {
+		t.Error("an empty destination made the restore inexact")
+	}
+	current.Inject(store.Fault{Err: store.ErrDenied})
+	if !exact(1) || exact(5) {
+		t.Errorf("exact before the end: %t, after the end: %t", exact(1), exact(5))
 	}
 }
 

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -20,6 +21,9 @@ type Inexact struct {
 	// later restore point.
 	Next     walstream.TXID
 	NextTime time.Time // commit time of Next; zero if it could not be read
+	// Doubt, if not empty, is another reason why the restore point may be wrong, such as an unreadable
+	// destination. Next is then unset.
+	Doubt string
 }
 
 // String names the requested time and the restore points on both sides of it.
@@ -29,6 +33,9 @@ func (x *Inexact) String() string {
 			return fmt.Sprintf("transaction %d", txid)
 		}
 		return fmt.Sprintf("transaction %d at %s", txid, at.UTC().Format(time.RFC3339Nano))
+	}
+	if x.Doubt != "" {
+		return fmt.Sprintf("%s may not be the state at %s: %s", point(x.TXID, x.Time), x.Requested.UTC().Format(time.RFC3339Nano), x.Doubt)
 	}
 	next := "no later one is usable"
 	if x.Next != 0 {
@@ -44,7 +51,7 @@ func (p *Plan) RequireExact() error {
 	if p.Inexact == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %s; select one with --txid, or omit --exact", ErrBetween, p.Inexact)
+	return fmt.Errorf("%w: %s; select a transaction with --txid, or omit --exact", ErrBetween, p.Inexact)
 }
 
 // The inexact method returns a warning if plan p may omit commits made before the requested time. Otherwise it
@@ -63,4 +70,21 @@ func (s *Source) inexact(ctx context.Context, p *Plan, t time.Time) *Inexact {
 		x.NextTime, _ = s.timeAt(ctx, p.chain, x.Next)
 	}
 	return x
+}
+
+// doubt marks a restore point that was selected by time as inexact, unless it is marked already.
+func (p *Point) doubt(why string) {
+	if p.target.TXID == 0 && !p.target.Time.IsZero() && p.Plan.Inexact == nil {
+		p.Plan.Inexact = &Inexact{Requested: p.target.Time, TXID: p.Position.TXID, Time: p.Time, Doubt: why}
+	}
+}
+
+// doubtIfBehind marks the restore point as inexact if it is the last one in its destination, and another
+// destination failed in a way that leaves open whether that one has later commits.
+func (p *Point) doubtIfBehind(failures []error) {
+	for _, err := range failures {
+		if p.Plan.Newest && !errors.Is(err, ErrNoDatabase) && !errors.Is(err, ErrTooEarly) {
+			p.doubt(fmt.Sprintf("%s ends there, and another destination may have later commits: %v", p.Store.URL(), err))
+		}
+	}
 }

@@ -83,6 +83,7 @@ func (s Search) Newest(ctx context.Context, places []Place, name string,
 	if len(found) > 1 {
 		found[0].spare = found[1]
 	}
+	found[0].doubtIfBehind(rest)
 	return found[0], rest, nil
 }
 

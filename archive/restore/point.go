@@ -54,6 +54,7 @@ func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*
 		if p.newerThan(next) {
 			err = fmt.Errorf("%w; it has transaction %d, but %s only has transaction %d", err, p.Position.TXID,
 				next.Store.URL(), next.Position.TXID)
+			next.doubt(fmt.Sprintf("%s: %v", p.Store.URL(), err))
 		}
 		for _, why := range append([]error{fmt.Errorf("%s: %w", p.Store.URL(), err)}, rest...) {
 			onFallback(why)

@@ -228,12 +228,12 @@ func (s *Source) Plan(ctx context.Context, t Target) (*Plan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("plan restore: %w", err)
 	}
-	target := walstream.TXID(math.MaxUint64)
+	target, doubt := walstream.TXID(math.MaxUint64), ""
 	switch {
 	case t.TXID != 0:
 		target = t.TXID
 	case !t.Time.IsZero():
-		if target, chain, err = s.boundaryAt(ctx, chain, t.Time); err != nil {
+		if target, doubt, chain, err = s.boundaryAt(ctx, chain, t.Time); err != nil {
 			return nil, fmt.Errorf("plan restore: %w", err)
 		}
 	}
@@ -251,7 +251,9 @@ func (s *Source) Plan(ctx context.Context, t Target) (*Plan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("plan restore: %w", err)
 	}
-	if t.TXID == 0 && !t.Time.IsZero() {
+	if doubt != "" {
+		plan.Inexact = &Inexact{Requested: t.Time, TXID: plan.TXID, Doubt: doubt}
+	} else if t.TXID == 0 && !t.Time.IsZero() {
 		plan.Inexact = s.inexact(ctx, plan, t.Time)
 	}
 	return plan, nil

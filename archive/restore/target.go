@@ -42,26 +42,37 @@ type Target struct {
 // folders to the given [Chain] as needed, and returns the extended chain.
 //
 // In archives from earlier lsnode versions, commit times can jump backward after a clock correction, so a time
-// can occur twice. The search starts at the newest objects, so that it prefers the occurrence after the
-// correction.
-func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (walstream.TXID, Chain, error) {
-	for i := 0; ; i++ {
-		boundary, err := s.searchByTime(ctx, chain[i].ends(chain.limit(i)), t)
+// can occur twice. boundaryAt then prefers the occurrence after the correction, and returns the reason for doubt.
+func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (_ walstream.TXID, doubt string, _ Chain, err error) {
+	var scanned walstream.TXID
+	for i, scanning := 0, false; ; i++ {
+		if !scanning && chain[i].timesMayGoBack() {
+			scanning = true
+			if scanned, doubt, err = s.scanByTime(ctx, chain, t); err != nil {
+				return 0, "", nil, err
+			}
+		}
+		var boundary walstream.TXID
+		if ends := chain[i].ends(chain.limit(i)); !scanning {
+			boundary, err = s.searchByTime(ctx, ends, t)
+		} else if slices.ContainsFunc(ends, func(end Step) bool { return end.Max == scanned }) {
+			boundary = scanned
+		}
 		if err != nil || boundary != 0 {
-			return boundary, chain, err
+			return boundary, doubt, chain, err
 		}
 		if chain.last().Manifest.Parent == 0 {
-			return 0, nil, s.timeTooEarly(ctx, chain, t)
+			return 0, "", nil, s.timeTooEarly(ctx, chain, t)
 		}
 		// Continue the search in the preceding epoch's folder. Retention deletes old folders once a later
 		// snapshot makes them unnecessary. So if the folder is missing and such a snapshot exists, assume that
 		// it expired and report the target time as too early.
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) && chain.suffices(chain.newest(chain.limit(0))) {
-			return 0, nil, errors.Join(s.timeTooEarly(ctx, chain, t), err)
+			return 0, "", nil, errors.Join(s.timeTooEarly(ctx, chain, t), err)
 		}
 		if err != nil {
-			return 0, nil, err
+			return 0, "", nil, err
 		}
 		chain = longer
 	}

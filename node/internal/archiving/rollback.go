@@ -16,6 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
 // Rollbacks rolls databases back to earlier points in the archive.
@@ -54,9 +55,8 @@ type rollback struct {
 	exact bool
 
 	target restore.Target
-	// silent holds an error message for each archive destination that did not respond during the search for the
-	// restore point.
-	silent []string
+	// failures holds the error of each archive destination that could not be searched for the restore point.
+	failures []error
 
 	archives *Archives
 }
@@ -119,11 +119,11 @@ func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 	if x := r.point.Plan.Inexact; x != nil {
 		warnings = append(warnings, x.String())
 	}
-	// Warn about each archive destination that did not respond, because it may have a better restore point than
-	// the one chosen. No warning is needed if the requested transaction itself was found.
+	// Warn about each archive destination that failed, because it may have a better restore point than the one
+	// chosen. No warning is needed if the requested transaction itself was found.
 	if r.point.Position.TXID != r.target.TXID {
-		for _, why := range r.silent {
-			warnings = append(warnings, why+" and is skipped; it may have a closer restore point")
+		for _, why := range r.failures {
+			warnings = append(warnings, why.Error()+" and is skipped; it may have a closer restore point")
 		}
 	}
 	result.Warning = strings.Join(warnings, "; ")
@@ -156,12 +156,7 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 	}
 	target := restore.Target{TXID: to.TXID, Time: to.Time, Before: to.Before}
 	p, failures, err := b.archives.search(ctx, b.archives.RestoreSources(), name, target, restore.ShortPatience)
-	back := &rollback{d: d, term: r, point: p, target: target, exact: to.Exact, archives: b.archives}
-	for _, why := range failures {
-		if errors.Is(why, restore.ErrNoResponse) {
-			back.silent = append(back.silent, why.Error())
-		}
-	}
+	back := &rollback{d: d, term: r, point: p, target: target, exact: to.Exact, failures: failures, archives: b.archives}
 	if err == nil {
 		err = back.checkExact(p)
 	}
@@ -174,20 +169,40 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 	return back, err
 }
 
-// checkExact enforces --exact. If that flag is set, it returns an error if the restore point p may lack commits
-// made before the requested time.
+// checkExact marks the restore point p as inexact if it may lack commits made before the requested time. With
+// --exact, it then returns an error.
 func (r *rollback) checkExact(p *restore.Point) error {
+	if r.target.TXID == 0 && !r.target.Time.IsZero() && p.Plan.Newest {
+		if why := archiveBehind(r.d.TXLog, r.d.Name, p.Position.TXID, r.target.Time); why != "" {
+			p.Plan.Inexact = &restore.Inexact{Requested: r.target.Time, TXID: p.Position.TXID, Time: p.Time,
+				Doubt: p.Store.URL() + " ends there, but " + why}
+		}
+	}
 	if !r.exact {
 		return nil
 	}
-	// This destination has no commits after the restore point, so it may simply be behind. Another destination
-	// did not respond, and may hold further commits from before the requested time. The restore point is
-	// therefore not known to be exact.
-	if len(r.silent) > 0 && !r.target.Time.IsZero() && p.Plan.Newest {
-		return fmt.Errorf("%w: %s ends with transaction %d, and %s; select a transaction with --txid, or omit --exact",
-			restore.ErrBetween, p.Store.URL(), p.Position.TXID, strings.Join(r.silent, "; "))
-	}
 	return p.Plan.RequireExact()
+}
+
+// archiveBehind compares a destination that ends with the given transaction with the log. It returns the reason if
+// the destination may lack a commit made at or before t, and "" otherwise.
+func archiveBehind(log *txlog.Log, name string, end walstream.TXID, t time.Time) string {
+	last := log.Last(name).TXID
+	if last <= end {
+		return ""
+	}
+	if at, ok := log.At(name, end); ok {
+		for txn, err := range log.Since(name, at) {
+			switch {
+			case err != nil || txn.Post.TXID <= end:
+			case txn.Time.After(t):
+				return ""
+			default:
+				return fmt.Sprintf("transaction %d was committed before that time", txn.Post.TXID)
+			}
+		}
+	}
+	return fmt.Sprintf("the database is at transaction %d", last)
 }
 
 // run restores the earlier content and writes it over the database. It returns the position before the
