@@ -44,28 +44,14 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if r.Promised > term.Epoch() {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, term.GoBeyond(ctx, r.Promised))
 	}
-	if old, ok := j.member.State().Named(r.Node.Name); ok && old.ID != r.Node.ID {
-		if j.member.Answers(ctx, old.ID) {
-			return joinResponse{}, fmt.Errorf("admit node %s: %w by node %s, which is alive", r.Node.Name, member.ErrNameTaken,
-				old.ID)
-		}
-		j.config.Logger.Warn("a new node has the name of a node that is not alive; removing the old node", "name", r.Node.Name,
-			"removed", old.ID, "node", r.Node.ID)
-		if err := term.Voters().Remove(ctx, old.ID); err != nil {
-			return joinResponse{}, fmt.Errorf("admit node %s: remove its predecessor: %w", r.Node.Name, err)
-		}
-	}
 	if j.member.State().ArchiveVoter().Wanted && !r.KnowsArchiveVote {
 		return joinResponse{},
 			fmt.Errorf("admit node %s: %w: it runs an older lsnode, which does not support this cluster's archive voter; "+
 				"upgrade it, then join",
 				r.Node.Name, member.ErrInvalid)
 	}
-	for _, other := range j.member.State().Nodes {
-		if other.Address == r.Node.Address && other.ID != r.Node.ID {
-			return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name,
-				addressConflictError(r.Node.Address, other.Name, other.ID == j.member.Self()))
-		}
+	if err := j.makeRoom(ctx, term, r.Node); err != nil {
+		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
 	if r.FeatureLevel == 0 && r.KnowsTimingLevels {
 		r.FeatureLevel = feature.Timing
@@ -91,6 +77,40 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	}
 	j.config.Logger.Info("node has joined", "node", r.Node.Name, "id", r.Node.ID, "address", r.Node.Address)
 	return joinResponse{ClusterID: j.member.ID()}, nil
+}
+
+// makeRoom removes the members that a joining node replaces: an unresponsive member with its name, and an
+// unresponsive read replica with its address. An address never displaces a member that votes or may come to
+// vote, because addresses are reused by accident.
+//
+// It removes no member if the node cannot join anyway, because of another conflict or because this primary
+// cannot connect to it.
+func (j *Joining) makeRoom(ctx context.Context, term Primary, n state.Node) error {
+	var replaced []state.Node
+	for _, old := range j.member.State().Members() {
+		switch {
+		case old.ID == n.ID, old.Name != n.Name && old.Address != n.Address:
+			continue
+		case old.Name == n.Name:
+			if j.member.Answers(ctx, old.ID) {
+				return fmt.Errorf("%w by node %s, which is alive", member.ErrNameTaken, old.ID)
+			}
+		case !old.Nonvoter || j.member.IsVoter(old.ID) || j.member.Answers(ctx, old.ID):
+			return addressConflictError(n.Address, old.Name, old.ID == j.member.Self())
+		}
+		replaced = append(replaced, old)
+	}
+	if err := j.checkInbound(ctx, n); err != nil {
+		return err
+	}
+	for _, old := range replaced {
+		j.config.Logger.Warn("a new node has the name or address of a node that is not alive; removing the old node",
+			"name", old.Name, "address", old.Address, "removed", old.ID, "node", n.ID)
+		if err := term.Voters().Remove(ctx, old.ID); err != nil && !errors.Is(err, member.ErrUnknownNode) {
+			return fmt.Errorf("remove its predecessor: %w", err)
+		}
+	}
+	return nil
 }
 
 // admitWitness handles the join request of a witness, a voter without databases. It runs on the primary. It

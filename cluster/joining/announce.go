@@ -104,7 +104,7 @@ func (j *Joining) announce(ctx context.Context) error {
 	request := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life, FeatureLevel: feature.Current}
 	response, err := member.Attempt(ctx, j.member, methodAnnounce, request, j.handleAnnounce)
 	if err == nil {
-		j.member.Confirm(response)
+		j.announced(response)
 		return nil
 	}
 	if !member.Retryable(err) {
@@ -116,7 +116,7 @@ func (j *Joining) announce(ctx context.Context) error {
 		err := j.member.CallAddress(ctx, address, methodAnnounce, request, &response)
 		cancel()
 		if err == nil {
-			j.member.Confirm(response)
+			j.announced(response)
 			return nil
 		}
 		if !member.Retryable(err) {
@@ -125,6 +125,12 @@ func (j *Joining) announce(ctx context.Context) error {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// announced processes the leader's response to this node's announcement.
+func (j *Joining) announced(r announceResponse) {
+	j.member.Confirm(r.Progress)
+	j.noteInbound(r.NoInbound)
 }
 
 // Refused reports whether other nodes reject this node's token, because the token was rotated without this

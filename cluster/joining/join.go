@@ -36,6 +36,7 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 	for {
 		id, err := j.requestJoin(ctx, peers, self)
 		if err == nil {
+			j.noteInbound("")
 			return j.finishJoin(ctx, id)
 		}
 		if ctx.Err() != nil && lastErr != nil {
@@ -44,11 +45,15 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 		if errors.Is(err, member.ErrTokenRefused) && j.config.Keys.Given() {
 			err = errors.Join(err, os.Remove(filepath.Join(j.config.DataDir, secure.TokenFile)))
 		}
-		if !member.Retryable(err) && !errors.Is(err, state.ErrRotating) || ctx.Err() != nil {
+		noInbound := errors.Is(err, member.ErrNoInbound) // retried, because a firewall rule may be on its way
+		if !member.Retryable(err) && !errors.Is(err, state.ErrRotating) && !noInbound || ctx.Err() != nil {
 			return fmt.Errorf("join cluster: %w", err)
 		}
-		lastErr = err
-		j.config.Logger.Info("cannot join the cluster yet; retrying", "error", err)
+		if lastErr = err; noInbound {
+			j.noteInbound(err.Error())
+		} else {
+			j.config.Logger.Info("cannot join the cluster yet; retrying", "error", err)
+		}
 		unreachable := errors.Is(err, rpc.ErrUnreachable) || errors.Is(err, member.ErrUnreachable)
 		if !advised && unreachable && time.Since(began) >= joinAdviceAfter {
 			advised = true

@@ -107,6 +107,9 @@ type Joining struct {
 	// this node.
 	replaced atomic.Bool
 	missedMu sync.Mutex // serializes calls of recovery.SaveMissed
+
+	noInbound     atomic.Bool // the leader could not connect to this node
+	warnedInbound time.Time   // when that was last logged; used only by Join and then by Run
 }
 
 // New returns the Joining that manages the membership of the local node m.

@@ -2,6 +2,7 @@ package joining
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -14,10 +15,11 @@ import (
 // checking that the node is still a member and that no other process uses its ID.
 //
 // It returns the highest epoch allocated so far, and the epoch of the newest primary. The node compares them
-// with its own Raft state, to find out whether that state is up to date.
-func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Progress, error) {
+// with its own Raft state, to find out whether that state is up to date. It also reports if the
+// leader cannot connect to the node.
+func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (announceResponse, error) {
 	if err := j.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
-		return member.Progress{}, err
+		return announceResponse{}, err
 	}
 	current := j.member.State()
 	known, ok := current.Nodes[r.Node.ID]
@@ -26,28 +28,32 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 		// rejoin. However, the recovery was a mistake if the removed nodes have kept working without this one.
 		// In that case return a retryable error, so that the announcing node keeps its state.
 		if lived, _ := j.droppedNodesLived(ctx, current); lived {
-			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
+			return announceResponse{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}
-		return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrDropped)
+		return announceResponse{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrDropped)
 	}
 	if !ok {
-		return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrRemoved)
+		return announceResponse{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrRemoved)
 	}
 	if err := j.checkNoClone(ctx, known, r); err != nil {
-		return member.Progress{}, err
+		return announceResponse{}, err
 	}
 	j.member.RecordFeatureLevel(r.Node.ID, r.FeatureLevel)
 	wanted := r.Node
 	wanted.Joined = known.Joined
 	if wanted != known {
 		if _, err := j.member.Apply(ctx, state.Command{PutNode: &wanted}); err != nil {
-			return member.Progress{}, err
+			return announceResponse{}, err
 		}
 	}
 	if err := j.updateRaftAddress(ctx, r.Node); err != nil {
-		return member.Progress{}, err
+		return announceResponse{}, err
 	}
-	return member.Progress{Epoch: current.Epoch, Primary: current.Primary.Epoch}, nil
+	response := announceResponse{Progress: member.Progress{Epoch: current.Epoch, Primary: current.Primary.Epoch}}
+	if err := j.checkInbound(ctx, r.Node); errors.Is(err, member.ErrNoInbound) {
+		response.NoInbound = err.Error()
+	}
+	return response, nil
 }
 
 // updateRaftAddress updates a member's address in the Raft configuration if it has changed. A second member may

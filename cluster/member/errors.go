@@ -33,6 +33,8 @@ var (
 	// ErrUnreachable means that a node cannot be reached, for example because it does not respond or its
 	// address is unknown. It also applies to the archive, when the archive acts as a Raft voter.
 	ErrUnreachable = errors.New("the node does not respond")
+	// ErrNoInbound means that a node can connect to the leader, but the leader cannot connect to the node.
+	ErrNoInbound = errors.New("the node accepts no connections")
 	// ErrSoleVoter means that this node is the only voter, so it has no successor as primary.
 	ErrSoleVoter = errors.New("the node is the only voter, and no other member can replace it")
 	// ErrIsPrimary means that the given node is the primary, which can neither be removed nor be the target of
@@ -75,6 +77,7 @@ func errorsByCode() map[string]error {
 		"not-voter":     ErrNotVoter,
 		"not-caught-up": ErrNotCaughtUp,
 		"unreachable":   ErrUnreachable,
+		"no-inbound":    ErrNoInbound,
 		"sole-voter":    ErrSoleVoter,
 		"is-primary":    ErrIsPrimary,
 		"removed":       ErrRemoved,

@@ -138,6 +138,9 @@ func (vs *Voters) Remove(ctx context.Context, id string) error {
 		if !slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == id }) {
 			return nil
 		}
+		if !vs.member.IsVoter(id) { // the quorums stay the same, so no voter has to catch up
+			return vs.member.Raft.Remove(ctx, id, since)
+		}
 		remaining := member.VotersBut(members, id)
 		defer vs.Expect(remaining)()
 		if err := vs.archive.Await(ctx, remaining); err != nil {

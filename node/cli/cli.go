@@ -37,7 +37,7 @@ type cli struct {
 	Rollback   rollbackCmd   `cmd:"" help:"Roll a live database back to an earlier point in time. The rollback is a new transaction, and the archive keeps the commits that it undoes."`
 	Snapshot   snapshotCmd   `cmd:"" help:"Write a full snapshot of a database to the archive now. It prints the snapshot's transaction ID."`
 	Leave      leaveCmd      `cmd:"" help:"Remove this node from its cluster and stop it."`
-	Remove     removeCmd     `cmd:"" help:"Remove a dead node from the cluster."`
+	Remove     removeCmd     `cmd:"" help:"Remove dead nodes from the cluster."`
 	Pause      pauseCmd      `cmd:"" help:"Disable automatic failover, for maintenance."`
 	Resume     resumeCmd     `cmd:"" help:"Enable automatic failover again."`
 	Register   registerCmd   `cmd:"" help:"Start replicating another database. Run it on the primary's host, where the file is."`

@@ -104,7 +104,7 @@ func TestExitStatus(t *testing.T) {
 		{"wait app", 2, `expected "<bookmark>"`},
 		{"wait app lsb1-xyz", 2, "not a bookmark"},
 		{"wait app lsb1-xyz --timeout soon", 2, "--timeout"},
-		{"remove", 2, `expected "<node>"`},
+		{"remove", 2, `expected "<node> ..."`},
 		{"switchover", 2, "this command needs the cluster token; pass --data-dir of a local node, --token-file"},
 		{"leave --http 127.0.0.1:1", 2, "this command needs the cluster token"},
 		{"switchover --http 127.0.0.1:1 --data-dir " + dir, 1, dir + " is not a node's data directory"},

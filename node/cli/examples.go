@@ -105,6 +105,7 @@ var examples = map[string][]example{
 	},
 	"remove": {
 		{"lsnode remove n3", "remove n3, which is permanently lost"},
+		{"lsnode remove web-1 web-2 web-3", "remove several read replicas"},
 	},
 	"pause": {
 		{"lsnode pause", "before maintenance; undo it with lsnode resume"},
