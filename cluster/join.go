@@ -92,3 +92,6 @@ type Origin = joining.Origin
 // Refused reports whether other nodes reject this node's cluster token. That happens if this node missed a
 // token rotation and still has the old token.
 func (c *Cluster) Refused() bool { return c.joining.Refused() }
+
+// NoInbound reports whether the leader cannot connect to this node, although this node can reach the leader.
+func (c *Cluster) NoInbound() bool { return c.joining.NoInbound() }

@@ -407,6 +407,9 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.overviews.RefreshRestorable(ctx) })
 	group.Go(func() error { return n.archives.RenewProofs(ctx) })
 	group.Go(func() error { n.vote.ApplyConfig(ctx); return nil })
+	if n.cfg.Nonvoter {
+		group.Go(func() error { return n.announceProblems(ctx) })
+	}
 	if n.cfg.AuditInterval > 0 {
 		group.Go(func() error { return n.verifier.Audit(ctx) })
 	}

@@ -21,6 +21,9 @@ import (
 // maxRole is the length in bytes to which [Gossip.Announce] truncates a role.
 const maxRole = 32
 
+// maxProblem is the length in bytes to which [Gossip.AnnounceProblem] truncates a problem.
+const maxProblem = 16
+
 // Gossip is this node's gossip instance. It is safe for concurrent use.
 type Gossip struct {
 	config   Config
@@ -95,6 +98,14 @@ func (g *Gossip) Announce(role string, epoch uint64) {
 // AnnounceDiskFull advertises whether a disk of this node is full. It does not block.
 func (g *Gossip) AnnounceDiskFull(full bool) {
 	if g.members.setDiskFull(full) {
+		g.wakeAnnouncer()
+	}
+}
+
+// AnnounceProblem advertises this node's problem, or "" for none. The text is truncated to 16 bytes. It does not
+// block.
+func (g *Gossip) AnnounceProblem(problem string) {
+	if g.members.setProblem(problem[:min(len(problem), maxProblem)]) {
 		g.wakeAnnouncer()
 	}
 }

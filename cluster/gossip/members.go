@@ -27,6 +27,7 @@ type Member struct {
 	Epoch    uint64 // the epoch that the node last announced
 	Alive    bool   // gossip believes that the node is alive, which may be wrong
 	DiskFull bool   // one of the node's disks is full; older versions of lsnode never report this
+	Problem  string // the problem that the node last announced; empty if the node is not alive
 }
 
 // meta is the metadata that a node publishes about itself, as JSON of at most 512 bytes. Later versions may
@@ -39,6 +40,7 @@ type meta struct {
 	Role     string `json:"r,omitempty"`
 	Epoch    uint64 `json:"e,omitempty"`
 	DiskFull bool   `json:"f,omitempty"`
+	Problem  string `json:"p,omitempty"`
 }
 
 // members records memberlist's events and supplies this node's metadata. memberlist calls the event callbacks
@@ -97,7 +99,7 @@ func parseIncarnation(node *memberlist.Node) (incarnation, bool) {
 	var metadata meta
 	if err := json.Unmarshal(node.Meta, &metadata); err == nil {
 		m.Name, m.HTTP, m.Version, m.Role, m.Epoch = metadata.Name, metadata.HTTP, metadata.Version, metadata.Role, metadata.Epoch
-		m.Address, m.DiskFull = cmp.Or(metadata.Address, m.Address), metadata.DiskFull
+		m.Address, m.DiskFull, m.Problem = cmp.Or(metadata.Address, m.Address), metadata.DiskFull, metadata.Problem
 	}
 	return incarnation{at: at, member: m}, true
 }
@@ -155,7 +157,7 @@ func (m *members) newestLocked(id string) Member {
 		return newest.member
 	}
 	gone := m.last[id]
-	gone.Alive = false
+	gone.Alive, gone.Problem = false, ""
 	return gone
 }
 
@@ -192,6 +194,14 @@ func (m *members) setDiskFull(full bool) (changed bool) {
 	return changed
 }
 
+// setProblem records this node's problem, and reports whether it has changed.
+func (m *members) setProblem(problem string) (changed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	changed, m.self.Problem = m.self.Problem != problem, problem
+	return changed
+}
+
 // publish calls the update function until memberlist reflects this node's current metadata, at most five times.
 // Retries are needed because memberlist can drop an update while it is refuting a false report of this node's
 // death.
@@ -200,7 +210,8 @@ func (m *members) publish(update func()) {
 		update()
 		m.mu.Lock()
 		known := m.last[m.nodeID]
-		done := known.Role == m.self.Role && known.Epoch == m.self.Epoch && known.DiskFull == m.self.DiskFull
+		done := known.Role == m.self.Role && known.Epoch == m.self.Epoch && known.DiskFull == m.self.DiskFull &&
+			known.Problem == m.self.Problem
 		m.mu.Unlock()
 		if done {
 			return
@@ -219,10 +230,10 @@ func (m *members) NodeMeta(limit int) []byte {
 	return data
 }
 
-// check returns an error if this node's gossip metadata could outgrow memberlist's size limit. The role and
-// epoch change at run time, so check assumes large values for both.
+// check returns an error if this node's gossip metadata could outgrow memberlist's size limit. Some fields
+// change at run time, so check assumes large values for them.
 func (s meta) check() error {
-	s.Role, s.Epoch, s.DiskFull = strings.Repeat("x", maxRole), 1<<63, true
+	s.Role, s.Epoch, s.DiskFull, s.Problem = strings.Repeat("x", maxRole), 1<<63, true, strings.Repeat("x", maxProblem)
 	data, err := json.Marshal(s)
 	if err != nil {
 		return err

@@ -114,6 +114,13 @@ func (m *Member) AnnounceDiskFull(full bool) {
 	}
 }
 
+// AnnounceProblem advertises by gossip why this node does not serve current data, or "" if it does.
+func (m *Member) AnnounceProblem(problem string) {
+	if g := m.gossiping.Load(); g != nil {
+		g.gossip.AnnounceProblem(problem)
+	}
+}
+
 // Rekey changes the token that gossip encrypts with, and the additional tokens that it accepts.
 func (m *Member) Rekey(use secure.Token, accept []secure.Token) error {
 	if g := m.gossiping.Load(); g != nil {

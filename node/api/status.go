@@ -92,7 +92,23 @@ type Node struct {
 	Version string `json:"version"` // the lsnode version that it last reported; empty if unknown
 	// DiskFull means that the node is alive and reports a full disk. Older versions never report it.
 	DiskFull bool `json:"disk_full,omitempty"`
+	// ReadReplica means that the node is configured never to vote. Ephemeral means that it is also removed
+	// automatically when it stops.
+	ReadReplica bool `json:"read_replica,omitempty"`
+	Ephemeral   bool `json:"ephemeral,omitempty"`
+	// Problem is the problem that a live read replica last reported. Older versions never report one.
+	Problem Problem `json:"problem,omitempty"`
 }
+
+// Problem is the reason why a read replica does not serve current data.
+type Problem string
+
+// The problems that a read replica reports.
+const (
+	ProblemUnreachable Problem = "unreachable" // the primary cannot connect to it
+	ProblemNotReady    Problem = "not-ready"   // its /readyz fails, for example while it copies a database
+	ProblemLagging     Problem = "lagging"     // its lag exceeds ten seconds
+)
 
 // Database is the status of one database on the responding node.
 type Database struct {

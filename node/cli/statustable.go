@@ -33,16 +33,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 			p.paint(red, "WAITING for "+awaits), awaits)
 	}
 	writeToken(&b, p, st.Token)
-	nodes := newTable(p, "NODE", "ROLE", "VOTER", "ALIVE", "VERSION", "ADDRESS", "HTTP")
-	for _, n := range st.Nodes {
-		role := string(n.Role)
-		if role == "" || !n.Alive { // The role of a node that does not respond is unknown.
-			role = "-"
-		}
-		nodes.row(n.Name, role, yesNo(n.Voter), yesNo(n.Alive), cmp.Or(n.Version, "-"), n.Address,
-			cmp.Or(n.HTTP, "-"))
-	}
-	_ = nodes.print(&b) // Writing to a strings.Builder never fails.
+	writeNodes(&b, p, st)
 	if st.Voters.Note != "" {
 		fmt.Fprintf(&b, "\n%s\n", p.paint(red, printable(st.Voters.Note)))
 	}

@@ -82,7 +82,9 @@ function summarise() {
   if (state.failed) { set($("summary"), `This node does not respond: ${state.failed}`, "bad"); return; }
   if (!o) return;
   const st = o.status;
-  const dead = st.nodes.filter((n) => !n.alive).map((n) => n.name);
+  const { hosts, troubled } = groupNodes(st);
+  const named = troubled.length > maxListedReplicas ? hosts : [...hosts, ...troubled];
+  const dead = named.filter((n) => !n.alive).map((n) => n.name), alive = st.nodes.filter((n) => n.alive).length;
   const bad = st.databases.filter((d) => d.state !== "unmade" && (d.state === "refused" || d.error)).map((d) => d.name);
   const parts = [st.primary ? `${st.primary} is primary` : "There is no primary: writes are unavailable"];
   let mark = st.primary ? "ok" : "bad";
@@ -93,9 +95,11 @@ function summarise() {
   }
   if (st.voters && st.voters.note) { parts.push(st.voters.note); worse(); }
   else if (dead.length) { parts.push(`${dead.join(", ")} ${dead.length === 1 ? "is" : "are"} down`); worse(); }
+  else if (alive < st.nodes.length) parts.push(`${alive} of ${st.nodes.length} nodes are alive`);
   else parts.push(st.nodes.length === 1 ? "it is the only node" : `all ${st.nodes.length} nodes are alive`);
+  if (troubled.length > maxListedReplicas) { parts.push(`${troubled.length} read replicas have problems`); worse(); }
   if (bad.length) { parts.push(`${bad.join(", ")} not replicated on ${st.node}`); worse(); }
-  for (const text of concerns(o)) { parts.push(text); worse(); }
+  for (const text of concerns(o, named)) { parts.push(text); worse(); }
   for (const d of st.disks.filter((d) => d.error)) { parts.push(`nothing can be written to the disk of ${d.path} on ${st.node}`); mark = "bad"; }
   if (noneMayFail(st.archive.vote)) { parts.push("no host may fail now"); worse(); }
   if (st.nats && st.nats.error) { parts.push(`the NATS server does not serve ${st.node}`); worse(); }
@@ -109,8 +113,8 @@ function summarise() {
 const fullBelow = 1 << 20;
 
 // concerns returns warnings for the health summary about the archive, full disks, paused failover, clocks, the token,
-// change data capture, and live nodes that do not serve their databases.
-function concerns(o) {
+// change data capture, and the live nodes in named that do not serve their databases.
+function concerns(o, named) {
   const st = o.status, all = [];
   if (st.archive.state === "unknown") all.push("the state of the archive is unknown");
   else if (st.archive.state !== "ok" && st.archive.state !== "off") all.push(`the archive is ${st.archive.state}`);
@@ -120,7 +124,7 @@ function concerns(o) {
   if (st.token && st.token.error) all.push(`the other nodes reject the token of ${st.node}`);
   const stalled = (c) => c && (c.error || (c.receivers || []).some((r) => r.error));
   if (st.databases.some((d) => stalled(d.changes))) all.push(`change data capture has stalled on ${st.node}`);
-  for (const n of st.nodes.filter((n) => n.alive && st.primary)) {
+  for (const n of named.filter((n) => n.alive && st.primary)) {
     const why = problemOf(n);
     if (why) all.push(`${n.name} ${why}`);
   }
@@ -131,11 +135,29 @@ function concerns(o) {
 function problemOf(n) {
   const o = state.overview;
   const seen = n.name === o.status.node ? o.status : o.nodes.find((s) => s.name === n.name);
+  if (n.problem === "unreachable") return "accepts no connections from the primary";
   if (!seen) return "does not respond";
+  if (n.disk_full && n.name !== o.status.node) return "has a full disk";
   const databases = seen.databases.filter((d) => d.state !== "unmade");
   if (databases.some((d) => d.damaged_pages)) return "has damaged pages";
   const served = (d) => (d.state === "primary" || d.state === "streaming") && !d.error;
-  return databases.every(served) ? "" : "does not serve all its databases";
+  if (!databases.every(served)) return "does not serve all its databases";
+  return n.problem === "lagging" ? "is lagging" : n.problem ? "is not ready" : "";
+}
+
+// maxListedReplicas is the number of read replicas up to which the page shows them all, as in "lsnode status".
+const maxListedReplicas = 3;
+
+// groupNodes divides the members into hosts (voters first), read replicas that have a problem, and the other read
+// replicas. If there are many read replicas, the last group is unlisted, apart from this node. An ephemeral replica
+// that is down is no problem, because the cluster removes it.
+function groupNodes(st) {
+  const replicas = st.nodes.filter((n) => n.read_replica && !n.voter), many = replicas.length > maxListedReplicas;
+  const hosts = st.nodes.filter((n) => !replicas.includes(n)).sort((a, b) => b.voter - a.voter);
+  const troubled = replicas.filter((n) => n.alive ? st.primary && problemOf(n) : !n.ephemeral);
+  const others = replicas.filter((n) => !troubled.includes(n));
+  const unlisted = others.filter((n) => many && n.name !== st.node);
+  return { hosts, replicas, many, troubled, unlisted, listed: [...hosts, ...troubled, ...others.filter((n) => !unlisted.includes(n))] };
 }
 
 // lagOf returns a node's worst replication lag in milliseconds. It returns -1 if the node is the primary, has not
@@ -148,22 +170,43 @@ function lagOf(name) {
 }
 
 function stateOf(n) {
-  if (!n.alive) return "bad";
+  if (!n.alive) return n.ephemeral ? "gone" : "bad";
   return ["primary", "follower", "witness"].includes(n.role) && !problemOf(n) ? "ok" : "warn";
 }
 
+// worstLag formats the largest known lag among the live nodes, or returns "" if there is none.
+function worstLag(nodes) {
+  const lag = Math.max(-1, ...nodes.filter((n) => n.alive).map((n) => lagOf(n.name)));
+  return lag < 0 ? "" : (nodes.length > 1 ? "≤ " : "") + duration(lag);
+}
+
+// replicasBox returns the diagram's single box for many read replicas.
+function replicasBox({ replicas, troubled }) {
+  const up = replicas.filter((n) => n.alive).length;
+  return { name: `${replicas.length} replicas`, role: "follower", alive: up > 0, state: troubled.length ? "warn" : "ok", note: worstLag(replicas),
+    caption: troubled.length ? plural(troubled.length, "problem") : `${up} alive` };
+}
+
+// unlistedRow returns a row that counts the unlisted read replicas, or no rows if there are none.
+function unlistedRow(unlisted) {
+  const up = unlisted.filter((n) => n.alive), down = unlisted.length - up.length, parts = [];
+  if (up.length) parts.push(`${up.length} alive` + (worstLag(up) ? `, lag ${worstLag(up)}` : ""));
+  if (down) parts.push(`${down} ephemeral and down, to be removed`);
+  return parts.length ? [make("tr", [make("td", `Other read replicas: ${parts.join("; ")}.`, { colspan: "7", class: "muted rest" })])] : [];
+}
+
 function showNodes(st) {
-  const nodes = st.nodes.map((n) => {
-    const lag = lagOf(n.name);
-    return { ...n, state: stateOf(n), lag, note: lag < 0 ? "" : duration(lag) };
-  });
-  drawNodes($("picture"), nodes, st.primary);
+  const groups = groupNodes(st), describe = (n) => ({ ...n, state: stateOf(n), note: worstLag([n]) });
+  const nodes = groups.listed.map(describe);
+  drawNodes($("picture"), groups.many ? [...groups.hosts.map(describe), replicasBox(groups)] : nodes, st.primary);
+  const why = (n) => n.alive && st.primary && problemOf(n) ? [make("span", problemOf(n), { class: "why" })] : [];
   const rows = nodes.map((n) => make("tr", [
-    make("th", [make("span", n.name, { class: "state", "data-state": n.state })], { scope: "row" }),
+    make("th", [make("span", n.name, { class: "state", "data-state": n.state }), ...why(n)], { scope: "row" }),
     cell("Role", n.alive ? n.role : "–"), cell("Voter", n.voter ? "yes" : "no"), cell("Alive", n.alive ? "yes" : "no"),
     cell("Lag", n.note || "–", { class: "num" }), cell("Version", n.version || "–", { class: "break" }), cell("Address", n.address, { class: "break" }),
   ]));
-  $("nodes").replaceChildren(...rows, ...voteRow(st.archive));
+  rows.splice(groups.hosts.length, 0, ...voteRow(st.archive));
+  $("nodes").replaceChildren(...rows, ...unlistedRow(groups.unlisted));
   set($("vote"), voteText(st.archive.vote), noneMayFail(st.archive.vote) ? "bad" : "ok");
   $("vote").hidden = !st.archive.vote;
   set($("timing"), timingText(st.timing));
@@ -212,10 +255,21 @@ function colorOf(name) {
   return state.colors.get(name);
 }
 
+// worstSeries merges the lag of read replicas into one series of maxima. All series end at the present.
+function worstSeries(all) {
+  if (!all.length) return [];
+  const length = Math.max(...all.map((s) => s.values.length));
+  const values = Array.from({ length }, (_, i) => Math.max(...all.map((s) => s.values.at(i - length) ?? -1)));
+  return [{ name: "slowest read replica", step: all[0].step, values }];
+}
+
 function showLag(st) {
-  for (const n of st.nodes) colorOf(n.name); // assign colors in name order
-  const series = state.overview.nodes.filter((n) => n.lag.ms.some((v) => v >= 0))
-    .map((n) => ({ name: n.name, color: colorOf(n.name), step: n.lag.step_ms, values: n.lag.ms }));
+  const { hosts, replicas, many } = groupNodes(st);
+  for (const n of many ? hosts : st.nodes) colorOf(n.name); // assign colors in a stable order
+  const all = state.overview.nodes.filter((n) => n.lag.ms.some((v) => v >= 0))
+    .map((n) => ({ name: n.name, step: n.lag.step_ms, values: n.lag.ms }));
+  const merged = all.filter((s) => many && replicas.some((n) => n.name === s.name));
+  const series = [...all.filter((s) => !merged.includes(s)), ...worstSeries(merged)].map((s) => ({ ...s, color: colorOf(s.name) }));
   const marks = state.history.map((f) => (Date.now() - new Date(f.at)) / 1000);
   drawLag($("plot"), series, marks);
   $("legend").replaceChildren(...series.map((s) => {

@@ -30,7 +30,7 @@ function duration(ms) {
 }
 
 // drawNodes draws the primary at the top, the other nodes below it, and a line to each live follower. Each element
-// of nodes is {name, role, alive, voter, note, state}.
+// of nodes is {name, role, alive, voter, note, state}, and optionally a caption that replaces the role.
 function drawNodes(svg, nodes, primary) {
   svg.replaceChildren();
   const width = Math.max(280, svg.clientWidth || 480);
@@ -74,7 +74,7 @@ function box(svg, n, x, y, w, h, primary) {
   const state = primary ? " primary" : n.alive ? (n.state === "ok" ? "" : " warn") : " dead";
   draw(g, "rect", { class: "node" + state, x: x - w / 2, y, width: w, height: h, rx: 9 });
   draw(g, "text", { class: "name", x, y: y + 25, "text-anchor": "middle" }, clip(n.name, Math.floor(w / 9)));
-  const role = n.alive ? n.role + (n.voter ? "" : ", non-voter") : "down";
+  const role = n.caption || (n.alive ? n.role + (n.voter ? "" : ", non-voter") : "down");
   draw(g, "text", { class: "soft", x, y: y + 44, "text-anchor": "middle" }, clip(role, Math.floor(w / 6.5)));
 }
 

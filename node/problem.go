@@ -1,0 +1,44 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+)
+
+const (
+	// problemInterval is how often a read replica checks whether it has a problem.
+	problemInterval = 2 * time.Second
+	// problemLag is the lag from which a read replica reports [api.ProblemLagging]. The alert LsnodeLag uses the
+	// same limit.
+	problemLag = 10 * time.Second
+)
+
+// announceProblems publishes this read replica's problem by gossip until ctx is done. Every node can thus pick
+// out the few replicas that need attention without querying them all.
+func (n *Node) announceProblems(ctx context.Context) error {
+	for backoff.SleepAligned(ctx, problemInterval) {
+		n.cluster.AnnounceProblem(string(n.problem()))
+	}
+	return nil
+}
+
+// problem returns the most fundamental reason why this read replica does not serve current data, or "".
+func (n *Node) problem() api.Problem {
+	if n.cluster.NoInbound() {
+		return api.ProblemUnreachable
+	}
+	if err := n.Ready(); err != nil {
+		// A database that the application has not created yet is not this replica's problem.
+		if e, ok := errors.AsType[*api.Error](err); !ok || len(e.Unmade) == 0 {
+			return api.ProblemNotReady
+		}
+	}
+	if n.overviews.Lag() > problemLag {
+		return api.ProblemLagging
+	}
+	return ""
+}
