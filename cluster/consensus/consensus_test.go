@@ -84,6 +84,7 @@ func TestReturnsAtOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	nodes := w.startThree()
+	w.eventually("no request waits for a live node", func() bool { return !nodes[0].Awaits("c") })
 	nodes[2].stop()
 	for i := range 5 {
 		w.apply(fmt.Sprint(i), nodes[0])

@@ -26,13 +26,11 @@ func (s *concatMachine) Apply(_ uint64, command []byte) any { s.text += string(c
 func (s *concatMachine) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
 func (s *concatMachine) Restore(data []byte) error          { s.text = string(data); return nil }
 
-// The Awaits method tells tests whether a replication request may be blocked waiting for the given node. It
-// only checks that the node has a notifier. A response from the node also creates that notifier, so the result
-// is meaningful only before the first response.
+// Awaits reports whether a replication request has blocked on the given node since its last response.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()
-	return c.transport.responded[raft.ServerID(node)] != nil
+	return c.transport.waiting[raft.ServerID(node)] != nil
 }
 
 // Compact replaces the entire log with a snapshot.

@@ -161,7 +161,7 @@ type peerTransport struct {
 
 	mu           sync.Mutex
 	leading      context.Context                    // canceled when this node stops being the leader; guarded by mu
-	responded    map[raft.ServerID]*notify.Notifier // notified when the peer responds or is removed; guarded by mu
+	waiting      map[raft.ServerID]chan struct{}    // closed and deleted when the peer responds or is removed; guarded by mu
 	lastResponse map[raft.ServerID]time.Time        // when recordResponse was last called for each peer; guarded by mu
 	misses       map[raft.ServerID]*notify.Notifier // notified when a heartbeat to the peer fails; guarded by mu
 }
@@ -182,7 +182,7 @@ func newPeerTransport(member func(raft.ServerID) (Member, bool), idleInterval ti
 		logChanged:       logChanged,
 		heartbeats:       heartbeatRouter{loop: make(chan raft.RPC), closed: closed},
 		leading:          none,
-		responded:        make(map[raft.ServerID]*notify.Notifier),
+		waiting:          make(map[raft.ServerID]chan struct{}),
 		lastResponse:     make(map[raft.ServerID]time.Time),
 		misses:           make(map[raft.ServerID]*notify.Notifier),
 	}
@@ -227,18 +227,12 @@ func (t *peerTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddr
 
 // missNotifier returns the notifier that signals a failed heartbeat to the peer.
 func (t *peerTransport) missNotifier(id raft.ServerID) *notify.Notifier {
-	return t.notifier(t.misses, id)
-}
-
-// notifier returns the peer's entry in the given map, which is t.responded or t.misses, creating it if
-// necessary.
-func (t *peerTransport) notifier(all map[raft.ServerID]*notify.Notifier, id raft.ServerID) *notify.Notifier {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if all[id] == nil {
-		all[id] = new(notify.Notifier)
+	if t.misses[id] == nil {
+		t.misses[id] = new(notify.Notifier)
 	}
-	return all[id]
+	return t.misses[id]
 }
 
 // throttleNonvoter delays a heartbeat to a non-voter. There may be many non-voters, and elections do not
@@ -288,15 +282,24 @@ func (t *peerTransport) respondedWithin(id raft.ServerID, within time.Duration) 
 
 // wake unblocks the AppendEntries calls that are waiting for the given peer to become reachable. It is called
 // when the peer responds or is removed.
-func (t *peerTransport) wake(id raft.ServerID) { t.notifier(t.responded, id).Notify() }
+func (t *peerTransport) wake(id raft.ServerID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if answered := t.waiting[id]; answered != nil {
+		close(answered)
+		delete(t.waiting, id)
+	}
+}
 
 // wait blocks until the peer responds, the peer is removed, or the leadership ends.
 func (t *peerTransport) wait(id raft.ServerID) {
-	answered := t.notifier(t.responded, id).Next()
 	t.mu.Lock()
-	leading := t.leading
+	if t.waiting[id] == nil {
+		t.waiting[id] = make(chan struct{})
+	}
+	answered, leading := t.waiting[id], t.leading
 	t.mu.Unlock()
-	// Check membership only after subscribing to the notifier, so that a concurrent removal cannot be missed.
+	// Check membership only after registering, so that a concurrent removal cannot be missed.
 	if _, ok := t.member(id); !ok {
 		return
 	}
