@@ -186,6 +186,7 @@ func (h *host) writeUnconditionally(data []txn, attempt int) {
 // Raft accepts entries only from a leader, so the host pretends that the third voter has won a new term.
 func (h *host) lift() {
 	rules := &h.w.rules
+	h.w.counts.liftsStarted++
 	own, index, last := h.term, uint64(0), uint64(0)
 	index, last = archivevoter.Raft{Entries: h.log}.Last()
 	h.updateRecord(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {

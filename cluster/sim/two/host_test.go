@@ -299,7 +299,7 @@ func (h *host) stepDown(why string) {
 	h.after(closing, func() {
 		// Sometimes the attempt to make the databases read-only fails. They then stay writable until the lease
 		// expires.
-		if w.chance(0.1) {
+		if w.chance(0.1) || w.fencingFails {
 			if w.rules.shortWait {
 				h.voter = lease.NewVoter(hosts, h.promised, h.clock()-time.Hour)
 			} else {

@@ -83,7 +83,7 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 		if w.cut[1+h.id] || w.chance(w.loss) {
 			return
 		}
-		w.after(w.delay(), func() { h.run(life, func() { finish(o) }) })
+		w.after(w.delay()+w.lateReply[h.id], func() { h.run(life, func() { finish(o) }) })
 	})
 }
 

@@ -33,6 +33,7 @@ func TestNoViolation(t *testing.T) {
 		total.byBucket += w.counts.byBucket
 		total.acked += w.counts.acked
 		total.ackedByBucket += w.counts.ackedByBucket
+		total.liftsStarted += w.counts.liftsStarted
 		total.lifted += w.counts.lifted
 	}
 	t.Logf("%d schedules: %+v", n, total)

@@ -125,6 +125,10 @@ type world struct {
 	mark    uint64
 	txns    uint64
 
+	// Only directed schedules set these faults.
+	lateReply    [2]time.Duration // extra delay of the store's responses to each host
+	fencingFails bool             // a deposed primary's databases stay writable until its lease expires
+
 	committed []archivevoter.Entry
 	acked     []txn // transactions acknowledged as durable on a quorum, which every later primary must have
 	terms     map[uint64]int
@@ -137,7 +141,7 @@ type world struct {
 	trace     func(string)
 }
 
-type counts struct{ terms, byBucket, acked, ackedByBucket, lifted, requests int }
+type counts struct{ terms, byBucket, acked, ackedByBucket, liftsStarted, lifted, requests int }
 
 func (w *world) after(d time.Duration, do func()) {
 	w.seq++
@@ -212,14 +216,7 @@ func (w *world) run() string {
 	w.after(trouble, func() { w.calm(end) })
 	stop, before := trouble+calmFor, 0
 	w.after(stop-4*time.Second, func() { before = w.counts.requests })
-	for w.violation == "" && len(w.events) > 0 && w.events[0].at <= stop {
-		e := heap.Pop(&w.events).(event)
-		w.now = e.at
-		e.do()
-		if w.hosts[0].writable() && w.hosts[1].writable() {
-			w.violate("both hosts are writable, in epochs %d and %d", w.hosts[0].epoch, w.hosts[1].epoch)
-		}
-	}
+	w.runFor(stop - w.now)
 	switch {
 	case w.violation != "":
 	case w.lastAck < stop-3*time.Second:
@@ -228,6 +225,27 @@ func (w *world) run() string {
 		w.stuck = fmt.Sprintf("%d requests to the store while all is well", w.counts.requests-before)
 	}
 	return w.violation
+}
+
+// runFor runs the simulation for the given time, or to the first invariant violation.
+func (w *world) runFor(d time.Duration) {
+	for end := w.now + d; w.violation == "" && w.step(end); {
+	}
+}
+
+// step runs the next event and checks that at most one host is writable. It returns false if no event is due
+// by the given time.
+func (w *world) step(end time.Duration) bool {
+	if len(w.events) == 0 || w.events[0].at > end {
+		return false
+	}
+	e := heap.Pop(&w.events).(event)
+	w.now = e.at
+	e.do()
+	if w.hosts[0].writable() && w.hosts[1].writable() {
+		w.violate("both hosts are writable, in epochs %d and %d", w.hosts[0].epoch, w.hosts[1].epoch)
+	}
+	return true
 }
 
 // injectFault injects or repairs one random fault.
