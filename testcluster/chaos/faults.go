@@ -129,7 +129,7 @@ var faults = []fault{
 	{name: "two-kill-host", description: "the primary's host dies",
 		prepare: (*setup).withTwo, inject: two((*injector).killPrimaryHost)},
 	{name: "two-kill-follower", description: "the other host dies",
-		prepare: (*setup).withTwo, inject: two((*injector).killFollower)},
+		prepare: (*setup).withTwo, inject: two((*injector).killFollowerHost)},
 	{name: "two-kill-all", description: "both hosts die",
 		prepare: (*setup).withTwo, inject: two((*injector).killAll)},
 	{name: "two-in-turn", description: "one host dies, and once the other writes, that one too; either comes back first",

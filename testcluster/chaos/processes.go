@@ -101,6 +101,24 @@ func (a *injector) killFollower() error {
 	return a.start(n)
 }
 
+// killFollowerHost kills everything on a follower's host, and restarts the host once the others commit
+// without it.
+func (a *injector) killFollowerHost() error {
+	n, err := a.follower()
+	if err != nil {
+		return err
+	}
+	a.recordFault("SIGKILL of lsnode, guard and application", n, false)
+	a.killHost(n)
+	if err := a.pause(0, 2*time.Second); err != nil {
+		return err
+	}
+	if err := a.awaitWritesDegraded(); err != nil {
+		return err
+	}
+	return a.startHost(a.ctx, n)
+}
+
 func (a *injector) killMajority() error {
 	spared := a.rng.IntN(len(a.Nodes))
 	var killed []*testcluster.Node

@@ -220,27 +220,27 @@ func (a *injector) failNodeDuring(f s3server.Faults) error {
 		(*injector).killPrimaryHost}[a.rng.IntN(4)](a)
 }
 
-// oneAfterTheOther kills one node of a two-host cluster, waits until the second node accepts writes, and kills
-// the second node too. It then restarts one of them at random. That node must resume writing alone, with the
+// oneAfterTheOther kills one host of a two-host cluster, waits until the second host accepts writes, and kills
+// the second host too. It then restarts one of them at random. That node must resume writing alone, with the
 // archive casting the second vote of the quorum.
 func (a *injector) oneAfterTheOther() error {
 	first := a.Nodes[a.rng.IntN(2)]
-	at := a.recordFault("SIGKILL of lsnode, of one host", first, false)
-	first.Kill()
+	at := a.recordFault("SIGKILL of lsnode, guard and application, of one host", first, false)
+	a.killHost(first)
 	if err := a.awaitTakeover(first, at); err != nil {
 		return err
 	}
 	second := a.Nodes[1-a.index(first)]
-	a.recordFault("SIGKILL of lsnode, of the host that was left", second, false)
-	second.Kill()
+	a.recordFault("SIGKILL of lsnode, guard and application, of the host that was left", second, false)
+	a.killHost(second)
 	back := a.Nodes[a.rng.IntN(2)]
-	if err := a.start(back); err != nil {
+	if err := a.startHost(a.ctx, back); err != nil {
 		return err
 	}
 	if err := a.awaitWritesDegraded(); err != nil {
 		return fmt.Errorf("with %s back alone: %w", back, err)
 	}
-	return a.start(a.Nodes...)
+	return a.startHost(a.ctx, a.Nodes[1-a.index(back)])
 }
 
 // isTwo reports whether a fault needs the two-host cluster.
