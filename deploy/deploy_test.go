@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/program"
 )
 
@@ -102,9 +103,7 @@ func checkFlagsExist(t *testing.T, what, text, command string) {
 
 // systemd accepts the unit without warnings and rates its security exposure as low.
 func TestUnit(t *testing.T) {
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Skip("there is no systemd-analyze: install the package systemd")
-	}
+	testenv.Tool(t, "systemd-analyze")
 	unit := read(t, "lsnode.service")
 	checkFlagsExist(t, "lsnode.service", regexp.MustCompile(`(?m)^ExecStart=.*$`).FindString(unit), "run")
 	writable := regexp.MustCompile(`(?m)^ReadWritePaths=(.*)$`).FindStringSubmatch(unit)

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // stubCommands holds shell stubs for the commands that hosts.sh needs but a test cannot provide: the
@@ -47,8 +49,14 @@ func newHosts(t *testing.T) *hosts {
 	if testing.Short() {
 		t.Skip("runs real nodes in namespaces")
 	}
-	if out, err := exec.CommandContext(t.Context(), "unshare", "--user", "--map-root-user", "--mount", "true").CombinedOutput(); err != nil {
-		t.Skipf("there are no namespaces for hosts: %v: %s", err, out)
+	testenv.Tool(t, "ip", "unshare", "mount", "tar")
+	probe := exec.CommandContext(t.Context(), "sh", "-c", `mkdir "$HOSTS/bin" && testdata/ssh probe "touch /etc/probe"`)
+	probe.Env = append(os.Environ(), "HOSTS="+t.TempDir())
+	if out, err := probe.CombinedOutput(); err != nil {
+		testenv.Missing(t, testenv.UserNS, "simulate a host with namespaces and overlay mounts: %v: %s", err, out)
+	}
+	if _, err := os.Stat("/etc/lsnode"); err == nil {
+		t.Skip("the simulated hosts would inherit this machine's /etc/lsnode")
 	}
 	program, err := lsnode()
 	if err != nil {
@@ -127,6 +135,7 @@ func (h *hosts) stops(host string) int {
 // One run of hosts.sh sets up three hosts with a shared token, a valid configuration, and a systemd sandbox
 // that lets lsnode write the given paths. Running it again changes only the settings that differ.
 func TestHosts(t *testing.T) {
+	t.Parallel()
 	h := newHosts(t)
 	h.mustRun(h.argv...)
 	first := h.files(names[0])
@@ -180,6 +189,7 @@ func TestHosts(t *testing.T) {
 // A second run then adds a host. The existing hosts must keep their addresses, and the new host must inherit
 // their settings except for --priority.
 func TestHostsInput(t *testing.T) {
+	t.Parallel()
 	h := newHosts(t)
 	h.writeFile("app.env", "\ufeff# keys\r\nexport API_KEY='hunter2 $x' # test\r\n", 0o600)
 	output := h.mustRun("--user", "root", "--db", "/opt/app/app.db", "--timing", "wan", "--proxy-sync", "root@web1",
@@ -214,6 +224,7 @@ func TestHostsInput(t *testing.T) {
 // hosts.sh rejects invalid input and reports the cause before it installs anything, even if the problem affects
 // only the last host.
 func TestHostsChecksFirst(t *testing.T) {
+	t.Parallel()
 	h := newHosts(t)
 	h.writeFile("bad.env", "A=1\nhunter2\n", 0o600)
 	h.writeFile("keys.env", "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=hunter2\nAWS_EC2_METADATA_DISABLED=true\n", 0o600)
@@ -255,6 +266,7 @@ func TestHostsChecksFirst(t *testing.T) {
 // Purging the Debian package removes the files that "lsnode setup" created, and keeps the administrator's own
 // systemd drop-in files.
 func TestPurge(t *testing.T) {
+	t.Parallel()
 	h := newHosts(t)
 	h.mustRun("--user", "root", "--db", "/opt/app/app.db", names[0])
 	etc := filepath.Join(names[0], "etc")
@@ -301,6 +313,7 @@ func (h *hosts) verifyUnit(files map[string]string) {
 //
 // The test tries three random points of failure, or every point with LSNODE_LONG=1.
 func TestHostsInterrupted(t *testing.T) {
+	t.Parallel()
 	h := newHosts(t)
 	h.mustRun(h.argv...)
 	calls := strings.Count(read(t, filepath.Join(h.dir, "calls")), "\n")

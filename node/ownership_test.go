@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
@@ -23,7 +24,7 @@ func TestRunSuggestsChown(t *testing.T) {
 		return
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("changing the user needs root")
+		testenv.Missing(t, testenv.Root, "changing the user needs root")
 	}
 	t.Parallel()
 	dir := t.TempDir()

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -31,20 +32,49 @@ type stack struct {
 }
 
 var stacks = []stack{
-	{"Python", "plain.py", []string{"/usr/bin/python3", "FILE"}, []string{"/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension"}},
-	{"SQLAlchemy", "alchemy.py", []string{"/usr/bin/python3", "FILE"}, []string{"/usr/bin/python3", "-c", "import sqlalchemy"}},
-	{"Django", "with_django.py", []string{"/usr/bin/python3", "FILE"}, []string{"/usr/bin/python3", "-c", "import django"}},
-	{"Active Record", "record.rb", []string{"ruby", "FILE"}, []string{"ruby", "-e", "require 'active_record'; require 'sqlite3'"}},
-	{"PHP", "plain.php", []string{"php", "-d", "sqlite3.extension_dir=/usr/local/lib", "FILE"}, []string{"php", "-r", "exit(class_exists('SQLite3') ? 0 : 1);"}},
-	{"Java", "Plain.java", []string{"java", "-cp", jars, "FILE"}, append([]string{"ls"}, strings.Split(jars, ":")...)},
-	{"HikariCP", "Plain.java", []string{"java", "-cp", jars, "FILE", "pooled"}, append([]string{"ls"}, strings.Split(jars, ":")...)},
-	{"Node.js", "plain.js", []string{"node", "FILE"}, []string{"node", "-e", "require('sqlite3')"}},
+	{"Python", "plain.py", []string{"/usr/bin/python3", "FILE"}, hasPython("sqlite3")},
+	{"SQLAlchemy", "alchemy.py", []string{"/usr/bin/python3", "FILE"}, hasPython("sqlalchemy")},
+	{"Django", "with_django.py", []string{"/usr/bin/python3", "FILE"}, hasPython("django")},
+	{"Active Record", "record.rb", []string{"ruby", "FILE"}, hasActiveRecord},
+	{"PHP", "plain.php", []string{"php", "-d", "sqlite3.extension_dir=/usr/local/lib", "FILE"}, hasPHP("sqlite3", "")},
+	{"Java", "Plain.java", []string{"java", "-cp", jars, "FILE"}, hasJava},
+	{"HikariCP", "Plain.java", []string{"java", "-cp", jars, "FILE", "pooled"}, hasJava},
+	{"Node.js", "plain.js", []string{"node", "FILE"}, hasNode},
 	{"Go, mattn", "main.go", []string{"go", "run", "FILE"}, []string{"go", "version"}},
+}
+
+// Each check covers the language, its SQLite driver and the framework, because any of them can be missing.
+var (
+	hasActiveRecord = []string{"ruby", "-e", "require 'active_record'; require 'sqlite3'"}
+	hasNode         = []string{"node", "-e", "require('sqlite3')"}
+	hasJava         = append([]string{"sh", "-c", `ls "$@" && java --describe-module jdk.compiler`, "sh"}, strings.Split(jars, ":")...)
+)
+
+func hasPython(module string) []string {
+	return []string{"/usr/bin/python3", "-c", "import sqlite3, " + module + "; sqlite3.Connection.enable_load_extension"}
+}
+
+func hasPHP(extension, requires string) []string {
+	return []string{"php", "-r", requires + "exit(extension_loaded('" + extension + "') ? 0 : 1);"}
+}
+
+// installedStacks returns the stacks that can run here. Each gets a subtest, which is skipped if it cannot.
+// The stacks then share one cluster, so their failures appear in the parent test.
+func installedStacks(t *testing.T, all ...stack) (found []stack) {
+	for _, s := range all {
+		t.Run(s.name+" is installed", func(t *testing.T) {
+			if output, err := exec.Command(s.check[0], s.check[1:]...).CombinedOutput(); err != nil {
+				testenv.Missing(t, testenv.Stacks, "%s: %v: %s", s.check[0], err, output)
+			}
+			found = append(found, s)
+		})
+	}
+	return found
 }
 
 // withoutExtension is a PHP test program that does not load lsnode's SQLite extension. A connection used on a
 // follower would stay read-only after a promotion, so the program opens a new connection for each request.
-var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, []string{"php", "-r", "exit(class_exists('PDO') ? 0 : 1);"}}
+var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, hasPHP("pdo_sqlite", "")}
 
 // jars is the class path of Debian's SQLite JDBC driver and HikariCP packages.
 const jars = "/usr/share/java/sqlite-jdbc.jar:/usr/share/java/HikariCP.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar"
@@ -120,8 +150,7 @@ func (w *world) writeAfterPromotion(n *testcluster.Node, programs []*program) {
 	}
 }
 
-// startStacks starts the test program of each given language or framework on n's database. It skips those
-// that are not installed.
+// startStacks starts the test program of each given language or framework on n's database.
 func (w *world) startStacks(n *testcluster.Node, stacks ...stack) (programs []*program) {
 	w.t.Helper()
 	so, err := library()
@@ -129,10 +158,6 @@ func (w *world) startStacks(n *testcluster.Node, stacks ...stack) (programs []*p
 	here := strings.NewReplacer("/srv/app/app.db", n.DB(testcluster.DatabaseName), "/usr/local/lib", filepath.Dir(so),
 		"127.0.0.1:7480/v1/databases/app/", n.HTTP+"/v1/databases/"+testcluster.DatabaseName+"/")
 	for _, s := range stacks {
-		if output, err := exec.Command(s.check[0], s.check[1:]...).CombinedOutput(); err != nil {
-			w.t.Logf("%s is not installed: %s", s.name, output)
-			continue
-		}
 		dir := filepath.Join(w.Dir, "stacks", n.Name, s.name)
 		w.must(os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "stacks"))))
 		file := filepath.Join(dir, s.file)
@@ -145,7 +170,6 @@ func (w *world) startStacks(n *testcluster.Node, stacks ...stack) (programs []*p
 		}
 		programs = append(programs, w.startProgram(s.name, argv...))
 	}
-	w.t.Logf("%d of %d stacks are installed", len(programs), len(stacks))
 	return programs
 }
 
@@ -203,8 +227,8 @@ func TestStacks(t *testing.T) {
 	n.Args = append(slices.Clone(n.Args), "--priority", "1")
 	w.must(w.Start(w.ctx))
 	w.makePrimary(old)
-	programs := w.startStacks(n, stacks...)
-	w.checkSurvivesFailover(old, n, append(w.startStacks(n, withoutExtension), programs...))
+	programs := w.startStacks(n, installedStacks(t, stacks...)...)
+	w.checkSurvivesFailover(old, n, append(w.startStacks(n, installedStacks(t, withoutExtension)...), programs...))
 	// Make each commit wait until it is archived. This cluster has no archive, so the programs must report
 	// their commits as unconfirmed.
 	expectReplies(programs, "ok", "SELECT lsnode_commit_waits('archive')")
@@ -232,8 +256,7 @@ func TestPoolWithAssertions(t *testing.T) {
 		{"gcc", "-DSQLITE_DEBUG", "-DSQLITE_THREADSAFE=2"},
 		{"musl-gcc", "-DSQLITE_DEBUG"},
 	} {
-		if _, err := exec.LookPath(build[0]); err != nil {
-			t.Log(err)
+		if !hasTool(t, build[0]) {
 			continue
 		}
 		path := filepath.Join(w.Dir, fmt.Sprint("pool-", len(programs)))
@@ -244,4 +267,15 @@ func TestPoolWithAssertions(t *testing.T) {
 		programs = append(programs, w.startProgram(strings.Join(build, " "), path, n.DB(testcluster.DatabaseName), so))
 	}
 	w.writeAfterPromotion(n, programs)
+}
+
+// hasTool reports whether an optional compiler or checker is installed. If not, it skips a subtest.
+func hasTool(t *testing.T, name string) (found bool) {
+	t.Run(name+" is installed", func(t *testing.T) {
+		if _, err := exec.LookPath(name); err != nil {
+			testenv.Missing(t, testenv.Stacks, "%v", err)
+		}
+		found = true
+	})
+	return found
 }

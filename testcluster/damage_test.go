@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -39,6 +40,7 @@ var damages = []struct {
 // file.
 func (w *world) checkpoint(n *testcluster.Node) {
 	w.t.Helper()
+	testenv.Tool(w.t, "sqlite3")
 	db := n.DB(testcluster.DatabaseName)
 	for {
 		out, err := exec.CommandContext(w.ctx, "sqlite3", "-cmd", ".timeout 5000", db, "PRAGMA wal_checkpoint(PASSIVE)").CombinedOutput()
@@ -141,6 +143,7 @@ func (l *accountReader) waitReads() {
 // reader of an undamaged table must keep working throughout.
 func TestDamageIsRepaired(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3", "python3")
 	w := started(t, 3*time.Minute, testcluster.Options{Args: append([]string{"--audit-interval", "0"}, calm...)})
 	bank := w.writer(w.primary(), "bank", "--count", "50")
 	_, err := bank.Wait()
@@ -230,6 +233,7 @@ func (w *world) checkReseed(follower *testcluster.Node) {
 // a damaged database file automatically.
 func TestAuditRepairs(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3", "python3")
 	w := started(t, 2*time.Minute, testcluster.Options{Args: append([]string{"--audit-interval", "1s"}, calm...)})
 	bank := w.writer(w.primary(), "bank", "--count", "50")
 	_, err := bank.Wait()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -85,6 +86,7 @@ func noise(w *world, n int) []byte {
 // test ends.
 func holdExclusive(w *world, path string) {
 	w.t.Helper()
+	testenv.Tool(w.t, "python3")
 	made := path + ".making"
 	cmd := exec.Command("python3", "-u", "-c", `
 import sqlite3, sys, os

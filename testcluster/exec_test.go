@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -135,6 +136,7 @@ func TestExecDiesWithNode(t *testing.T) {
 // starts on promotion and stops on demotion.
 func TestExecOnPrimary(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, 3*time.Minute, testcluster.Options{})
 	appLog := w.notes()
 	for _, n := range w.Nodes {
@@ -175,6 +177,7 @@ func TestExecOnPrimary(t *testing.T) {
 // promoted node only.
 func TestExecRestart(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, time.Minute, testcluster.Options{})
 	appLog := w.notes()
 	for _, n := range w.Nodes {
@@ -213,6 +216,7 @@ func TestExecRestart(t *testing.T) {
 // of opening the replica.
 func TestExecMakesDatabases(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 3, Databases: []string{}})
 	// The first node's application creates its database only once the file "begin" exists.
 	appLog, begin := w.notes(), filepath.Join(w.Dir, "begin")
@@ -264,6 +268,7 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1].split(":")[1])), P
 // in-flight write requests before stopping it.
 func TestExecAnswersBeforeStop(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "python3")
 	w := newWebCluster(t, 2*time.Minute)
 	appLog, program := w.notes(), filepath.Join(w.Dir, "app.py")
 	w.must(os.WriteFile(program, []byte(slowApplication), 0o644))

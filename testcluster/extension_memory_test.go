@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/extension/native"
 	"github.com/lsnode/lsnode/testcluster"
 )
@@ -79,6 +80,8 @@ func (s *shell) run(sql string) string {
 // arguments to the extension's functions, and a connection that becomes writable after a switchover.
 func TestExtensionMemory(t *testing.T) {
 	t.Parallel()
+	asan := sanitizerLibrary(t, "libasan.so")
+	testenv.Tool(t, "sqlite3")
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
 	so, err := library()
 	w.must(err)
@@ -87,14 +90,12 @@ func TestExtensionMemory(t *testing.T) {
 	sanitized := filepath.Join(w.Dir, "sanitized", "lsnode.so")
 	w.must(os.Mkdir(filepath.Dir(sanitized), 0o755))
 	w.must(os.WriteFile(sanitized, watched, 0o644))
-	runtime, err := exec.Command("cc", "-print-file-name=libasan.so").Output()
-	w.must(err)
 	old := w.primary()
 	n := w.Nodes[(slices.Index(w.Nodes, old)+1)%3]
-	shells := []*shell{w.shell("address sanitizer", n.DB(testcluster.DatabaseName), sanitized, []string{"LD_PRELOAD=" + strings.TrimSpace(string(runtime)), "ASAN_OPTIONS=exitcode=9"})}
-	if valgrind, err := exec.LookPath("valgrind"); err == nil {
+	shells := []*shell{w.shell("address sanitizer", n.DB(testcluster.DatabaseName), sanitized, []string{"LD_PRELOAD=" + asan, "ASAN_OPTIONS=exitcode=9"})}
+	if hasTool(t, "valgrind") {
 		shells = append(shells, w.shell("valgrind", n.DB(testcluster.DatabaseName), so, nil,
-			valgrind, "--quiet", "--error-exitcode=9", "--leak-check=full", "--errors-for-leak-kinds=definite"))
+			"valgrind", "--quiet", "--error-exitcode=9", "--leak-check=full", "--errors-for-leak-kinds=definite"))
 	}
 	for _, s := range shells {
 		s.run("SELECT count(*) FROM item; INSERT INTO item(n) VALUES(1);")
@@ -124,6 +125,10 @@ func TestExtensionMemory(t *testing.T) {
 // the WAL hook.
 func TestExtensionThreads(t *testing.T) {
 	t.Parallel()
+	for _, library := range []string{"libasan.so", "libubsan.so", "libtsan.so"} {
+		sanitizerLibrary(t, library)
+	}
+	testenv.Tool(t, "setarch")
 	w := started(t, time.Minute, testcluster.Options{Size: 1, Args: append([]string{"--extension"}, calm...)})
 	n := w.primary()
 	module, err := exec.CommandContext(w.ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/mattn/go-sqlite3").Output()
@@ -139,7 +144,7 @@ func TestExtensionThreads(t *testing.T) {
 		compile := exec.CommandContext(w.ctx, "cc", "-g", "-fsanitize="+sanitizer, "-I", strings.TrimSpace(string(module)), "-o", path,
 			filepath.Join("testdata", "many.c"), "-l:libsqlite3.so.0", "-lpthread")
 		if output, err := compile.CombinedOutput(); err != nil {
-			t.Skipf("this machine has no shared SQLite, or no sanitizer: %v: %s", err, output)
+			testenv.Missing(t, testenv.Tools, "needs a shared SQLite library: %v: %s", err, output)
 		}
 		// The thread sanitizer needs a fixed memory layout, so disable address randomization.
 		programs = append(programs, w.startProgram(sanitizer, "setarch", "-R", path, n.DB(testcluster.DatabaseName), so))
@@ -150,4 +155,15 @@ func TestExtensionThreads(t *testing.T) {
 		p.expectLine("written")
 		w.must(p.cmd.Wait())
 	}
+}
+
+// sanitizerLibrary returns the path of a sanitizer's runtime, or skips the test if the compiler lacks it.
+func sanitizerLibrary(t *testing.T, name string) string {
+	t.Helper()
+	out, err := exec.Command("cc", "-print-file-name="+name).Output()
+	path := strings.TrimSpace(string(out))
+	if err != nil || !filepath.IsAbs(path) {
+		testenv.Missing(t, testenv.Tools, "needs the C compiler's %s", name)
+	}
+	return path
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/extension"
 	"github.com/lsnode/lsnode/testcluster"
 )
@@ -49,7 +50,7 @@ func python(t *testing.T) string {
 			return path
 		}
 	}
-	t.Skip("no Python here has an SQLite that takes extensions")
+	testenv.Missing(t, testenv.Tools, "needs a Python whose SQLite can load extensions")
 	return ""
 }
 

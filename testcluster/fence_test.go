@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -91,7 +92,8 @@ func tryWrites(t *testing.T, n *testcluster.Node) (wrong []string) {
 		c.Exec("ROLLBACK") // in case BEGIN succeeded
 	}
 	out, err := exec.Command("sqlite3", db, ".timeout 1000", "DELETE FROM account WHERE id<0").CombinedOutput()
-	if err == nil || !strings.Contains(string(out), readonlyText) {
+	// The shell is only a second kind of client here, so its absence does not skip the caller's test.
+	if !errors.Is(err, exec.ErrNotFound) && (err == nil || !strings.Contains(string(out), readonlyText)) {
 		wrong = append(wrong, fmt.Sprintf("sqlite3 shell: got %v, %s, want %q", err, out, readonlyText))
 	}
 	var sum, total int64

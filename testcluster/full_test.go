@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -71,6 +72,7 @@ type smallDiskCluster struct {
 
 func newSmallDiskCluster(t *testing.T) *smallDiskCluster {
 	t.Helper()
+	testenv.Tool(t, "sqlite3", "python3")
 	// Except in long test runs, make the followers nonvoters, so that a busy machine cannot cause an unplanned
 	// failover.
 	w := started(t, 4*time.Minute, testcluster.Options{

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -103,12 +104,12 @@ func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	}
 	if o.Namespace {
 		if why := testcluster.NetworkMissing(); why != "" {
-			t.Skip(why)
+			testenv.Missing(t, testenv.Root, "%s", why)
 		}
 	}
 	if o.Disks || o.Small > 0 {
 		if why := testcluster.DiskMissing(); why != "" {
-			t.Skip(why)
+			testenv.Missing(t, testenv.Loop, "%s", why)
 		}
 	}
 	var err error

@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
 // addHooks configures promote, demote and primary-change hooks on every node. Each hook appends a line that
 // describes its event to the given notes file.
 func (w *world) addHooks(out notes) {
+	testenv.Tool(w.t, "sqlite3")
 	for _, n := range w.Nodes {
 		// The promote and demote hooks also try a write, which must succeed on promotion and fail on demotion.
 		write := fmt.Sprintf(`sqlite3 %s ".timeout 2000" "INSERT INTO item(n) VALUES(1)" 2>/dev/null && echo wrote || echo refused`, n.DB(testcluster.DatabaseName))

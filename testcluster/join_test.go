@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -47,17 +48,6 @@ func TestAwayLongerThanTheLog(t *testing.T) {
 		t.Skip("builds lsnode")
 	}
 	t.Parallel()
-	binary, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	help, err := exec.Command(binary, "run", "--help").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v: %s", err, help)
-	}
-	if !strings.Contains(string(help), "--log-bytes") {
-		t.Skip("lsnode has no flag that bounds its log")
-	}
 	size := int64(pick(1, 64)) << 20
 	w := started(t, time.Duration(pick(1, 10))*time.Minute, testcluster.Options{Nonvoters: true, Args: []string{"--log-bytes", fmt.Sprint(size)}})
 	w.commitAndWait(10)
@@ -65,7 +55,7 @@ func TestAwayLongerThanTheLog(t *testing.T) {
 	away.Kill()
 	primary := w.primary()
 	mixed := w.writer(primary, "mixed", "--grow-to", fmt.Sprint(8*size), "--count", "400")
-	_, err = mixed.Wait()
+	_, err := mixed.Wait()
 	w.must(err)
 	reader := w.app(away, "reader")
 	w.waitMore(reader, 10)
@@ -107,6 +97,7 @@ func TestEmptiedNodeJoinsAnew(t *testing.T) {
 // early and created an empty file there.
 func TestJoinOverEmptyFile(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "python3")
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Nonvoters: true, Size: 2})
 	n := w.Nodes[1]
 	db := n.DB(testcluster.DatabaseName)
@@ -175,6 +166,7 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 // must be unaffected, and it must always catch up.
 func TestFollowerKilledWhileApplying(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "python3")
 	w := started(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true})
 	w.commitAndWait(3)
 	first, follower := w.Nodes[0], w.Nodes[2]

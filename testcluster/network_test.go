@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // TestNetwork checks the simulated network faults that the partition tests rely on. It also checks that Close
@@ -19,7 +21,7 @@ func TestNetwork(t *testing.T) {
 	}
 	t.Parallel()
 	if why := NetworkMissing(); why != "" {
-		t.Skip(why)
+		testenv.Missing(t, testenv.Root, "%s", why)
 	}
 	n, err := NewNetwork(3)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -119,6 +120,7 @@ func TestApplicationCheckpoints(t *testing.T) {
 // checks that all nodes adopt the restored content.
 func TestRestoredOverWhileDown(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	w := started(t, 3*time.Minute, testcluster.Options{Nonvoters: true})
 	first := w.Nodes[0]
 	db := first.DB(testcluster.DatabaseName)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -62,6 +63,7 @@ func (w *world) forOnce() notes {
 // must not be rerun automatically.
 func TestOnce(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, 2*time.Minute, testcluster.Options{})
 	scriptLog := w.forOnce()
 	w.must(w.Start(w.ctx))

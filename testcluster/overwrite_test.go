@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -16,6 +17,7 @@ import (
 // diverged copy. After the restart, the cluster must have its original content. The node must save the diverged
 // copy in its quarantine directory.
 func TestFileWrittenOverWhileAllAreStopped(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
 	if !long() {
 		t.Skip("package database tests each part of it")
 	}

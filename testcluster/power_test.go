@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/oracle"
@@ -345,7 +346,7 @@ func TestDiskLosesPower(t *testing.T) {
 	}
 	t.Parallel()
 	if why := testcluster.DiskMissing(); why != "" {
-		t.Skip(why)
+		testenv.Missing(t, testenv.Loop, "%s", why)
 	}
 	dir := t.TempDir()
 	mount := filepath.Join(dir, "mount")

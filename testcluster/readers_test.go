@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -15,6 +16,7 @@ import (
 // replication, and the WAL must shrink after it ends.
 func TestReadersSeeWholeTransactions(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3", "python3")
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{Nonvoters: true})
 	first, follower, other := w.Nodes[0], w.Nodes[1], w.Nodes[2]
 	w.commitAndWait(1)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -42,8 +43,9 @@ func newReleasedCluster(t *testing.T, file string) *releasedCluster {
 		t.Skip("real processes take their time")
 	}
 	if why := testcluster.NetworkMissing(); why != "" {
-		t.Skip(why)
+		testenv.Missing(t, testenv.Root, "%s", why)
 	}
+	testenv.Tool(t, "sqlite3")
 	s := &releasedCluster{t: t, dir: t.TempDir()}
 	out, err := exec.Command("tar", "-xzf", filepath.Join("testdata", "released", file), "-C", s.dir).CombinedOutput()
 	if err != nil {

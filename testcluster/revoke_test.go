@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/testcluster"
@@ -19,6 +20,7 @@ import (
 // A client that picks up the new token keeps its transaction.
 func TestRotationRevokesOpenRequests(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	const db = testcluster.DatabaseName
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--changes", db}, calm...)})
 	primary, follower := w.primary(), w.Nodes[1]

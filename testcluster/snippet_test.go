@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/ports"
 )
@@ -67,7 +68,7 @@ func installed(t *testing.T, program string) string {
 		path = filepath.Join("/usr/sbin", program)
 	}
 	if _, err := os.Stat(path); err != nil {
-		t.Skip(program + " is not installed")
+		testenv.Missing(t, testenv.Tools, "needs %s", program)
 	}
 	return path
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/testcluster"
@@ -142,6 +143,7 @@ func TestCursors(t *testing.T) {
 // transaction.
 func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	old := w.primary()
 	w.waitGuard(old)
@@ -187,10 +189,11 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 
 // caches lists the programs that test the cache and session backends for web frameworks in docs/examples.
 var caches = []stack{
-	{"Django's cache", "cache.py", []string{"/usr/bin/python3", "FILE"}, []string{"/usr/bin/python3", "-c", "import django"}},
-	{"Rails' cache", "cache.rb", []string{"ruby", "FILE"}, []string{"ruby", "-e", "require 'active_record'; require 'sqlite3'"}},
-	{"Laravel's cache", "cache.php", []string{"php", "-d", "sqlite3.extension_dir=/usr/local/lib", "FILE"}, []string{"php", "-r", "require 'Illuminate/Cache/autoload.php';"}},
-	{"Express's sessions", "cache.js", []string{"node", "FILE"}, []string{"node", "-e", "require('sqlite3')"}},
+	{"Django's cache", "cache.py", []string{"/usr/bin/python3", "FILE"}, hasPython("django")},
+	{"Rails' cache", "cache.rb", []string{"ruby", "FILE"}, hasActiveRecord},
+	{"Laravel's cache", "cache.php", []string{"php", "-d", "sqlite3.extension_dir=/usr/local/lib", "FILE"},
+		hasPHP("sqlite3", "require 'Illuminate/Cache/autoload.php'; require 'Illuminate/Session/autoload.php';")},
+	{"Express's sessions", "cache.js", []string{"node", "FILE"}, hasNode},
 }
 
 // TestCaches tests the example cache and session backends for Django, Rails, Laravel and Express, if those are
@@ -201,8 +204,9 @@ func TestCaches(t *testing.T) {
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
 	primary := w.primary()
 	w.checkSQL(primary, "", "CREATE TABLE cache(key TEXT PRIMARY KEY, value TEXT, until REAL)")
+	found := installedStacks(t, caches...)
 	for _, n := range w.Nodes {
-		for _, p := range w.startStacks(n, caches...) {
+		for _, p := range w.startStacks(n, found...) {
 			key := n.Name + strings.ReplaceAll(p.name, " ", "-")
 			p.expectLine("ready")
 			one := []*program{p}

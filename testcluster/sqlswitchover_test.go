@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/testcluster"
 )
@@ -79,6 +80,7 @@ func TestLargeSQLResponse(t *testing.T) {
 // outcome as unknown, and not claim that the write had no effect.
 func TestUnconfirmedSQLWrite(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	first, second, witness := w.Nodes[0], w.Nodes[1], w.Nodes[2]
 	first.Args = append(slices.Clone(first.Args), "--extension")
@@ -121,6 +123,7 @@ func TestUnconfirmedSQLWrite(t *testing.T) {
 // primary must release the write lock.
 func TestDisconnectCancelsForwardedWrite(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
 	primary := w.primary()
 	follower := w.Nodes[(slices.Index(w.Nodes, primary)+1)%len(w.Nodes)]

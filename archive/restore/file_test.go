@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
@@ -218,7 +219,7 @@ func TestFileSurvivesPowerLoss(t *testing.T) {
 		t.Skip("mounts a file system")
 	}
 	if why := testcluster.DiskMissing(); why != "" {
-		t.Skip(why)
+		testenv.Missing(t, testenv.Loop, "%s", why)
 	}
 	st, w, plan := smallArchive(t)
 	seed := uint64(time.Now().UnixNano())

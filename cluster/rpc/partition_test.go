@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // host is a network namespace with one address.
@@ -41,8 +42,9 @@ func twoHosts(t *testing.T) (a, b host) {
 	if testing.Short() {
 		t.Skip("creates network namespaces")
 	}
-	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
-		t.Skip("network namespaces need root and iproute2")
+	testenv.Tool(t, "ip")
+	if out, err := exec.Command("unshare", "--net", "--mount", "true").CombinedOutput(); err != nil {
+		testenv.Missing(t, testenv.Root, "create a network namespace: %v: %s", err, out)
 	}
 	a = host{t, fmt.Sprintf("lsrpc%d-a", os.Getpid()), "10.231.0.1"}
 	b = host{t, fmt.Sprintf("lsrpc%d-b", os.Getpid()), "10.231.0.2"}

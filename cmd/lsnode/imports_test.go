@@ -128,7 +128,7 @@ func importViolation(dir, path string) string {
 		}
 	}
 	target, ours := strings.CutPrefix(path, module)
-	if !ours {
+	if !ours || target == "internal/testenv" && strings.HasSuffix(dir, "test") { // test fixtures such as dbtest
 		return ""
 	}
 	if within(target, "internal") { // pure packages that every layer may use

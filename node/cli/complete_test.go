@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 func TestComplete(t *testing.T) {
@@ -102,7 +104,7 @@ func TestCompletionInBash(t *testing.T) {
 	t.Parallel()
 	bash, err := exec.LookPath("bash")
 	if err != nil {
-		t.Skip("needs bash")
+		testenv.Missing(t, testenv.Tools, "needs bash")
 	}
 	dir := programDir(t)
 	for _, name := range []string{"data dir", "data.db"} {
@@ -149,7 +151,7 @@ func TestCompletionInFish(t *testing.T) {
 	}
 	fish, err := exec.LookPath("fish")
 	if err != nil {
-		t.Skip("needs fish")
+		testenv.Missing(t, testenv.Tools, "needs fish")
 	}
 	dir := programDir(t)
 	for line, want := range map[string]string{
@@ -178,7 +180,7 @@ func TestCompletionInFish(t *testing.T) {
 func TestCompletionForZsh(t *testing.T) {
 	zsh, err := exec.LookPath("zsh")
 	if err != nil {
-		t.Skip("needs zsh")
+		testenv.Missing(t, testenv.Tools, "needs zsh")
 	}
 	script := call(t, nil, nil, "completion", "zsh").out
 	if !strings.HasPrefix(script, "#compdef lsnode") {

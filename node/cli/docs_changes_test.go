@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -62,7 +63,7 @@ func TestPageOfChanges(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("needs Python")
+		testenv.Missing(t, testenv.Tools, "needs python3")
 	}
 	h := host{dir: t.TempDir()}
 	if err := os.MkdirAll(filepath.Join(h.dir, "srv"), 0o755); err != nil {

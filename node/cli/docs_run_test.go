@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -30,6 +31,7 @@ func (h host) mapPaths(text string) string {
 // that fails.
 func (h host) run(t *testing.T, b block) (string, error) {
 	t.Helper()
+	testenv.Tool(t, "bash")
 	const prelude = "set -euo pipefail\nlsnode() { " + asProgram + "=1 \"$TEST_PROGRAM\" \"$@\"; }\n"
 	cmd := exec.CommandContext(t.Context(), "bash", "-c", prelude+h.mapPaths(strings.Join(b.lines, "\n")))
 	cmd.Dir = h.dir

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // fakeSSH is a replacement for ssh that runs the command locally, with one directory per host.
@@ -66,9 +68,7 @@ func TestPagesUploads(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs rsync repeatedly")
 	}
-	if _, err := exec.LookPath("rsync"); err != nil {
-		t.Skip(err)
-	}
+	testenv.Tool(t, "rsync")
 	page, err := os.ReadFile(filepath.Join(root, "docs", "applications.md"))
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // receiverDriver is Python code that runs the manual's webhook receiver in an HTTP server. It checks that a
@@ -40,7 +42,7 @@ func TestPageOfWebhooks(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("needs Python")
+		testenv.Missing(t, testenv.Tools, "needs python3")
 	}
 	var script strings.Builder
 	for _, p := range pages(t) {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 func TestParseTXID(t *testing.T) {
@@ -66,7 +68,7 @@ func TestTimeZonesAreBuiltIn(t *testing.T) {
 	const hide = `for d in /usr/share/zoneinfo /usr/share/lib/zoneinfo /usr/lib/locale/TZ /etc/zoneinfo; do
 		[ ! -d $d ] || mount -t tmpfs none $d || exit; done; exec "$@"`
 	if err := exec.Command("unshare", "-rm", "sh", "-c", hide, "sh", "true").Run(); err != nil {
-		t.Skipf("needs namespaces: %v", err)
+		testenv.Missing(t, testenv.UserNS, "needs user namespaces: %v", err)
 	}
 	url, _ := buildArchive(t)
 	cmd := exec.Command("unshare", "-rm", "sh", "-c", hide, "sh", os.Args[0], "restore", url+"/app", "-o", t.TempDir()+"/out.db", "--timestamp", "2026-01-02 12:04:09")

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/proxy"
 )
@@ -97,9 +98,7 @@ func await(t *testing.T, what string, try func(context.Context) error) {
 // sqlite runs sql in the sqlite3 shell, which is a separate process like a real application.
 func sqlite(t *testing.T, path, sql string) (string, error) {
 	t.Helper()
-	if _, err := exec.LookPath("sqlite3"); err != nil {
-		t.Skip("needs the sqlite3 shell")
-	}
+	testenv.Tool(t, "sqlite3")
 	out, err := exec.Command("sqlite3", path, sql).CombinedOutput()
 	return strings.TrimSpace(string(out)), err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
@@ -19,7 +20,7 @@ func TestRestoreOverSFTP(t *testing.T) {
 	}
 	server, err := sshserver.Start(t.TempDir(), "internal-sftp")
 	if errors.Is(err, sshserver.ErrMissing) {
-		t.Skip(err)
+		testenv.Missing(t, testenv.Tools, "%v", err)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
@@ -46,8 +47,14 @@ func TestSetupPorts(t *testing.T) {
 // "config check" rejects a privileged proxy port unless the process is allowed to bind it.
 func TestPrivilegedPort(t *testing.T) {
 	first, err := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start")
-	if err != nil || os.Getuid() != 0 || strings.TrimSpace(string(first)) != "1024" {
-		t.Skipf("it takes root, and ports that are root's: they begin at %s, %v", first, err)
+	if err != nil || strings.TrimSpace(string(first)) != "1024" {
+		t.Skipf("unprivileged ports start at %s here: %v", first, err)
+	}
+	if os.Getuid() != 0 {
+		testenv.Missing(t, testenv.Root, "needs root")
+	}
+	if err := exec.Command("unshare", "--user", "true").Run(); err != nil {
+		testenv.Missing(t, testenv.UserNS, "needs user namespaces: %v", err)
 	}
 	file := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "data-dir: /tmp/lsnode-none\ndb: [/tmp/lsnode-none.db]\nproxy: [\":80=127.0.0.1:3000\"]\n")
 	// Run "config check" twice: as root, and in a new user namespace, where binding port 80 is not allowed.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mattn/go-sqlite3"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/extension/native"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
@@ -93,7 +94,7 @@ func installLibrary(t *testing.T) (path string) {
 	t.Helper()
 	built, err := library()
 	if errors.Is(err, native.ErrNoCompiler) {
-		t.Skip(err)
+		testenv.Missing(t, testenv.Tools, "%v", err)
 	}
 	path = filepath.Join(t.TempDir(), "lsnode.so")
 	if err := errors.Join(err, os.WriteFile(path, built, 0o755)); err != nil {
@@ -217,7 +218,7 @@ func TestBackupIntoDatabase(t *testing.T) {
 func TestLoadLogsNothing(t *testing.T) {
 	shell, err := exec.LookPath("sqlite3")
 	if err != nil {
-		t.Skip(err)
+		testenv.Missing(t, testenv.Tools, "needs sqlite3")
 	}
 	load := ".load " + installLibrary(t)
 	output, err := exec.Command(shell, "-cmd", ".log stdout", "-cmd", load, "-cmd", load, ":memory:", "SELECT lsnode_error() IS NULL").CombinedOutput()
@@ -247,7 +248,7 @@ for sql in sys.argv[4].split(";"):
 // application replaces that callback.
 func TestUntracedCommit(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() != nil {
-		t.Skip("no Python here has an SQLite that takes extensions")
+		testenv.Missing(t, testenv.Tools, "needs a Python whose SQLite can load extensions")
 	}
 	node := &scriptedNode{}
 	_, first, second := attached(t, node)

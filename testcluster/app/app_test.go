@@ -13,6 +13,7 @@ import (
 
 	"github.com/superfly/ltx"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
@@ -85,6 +86,7 @@ func TestWritersAndReaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
+	testenv.Tool(t, "sqlite3", "python3")
 	db, record := bank(t)
 	hold := start(t, "hold", "--db", db)
 	waitFor(t, hold, func(r Report) bool { return r.Count > 0 })
@@ -255,6 +257,7 @@ func TestProber(t *testing.T) {
 // WAL and then overwrites the header byte, from a separate process.
 func setWriteVersion(t *testing.T, db string, version byte) {
 	t.Helper()
+	testenv.Tool(t, "python3")
 	out, err := exec.Command("python3", "-c", `
 import sqlite3, sys
 c = sqlite3.connect(sys.argv[1], timeout=5, isolation_level=None)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -79,7 +80,7 @@ func (s *fixture) open(address string) {
 	s.t.Helper()
 	var err error
 	if s.page, err = Open(s.ctx, address); errors.Is(err, ErrMissing) {
-		s.t.Skip(err)
+		testenv.Missing(s.t, testenv.Tools, "%v", err)
 	}
 	s.must(err)
 	s.t.Cleanup(s.page.Close)

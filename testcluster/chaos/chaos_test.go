@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/s3server"
@@ -44,8 +45,9 @@ func TestChaos(t *testing.T) {
 		t.Skip("real processes take their time")
 	}
 	if why := testcluster.NetworkMissing(); why != "" {
-		t.Skip(why)
+		testenv.Missing(t, testenv.Root, "%s", why)
 	}
+	testenv.Tool(t, "sqlite3", "python3")
 	apps, err := app.Self()
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	_ "github.com/mattn/go-sqlite3" // driver for reading the restored database and the primary's
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -30,7 +31,7 @@ func TestCompose(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Minute)
 	defer cancel()
 	if why := skipReason(ctx); why != "" {
-		t.Skip(why)
+		testenv.Missing(t, testenv.Docker, "%s", why)
 	}
 	begin := time.Now()
 	logStep := func(what string) { t.Logf("%5.1f s: %s", time.Since(begin).Seconds(), what) }

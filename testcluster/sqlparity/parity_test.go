@@ -3,6 +3,7 @@ package sqlparity
 import (
 	"bytes"
 	"context"
+	"database/sql"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
@@ -67,15 +69,29 @@ func seeds() []uint64 {
 	return all
 }
 
+// needFeatures skips the test unless both SQLite builds have the features that the scripts use. The nodes are
+// built with the same tags as this test.
+func needFeatures(t *testing.T) {
+	const probe = "CREATE VIRTUAL TABLE f USING fts5(x); CREATE TABLE t AS SELECT sqrt(4)"
+	db, err := sql.Open("sqlite3", ":memory:")
+	must(t, err)
+	defer db.Close()
+	if _, err := db.Exec(probe); err != nil {
+		testenv.Missing(t, testenv.Tools, "needs -tags sqlite_fts5,sqlite_math_functions: %v", err)
+	}
+	if out, err := exec.Command("sqlite3", "-bail", ":memory:", probe).CombinedOutput(); err != nil {
+		testenv.Missing(t, testenv.Tools, "needs a sqlite3 shell with FTS5 and math functions: %s", out)
+	}
+}
+
 // startCluster starts a primary and a follower. It creates a separate database for each way of sending SQL that
 // the tests cover.
 func startCluster(t *testing.T) *testcluster.Cluster {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
-	if _, err := exec.LookPath("sqlite3"); err != nil {
-		t.Skip("the sqlite3 shell is not installed")
-	}
+	testenv.Tool(t, "sqlite3")
+	needFeatures(t)
 	// The one-minute --sql-idle and --sql-time limits keep lsnode from aborting transactions on a slow machine.
 	o := testcluster.Options{Size: 2, Dir: t.TempDir(), Accounts: 2,
 		Args: []string{"--extension", "--timing", "wan", "--sql-idle", "1m", "--sql-time", "1m"}}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -235,6 +236,7 @@ func (c *testReplica) run(t testing.TB) (stop func()) {
 // output.
 func shell(t testing.TB, path, script string) string {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	out, err := tryShell(path, script)
 	if err != nil {
 		t.Fatalf("sqlite3 %s %q: %v: %s", path, script, err, out)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 )
@@ -198,9 +199,7 @@ assert db.execute('pragma integrity_check').fetchone()[0] == 'ok'
 // python returns a command that runs script with Python's own SQLite library, or skips the test if Python
 // is missing.
 func python(t testing.TB, script string, args ...string) *exec.Cmd {
-	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip("python3 is not installed")
-	}
+	testenv.Tool(t, "python3")
 	return exec.Command("python3", append([]string{"-c", script}, args...)...)
 }
 
@@ -241,7 +240,7 @@ func testOverlappingReaders(t *testing.T, mode string, restarts uint64) {
 func TestReaderWithoutRightsToIndex(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
-		t.Skip("only root can read as another user")
+		testenv.Missing(t, testenv.Root, "only root can read as another user")
 	}
 	dir, err := os.MkdirTemp("", "readers-") // not t.TempDir, which other users cannot enter
 	if err != nil {

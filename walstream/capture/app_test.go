@@ -13,6 +13,8 @@ import (
 	"time"
 
 	_ "github.com/mattn/go-sqlite3"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // appSpec configures a test application: a subprocess that uses SQLite and is unaware of lsnode.
@@ -251,6 +253,7 @@ func (a *app) rollback() error {
 // the output.
 func shell(t testing.TB, path string, script ...string) string {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	out, err := exec.Command("sqlite3", path, ".timeout 20000", strings.Join(script, ";\n")).CombinedOutput()
 	if err != nil {
 		t.Fatalf("sqlite3 %q: %v: %s", script, err, out)

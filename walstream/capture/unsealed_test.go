@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -29,6 +30,7 @@ update t set v=randomblob(900) where k>60; rollback to s; release s; insert into
 // function sends SQL to the shell and waits for it to finish.
 func openShell(t *testing.T, path string) (run func(sql string), kill func()) {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	cmd := exec.Command("sqlite3", path)
 	in, err := cmd.StdinPipe()
 	if err != nil {

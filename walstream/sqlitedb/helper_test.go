@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
@@ -14,6 +15,7 @@ import (
 // it prints.
 func shell(t *testing.T, path string, script ...string) string {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	out, err := exec.Command("sqlite3", path, ".timeout 5000", strings.Join(script, ";\n")).CombinedOutput()
 	if err != nil {
 		t.Fatalf("sqlite3 %q: %v: %s", script, err, out)

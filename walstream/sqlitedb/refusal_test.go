@@ -13,12 +13,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
 // startShell runs script in a sqlite3 shell that stays open, with its locks, until the test ends.
 func startShell(t *testing.T, path string, script ...string) {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	cmd := exec.Command("sqlite3", "-bail", path)
 	in, err := cmd.StdinPipe()
 	if err != nil {

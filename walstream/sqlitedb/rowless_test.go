@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
@@ -12,6 +13,7 @@ import (
 // the internal rows of an empty FTS5 or R*Tree index.
 func TestRowless(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	for _, tt := range []struct {
 		sql  string
 		want bool

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -58,6 +59,7 @@ type longReader struct {
 // startReader begins a read transaction in another process.
 func (f *files) startReader(t *testing.T) *longReader {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	h, _ := f.index.Header()
 	s := &longReader{cmd: exec.CommandContext(t.Context(), "sqlite3", f.path), frame: h.MaxFrame, copied: f.index.Backfill() == h.MaxFrame}
 	s.in, _ = s.cmd.StdinPipe()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -45,6 +46,7 @@ func (f *files) frame(t *testing.T, no uint32) sqlitefile.FrameHeader {
 // wal-index.
 func (f *files) recovered(t *testing.T) string {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	path := filepath.Join(t.TempDir(), "copy.db")
 	// Copy with cp, because opening and closing the files in this process would release SQLite's POSIX locks.
 	for _, suffix := range []string{"", "-wal"} {

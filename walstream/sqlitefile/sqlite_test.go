@@ -11,6 +11,7 @@ import (
 
 	_ "github.com/mattn/go-sqlite3"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -79,6 +80,7 @@ func (f *files) exec(t *testing.T, statements ...string) {
 // output.
 func (f *files) shell(t *testing.T, script string) string {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	out, err := exec.Command("sqlite3", f.path, script).CombinedOutput()
 	if err != nil {
 		t.Fatalf("sqlite3 %q: %v: %s", script, err, out)

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -44,6 +45,7 @@ func newSource(t *testing.T, pageSize string) *source {
 
 func (s *source) run(t *testing.T, script string) []byte {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	if out, err := exec.Command("sqlite3", s.path, script).CombinedOutput(); err != nil {
 		t.Fatalf("sqlite3 %q: %v: %s", script, err, out)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/dir"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 func write(t *testing.T, path, content string) {
@@ -182,11 +183,11 @@ func TestFull(t *testing.T) {
 		t.Skip("mounts a file system")
 	}
 	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a small file system")
+		testenv.Missing(t, testenv.Root, "needs root to mount a small file system")
 	}
 	root := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", root).CombinedOutput(); err != nil {
-		t.Skipf("mount: %v: %s", err, out)
+		testenv.Missing(t, testenv.Root, "mount: %v: %s", err, out)
 	}
 	defer exec.Command("umount", root).Run()
 	s := open(t, root)

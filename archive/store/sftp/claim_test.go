@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
@@ -20,7 +21,7 @@ func storeWithHeldClaim(t *testing.T, key string) (*Store, *claim, string) {
 	}
 	server, err := sshserver.Start(t.TempDir(), "internal-sftp")
 	if errors.Is(err, sshserver.ErrMissing) {
-		t.Skip(err)
+		testenv.Missing(t, testenv.Tools, "%v", err)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/dir"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // content returns n bytes of a pattern with a long period.
@@ -224,11 +225,11 @@ func TestSameDirectory(t *testing.T) {
 // On a full disk, Put returns an error that names the cause and leaves no files behind.
 func TestFull(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a small file system")
+		testenv.Missing(t, testenv.Root, "needs root to mount a small file system")
 	}
 	server, root := serve(t, "internal-sftp"), t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", root).CombinedOutput(); err != nil {
-		t.Skipf("mount: %v: %s", err, out)
+		testenv.Missing(t, testenv.Root, "mount: %v: %s", err, out)
 	}
 	defer exec.Command("umount", "--lazy", root).Run()
 	s := open(t, options(server, root))

@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/dir"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -20,7 +21,7 @@ import (
 func TestPollCost(t *testing.T) {
 	const sftpServer, old = "/usr/lib/openssh/sftp-server", 2000
 	if _, err := os.Stat(sftpServer); err != nil {
-		t.Skip(err)
+		testenv.Missing(t, testenv.Tools, "%v", err)
 	}
 	root, responses := t.TempDir(), filepath.Join(t.TempDir(), "responses")
 	server := serve(t, sftpServer+" | tee -a "+responses)

@@ -7,6 +7,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sftp"
 	"github.com/lsnode/lsnode/archive/store/storetest"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
@@ -33,7 +34,7 @@ func serve(t *testing.T, command string) *sshserver.Server {
 	}
 	s, err := sshserver.Start(t.TempDir(), command)
 	if errors.Is(err, sshserver.ErrMissing) {
-		t.Skip(err)
+		testenv.Missing(t, testenv.Tools, "%v", err)
 	}
 	if err != nil {
 		t.Fatal(err)

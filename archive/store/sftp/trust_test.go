@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sftp"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
@@ -88,6 +89,7 @@ func TestWrongKey(t *testing.T) {
 
 // If no key is configured, keys from the SSH agent and ~/.ssh are used.
 func TestKeysFound(t *testing.T) {
+	testenv.Tool(t, "ssh-keygen", "ssh-add", "ssh-agent")
 	server := serve(t, "internal-sftp")
 	home := t.TempDir()
 	t.Setenv("HOME", home)

@@ -8,14 +8,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // This package's sqlite.h copies constants and function table offsets from SQLite's headers. The copies must
 // match the originals.
 func TestSQLiteHeader(t *testing.T) {
-	if _, err := exec.LookPath("cc"); err != nil {
-		t.Skip("there is no C compiler")
-	}
+	testenv.Tool(t, "cc")
 	module, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/mattn/go-sqlite3").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -47,9 +47,7 @@ func TestNeedsNoLibrary(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	if _, err := exec.LookPath("readelf"); err != nil {
-		t.Skip("readelf is not installed")
-	}
+	testenv.Tool(t, "readelf")
 	built, err := Compile(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
@@ -120,7 +121,7 @@ func TestSeedOntoAnotherFileSystem(t *testing.T) {
 	defer stop()
 	s, disk := newTestNode(t), t.TempDir()
 	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=8m"); err != nil {
-		t.Skipf("mount a small file system: %v", err)
+		testenv.Missing(t, testenv.Root, "mount a small file system: %v", err)
 	}
 	t.Cleanup(func() {
 		dbtest.Must(t, errors.Join(s.d.Close(context.Background()), unix.Unmount(disk, unix.MNT_DETACH)))

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -23,6 +24,7 @@ func TestLife(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real processes take their time")
 	}
+	testenv.Tool(t, "sqlite3")
 	apps, err := app.Self()
 	if err != nil {
 		t.Fatal(err)

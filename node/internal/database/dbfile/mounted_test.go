@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"golang.org/x/sys/unix"
 )
@@ -18,7 +19,7 @@ func TestMountedAlone(t *testing.T) {
 		t.Error("an ordinary file is taken for one that is mounted")
 	}
 	if err := unix.Mount(other, path, "", unix.MS_BIND, ""); err != nil {
-		t.Skipf("mounting needs root: %v", err)
+		testenv.Missing(t, testenv.Root, "mounting needs root: %v", err)
 	}
 	defer func() { dbtest.Must(t, unix.Unmount(path, unix.MNT_DETACH)) }()
 	if !mountedAlone(path) {

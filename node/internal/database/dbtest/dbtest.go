@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
@@ -45,6 +46,7 @@ func Must(t *testing.T, err error) {
 // Run runs a command and returns its trimmed output. It stops the test if the command fails.
 func Run(t *testing.T, name string, args ...string) string {
 	t.Helper()
+	testenv.Tool(t, name)
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", name, args, err, out)
@@ -88,6 +90,7 @@ type Application struct {
 // test ends.
 func NewApplication(t *testing.T, path string) *Application {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	a := &Application{t: t, cmd: exec.Command("sqlite3", path)}
 	var err error
 	a.in, err = a.cmd.StdinPipe()

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // While a disk probe hangs, the Err method keeps returning the previous probe's result. After hangTimeout, it
@@ -50,7 +52,7 @@ func TestHangs(t *testing.T) {
 func TestReadOnly(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
-		t.Skipf("mount a small file system: %v", err)
+		testenv.Missing(t, testenv.Root, "mount a small file system: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	below := filepath.Join(dir, "below")
@@ -81,7 +83,7 @@ func TestReadOnly(t *testing.T) {
 func TestFull(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
-		t.Skipf("mount a small file system: %v", err)
+		testenv.Missing(t, testenv.Root, "mount a small file system: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	// The disk space check has a timeout. Use a fake clock, which stands still during system calls, so that a

@@ -21,6 +21,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -191,6 +192,7 @@ func newFixture(t *testing.T, options string) *fixture {
 	if testing.Short() {
 		t.Skip("starts a guard process and waits for real leases")
 	}
+	testenv.Tool(t, "sqlite3")
 	s := &fixture{t: t, dir: t.TempDir(), ended: make(chan struct{})}
 	s.path = filepath.Join(s.dir, "app.db")
 	s.create()

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // threeWayDiff builds two databases from the same initial SQL, applies different changes to each, and compares
@@ -47,6 +49,7 @@ func compareFrom(t *testing.T, branch, kept, now string, report *Report) *string
 // The generated recovery SQL must restore changes lost in a failover, without undoing any later commit.
 func TestLostComesBack(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "python3")
 	for _, tt := range []struct{ name, before, lost, later, query, want string }{
 		{"later rows stay", "CREATE TABLE t(id PRIMARY KEY, v); INSERT INTO t VALUES(1,'a'),(2,'b'),(3,'c')",
 			"UPDATE t SET v='lost' WHERE id=1; DELETE FROM t WHERE id=2; INSERT INTO t VALUES(4,'lost')",

@@ -7,11 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // sqlite runs sql in the sqlite3 shell and returns its output.
 func sqlite(t *testing.T, path, sql string) string {
 	t.Helper()
+	testenv.Tool(t, "sqlite3")
 	cmd := exec.Command("sqlite3", "-bail", "-cmd", "PRAGMA synchronous=OFF", path)
 	cmd.Stdin = strings.NewReader(sql)
 	out, err := cmd.CombinedOutput()
@@ -25,9 +28,7 @@ func sqlite(t *testing.T, path, sql string) string {
 // then runs a script of its own, which makes them diverge.
 func pair(t *testing.T, both, kept, now string) (keptPath, nowPath string) {
 	t.Helper()
-	if _, err := exec.LookPath("sqlite3"); err != nil {
-		t.Skip("needs the sqlite3 shell")
-	}
+	testenv.Tool(t, "sqlite3")
 	keptPath, nowPath = filepath.Join(t.TempDir(), "kept 1%?.db"), filepath.Join(t.TempDir(), "now.db")
 	sqlite(t, keptPath, both+";"+kept)
 	sqlite(t, nowPath, both+";"+now)

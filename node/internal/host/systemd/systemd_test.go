@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // Edit changes or adds settings and preserves everything else.
@@ -66,7 +68,7 @@ func TestSandbox(t *testing.T) {
 // cannot write to, and names its owner.
 func TestFolder(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("it takes root")
+		testenv.Missing(t, testenv.Root, "needs root")
 	}
 	nobody, err := FindUser("nobody")
 	if err != nil {

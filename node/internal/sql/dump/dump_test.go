@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	_ "github.com/mattn/go-sqlite3"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 func open(t *testing.T, path string) *sql.DB {
@@ -60,9 +62,7 @@ func queryOf(db *sql.DB) Query {
 // load runs a script in the sqlite3 shell on a new database, and returns that database.
 func load(t *testing.T, script []byte) (*sql.DB, error) {
 	t.Helper()
-	if _, err := exec.LookPath("sqlite3"); err != nil {
-		t.Skip("the sqlite3 shell is not installed")
-	}
+	testenv.Tool(t, "sqlite3")
 	path := filepath.Join(t.TempDir(), "loaded.db")
 	shell := exec.Command("sqlite3", "-bail", path)
 	shell.Stdin = bytes.NewReader(script)

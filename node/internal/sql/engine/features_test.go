@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
@@ -104,7 +105,7 @@ func TestFeatures(t *testing.T) {
 	} {
 		t.Run(option, func(t *testing.T) {
 			if !compiledWith(option) {
-				t.Skip("needs -tags " + buildTags)
+				testenv.Missing(t, testenv.Tools, "needs -tags %s", buildTags)
 			}
 			newClient(t).want(tt.want, tt.statements...)
 		})

@@ -18,6 +18,7 @@ import (
 	"time"
 	"unicode/utf16"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/sql/engine"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
@@ -328,9 +329,7 @@ func TestForeignKeysFlag(t *testing.T) {
 }
 
 func TestSchemaMatchesSQLite(t *testing.T) {
-	if _, err := exec.LookPath("sqlite3"); err != nil {
-		t.Skip("needs the sqlite3 shell")
-	}
+	testenv.Tool(t, "sqlite3")
 	n := startNode(t, `CREATE TABLE yak(
 	id INTEGER PRIMARY KEY AUTOINCREMENT, -- key
 	"order" TEXT UNIQUE); CREATE TABLE "it's"(a); CREATE INDEX by_order ON yak("order");

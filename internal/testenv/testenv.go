@@ -1,0 +1,73 @@
+// Package testenv decides which tests run on this machine.
+//
+// There are three tiers. "go test" runs the default tier. LSNODE_CI=1, which .ci/run sets, adds the extended
+// tests, and LSNODE_LONG=1 selects everything.
+//
+// A test is skipped if the machine lacks something that it needs. With LSNODE_CI=1 it fails instead, unless
+// LSNODE_CI_LACKS lists that [Need], so that a check cannot drop out of CI unnoticed.
+package testenv
+
+import (
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Need is a kind of prerequisite. Its value is the word that excuses it in LSNODE_CI_LACKS.
+type Need string
+
+// The prerequisites that .ci/run installs or detects.
+const (
+	Tools  Need = "tools"  // programs, libraries and build tags
+	Stacks Need = "stacks" // languages and frameworks of docs/applications.md, and memory checkers
+	Root   Need = "root"   // root, with the right to mount and to create network namespaces
+	Loop   Need = "loop"   // loop devices
+	UserNS Need = "userns" // user namespaces with overlay mounts
+	Docker Need = "docker" // a running Docker engine
+)
+
+func ci() bool { return os.Getenv("LSNODE_CI") == "1" }
+
+// Long reports whether the long tier is selected.
+func Long() bool { return os.Getenv("LSNODE_LONG") == "1" }
+
+// ByTier returns the value for the selected tier, typically a number of rounds.
+func ByTier[T any](byDefault, extended, long T) T {
+	switch {
+	case Long():
+		return long
+	case ci() && !testing.Short():
+		return extended
+	}
+	return byDefault
+}
+
+// Extended skips the test in the default tier. The reason says what makes the test slow.
+func Extended(t testing.TB, reason string) {
+	t.Helper()
+	if ByTier(true, false, false) {
+		t.Skipf("%s: LSNODE_CI=1 or LSNODE_LONG=1 runs it", reason)
+	}
+}
+
+// Missing stops a test whose prerequisite is absent: it skips the test, or fails it if CI expects the
+// prerequisite.
+func Missing(t testing.TB, need Need, format string, args ...any) {
+	t.Helper()
+	if ci() && !slices.Contains(strings.Fields(os.Getenv("LSNODE_CI_LACKS")), string(need)) {
+		t.Fatalf("unexpected skip (LSNODE_CI_LACKS does not list "+string(need)+"): "+format, args...)
+	}
+	t.Skipf(format, args...)
+}
+
+// Tool calls [Missing] unless all the named programs are in PATH.
+func Tool(t testing.TB, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := exec.LookPath(name); err != nil {
+			Missing(t, Tools, "needs %s", name)
+		}
+	}
+}
