@@ -1,13 +1,16 @@
 // Command release builds the release files for linux/amd64 and linux/arm64: tar archives, Debian and RPM
 // packages, bills of materials, and checksums. Run it from the repository root:
 //
-//	go run -C tools/release . v1.2.3 [DIR]
+//	go run -C tools/release . [-local] v1.2.3 [DIR]
 //
 // DIR is the output directory and defaults to dist in the repository root. A relative DIR is resolved against
 // tools/release. DIR/image is the build context for deploy/release.Dockerfile.
 //
 // The command requires Go and the C compilers x86_64-linux-gnu-gcc and aarch64-linux-gnu-gcc, which Debian
 // provides. The output is reproducible given the same commit, Go version and C compilers.
+//
+// With -local, it builds only for this machine's architecture, with the C compiler that Go uses, and prepares
+// no image.
 package main
 
 import (
@@ -18,13 +21,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
 func main() {
-	if err := run(os.Args[1:], targets...); err != nil {
+	if err := run(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
 		os.Exit(1)
 	}
@@ -53,16 +57,43 @@ var targets = []target{
 
 var versionForm = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$`)
 
-// run builds a release for the given targets. The targets must include this machine's architecture, because the
-// native lsnode binary is executed to generate the man pages and shell completions.
-func run(args []string, targets ...target) error {
-	if len(args) < 1 || len(args) > 2 || !versionForm.MatchString(args[0]) {
-		return errors.New("usage: go run -C tools/release . v1.2.3 [DIR]")
+// chooseTargets returns the targets to build, and checks that their compilers are installed. The targets always
+// include this machine's architecture, because the native lsnode binary generates the man pages and shell
+// completions.
+func chooseTargets(local bool) ([]target, error) {
+	if runtime.GOOS != "linux" || !slices.ContainsFunc(targets, func(t target) bool { return t.arch == runtime.GOARCH }) {
+		return nil, fmt.Errorf("building packages requires Linux on amd64 or arm64, and this is %s/%s; use a container or a server",
+			runtime.GOOS, runtime.GOARCH)
 	}
-	for _, t := range targets {
-		if _, err := exec.LookPath(t.compiler); err != nil {
-			return fmt.Errorf("build for %s: %w; install the Debian package %s", t.arch, err, t.debian)
+	chosen, hint := targets, ", or pass -local to build only for this machine"
+	if local {
+		cc, err := output(exec.Command("go", "env", "CC"))
+		if err != nil {
+			return nil, fmt.Errorf("find the C compiler: %w", err)
 		}
+		chosen, hint = []target{{runtime.GOARCH, strings.TrimSpace(cc), "build-essential"}}, ""
+	}
+	for _, t := range chosen {
+		program, _, _ := strings.Cut(t.compiler, " ") // CC may include arguments
+		if _, err := exec.LookPath(program); err != nil {
+			return nil, fmt.Errorf("build for %s: %w; install the Debian package %s%s", t.arch, err, t.debian, hint)
+		}
+	}
+	return chosen, nil
+}
+
+// run builds the release that the command-line arguments describe.
+func run(args []string) error {
+	local := len(args) > 0 && (args[0] == "-local" || args[0] == "--local")
+	if local {
+		args = args[1:]
+	}
+	if len(args) < 1 || len(args) > 2 || !versionForm.MatchString(args[0]) || strings.HasPrefix(args[len(args)-1], "-") {
+		return errors.New("usage: go run -C tools/release . [-local] v1.2.3 [DIR]")
+	}
+	targets, err := chooseTargets(local)
+	if err != nil {
+		return err
 	}
 	r, err := newRelease(args)
 	if err != nil {
@@ -83,8 +114,10 @@ func run(args []string, targets ...target) error {
 			return fmt.Errorf("pack for %s: %w", t.arch, err)
 		}
 	}
-	if err := r.image(); err != nil {
-		return fmt.Errorf("prepare the image: %w", err)
+	if !local {
+		if err := r.image(); err != nil {
+			return fmt.Errorf("prepare the image: %w", err)
+		}
 	}
 	if err := copyFile(filepath.Join(texts, "hosts.sh"), filepath.Join(r.dir, "hosts.sh")); err != nil {
 		return err

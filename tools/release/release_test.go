@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,7 +32,7 @@ func TestMain(m *testing.M) {
 // built builds a release for all targets, unless it is cached, and returns its directory.
 func built(t *testing.T, version string) string {
 	t.Helper()
-	return builtFor(t, version, filepath.Join(releases, version), targets)
+	return builtFor(t, version, filepath.Join(releases, version))
 }
 
 // packaged returns a directory with the packages of a version, for this machine's architecture only. It
@@ -43,16 +42,15 @@ func packaged(t *testing.T, version string) string {
 	if binary := os.Getenv(binaryVariable); binary != "" {
 		return prebuilt(t, version, strings.ReplaceAll(binary, "{version}", version))
 	}
-	here := slices.DeleteFunc(slices.Clone(targets), func(one target) bool { return one.arch != runtime.GOARCH })
-	return builtFor(t, version, filepath.Join(releases, version+"-here"), here)
+	return builtFor(t, version, filepath.Join(releases, version+"-here"), "-local")
 }
 
-func builtFor(t *testing.T, version, dir string, targets []target) string {
+func builtFor(t *testing.T, version, dir string, flags ...string) string {
 	t.Helper()
 	if _, err := os.Stat(filepath.Join(dir, "SHA256SUMS")); err == nil {
 		return dir
 	}
-	if err := run([]string{version, dir}, targets...); err != nil {
+	if err := run(append(flags, version, dir)); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -104,7 +102,7 @@ func TestReproducible(t *testing.T) {
 		return text
 	}
 	again := t.TempDir()
-	if err := run([]string{"v1.0.0", again}, targets...); err != nil {
+	if err := run([]string{"v1.0.0", again}); err != nil {
 		t.Fatal(err)
 	}
 	if one, two := sums(built(t, "v1.0.0")), sums(again); !bytes.Equal(one, two) {
@@ -270,6 +268,28 @@ func TestOutputDirectory(t *testing.T) {
 		st, statErr := os.Stat(filepath.Join(dir, c.files[0]))
 		if kept := statErr == nil && !st.IsDir(); kept == c.emptied || (err == nil) != c.emptied {
 			t.Errorf("%v: kept %v, error %v", c.files, kept, err)
+		}
+	}
+}
+
+// A local build needs only the C compiler that Go uses. A full build points to -local if a compiler is missing.
+func TestLocalNeedsNoCrossCompiler(t *testing.T) {
+	bin := t.TempDir()
+	goCommand, err := exec.LookPath("go")
+	if err == nil {
+		err = errors.Join(os.Symlink(goCommand, filepath.Join(bin, "go")), os.WriteFile(filepath.Join(bin, "cc"), nil, 0o755))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", bin)
+	t.Setenv("CC", "cc -pipe")
+	if got, err := chooseTargets(true); err != nil || len(got) != 1 || got[0].arch != runtime.GOARCH || got[0].compiler != "cc -pipe" {
+		t.Errorf("local targets: %v, %v", got, err)
+	}
+	for args, want := range map[string]string{"v1.0.0": "pass -local", "-local": "usage", "v1.0.0 -local": "usage"} {
+		if err := run(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", args, err, want)
 		}
 	}
 }
