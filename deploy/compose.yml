@@ -1,5 +1,5 @@
-# Runs one node per host from the published image. Put this file and the same .env file on every
-# host:
+# Runs one node per host. Until a release publishes the image, build it and load it on every host
+# (docs/install.md, "Containers"). Put this file and the same .env file on every host:
 #
 #   LSNODE_TOKEN=…                                # once: docker run --rm ghcr.io/lsnode/lsnode token new
 #   LSNODE_PEERS=10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400

@@ -1,4 +1,5 @@
-# Three nodes on Kubernetes.
+# Three nodes on Kubernetes. First build the image, push it to your registry, and set "image" below
+# (docs/install.md, "Containers").
 #
 #   kubectl create secret generic lsnode-token --from-literal=cluster.token="$(lsnode token new)"
 #   kubectl apply -f deploy/kubernetes.yaml

@@ -42,15 +42,16 @@ func (hostCmd) Run(ctx *kong.Context) error {
 	const works = "restore, archive, and commands for a remote node, such as status --http, work in this build"
 	if runtime.GOOS == "linux" {
 		return fmt.Errorf("%s: this binary was built without a C compiler and does not include SQLite; "+
-			"install a compiler (gcc and libc6-dev on Debian) and rebuild, or use a release package; %s",
+			"install a compiler (gcc and libc6-dev on Debian) and rebuild; %s",
 			ctx.Selected().Path(), works)
 	}
 	command := ctx.Selected().Path()
 	if command == "run" {
 		command += " --db app=/srv/app/app.db --http 0.0.0.0:7480"
 	}
-	return fmt.Errorf("%s requires Linux, and this is %s. To run it in a container with the databases in ./data:\n"+
-		"  docker run --rm -p 7480:7480 -v \"$PWD/data:/srv/app\" ghcr.io/lsnode/lsnode %s\n%s", ctx.Selected().Path(),
+	return fmt.Errorf("%s requires Linux, and this is %s. To run it in a container with the databases in ./data, "+
+		"in a clone of lsnode:\n  docker build --target lsnode -t lsnode .\n"+
+		"  docker run --rm -p 7480:7480 -v \"$PWD/data:/srv/app\" lsnode %s\n%s", ctx.Selected().Path(),
 		runtime.GOOS, command, works)
 }
 

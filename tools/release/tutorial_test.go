@@ -62,12 +62,15 @@ func TestTutorial(t *testing.T) {
 	long(t)
 	steps := tutorial(t, strings.NewReplacer(
 		"HOST1=10.0.0.1 HOST2=10.0.0.2 HOST3=10.0.0.3", "", // the test harness testdata/three.sh sets these variables
+		// The operator's container has no Go. It mounts the output of these two commands.
+		"go run -C tools/release . -local v1.0.0", "mkdir dist && cp /old/hosts.sh /old/*.deb dist",
+		"go run -C tools/release . -local v1.0.1", "rm dist/* && cp /new/hosts.sh /new/*.deb dist",
 		"s3://BUCKET/notes?region=eu-central-1", "s3://archive/notes?endpoint=http://own:7070&region=us-east-1&path-style=true",
 		"=KEY\n", "=lsnodetest\n", "=SECRET\n", "=lsnodetestsecret\n",
 	))
 	buildS3Server(t)
 	script := &strings.Builder{}
-	script.WriteString("set +e\nmkdir tutorial && cp /old/hosts.sh /old/*.deb tutorial && cd tutorial\nstart_s3\nSECONDS=0\n")
+	script.WriteString("set +e\nmkdir tutorial && cd tutorial\nstart_s3\nSECONDS=0\n")
 	deploys := 0
 	for _, s := range steps {
 		// Shell commands to run before and after the tutorial's step, such as generating load or waiting.
@@ -80,7 +83,7 @@ func TestTutorial(t *testing.T) {
 			after = "until_true ssh $PRIMARY lsnode health\n" +
 				`[ "root@$(primary)" != "$PRIMARY" ] || fail "the reboot caused no failover"` + "\n"
 		case strings.Contains(s.commands, "--archive"):
-			after = "archived=$SECONDS; rm *.deb; cp /new/*.deb .\n"
+			after = "archived=$SECONDS\n"
 		case strings.Contains(s.commands, "-X DELETE"):
 			before = "while [ $SECONDS -lt $((archived + 65)) ]; do sleep 1; done\n"
 		}

@@ -1,7 +1,7 @@
 # Runs the first two shell blocks of docs/deploy.md. The first sets up lsnode for a Django application
 # whose database exists on one host. The second deploys a release with a migration, here under load.
 block() { awk -v n="$1" '/^```/ { inside = $0 == "```shell" && ++seen == n; next } inside' /new/deploy.md; }
-cp /old/hosts.sh /old/*.deb .
+mkdir dist && cp /old/hosts.sh /old/*.deb dist
 i=0
 for host in $HOST1 $HOST2 $HOST3; do printf 'Host web%s\n HostName %s\n' $((i += 1)) $host >>/root/.ssh/config; done
 
@@ -57,6 +57,6 @@ serves "version 2: existing"
 echo "== a restart in place, and a deploy of the previous release"
 start_load
 ssh web2 lsnode restart-app || fail "the restart failed"
-sh hosts.sh --exec-dir /opt/app/v1 web1 web2 web3 || fail "the deploy failed"
+sh dist/hosts.sh --exec-dir /opt/app/v1 web1 web2 web3 || fail "the deploy failed"
 stop_load notes_note
 serves "version 1: existing"
