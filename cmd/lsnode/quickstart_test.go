@@ -33,8 +33,8 @@ func TestQuickStart(t *testing.T) {
 	const separator = "@@@\n"
 	var script string
 	var wants []string // the expected lines of each block of commands
-	for _, block := range regexp.MustCompile("(?ms)^```(sh|text)\n(.*?)^```$").FindAllStringSubmatch(section, -1) {
-		if block[1] == "sh" {
+	for _, block := range regexp.MustCompile("(?ms)^```(shell|text)\n(.*?)^```$").FindAllStringSubmatch(section, -1) {
+		if block[1] == "shell" {
 			script, wants = script+block[2]+"echo "+separator, append(wants, "")
 		} else {
 			wants[len(wants)-1] = block[2]
