@@ -2,9 +2,11 @@
 #
 #   resources: ["../lsnode/deploy"]                                   # the relative path to a clone
 #   namespace: app
-#   images: [{name: lsnode, newName: REGISTRY/lsnode, newTag: 1.2.3}]  # see docs/install.md, "Containers"
+#   images: [{name: ghcr.io/lsnode/lsnode, newName: REGISTRY/lsnode, newTag: 1.2.3}]
 #   secretGenerator: [{name: lsnode-token, files: [cluster.token]}]   # from "lsnode token new"
 #   patches: [{path: app.yaml}]                                       # adds your application as another container
+#
+# docs/install.md, "Containers", explains how to build the image and push it to REGISTRY.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [kubernetes.yaml]
