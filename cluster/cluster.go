@@ -94,7 +94,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	}, c.identity.Node(), c.identity.Cluster())
 	c.Keys = rotation.New(c.Member, rotation.Config{
 		DataDir: config.DataDir, Token: config.Token, Rekeyed: config.Rekeyed, CloseIdle: config.CloseIdle,
-		Restartable: config.Restartable, Logger: config.Logger,
+		Restartable: config.Restartable, PreferToken: config.Ephemeral, Logger: config.Logger,
 	})
 	c.founding = founding.New(c.Member, founding.Config{DataDir: config.DataDir, Resolver: config.Resolver,
 		Timing: config.Timing, Logger: config.Logger})
@@ -274,6 +274,6 @@ func (c *Cluster) nodeRecord() state.Node {
 	return state.Node{
 		ID: c.Self(), Name: c.config.Name, HTTP: c.config.HTTPAddr,
 		Nonvoter: c.config.Nonvoter, Priority: c.config.Priority, NoPromote: c.config.NoPromote || c.config.Witness,
-		Witness: c.config.Witness,
+		Witness: c.config.Witness, Ephemeral: c.config.Ephemeral,
 	}
 }

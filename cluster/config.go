@@ -56,6 +56,9 @@ type Config struct {
 	TimingQuiet time.Duration
 	// Nonvoter makes the node a read replica that does not vote. Default false.
 	Nonvoter bool
+	// Ephemeral makes the node a read replica that the primary removes after five minutes of silence, and that no
+	// cluster operation depends on. It implies Nonvoter. See [Cluster.Depart]. Default false.
+	Ephemeral bool
 	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins.
 	// Regardless of priority, a node with free disk space is preferred to one with a full disk. Default 0.
 	Priority int
@@ -92,6 +95,8 @@ type Config struct {
 	Version string
 	// Logger receives role changes and errors. By default nothing is logged.
 	Logger *slog.Logger
+
+	expiry time.Duration // replaces ephemeralExpiry in tests
 }
 
 // Timing groups the settings that determine how fast a cluster fails over.
@@ -115,6 +120,7 @@ func (c Config) withDefaults() Config {
 	c.Listen = cmp.Or(c.Listen, "0.0.0.0:7400")
 	c.Timing = cmp.Or(c.Timing, TimingAuto())
 	c.TimingQuiet = cmp.Or(c.TimingQuiet, 30*time.Minute)
+	c.Nonvoter, c.expiry = c.Nonvoter || c.Ephemeral, cmp.Or(c.expiry, ephemeralExpiry)
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver
 	}

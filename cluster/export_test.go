@@ -1,6 +1,9 @@
 package cluster
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // ForgetInRaft performs only the first half of removing a member: it removes the member from the Raft
 // configuration. The member list in the replicated cluster state is unchanged.
@@ -14,3 +17,6 @@ func (c *Cluster) ForgetInRaft(ctx context.Context, id string) error {
 
 // Followed reports whether this process has renewed the current primary's lease since that node became primary.
 func (c *Cluster) Followed() bool { return c.contacts.Followed(c.State().Primary) }
+
+// SetExpiry shortens the silence after which the primary removes an ephemeral replica.
+func SetExpiry(c *Config, expiry time.Duration) { c.expiry = expiry }

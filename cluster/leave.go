@@ -29,8 +29,11 @@ func (c *Cluster) Remove(ctx context.Context, node string) error {
 
 // Leave removes this node from the cluster, after a switchover if it is the primary. Run then returns
 // ErrRemoved. A sole voter can leave only if another member can replace it; otherwise the error wraps
-// ErrSoleVoter.
+// ErrSoleVoter. On an ephemeral replica, Leave is [Cluster.Depart].
 func (c *Cluster) Leave(ctx context.Context) error {
+	if c.config.Ephemeral && !c.IsVoter(c.Self()) {
+		return c.Depart(ctx)
+	}
 	if c.SoleVoter() {
 		done, err := c.addSuccessorVoter(ctx)
 		if err != nil {

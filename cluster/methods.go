@@ -37,6 +37,7 @@ func (c *Cluster) registerHandlers() {
 	c.Know(methodResume)
 	c.Server.Handle(methodRemoved, member.Method(c.handleRemoved))
 	member.AnswerAtLeader(c.Member, methodRemove, c.removeMember)
+	member.AnswerAtLeader(c.Member, methodDepart, c.handleDepart)
 	member.AnswerAtLeader(c.Member, methodSwitchover, c.switchover)
 }
 

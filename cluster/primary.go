@@ -99,6 +99,7 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	})
 	wg.Go(func() { t.voters.Run(ctx) })
 	wg.Go(func() { t.timing.Run(ctx) })
+	wg.Go(func() { t.tendEphemeral(ctx) })
 	wg.Go(func() { t.c.joining.TellDropped(ctx) })
 	wg.Go(func() {
 		if switched = t.switchLoop(ctx); switched != nil {

@@ -58,6 +58,7 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	wg.Go(func() { c.joining.Run(ctx) })
 	wg.Go(func() { c.ShareFeatureLevels(ctx) })
 	wg.Go(func() { c.Keys.Run(ctx) })
+	wg.Go(func() { c.ForgetFormerMembers(ctx, c.config.expiry) })
 	wg.Go(func() { c.succession.Run(ctx) })
 	wg.Go(func() { c.archive.Run(ctx) })
 	wg.Go(func() { c.adaptive.Run(ctx) })

@@ -35,7 +35,7 @@ func (n *Node) Status(context.Context) api.Status {
 			Name: m.Name, ID: m.ID, Address: m.Address, HTTP: m.HTTP, Role: n.roles.MemberRole(m.ID, primary),
 			Voter: slices.Contains(voters, m.ID), Alive: m.ID == n.cluster.Self() || n.cluster.Alive(m.ID),
 			Version: n.cluster.Version(m.ID), DiskFull: gossiped.Alive && gossiped.DiskFull,
-			ReadReplica: m.Nonvoter, Problem: api.Problem(gossiped.Problem),
+			ReadReplica: m.Nonvoter, Ephemeral: m.Ephemeral, Problem: api.Problem(gossiped.Problem),
 		})
 	}
 	report.Timing = status.Timing(n.cluster.Timing(), s)

@@ -145,7 +145,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		},
 		DataDir: cfg.DataDir, Name: cfg.Name, Listen: cfg.Listen, Advertise: cfg.Advertise, HTTPAddr: n.http.advertisedURL(),
 		Token: ready.Token, Peers: cfg.Peers, Timing: ready.Timing, Nonvoter: cfg.Nonvoter, Witness: cfg.Witness,
-		Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
+		Ephemeral: cfg.Ephemeral, Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
 		LeaseTiming: func(epoch uint64, deadline time.Duration, timing lease.Timing) {
 			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
 		}, // openGuard sets up n.shared.Guard before cluster.Run calls this callback.
@@ -257,6 +257,8 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 			if err := n.cluster.Join(ctx, peers); err != nil {
 				return err
 			}
+		} else if n.cfg.Ephemeral {
+			return errEphemeralBootstrap
 		} else if err := archiving.NewBootstrap(n.roles, n.archives).Run(ctx); err != nil {
 			return err
 		}
@@ -357,8 +359,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		defer end()
 		err := n.cluster.Run(runCtx, n.clusterData())
 		if errors.Is(err, cluster.ErrRemoved) {
-			n.log.Info("this node is no longer a member and is stopping; " +
-				"its replicas stay read-only until you run lsnode release PATH; to rejoin, start with an empty data directory")
+			n.logRemoval()
 			return nil
 		}
 		return err
@@ -377,6 +378,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		handoverErr <- n.handOverBeforeStop()
 		stopProxies()
 		proxiesDone.Wait()
+		n.departBeforeStop()
 		end()
 	})
 	err = group.Wait()

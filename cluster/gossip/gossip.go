@@ -72,7 +72,7 @@ func Open(ctx context.Context, config Config) (*Gossip, error) {
 	return g, nil
 }
 
-// Members returns all nodes seen since Open, including this one, sorted by ID.
+// Members returns all nodes seen since Open and not forgotten, including this one, sorted by ID.
 func (g *Gossip) Members() []Member { return g.members.all() }
 
 // Member returns the last known state of a node. ok is false if the node was never seen.
@@ -82,6 +82,15 @@ func (g *Gossip) Member(nodeID string) (m Member, ok bool) { return g.members.lo
 func (g *Gossip) Alive(nodeID string) bool {
 	m, _ := g.members.lookup(nodeID)
 	return m.Alive
+}
+
+// Forget drops the last known state of the dead nodes for which former returns true.
+func (g *Gossip) Forget(former func(nodeID string) bool) {
+	for _, m := range g.Members() {
+		if former(m.ID) {
+			g.members.forgetIfDead(m.ID)
+		}
+	}
 }
 
 // Changed returns a channel that is closed at the next change of Members. Call it before reading Members,

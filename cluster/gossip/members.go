@@ -175,6 +175,14 @@ func (m *members) lookup(id string) (Member, bool) {
 	return member, ok
 }
 
+func (m *members) forgetIfDead(id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.last[id].Alive {
+		delete(m.last, id)
+	}
+}
+
 // setRole updates this node's metadata and reports whether it changed.
 func (m *members) setRole(role string, epoch uint64) bool {
 	m.mu.Lock()

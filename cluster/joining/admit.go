@@ -32,6 +32,9 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
+	if err := j.checkReturn(r); err != nil {
+		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
+	}
 	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
@@ -70,7 +73,8 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	})
 	if err != nil {
 		if !known && !member.Retryable(err) { // roll back, so that a rejected node is not listed as a member
-			_, undo := j.member.Apply(context.WithoutCancel(ctx), state.Command{RemoveNode: &state.RemoveNode{ID: r.Node.ID}})
+			_, undo := j.member.Apply(context.WithoutCancel(ctx),
+				state.Command{RemoveNode: &state.RemoveNode{ID: r.Node.ID, MayReturn: true}})
 			err = errors.Join(err, undo)
 		}
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
@@ -92,6 +96,10 @@ func (j *Joining) makeRoom(ctx context.Context, term Primary, n state.Node) erro
 		case old.ID == n.ID, old.Name != n.Name && old.Address != n.Address:
 			continue
 		case old.Name == n.Name:
+			// An ephemeral replica joins without an operator, so it must not displace a host that is merely down.
+			if n.Ephemeral && !old.Nonvoter {
+				return fmt.Errorf("%w by node %s, which is not a read replica", member.ErrNameTaken, old.ID)
+			}
 			if j.member.Answers(ctx, old.ID) {
 				return fmt.Errorf("%w by node %s, which is alive", member.ErrNameTaken, old.ID)
 			}
@@ -106,7 +114,7 @@ func (j *Joining) makeRoom(ctx context.Context, term Primary, n state.Node) erro
 	for _, old := range replaced {
 		j.config.Logger.Warn("a new node has the name or address of a node that is not alive; removing the old node",
 			"name", old.Name, "address", old.Address, "removed", old.ID, "node", n.ID)
-		if err := term.Voters().Remove(ctx, old.ID); err != nil && !errors.Is(err, member.ErrUnknownNode) {
+		if err := term.Voters().Dismiss(ctx, old.ID); err != nil {
 			return fmt.Errorf("remove its predecessor: %w", err)
 		}
 	}

@@ -47,6 +47,12 @@ func (j *Joining) Run(ctx context.Context) {
 				return
 			}
 			j.config.Logger.Error("cannot prepare to rejoin the cluster", "error", err)
+		case errors.Is(err, member.ErrExpired):
+			if err = j.PrepareReturn(); err == nil {
+				j.member.SetRemoved(expiredError{})
+				return
+			}
+			j.config.Logger.Error("cannot prepare to rejoin the cluster", "error", err)
 		case errors.Is(err, secure.ErrKeyID):
 			j.refused.Store(true)
 			if time.Since(warned) > announceWarnInterval {
@@ -79,9 +85,13 @@ const unreachableWarnAfter = 5 * time.Second
 const announceWarnInterval = time.Minute
 
 // awaitLeaderless blocks until this node has had no leader for longer than an election takes, or until ctx is
-// done.
+// done. It also returns if an ephemeral replica finds that the cluster has not recorded it as such.
 func (j *Joining) awaitLeaderless(ctx context.Context) {
 	limit := 5*j.member.Timing().Raft + time.Second
+	var recheck <-chan time.Time
+	if j.config.Node.Ephemeral {
+		recheck = time.Tick(reannounceInterval)
+	}
 	for ctx.Err() == nil {
 		changed := j.member.Raft.Changed()
 		// Time out only while there is no leader. Otherwise the channel stays nil and never fires.
@@ -92,6 +102,10 @@ func (j *Joining) awaitLeaderless(ctx context.Context) {
 		select {
 		case <-timeout:
 			return
+		case <-recheck:
+			if j.unrecorded() || timeout != nil { // the tick must not restart the timeout again and again
+				return
+			}
 		case <-changed:
 		case <-ctx.Done():
 		}
@@ -101,7 +115,7 @@ func (j *Joining) awaitLeaderless(ctx context.Context) {
 // announce makes one attempt to send this node's address and settings to the leader. If the direct call fails
 // with a retryable error, announce tries to reach the leader through each known peer.
 func (j *Joining) announce(ctx context.Context) error {
-	request := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life, FeatureLevel: feature.Current}
+	request := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life, Cluster: j.member.ID(), FeatureLevel: feature.Current}
 	response, err := member.Attempt(ctx, j.member, methodAnnounce, request, j.handleAnnounce)
 	if err == nil {
 		j.announced(response)

@@ -134,7 +134,7 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	)
 	wg.Go(func() { archived = j.archivedRecovery(ctx) })
 	var addresses []string
-	for _, n := range slices.Concat(s.Members(), slices.Collect(maps.Values(s.Dropped))) {
+	for _, n := range slices.Concat(s.Permanent(), slices.Collect(maps.Values(s.Dropped))) {
 		if n.ID != j.member.Self() {
 			addresses = append(addresses, member.At(n))
 		}
@@ -193,13 +193,13 @@ func (j *Joining) saveMissed(r state.Recovery) error {
 	return recovery.SaveMissed(j.config.DataDir, r)
 }
 
-// eachOtherMember calls the given function concurrently for every other member, and waits for the calls to
+// eachOtherMember calls the given function concurrently for every other permanent member, and waits for the calls to
 // return. Their context expires after peerTimeout.
 func (j *Joining) eachOtherMember(ctx context.Context, ask func(context.Context, state.Node)) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, n := range j.member.State().Nodes {
+	for _, n := range j.member.State().Permanent() {
 		if n.ID != j.member.Self() {
 			wg.Go(func() { ask(ctx, n) })
 		}

@@ -27,7 +27,12 @@ func (j *Joining) Greet(ctx context.Context) {
 	defer cancel()
 	own := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life, FeatureLevel: feature.Current}
 	var asking sync.WaitGroup
+	// Read replicas can be numerous and are often gone, so do not wait for them if other voters can be asked.
+	othersVote := len(j.member.VotingHosts()) > 1
 	for _, m := range j.member.Raft.Configuration() {
+		if m.ID != j.member.Self() && !m.Voter && (othersVote || j.member.State().Nodes[m.ID].Ephemeral) {
+			continue
+		}
 		asking.Go(func() {
 			var err error
 			switch {

@@ -33,8 +33,12 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 	)
 	began := time.Now()
 	j.member.JoinBy(peers)
+	earlier, err := loadRejoin(j.config.DataDir)
+	if err != nil {
+		return err
+	}
 	for {
-		id, err := j.requestJoin(ctx, peers, self)
+		id, err := j.requestJoin(ctx, peers, self, earlier.Cluster)
 		if err == nil {
 			j.noteInbound("")
 			return j.finishJoin(ctx, id)
@@ -68,8 +72,8 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 }
 
 // requestJoin sends a join request to each peer in turn until one succeeds or fails permanently, and
-// returns the cluster ID.
-func (j *Joining) requestJoin(ctx context.Context, peers []string, self state.Node) (string, error) {
+// returns the cluster ID. If the cluster argument is not empty, any other cluster rejects the request.
+func (j *Joining) requestJoin(ctx context.Context, peers []string, self state.Node, cluster string) (string, error) {
 	peers, err := discover.Expand(ctx, j.config.Resolver, peers)
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", member.ErrUnreachable, err)
@@ -83,7 +87,7 @@ func (j *Joining) requestJoin(ctx context.Context, peers []string, self state.No
 		ctx, cancel := context.WithTimeout(ctx, j.member.Patience())
 		var response joinResponse
 		err := j.member.CallAddress(ctx, peer, method,
-			nodeRequest{Node: self, Promised: j.config.Promised(), KnowsArchiveVote: true,
+			nodeRequest{Node: self, Cluster: cluster, Promised: j.config.Promised(), KnowsArchiveVote: true,
 				KnowsTimingLevels: true, FeatureLevel: feature.Current, FixedLease: j.fixedLease()}, &response)
 		cancel()
 		if err == nil {
@@ -120,6 +124,8 @@ type nodeRequest struct {
 	Life string     `json:"life,omitempty"` // random ID of the process; older versions omit it
 	// FeatureLevel is the level of the sender's binary. Older versions omit it, also when they forward a request.
 	FeatureLevel feature.Level `json:"featureLevel,omitempty"`
+	// Cluster is the ID of the cluster whose databases the sender has. It is empty for a new node.
+	Cluster string `json:"cluster,omitempty"`
 	// Promised is the sender's minimum epoch: the sender rejects any primary with a lower one. Only a join
 	// request sets it.
 	Promised uint64 `json:"promised,omitempty"`

@@ -103,7 +103,7 @@ func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived 
 // the two clusters.
 func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 	s := j.member.State()
-	if len(s.Nodes) > 1 {
+	if len(s.Permanent()) > 1 {
 		j.config.Logger.Error("there are two clusters: this one was recovered from a node that was only partitioned, "+
 			"and other nodes have joined it since; "+
 			"stop the nodes of one cluster and restart them with an empty data directory and --peers to join the other", "other",

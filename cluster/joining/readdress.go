@@ -33,7 +33,7 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (announceRe
 		return announceResponse{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrDropped)
 	}
 	if !ok {
-		return announceResponse{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrRemoved)
+		return announceResponse{}, fmt.Errorf("announce node %s: %w", r.Node.Name, j.rejectStranger(ctx, r))
 	}
 	if err := j.checkNoClone(ctx, known, r); err != nil {
 		return announceResponse{}, err

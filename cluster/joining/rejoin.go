@@ -16,8 +16,9 @@ import (
 )
 
 // rejoinFile names a file in the data directory. The file records that this node must join the cluster again
-// with its existing databases, after "lsnode recover" has separated it from the other nodes. It is written
-// before the Raft state is discarded, and removed after the node has rejoined.
+// with its existing databases, after "lsnode recover" has separated it from the other nodes, or after it has
+// left or expired as an ephemeral replica. It is written before the Raft state is discarded, and removed after
+// the node has rejoined.
 const (
 	rejoinFile    = "rejoin.json"
 	rejoinVersion = 1
@@ -26,6 +27,24 @@ const (
 type rejoin struct {
 	Version int      `json:"version"`
 	Peers   []string `json:"peers"`
+	// Cluster is set by an ephemeral replica. It is the ID of the only cluster that the replica may rejoin.
+	Cluster string `json:"cluster,omitempty"`
+}
+
+func saveRejoin(dataDir string, r rejoin) error {
+	r.Version = rejoinVersion
+	if err := durable.WriteJSON(filepath.Join(dataDir, rejoinFile), r, 0o600); err != nil {
+		return fmt.Errorf("prepare to rejoin: %w", err)
+	}
+	return nil
+}
+
+// loadRejoin returns the zero value if the node does not have to rejoin.
+func loadRejoin(dataDir string) (r rejoin, err error) {
+	if err := durable.ReadJSON(filepath.Join(dataDir, rejoinFile), rejoinVersion, &r); err != nil {
+		return r, fmt.Errorf("rejoin cluster: %w", err)
+	}
+	return r, nil
 }
 
 // droppedInterval is how often a primary asks the members that "lsnode recover" removed to rejoin. It is short
@@ -114,9 +133,8 @@ func (j *Joining) setDropped(peers []string) error {
 	if j.member.Removal() != nil {
 		return nil
 	}
-	path := filepath.Join(j.config.DataDir, rejoinFile)
-	if err := durable.WriteJSON(path, rejoin{Version: rejoinVersion, Peers: peers}, 0o600); err != nil {
-		return fmt.Errorf("prepare to rejoin: %w", err)
+	if err := saveRejoin(j.config.DataDir, rejoin{Peers: peers}); err != nil {
+		return err
 	}
 	j.member.SetRemoved(member.ErrDropped)
 	return nil
@@ -131,18 +149,15 @@ func endRejoin(dataDir string) error {
 	return nil
 }
 
-// BeginRejoin resets the data directory of a node that has been told to rejoin after "lsnode recover", and
+// BeginRejoin resets the data directory of a node that has to rejoin (see rejoinFile), and
 // returns the peers to contact. For any other node, it does nothing and returns nil.
 //
 // It deletes the Raft state and the cluster ID. It keeps the databases and the highest epoch that the node has
 // accepted.
 func BeginRejoin(dataDir string, identity *identity.Identity, known []string) (peers []string, err error) {
-	var r rejoin
-	if err := durable.ReadJSON(filepath.Join(dataDir, rejoinFile), rejoinVersion, &r); err != nil {
-		return nil, fmt.Errorf("rejoin cluster: %w", err)
-	}
-	if r.Version == 0 { // no rejoin file
-		return nil, nil
+	r, err := loadRejoin(dataDir)
+	if err != nil || r.Version == 0 { // version 0: no rejoin file
+		return nil, err
 	}
 	if err := os.RemoveAll(filepath.Join(dataDir, "raft")); err != nil {
 		return nil, fmt.Errorf("rejoin cluster: %w", err)

@@ -44,19 +44,25 @@ func (m *Member) HostPort(id string) string {
 }
 
 // Acquaintances returns the addresses at which other nodes may be found: the configured peers, the peers that
-// this node joined through, and the other hosts in the Raft configuration.
+// this node joined through, and the other hosts in the Raft configuration, voters first. It omits ephemeral
+// replicas, because callers try the addresses one after another and those replicas are often gone.
 func (m *Member) Acquaintances() []string {
 	peers := m.config.Peers
 	if by := m.joinedBy.Load(); by != nil {
 		peers = append(slices.Clone(peers), *by...)
 	}
 	out := m.expand(peers)
+	var nonvoters []string
 	for _, other := range m.Raft.Configuration() {
-		if address := m.HostPort(other.ID); other.ID != m.Self() && !archivevoter.Is(other.ID) && address != "" {
+		switch address := m.HostPort(other.ID); {
+		case other.ID == m.Self(), archivevoter.Is(other.ID), address == "":
+		case other.Voter:
 			out = append(out, mux.At(other.ID, address))
+		case !m.State().Nodes[other.ID].Ephemeral:
+			nonvoters = append(nonvoters, mux.At(other.ID, address))
 		}
 	}
-	return out
+	return append(out, nonvoters...)
 }
 
 // expandTimeout limits the DNS lookups for peers.

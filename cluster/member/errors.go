@@ -45,6 +45,8 @@ var (
 	// ErrDropped means that this node must join the cluster again, typically because "lsnode recover" rebuilt
 	// the cluster without it. The node rejoins the next time it is opened.
 	ErrDropped = errors.New("the cluster was recovered without this node")
+	// ErrExpired means that this ephemeral replica is no longer a member, and may join again.
+	ErrExpired = errors.New("this ephemeral replica is no longer a member")
 	// ErrTwin means that another process with this node's identity is running, because the data directory was
 	// copied, for example with a virtual machine.
 	ErrTwin = errors.New("another node with the same identity is alive")
@@ -78,6 +80,7 @@ func errorsByCode() map[string]error {
 		"not-caught-up": ErrNotCaughtUp,
 		"unreachable":   ErrUnreachable,
 		"no-inbound":    ErrNoInbound,
+		"expired":       ErrExpired,
 		"sole-voter":    ErrSoleVoter,
 		"is-primary":    ErrIsPrimary,
 		"removed":       ErrRemoved,

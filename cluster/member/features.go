@@ -67,7 +67,10 @@ func (m *Member) AllSupport(ctx context.Context, level feature.Level) error {
 	ctx, cancel := context.WithTimeout(ctx, supportTimeout)
 	defer cancel()
 	s := m.State()
-	members := s.Members()
+	members := s.Permanent() // only binaries of level feature.Reported can be ephemeral
+	if level > feature.Reported {
+		members = s.Members()
+	}
 	var wg sync.WaitGroup
 	for _, n := range members {
 		m.features.mu.Lock()

@@ -166,3 +166,17 @@ func (m *Mux) dialNode(ctx context.Context, id, hostport, alpn string) (conn *Co
 	}
 	return conn, nil
 }
+
+// Forget removes the cached addresses of the nodes for which former returns true.
+func (m *Mux) Forget(former func(nodeID string) bool) {
+	w := m.addresses
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before := len(w.outbound) + len(w.inbound)
+	for _, known := range []map[string]string{w.outbound, w.inbound} {
+		maps.DeleteFunc(known, func(id, _ string) bool { return former(id) })
+	}
+	if len(w.outbound)+len(w.inbound) < before {
+		w.saveLocked()
+	}
+}

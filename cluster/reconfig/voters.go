@@ -131,8 +131,26 @@ func (vs *Voters) Change(ctx context.Context, do func(ctx context.Context, since
 	return err
 }
 
-// Remove removes a member from the Raft configuration, and then from the replicated state.
+// Remove removes a member from the Raft configuration and the replicated state, on behalf of an operator. An
+// ephemeral replica then cannot join again.
 func (vs *Voters) Remove(ctx context.Context, id string) error {
+	return vs.remove(ctx, state.RemoveNode{ID: id})
+}
+
+// Dismiss is like [Voters.Remove], but an ephemeral replica may join again. It succeeds if the node is not a
+// member.
+func (vs *Voters) Dismiss(ctx context.Context, id string) error {
+	if err := vs.remove(ctx, state.RemoveNode{ID: id, MayReturn: true}); !errors.Is(err, member.ErrUnknownNode) {
+		return err
+	}
+	return nil
+}
+
+func (vs *Voters) remove(ctx context.Context, c state.RemoveNode) error {
+	if vs.member.State().Nodes[c.ID].Ephemeral && !vs.member.IsVoter(c.ID) {
+		return vs.removeEphemeral(ctx, c)
+	}
+	id := c.ID
 	err := vs.Change(ctx, func(ctx context.Context, since uint64) error {
 		members := vs.member.Raft.Configuration()
 		if !slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == id }) {
@@ -154,8 +172,47 @@ func (vs *Voters) Remove(ctx context.Context, id string) error {
 	if err != nil {
 		return fmt.Errorf("remove node %s: %w", vs.member.NameOf(id), err)
 	}
-	if _, err := vs.member.Apply(ctx, state.Command{RemoveNode: &state.RemoveNode{ID: id}}); err != nil {
+	if _, err := vs.member.Apply(ctx, state.Command{RemoveNode: &c}); err != nil {
 		return fmt.Errorf("remove node %s: %w", vs.member.NameOf(id), err)
+	}
+	return nil
+}
+
+// removeEphemeral removes an ephemeral replica from the replicated state first, so that an interruption cannot
+// lose the decision whether it may return. [Voters.RemoveOrphans] completes an interrupted removal.
+func (vs *Voters) removeEphemeral(ctx context.Context, c state.RemoveNode) error {
+	name := vs.member.NameOf(c.ID)
+	err := vs.Change(ctx, func(ctx context.Context, since uint64) error {
+		if _, err := vs.member.Apply(ctx, state.Command{RemoveNode: &c}); err != nil {
+			return err
+		}
+		return vs.member.Raft.Remove(ctx, c.ID, since)
+	})
+	if err != nil {
+		return fmt.Errorf("remove node %s: %w", name, err)
+	}
+	return nil
+}
+
+// RemoveOrphans removes from the Raft configuration the non-voters that the replicated state does not list.
+func (vs *Voters) RemoveOrphans(ctx context.Context) error {
+	orphan := func(m consensus.Member) bool {
+		_, listed := vs.member.State().Nodes[m.ID]
+		return !listed && !m.Voter && !archivevoter.Is(m.ID)
+	}
+	for _, m := range vs.member.Raft.Configuration() {
+		if !orphan(m) {
+			continue
+		}
+		err := vs.Change(ctx, func(ctx context.Context, since uint64) error {
+			if !orphan(m) || !slices.Contains(vs.member.Raft.Configuration(), m) { // another change has intervened
+				return nil
+			}
+			return vs.member.Raft.Remove(ctx, m.ID, since)
+		})
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -176,7 +233,8 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 		if slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == id }) {
 			continue
 		}
-		if _, err := vs.member.Apply(ctx, state.Command{RemoveNode: &state.RemoveNode{ID: id}}); err != nil {
+		// For an ephemeral replica, it is the admission that was interrupted.
+		if _, err := vs.member.Apply(ctx, state.Command{RemoveNode: &state.RemoveNode{ID: id, MayReturn: true}}); err != nil {
 			vs.logger.Warn("finish the removal of a node", "node", n.Name, "error", err)
 			continue
 		}

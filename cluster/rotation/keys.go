@@ -39,6 +39,9 @@ const (
 type Config struct {
 	DataDir string
 	Token   secure.Token // the configured token; defaults to the one in the data directory
+	// PreferToken makes Token replace a different token in the data directory, unless this node has used Token
+	// before. An ephemeral replica that missed a rotation thus needs no repair by hand.
+	PreferToken bool
 	// The next three fields support token rotation:
 	//   - Rekeyed, if set, is called when this node switches tokens or changes which tokens it accepts.
 	//   - CloseIdle, if set, closes idle connections so that they are reopened with the new token.
@@ -127,6 +130,9 @@ func (k *Keys) loadToken(create bool) (secure.Token, error) {
 	}
 	if k.member.Fresh() { // replace any token left by an earlier attempt to join
 		k.given = true
+		return given, secure.ReplaceToken(dir, given)
+	}
+	if k.config.PreferToken && !own.Equal(given) {
 		return given, secure.ReplaceToken(dir, given)
 	}
 	return given, secure.SaveToken(dir, given)

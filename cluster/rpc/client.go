@@ -143,3 +143,20 @@ func (c *Client) peer(address string) (*peer, error) {
 	}
 	return p, nil
 }
+
+// Forget closes the connections to the addresses for which former returns true, and releases their state. Calls in
+// progress fail. A later call dials again.
+func (c *Client) Forget(former func(address string) bool) {
+	var gone []*peer
+	c.mu.Lock()
+	for address, p := range c.peers {
+		if former(address) {
+			gone = append(gone, p)
+			delete(c.peers, address)
+		}
+	}
+	c.mu.Unlock()
+	for _, p := range gone {
+		p.close()
+	}
+}

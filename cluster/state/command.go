@@ -84,6 +84,9 @@ type Init struct {
 // RemoveNode removes a member and frees its name.
 type RemoveNode struct {
 	ID string `json:"id"`
+	// MayReturn is set unless an operator requested the removal. Without it, an ephemeral replica is added to
+	// [State.Barred].
+	MayReturn bool `json:"mayReturn,omitempty"`
 }
 
 // AddDatabase is the command that registers a database or records its file name. The effect depends on the
@@ -305,6 +308,9 @@ func (s *State) putNode(n Node) error {
 func (s *State) removeNode(c RemoveNode) error {
 	if _, ok := s.Nodes[c.ID]; !ok {
 		return fmt.Errorf("remove node %s: %w", c.ID, ErrUnknownNode)
+	}
+	if s.Nodes[c.ID].Ephemeral && !c.MayReturn {
+		s.bar(c.ID)
 	}
 	delete(s.Nodes, c.ID)
 	if s.Candidate == c.ID {

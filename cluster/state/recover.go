@@ -56,6 +56,8 @@ func (s *State) Recover(self string, floor uint64) (*State, error) {
 	}
 	maps.Copy(next.Dropped, s.Nodes)
 	delete(next.Dropped, self)
+	// Ephemeral replicas join again without a notice, and most would never return to clear their entries.
+	maps.DeleteFunc(next.Dropped, func(_ string, n Node) bool { return n.Ephemeral })
 	next.Nodes = map[string]Node{self: node}
 	next.Epoch = Beyond(max(s.Epoch, floor), self)
 	next.Recovered, next.Candidate = next.Epoch, ""

@@ -56,6 +56,10 @@ type State struct {
 	// this time.
 	RecoveredAt time.Time `json:"recoveredAt,omitzero"`
 
+	// Barred lists the IDs of the ephemeral replicas that an operator has removed, oldest first. Any other former
+	// ephemeral replica may join again. Older binaries drop the list, but never let a removed node return.
+	Barred []string `json:"barred,omitempty"`
+
 	// Paused is non-nil while automatic failover is paused.
 	Paused *Pause `json:"paused,omitempty"`
 
@@ -105,8 +109,11 @@ type Node struct {
 	// Older binaries omit the flag from their Raft snapshots, so a witness can look like a regular voter until
 	// it announces itself again. Even then, the witness does not count toward a commit's quorum, because it
 	// never acknowledges commits.
-	Witness bool      `json:"witness,omitempty"`
-	Joined  time.Time `json:"joined"`
+	Witness bool `json:"witness,omitempty"`
+	// Ephemeral marks a read replica that is removed when it stops or stays silent. Older binaries omit the flag,
+	// which makes the node an ordinary read replica until it announces itself again.
+	Ephemeral bool      `json:"ephemeral,omitempty"`
+	Joined    time.Time `json:"joined"`
 }
 
 // Primary identifies the most recently promoted node. The zero value means that there has been no primary.

@@ -147,6 +147,8 @@ type Verified struct {
 	TXID     string         `json:"txid"`     // the transaction at which the nodes' copies of the database were compared
 	Checksum string         `json:"checksum"` // the primary's checksum at TXID
 	Nodes    []VerifiedNode `json:"nodes"`
+	// Skipped names the ephemeral replicas that could not be checked in time. They are not in Nodes.
+	Skipped []string `json:"skipped,omitempty"`
 }
 
 // Equal reports whether every node in v.Nodes has an undamaged database identical to the primary's.

@@ -59,6 +59,7 @@ type nodeFlags struct {
 	Token                   string          `help:"Cluster token. Default: read from the data directory, or generated for a new cluster." placeholder:"TOKEN" group:"Cluster membership and failover:"`
 	TokenFile               string          `help:"Read the cluster token from this file." placeholder:"FILE"`
 	Nonvoter                bool            `help:"Run as a read replica, which never votes or becomes primary." group:"Cluster membership and failover:"`
+	Ephemeral               bool            `help:"Run as a read replica that leaves the cluster when it stops, and is removed after five minutes of silence. Implies --nonvoter." group:"Cluster membership and failover:"`
 	NoPromote               bool            `help:"Vote, but never become primary." group:"Cluster membership and failover:"`
 	Priority                int             `help:"Among up-to-date nodes, the highest priority becomes primary." default:"0" placeholder:"N" group:"Cluster membership and failover:"`
 	Timing                  enumValue       `help:"Lease and election timeouts; auto adapts to stalls and latency: ${enum}." enum:"auto,lan,wan" default:"auto" group:"Cluster membership and failover:"`
@@ -112,7 +113,8 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 			Test: f.ArchiveTestInterval, TestRate: f.ArchiveTestRate,
 		},
 		NATS: f.NATS, NATSCredentials: f.NATSCredentials, NATSNkey: f.NATSNkey, NATSCA: f.NATSCA,
-		Token: token, Nonvoter: f.Nonvoter, NoPromote: f.NoPromote, Priority: f.Priority, Timing: string(f.Timing),
+		Token: token, Nonvoter: f.Nonvoter, Ephemeral: f.Ephemeral,
+		NoPromote: f.NoPromote, Priority: f.Priority, Timing: string(f.Timing),
 		LogBytes: f.LogBytes,
 		FileMode: os.FileMode(f.FileMode), FileGroup: f.FileGroup,
 		Exec: f.Exec, ExecOn: string(f.ExecOn), ExecRestart: string(f.ExecRestart), Extension: f.Extension,

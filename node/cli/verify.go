@@ -67,6 +67,9 @@ func writeVerified(w io.Writer, p palette, all []api.Verified) error {
 			table.row(v.Database, n.Node, describeResult(n), decimal(n.TXID), n.Checksum, strconv.FormatUint(uint64(n.PagesRead), 10),
 				strconv.Itoa(n.Damaged))
 		}
+		for _, name := range v.Skipped {
+			table.row(v.Database, name, "skipped: ephemeral, no result", "-", "-", "-", "-")
+		}
 	}
 	err := table.print(w)
 	for _, v := range all {

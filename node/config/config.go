@@ -71,6 +71,7 @@ type Config struct {
 	NATS      string // URL of an external NATS server; by default the node uses its embedded server
 	Token     string // the cluster's secret; default: the token in DataDir, or a new one for a new cluster
 	Nonvoter  bool   // run as a read replica, which never votes or becomes primary; default false
+	Ephemeral bool   // run as a read replica that leaves when it stops, and expires if it dies; implies Nonvoter
 	NoPromote bool   // vote but never become primary; default false
 	// Witness makes the node a voter that stores no databases and never becomes primary. A node that joined as
 	// a witness remains one. Default false.
@@ -208,6 +209,7 @@ func (c Config) WithDefaults() (Config, error) {
 	c.Listen = cmp.Or(c.Listen, "0.0.0.0:7400")
 	c.HTTP = cmp.Or(c.HTTP, "127.0.0.1:7480")
 	c.Timing = cmp.Or(c.Timing, "auto")
+	c.Nonvoter = c.Nonvoter || c.Ephemeral
 	c.ExecOn = cmp.Or(c.ExecOn, ExecAlways)
 	c.ExecRestart = cmp.Or(c.ExecRestart, RestartNever)
 	c.Hooks.Failure = cmp.Or(c.Hooks.Failure, HookIgnore)
@@ -267,7 +269,7 @@ func (c Config) Validate() error {
 	if c.Expect < 0 || c.Expect > 0 && (len(c.Peers) == 0 || c.Token == "" || c.Nonvoter) {
 		errs = append(errs,
 			fmt.Errorf("--bootstrap-expect %d: every node needs --peers and "+
-				"the same token (--token-file), and must be a voter (no --nonvoter)", c.Expect))
+				"the same token (--token-file), and must be a voter (no --nonvoter or --ephemeral)", c.Expect))
 	}
 	errs = append(errs, oneOf("timing", c.Timing, "auto", "lan", "wan"),
 		oneOf("--exec-on", c.ExecOn, ExecAlways, ExecPrimary),

@@ -49,7 +49,7 @@ func (c Config) validateWitness() (errs []error) {
 		}
 	}
 	if c.Nonvoter {
-		errs = append(errs, errors.New("a witness must vote; remove --nonvoter"))
+		errs = append(errs, errors.New("a witness must vote; remove --nonvoter and --ephemeral"))
 	}
 	if c.Expect > 0 {
 		errs = append(errs,

@@ -66,12 +66,14 @@ func (d *Deployer) Handle() {
 		if err := rpc.Decode(body, &req); err != nil {
 			return nil, err
 		}
-		return d.app.Restart(req.Timeout, d.proxies.Drain, func() error {
+		result := d.app.Restart(req.Timeout, d.proxies.Drain, func() error {
 			if d.app.Cluster.State().Primary.Epoch > req.Epoch {
 				return rollout.ErrPrimaryChanged
 			}
 			return nil
-		}), nil
+		})
+		result.Stopping = d.app.running.Err() != nil
+		return result, nil
 	})
 }
 
@@ -89,7 +91,8 @@ func (d *Deployer) handle(method string, serve func(body []byte) (any, error)) {
 // Hosts implements [rollout.Cluster].
 func (d *Deployer) Hosts() (hosts []rollout.Host) {
 	for _, m := range d.app.Cluster.State().Members() {
-		hosts = append(hosts, rollout.Host{ID: m.ID, Name: m.Name, Witness: m.Witness, Alive: d.alive(m.ID)})
+		hosts = append(hosts, rollout.Host{ID: m.ID, Name: m.Name, Witness: m.Witness, Ephemeral: m.Ephemeral,
+			Alive: d.alive(m.ID)})
 	}
 	return hosts
 }
@@ -111,6 +114,8 @@ func (d *Deployer) Lock(ctx context.Context, node string, req rollout.LockReques
 
 // Check implements [rollout.Cluster].
 func (d *Deployer) Check(ctx context.Context, node string) (bool, error) {
+	ctx, cancel := d.whileAlive(ctx, node)
+	defer cancel()
 	return d.ask(ctx, node, methodCheck, struct{}{})
 }
 
@@ -130,11 +135,10 @@ func (d *Deployer) ask(ctx context.Context, node, method string, req any) (hasAp
 	return r.HasApplication, nil
 }
 
-// Restart implements [rollout.Cluster]. It gives up if this node stops or the target node is reported dead,
-// because a connection to a dead host may stay open indefinitely.
-func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart) (result rollout.Result, err error) {
+// whileAlive returns a context that is canceled if this node stops or the given node is reported dead, because a
+// connection to a dead host may stay open indefinitely.
+func (d *Deployer) whileAlive(ctx context.Context, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	go func() { // This goroutine exits when ctx is done.
 		for backoff.Sleep(ctx, time.Second) {
 			if !d.alive(node) {
@@ -144,6 +148,13 @@ func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart
 			}
 		}
 	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// Restart implements [rollout.Cluster]. It gives up if this node stops or the target node is reported dead.
+func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart) (result rollout.Result, err error) {
+	ctx, cancel := d.whileAlive(ctx, node)
+	defer cancel()
 	if err = d.app.Cluster.Call(ctx, node, methodRestart, req, &result); err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

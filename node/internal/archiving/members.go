@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// members returns the names and addresses of the cluster's members, in the form that the archive's cluster.json
-// stores.
+// members returns the names and addresses of the cluster's permanent members, in the form that the archive's
+// cluster.json stores.
 func (a *Archives) members() (all []owner.Member) {
-	for _, m := range a.Cluster.State().Members() {
+	for _, m := range a.Cluster.State().Permanent() {
 		all = append(all, owner.Member{Name: m.Name, Address: m.Address})
 	}
 	return all

@@ -36,10 +36,10 @@ func (a *Archives) testRestore(ctx context.Context, url, name string) (restore.R
 	return r, err
 }
 
-// testRestoreNodes returns the other live nodes that store databases. The list is rotated by a hash of the
+// testRestoreNodes returns the other live permanent nodes that store databases. The list is rotated by a hash of the
 // database name to spread the load.
 func (a *Archives) testRestoreNodes(name string) (all []string) {
-	if all = a.Roles.LiveDataPeers(); len(all) == 0 {
+	if all = a.Roles.LivePermanentPeers(); len(all) == 0 {
 		return nil
 	}
 	first := int(crc32.ChecksumIEEE([]byte(name)) % uint32(len(all)))

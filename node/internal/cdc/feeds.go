@@ -238,7 +238,7 @@ func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 // dropped, the pause ends once that log has grown by a quarter of its size limit.
 func (f feedSource) CanPause(at walstream.Position) bool {
 	n := f.feeds
-	return n.Session() != nil && len(n.LiveDataPeers()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4
+	return n.Session() != nil && len(n.LivePermanentPeers()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4
 }
 
 // Snapshot implements [changelog.Database].

@@ -119,13 +119,13 @@ func (c *Syncer) watchCommittedOnce(ctx context.Context, name string, hasReaders
 	switch {
 	case d == nil:
 		return errNothingToWatch
-	case primarySession != nil && len(c.LiveDataPeers()) > 0 && !hasReaders():
+	case primarySession != nil && len(c.LivePermanentPeers()) > 0 && !hasReaders():
 		return errNothingToWatch
 	case primarySession != nil:
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(primarySession.Ctx, cancel)()
-		return c.streamCommitted(ctx, primarySession, d, func(walstream.TXID) bool { return len(c.LiveDataPeers()) == 0 || hasReaders() })
+		return c.streamCommitted(ctx, primarySession, d, func(walstream.TXID) bool { return len(c.LivePermanentPeers()) == 0 || hasReaders() })
 	case followerSession == nil:
 		return errNothingToWatch
 	}

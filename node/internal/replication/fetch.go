@@ -92,10 +92,10 @@ func (o *Peers) AnyHasReplica(ctx context.Context, name string) bool {
 	return false
 }
 
-// AllAlive reports whether all other members except witnesses appear to be alive.
+// AllAlive reports whether all other members except witnesses and ephemeral replicas appear to be alive.
 func (o *Peers) AllAlive() bool {
 	for id, n := range o.Cluster.State().Nodes {
-		if id != o.Cluster.Self() && !n.Witness && !o.Cluster.Alive(id) {
+		if id != o.Cluster.Self() && !n.Witness && !n.Ephemeral && !o.Cluster.Alive(id) {
 			return false
 		}
 	}

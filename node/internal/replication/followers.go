@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -136,4 +137,17 @@ func (t *followerTracker) reset() {
 	clear(t.nodes)
 	t.published.Store(nil)
 	t.publishedAt.Store(nil)
+}
+
+// forgetFormer drops the followers that are not among the given members, and returns their IDs.
+func (t *followerTracker) forgetFormer(members map[string]state.Node) (ids []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id := range t.nodes {
+		if _, ok := members[id]; !ok {
+			delete(t.nodes, id)
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }

@@ -54,6 +54,10 @@ const (
 	maxReplicaRounds = 3
 )
 
+// deadReplicaTurns thins out the heartbeats to a read replica that gossip reports as dead, because each costs a
+// connection attempt. They do not stop altogether, because gossip can be wrong.
+const deadReplicaTurns = 8
+
 // Send sends the primary's heartbeats to the other nodes, except witnesses, until ctx is done.
 func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	h.followers.reset()
@@ -72,7 +76,13 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 		}
 		h.PublishSynced(r)
 		nodes := h.Cluster.State().Nodes
+		for _, id := range h.followers.forgetFormer(nodes) {
+			r.Barrier.Forget(id)
+		}
 		for _, id := range heartbeatTargets(nodes, h.Cluster.Self(), round) {
+			if nodes[id].Nonvoter && !h.Cluster.Alive(id) && round/maxReplicaRounds%deadReplicaTurns != 0 {
+				continue
+			}
 			if _, inFlight := busy.LoadOrStore(id, true); inFlight {
 				continue
 			}
@@ -123,8 +133,9 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 		h.Shared.Logger.Debug("cannot send the primary's positions", "node", id, "error", err)
 		return
 	}
-	if resp.Clock != 0 {
-		h.Shared.Clock.Observe(h.Cluster.State().Nodes[id].Name, time.UnixMilli(resp.Clock))
+	// A wrong clock suspends archive retention, which an ephemeral replica must not cause.
+	if n := h.Cluster.State().Nodes[id]; resp.Clock != 0 && n.Name != "" && !n.Ephemeral {
+		h.Shared.Clock.Observe(n.Name, time.UnixMilli(resp.Clock))
 	}
 	r.Barrier.MarkDurable(id, h.followers.recordResponse(id, own.Positions, synced, resp, time.Now()))
 	h.PublishSynced(r)

@@ -40,21 +40,31 @@ func lastTxns(log *txlog.Log) map[string]quorum.LastTxn {
 // surveyTimeout limits how long to wait for the other nodes to report which databases they have.
 const surveyTimeout = 5 * time.Second
 
+// ephemeralSurveyTimeout is the same limit for ephemeral replicas. They are asked because one may have the last
+// intact replica of a database.
+const ephemeralSurveyTimeout = time.Second
+
 // inventories asks every other live node which database files and transaction logs it has. It returns the
 // responses by node ID and omits nodes that did not respond.
 func (o *Peers) inventories(ctx context.Context) map[string]quorum.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
+	brief, cancelBrief := context.WithTimeout(ctx, ephemeralSurveyTimeout)
+	defer cancelBrief()
 	var (
 		mu       sync.Mutex
 		all      = map[string]quorum.Inventory{}
 		requests sync.WaitGroup
 	)
-	for id := range o.Cluster.State().Nodes {
+	for id, n := range o.Cluster.State().Nodes {
 		if id == o.Cluster.Self() || !o.Cluster.Alive(id) {
 			continue
 		}
 		requests.Go(func() {
+			ctx := ctx
+			if n.Ephemeral {
+				ctx = brief
+			}
 			answer, err := quorum.Query(ctx, o.Cluster, id, quorum.Request{Survey: true}, nil)
 			if err != nil {
 				o.Shared.Logger.Debug("cannot list a node's databases", "node", id, "error", err)

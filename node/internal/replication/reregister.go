@@ -16,11 +16,11 @@ import (
 // removed from the cluster. It fails if another node may have newer data. The caller passes the current epoch.
 //
 // If the database was last replicated in the current epoch, this primary has every commit, so unreachable nodes
-// are ignored. Otherwise, the check also fails if a node that stores databases is unreachable.
+// are ignored. Otherwise, the check also fails if a permanent node that stores databases is unreachable.
 func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walstream.Epoch) error {
 	silent, all := []string{}, o.inventories(ctx)
 	for id, n := range o.Cluster.State().Nodes {
-		if _, answered := all[id]; !answered && id != o.Cluster.Self() && !n.Witness {
+		if _, answered := all[id]; !answered && id != o.Cluster.Self() && !n.Witness && !n.Ephemeral {
 			silent = append(silent, n.Name)
 		}
 	}
@@ -48,10 +48,10 @@ func (o *Peers) NoneHasFile(ctx context.Context, name string) bool {
 }
 
 // noneHasFile reports whether it is certain that no other node has a usable file for the named database.
-// Certainty requires a report from every other node that stores databases.
+// Certainty requires a report from every other permanent node that stores databases.
 func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]quorum.Inventory) bool {
 	for id, n := range nodes {
-		if _, answered := all[id]; !answered && id != self && !n.Witness {
+		if _, answered := all[id]; !answered && id != self && !n.Witness && !n.Ephemeral {
 			return false
 		}
 	}

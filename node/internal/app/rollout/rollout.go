@@ -42,6 +42,9 @@ type Host struct {
 	ID, Name string
 	Alive    bool
 	Witness  bool
+	// Ephemeral hosts come last. One that is down, refuses or vanishes is skipped. If the application fails on
+	// one, the rollout still stops, because the release may be broken.
+	Ephemeral bool
 }
 
 // Restart asks one host to restart its application.
@@ -60,6 +63,8 @@ type Result struct {
 	// the application's last output, if it was restarted and did not become healthy
 	Output string        `json:"output,omitempty"`
 	Took   time.Duration `json:"took,omitempty"`
+	// Stopping means that the node was shutting down, so an error says nothing about the application.
+	Stopping bool `json:"stopping,omitempty"`
 }
 
 // Cluster gives a rollout access to the nodes, which are identified by ID. It must be safe for concurrent
@@ -83,6 +88,7 @@ type rollout struct {
 	primary Host
 	lock    LockRequest
 	report  func(api.RestartStep)
+	skipped bool // an ephemeral host was skipped, which may have had an application
 }
 
 // Run restarts the application on the selected nodes, one at a time, and returns the final outcome. The self
@@ -122,25 +128,30 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 		return failure("cannot reach %s; run lsnode restart-app --node NAME for each such node when it is back", names(down))
 	case len(targets) == 0 && req.Node != "":
 		return failure("%s runs no application: it was started without --exec", hosts[0].Name)
-	case len(targets) == 0:
+	case len(targets) == 0 && !r.skipped:
 		return failure("no node runs an application: all were started without --exec")
 	}
 	return api.RestartStep{Step: api.RestartDone}
 }
 
-// selectHosts returns the hosts to restart: the primary first, then the others sorted by name. If the last
-// argument is not empty, it returns just the host with that name or ID.
+// selectHosts returns the hosts to restart: the primary first, then the others sorted by name, ephemeral
+// replicas last. If the last argument is not empty, it returns just the host with that name or ID.
 func selectHosts(all []Host, primary, only string) ([]Host, error) {
 	if only != "" {
 		at := slices.IndexFunc(all, func(h Host) bool { return h.Name == only || h.ID == only })
 		if at < 0 {
 			return nil, fmt.Errorf("no node is named %q: the cluster has %s", only, names(all))
 		}
-		return all[at : at+1], nil
+		host := all[at]
+		host.Ephemeral = false // a host that was asked for by name is never skipped
+		return []Host{host}, nil
 	}
 	rank := func(h Host) int {
 		if h.ID == primary {
 			return 0
+		}
+		if h.Ephemeral {
+			return 2
 		}
 		return 1
 	}
@@ -156,6 +167,10 @@ func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host
 		if h.Witness {
 			continue
 		}
+		if !h.Alive && h.Ephemeral {
+			r.skipEphemeral(h, "it is down")
+			continue
+		}
 		if !h.Alive {
 			down = append(down, h)
 			continue
@@ -164,6 +179,8 @@ func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host
 		has, err := r.cluster.Check(call, h.ID)
 		cancel()
 		switch {
+		case err != nil && h.Ephemeral:
+			r.skipEphemeral(h, err.Error())
 		case err != nil:
 			return nil, nil, fmt.Errorf("%s: %w", h.Name, err)
 		case has:
@@ -199,6 +216,12 @@ func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Re
 	r.report(api.RestartStep{Step: api.RestartBegun, Node: h.Name})
 	result, err := r.cluster.Restart(ctx, h.ID, Restart{Epoch: r.lock.Epoch, Timeout: timeout})
 	switch {
+	case h.Ephemeral && err != nil:
+		r.skipEphemeral(h, err.Error())
+		return Result{}
+	case h.Ephemeral && result.Stopping:
+		r.skipEphemeral(h, "it is stopping")
+		return Result{}
 	case err != nil:
 		result.Error = fmt.Sprintf("the outcome is unknown: %v; see lsnode status there", err)
 	case result.Error != "":
@@ -208,6 +231,11 @@ func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Re
 		r.report(api.RestartStep{Step: api.RestartHealthy, Node: h.Name, Seconds: result.Took.Seconds()})
 	}
 	return result
+}
+
+func (r *rollout) skipEphemeral(h Host, why string) {
+	r.skipped = true
+	r.report(api.RestartStep{Step: api.RestartSkipped, Node: h.Name, Text: "ephemeral replica: " + why})
 }
 
 func (r *rollout) sendLock(ctx context.Context, req LockRequest) error {

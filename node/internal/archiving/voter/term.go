@@ -50,7 +50,8 @@ func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 		}
 		at = before
 	}
-	for id := range v.Cluster.State().Nodes {
+	for _, n := range v.Cluster.State().Permanent() {
+		id := n.ID
 		if peerPos := r.Barrier.DurablePosition(id, name); id != v.Cluster.Self() && !peerPos.IsZero() && peerPos.Compare(at) < 0 {
 			if there, ok := log.Floor(name, peerPos); ok && there == peerPos {
 				at = peerPos

@@ -157,9 +157,9 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	return Holder{}, d.ResolveComparison(ctx, never)
 }
 
-// hosts returns the members that store databases.
+// hosts returns the permanent members that store databases.
 func (f *Files) hosts() (all []host) {
-	for _, m := range f.Cluster.State().Members() {
+	for _, m := range f.Cluster.State().Permanent() {
 		if self := m.ID == f.Cluster.Self(); !m.Witness {
 			all = append(all, host{id: m.ID, name: m.Name, self: self,
 				eligible: self || eligible(m)})

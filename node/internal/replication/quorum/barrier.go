@@ -133,6 +133,13 @@ func (b *Barrier) MarkDurable(node string, positions map[string]walstream.Positi
 	return grown
 }
 
+// Forget drops the positions of a node that is no longer a member.
+func (b *Barrier) Forget(node string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.durable, node)
+}
+
 // holdersLocked returns the voters that have pos of a database on disk.
 func (b *Barrier) holdersLocked(db string, pos walstream.Position, voters []string) []string {
 	var nodes []string

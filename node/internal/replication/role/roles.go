@@ -183,6 +183,13 @@ func (r *Roles) LiveDataPeers() (ids []string) {
 	return ids
 }
 
+// LivePermanentPeers is like [Roles.LiveDataPeers], but omits ephemeral replicas. Use it to pick a node for work
+// that the cluster depends on.
+func (r *Roles) LivePermanentPeers() []string {
+	nodes := r.Cluster.State().Nodes
+	return slices.DeleteFunc(r.LiveDataPeers(), func(id string) bool { return nodes[id].Ephemeral })
+}
+
 // Names of the protocols on the node-to-node port that carry database content: the live stream, and
 // fetching missing data.
 const (

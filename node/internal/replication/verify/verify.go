@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
@@ -129,26 +130,69 @@ func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Veri
 	verified.TXID, verified.Checksum = pos.TXID.String(), pos.Checksum.String()
 	request := verifyRequest{Database: name, Position: pos.String(), Deep: deep,
 		Run: fmt.Sprintf("%s-%d", v.Cluster.Self(), time.Now().UnixNano())}
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	for _, m := range v.Cluster.State().Members() {
+	verified.Nodes, verified.Skipped = verifyMembers(ctx, v.Cluster.State().Members(), v.responsive,
+		func(ctx context.Context, id string) (api.VerifiedNode, bool) {
+			return v.verifyOn(ctx, id, request, pos)
+		})
+	return verified, nil
+}
+
+// responsive reports whether a read replica can be expected to respond promptly: it is alive, and reports no
+// problem.
+func (v *Verifier) responsive(id string) bool {
+	m, _ := v.Cluster.Gossip(id)
+	return m.Alive && m.Problem == ""
+}
+
+// ephemeralGrace is how long a verification at least waits for ephemeral replicas after all other nodes have
+// responded.
+const ephemeralGrace = time.Second
+
+// verifyMembers verifies all members that store databases concurrently, and returns the results sorted by name.
+//
+// An ephemeral replica that yields no result in time is skipped instead of failing the verification. It gets
+// twice the time that the permanent members needed, plus ephemeralGrace. Damage that it does report counts.
+func verifyMembers(ctx context.Context, members []state.Node, responsive func(id string) bool,
+	verify func(ctx context.Context, id string) (found api.VerifiedNode, replicates bool),
+) (nodes []api.VerifiedNode, skipped []string) {
+	began := time.Now()
+	brief, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var (
+		permanent, ephemeral sync.WaitGroup
+		mu                   sync.Mutex
+	)
+	for _, m := range members {
 		if m.Witness {
 			continue
 		}
-		wg.Go(func() {
-			found, replicates := v.verifyOn(ctx, m.ID, request, pos)
-			if !replicates {
-				return
+		ctx, group := ctx, &permanent
+		if m.Ephemeral {
+			ctx, group = brief, &ephemeral
+		}
+		group.Go(func() {
+			found, replicates := api.VerifiedNode{Error: "it does not respond"}, true
+			if !m.Ephemeral || responsive(m.ID) {
+				found, replicates = verify(ctx, m.ID)
 			}
 			found.Node = m.Name
 			mu.Lock()
 			defer mu.Unlock()
-			verified.Nodes = append(verified.Nodes, found)
+			switch {
+			case !replicates:
+			case m.Ephemeral && found.Error != "" && found.Damaged == 0:
+				skipped = append(skipped, m.Name)
+			default:
+				nodes = append(nodes, found)
+			}
 		})
 	}
-	wg.Wait()
-	slices.SortFunc(verified.Nodes, func(a, b api.VerifiedNode) int { return cmp.Compare(a.Node, b.Node) })
-	return verified, nil
+	permanent.Wait()
+	defer time.AfterFunc(time.Since(began)+ephemeralGrace, cancel).Stop()
+	ephemeral.Wait()
+	slices.SortFunc(nodes, func(a, b api.VerifiedNode) int { return cmp.Compare(a.Node, b.Node) })
+	slices.Sort(skipped)
+	return nodes, skipped
 }
 
 // verifyOn asks one node to verify its copy of a database, and polls until the result is ready. It then

@@ -1,8 +1,14 @@
 package verify
 
 import (
+	"context"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
@@ -17,4 +23,35 @@ func TestConcurrentDeepChecks(t *testing.T) {
 	if a == b || v.startDeepCheck(d, "a") != a || v.startDeepCheck(d, "b") != b {
 		t.Error("a poll did not find the scan of its verification")
 	}
+}
+
+func TestEphemeralReplicasWithoutResultAreSkipped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := []state.Node{{ID: "down", Name: "down"}, {ID: "n1", Name: "n1"}}
+		for _, id := range []string{"damaged", "dead", "equal", "hanging"} {
+			members = append(members, state.Node{ID: id, Name: id, Ephemeral: true})
+		}
+		nodes, skipped := verifyMembers(t.Context(), members, func(id string) bool { return id != "dead" },
+			func(ctx context.Context, id string) (api.VerifiedNode, bool) {
+				switch id {
+				case "down":
+					return api.VerifiedNode{Error: "unreachable"}, true
+				case "damaged":
+					return api.VerifiedNode{Damaged: 1, Error: "cannot repair"}, true
+				}
+				select {
+				case <-time.After(map[string]time.Duration{"n1": time.Minute, "equal": 90 * time.Second, "hanging": time.Hour}[id]):
+					return api.VerifiedNode{Equal: true}, true
+				case <-ctx.Done():
+					return api.VerifiedNode{Error: "late"}, true
+				}
+			})
+		var names []string
+		for _, n := range nodes {
+			names = append(names, n.Node)
+		}
+		if !slices.Equal(names, []string{"damaged", "down", "equal", "n1"}) || !slices.Equal(skipped, []string{"dead", "hanging"}) {
+			t.Errorf("verified %v and skipped %v", names, skipped)
+		}
+	})
 }

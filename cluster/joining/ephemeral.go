@@ -1,0 +1,73 @@
+package joining
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/mux"
+)
+
+// reannounceInterval is how often an ephemeral replica checks that the cluster has recorded it as such.
+const reannounceInterval = 10 * time.Second
+
+// PrepareReturn makes this ephemeral replica, which is no longer a member, join again at its next start. Its Raft
+// state is then discarded, because the cluster may have been recovered or restored in the meantime.
+func (j *Joining) PrepareReturn() error {
+	// The other read replicas may be gone by then, and their addresses would pile up from one return to the next.
+	var peers []string
+	for _, id := range j.member.VotingHosts() {
+		if address := j.member.HostPort(id); address != "" && id != j.member.Self() {
+			peers = append(peers, mux.At(id, address))
+		}
+	}
+	if len(peers) == 0 {
+		peers = j.member.Acquaintances()
+	}
+	return saveRejoin(j.config.DataDir, rejoin{Peers: peers, Cluster: j.member.ID()})
+}
+
+// expiredError ends the run of an ephemeral replica that has expired. It matches [member.ErrDropped], on which
+// callers reopen the node.
+type expiredError struct{}
+
+func (expiredError) Error() string   { return member.ErrExpired.Error() }
+func (expiredError) Unwrap() []error { return []error{member.ErrExpired, member.ErrDropped} }
+
+// checkReturn runs on the leader. It returns [member.ErrRemoved] if a node that was a member before must not join
+// again: an operator has removed it, or its databases belong to another cluster.
+func (j *Joining) checkReturn(r nodeRequest) error {
+	switch {
+	case j.member.State().IsBarred(r.Node.ID):
+		return fmt.Errorf("%w by an operator; to join again, start it with an empty data directory", member.ErrRemoved)
+	case r.Cluster != "" && r.Cluster != j.member.ID():
+		return fmt.Errorf("%w %s, and this is cluster %s; to join this one, start it with an empty data directory",
+			member.ErrRemoved, r.Cluster, j.member.ID())
+	}
+	return nil
+}
+
+// rejectStranger runs on the leader. It returns the response to an announcement from a node that is not a member:
+// [member.ErrExpired] if the node should join again, and otherwise [member.ErrRemoved].
+func (j *Joining) rejectStranger(ctx context.Context, r nodeRequest) error {
+	if !r.Node.Ephemeral {
+		return member.ErrRemoved
+	}
+	if err := j.checkReturn(r); err != nil {
+		return err
+	}
+	// If this cluster is the result of a mistaken "lsnode recover", the replica belongs to the original one.
+	if lived, _ := j.droppedNodesLived(ctx, j.member.State()); lived {
+		return member.ErrNoPrimary
+	}
+	return member.ErrExpired
+}
+
+// unrecorded reports whether the cluster lists this ephemeral replica as a permanent member. An older node drops
+// the setting when it forwards or records an announcement, or writes a Raft snapshot.
+func (j *Joining) unrecorded() bool {
+	n, ok := j.member.State().Nodes[j.member.Self()]
+	return ok && !n.Ephemeral && j.config.Node.Ephemeral && !slices.Contains(j.member.Voters(), n.ID)
+}

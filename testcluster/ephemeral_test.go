@@ -1,0 +1,62 @@
+package testcluster_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+// TestEphemeralReplica stops, restarts and kills an ephemeral replica. It must leave and return by itself with its
+// replica, and must hold up no operation while it is dead.
+func TestEphemeralReplica(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 2, Args: calm})
+	first, e := w.Nodes[0], w.Nodes[1]
+	e.Args = append(e.Args, "--ephemeral")
+	w.must(w.Start(w.ctx))
+	w.commitAndWait(5)
+	members := func(want int) {
+		t.Helper()
+		if s, err := first.Status(w.ctx); err != nil || len(s.Nodes) != want {
+			t.Fatalf("members are %+v (%v), want %d", s.Nodes, err, want)
+		}
+	}
+	before, err := os.Stat(e.DB(testcluster.DatabaseName))
+	w.must(err)
+
+	w.must(e.Terminate(20 * time.Second))
+	members(1)
+	w.commitAndWait(5)
+	logged := len(e.LogTail(1 << 30))
+	w.must(w.StartNode(e))
+	w.must(w.WaitSettled(w.ctx))
+	members(2)
+	t.Logf("%+v", w.verify())
+	after, err := os.Stat(e.DB(testcluster.DatabaseName))
+	w.must(err)
+	if log := e.LogTail(1 << 30)[logged:]; !os.SameFile(before, after) || strings.Contains(log, "seeding") {
+		t.Errorf("it did not reuse its replica:\n%s", log)
+	}
+
+	e.Kill()
+	if out, err := first.Run(w.ctx, "verify", "--deep"); err != nil || !strings.Contains(out, "skipped") {
+		t.Errorf("verify: %v: %s", err, out)
+	}
+	if out, err := first.Run(w.ctx, "restart-app"); err != nil || !strings.Contains(out, "ephemeral replica") {
+		t.Errorf("restart-app: %v: %s", err, out)
+	}
+	_, err = first.Exec(w.ctx, "token", "rotate", "--data-dir", first.DataDir)
+	w.must(err)
+	w.must(w.StartNode(e)) // its --token-file is the first node's, which now has the new token
+	w.must(w.WaitSettled(w.ctx))
+
+	_, err = first.Run(w.ctx, "remove", e.Name)
+	w.must(err)
+	w.must(e.WaitExit(w.ctx))
+	w.must(w.StartNode(e))
+	w.must(e.WaitExit(w.ctx))
+	members(1)
+}
