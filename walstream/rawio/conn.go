@@ -1,4 +1,4 @@
-//go:build linux && !race
+//go:build linux
 
 package rawio
 
@@ -8,7 +8,6 @@ import (
 	"os"
 	"sync"
 	"syscall"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -101,10 +100,9 @@ func (c *conn) Write(p []byte) (int, error) {
 // receive reads once into t.buf. It returns false if the caller must wait until the socket is readable.
 func (t *transfer) receive(fd uintptr) (done bool) {
 	for {
-		n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&t.buf[0])), uintptr(len(t.buf)),
-			unix.MSG_DONTWAIT, 0, 0)
+		n, errno := sysReceive(fd, t.buf)
 		if errno == 0 {
-			t.n = int(n)
+			t.n = n
 			return true
 		}
 		if errno != unix.EINTR {
@@ -116,10 +114,9 @@ func (t *transfer) receive(fd uintptr) (done bool) {
 // send writes the rest of t.buf. It returns false if the caller must wait until the socket is writable.
 func (t *transfer) send(fd uintptr) (done bool) {
 	for t.n < len(t.buf) {
-		n, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, fd, uintptr(unsafe.Pointer(&t.buf[t.n])), uintptr(len(t.buf)-t.n),
-			unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
+		n, errno := sysSend(fd, t.buf[t.n:])
 		if errno == 0 {
-			t.n += int(n)
+			t.n += n
 		} else if errno != unix.EINTR {
 			return t.fail(errno)
 		}
