@@ -1,29 +1,51 @@
-# Runs all checks on pushes and pull requests. The release workflow calls it for tags.
+# Runs the steps of .ci/run in parallel, for pull requests and for pushes to main. The release
+# workflow calls it for tags.
 name: ci
 on:
   push:
-    branches: ["**"]
+    branches: [main]
   pull_request:
   workflow_call:
 
 permissions:
   contents: read
 
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
 jobs:
-  ci:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
+  check:
+    name: ${{ matrix.steps }} (${{ matrix.os }})
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04]
+        steps: [fmt vet staticcheck release vuln, test, race, fuzz, browser]
+        include:
+          - os: ubuntu-24.04-arm
+            steps: test
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the upgrade tests build released commits
           persist-credentials: false
-      - uses: actions/setup-go@v5
+      - uses: ./.github/actions/go
         with:
-          go-version: "1.26.x" # the latest patch release: govulncheck also checks the standard library
-          check-latest: true
-      # Without root, the tests that need network namespaces or mounts are skipped.
-      - name: Check
-        run: |
-          sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          sudo env "PATH=$PATH" .ci/run
+          run: .ci/run ${{ matrix.steps }}
+          cache: ${{ matrix.steps }}
+
+  # The README's command: an ordinary user, no build tags, no extra tools.
+  plain:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/go
+        with:
+          run: go test ./...
+          cache: plain
+          root: "false"
