@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -20,13 +19,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/logtest"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // TestMain runs four tests in parallel regardless of the CPU count, because they mostly wait.
 func TestMain(m *testing.M) {
-	if err := flag.Set("test.parallel", "4"); err != nil { // an explicit -parallel flag overrides this
-		panic(err)
-	}
+	testenv.Parallel(6) // the tests mostly wait for elections and leases
 	os.Exit(m.Run())
 }
 

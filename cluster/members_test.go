@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 func timeoutCtx(t *testing.T) context.Context {
@@ -342,6 +343,7 @@ func TestCopiedDataDir(t *testing.T) {
 // has just died. The test kills the node that bootstrapped the cluster, which is normally the leader.
 func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits out a 30 s lease")
 	w := startThree(t)
 	original := w.nodes[2]
 	original.kill()

@@ -9,6 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // stallable is a cluster of three nodes with automatic timing whose primary can be stalled.
@@ -79,6 +80,7 @@ func TestTimingRisesAfterStallAndFalls(t *testing.T) {
 
 func TestTimingRisesAfterSlowRenewals(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for many slow renewals")
 	w := newStallable(t, 2*time.Second)
 	w.stallUntil(state.TimingSlow, 330*time.Millisecond, 800*time.Millisecond)
 }

@@ -46,12 +46,10 @@ var (
 )
 
 // check runs tools/deploycheck with args and returns its output. That tool parses and validates a
-// deployment file. With -short, check skips the test.
+// deployment file. In the default tier, check skips the test.
 func check(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("builds tools/deploycheck")
-	}
+	testenv.Extended(t, "builds tools/deploycheck")
 	path, err := deploycheck()
 	if err != nil {
 		t.Fatal(err)
@@ -220,9 +218,7 @@ func TestComposeFileForHosts(t *testing.T) {
 // This test runs the tests of tools/deploycheck, which check that the alerts fire and that the dashboard's
 // expressions return results.
 func TestAlertsAndDashboard(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds tools/deploycheck")
-	}
+	testenv.Extended(t, "builds tools/deploycheck")
 	// Building the tool makes "go test" rerun this test when the tool's sources change.
 	if _, err := deploycheck(); err != nil {
 		t.Fatal(err)

@@ -311,7 +311,7 @@ func (h *hosts) verifyUnit(files map[string]string) {
 // hosts.sh can be rerun after a failed SSH call, and then gives the same result as an uninterrupted run. A call
 // may fail before or after it takes effect.
 //
-// The test tries three random points of failure, or every point with LSNODE_LONG=1.
+// The test tries one random point of failure, three with LSNODE_CI=1, or every point with LSNODE_LONG=1.
 func TestHostsInterrupted(t *testing.T) {
 	t.Parallel()
 	h := newHosts(t)
@@ -326,7 +326,7 @@ func TestHostsInterrupted(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		random := rand.New(rand.NewPCG(seed, 0))
 		random.Shuffle(len(lost), func(i, j int) { lost[i], lost[j] = lost[j], lost[i] })
-		lost = lost[:3]
+		lost = lost[:testenv.ByTier(1, 3, 0)]
 	}
 	want := h.files(names[2])
 	for _, call := range lost {

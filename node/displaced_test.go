@@ -143,8 +143,10 @@ func pageChanged(t *testing.T, w *trio) {
 		one.Quit()
 		two.Quit()
 		for _, n := range w.nodes {
+			// A follower never lets the checkpoint truncate its WAL, so do not wait long for that.
+			const query = "PRAGMA busy_timeout=200" + copied + "; SELECT a FROM d"
 			n.waitFor(how.name+": the page on "+n.cfg.Name, func() bool {
-				return n.state("app").Served() && strings.HasSuffix(dbtest.TrySQLite(n.path, copied[1:]+"; SELECT a FROM d"), right)
+				return n.state("app").Served() && strings.HasSuffix(dbtest.TrySQLite(n.path, query), right)
 			})
 		}
 		w.waitStable()

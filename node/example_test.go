@@ -13,6 +13,7 @@ import (
 
 	_ "github.com/mattn/go-sqlite3" // the same SQLite library that the node uses
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -21,6 +22,7 @@ import (
 // place of main.
 func TestMain(m *testing.M) {
 	node.Guard()
+	testenv.Parallel(4) // the tests mostly wait for elections and for the archive
 	os.Exit(m.Run())
 }
 

@@ -202,6 +202,12 @@ func TestTrio(t *testing.T) {
 	w.subtest("pause shows", pauseIsReported)
 	w.subtest("register while running", registerWhileRunning)
 	w.subtest("follower forwards operator requests", followerForwards)
+}
+
+// TestTrioWithDamagedFiles runs the subtests that damage a file on a second cluster, in parallel with TestTrio.
+func TestTrioWithDamagedFiles(t *testing.T) {
+	t.Parallel()
+	w := newTrio(t)
 	w.subtest("reseed follower", reseedFollower)
 	w.subtest("page of the primary's file changed", pageChanged)
 	w.subtest("file of the primary displaced", fileDisplaced)

@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/oracle"
@@ -72,6 +73,7 @@ func (l listing) folder(epoch walstream.Epoch) listedFolder {
 // epoch's folder.
 func TestDeposedPrimaryAndArchive(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	a, through := newOnHub(t, time.Duration(pick(3, 9))*time.Minute, testcluster.Options{Args: calm})
 	a.startAll()
 	for range pick(1, 5) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/s3server"
@@ -18,7 +19,7 @@ func TestArchiveOverFailovers(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(4, 12))*time.Minute, testcluster.Options{Args: calm})
 	a.startAll()
-	for i := range pick(2, 10) {
+	for i := range testenv.ByTier(1, 2, 10) {
 		banks := a.startBanks(100)
 		old := a.ready(banks)
 		a.pause(500 * time.Millisecond) // Sleep for a random time, so that the kill below hits a random point between uploads.
@@ -49,6 +50,7 @@ func TestArchiveOverFailovers(t *testing.T) {
 // contain exactly the application's state at that transaction.
 func TestRestoreToAnyPoint(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	a := newOnS3(t, time.Duration(pick(4, 9))*time.Minute, testcluster.Options{Args: append([]string{"--archive-interval", "200ms", "--archive-compaction", "500ms,2s"}, calm...)})
 	a.startAll()
 	primary := a.primary()
@@ -121,6 +123,7 @@ func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) in
 // name a missing object or say that the target is outside the archived range.
 func TestRetentionWhileRestoring(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	for _, tt := range []struct {
 		grace, delay time.Duration
 		points       bool // Restore to random past commits instead of the latest, with a random delay on S3 requests.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/s3server"
@@ -20,6 +21,7 @@ import (
 // the server recovers.
 func TestArchiveServerInTrouble(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits out store outages")
 	a := newOnS3(t, time.Duration(pick(5, 9))*time.Minute, testcluster.Options{Args: calm})
 	a.startAll()
 	primary := a.primary()
@@ -115,6 +117,7 @@ func (a *onS3) waitArchiveState(n *testcluster.Node, state, wantErr string) {
 // own commits and those it received from the old primary.
 func TestFailoverWithoutArchiveServer(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits out store outages")
 	w := newWorld(t, 4*time.Minute, testcluster.Options{Args: calm})
 	a := &onS3{server: startS3(w)}
 	a.directEndpoint = a.server.Endpoint()
@@ -142,6 +145,7 @@ func TestFailoverWithoutArchiveServer(t *testing.T) {
 // before the outage.
 func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits out store outages")
 	const bound = 4 << 20
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Size: 1, Args: append([]string{"--log-bytes", fmt.Sprint(bound)}, calm...)})
 	a := &onS3{server: startS3(w)}
@@ -179,6 +183,7 @@ func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 // running, report the error and leave the archive unchanged.
 func TestArchiveServerIgnoresConditions(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits out store outages")
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Size: 1, Args: calm})
 	n := a.Nodes[0]
 	a.proxy.Set(s3server.Faults{Unconditional: true})
@@ -220,6 +225,7 @@ func TestArchiveServerIgnoresConditions(t *testing.T) {
 // to the archive.
 func TestTwoClustersOneArchive(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Args: calm})
 	first, second := a.Nodes[0], a.Nodes[1]
 	second.Peers, second.TokenFile = nil, ""

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
@@ -84,6 +85,7 @@ func TestRowChanges(t *testing.T) {
 // receive all rows again, along with the reason.
 func TestRowChangesOfRollback(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	a := newArchived(t, 3*time.Minute, testcluster.Options{Size: 2, Args: append([]string{"--changes", "*"}, calm...)})
 	a.startAll()
 	primary := a.primary()

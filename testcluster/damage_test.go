@@ -233,6 +233,7 @@ func (w *world) checkReseed(follower *testcluster.Node) {
 // a damaged database file automatically.
 func TestAuditRepairs(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "keeps a cluster under load")
 	testenv.Tool(t, "sqlite3", "python3")
 	w := started(t, 2*time.Minute, testcluster.Options{Args: append([]string{"--audit-interval", "1s"}, calm...)})
 	bank := w.writer(w.primary(), "bank", "--count", "50")

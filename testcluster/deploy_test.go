@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
 )
@@ -128,6 +129,7 @@ func TestDeploy(t *testing.T) {
 // afterward, and a repeated deployment must succeed.
 func TestHostDiesDuringDeploy(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := startDeployCluster(t)
 	victim := w.primary()
 	follower := w.another(victim)

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/oracle"
@@ -280,6 +281,7 @@ func TestDisaster(t *testing.T) {
 // With --adopt-archive the node must take the archive over, and the previous owner must then be locked out.
 func TestForeignArchive(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Args: calm})
 	owner, other := a.Nodes[0], a.Nodes[1]
 	a.startFirst()
@@ -360,6 +362,7 @@ func TestForeignArchive(t *testing.T) {
 // finish.
 func TestRestoreIsCutOff(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Size: 1, Args: calm})
 	n := a.startFirst()
 	mixed := a.writer(n, "mixed", "--count", "100")
@@ -431,6 +434,7 @@ func fileExists(path string) bool {
 // get the pages from the primary instead.
 func TestJoinFromArchive(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	a := newArchived(t, 3*time.Minute, testcluster.Options{Nonvoters: true, Args: calm})
 	first, second, third := a.Nodes[0], a.Nodes[1], a.Nodes[2]
 	a.startFirst()

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/testcluster"
@@ -80,6 +81,7 @@ func (f *eventCollector) count(ok func(events.Event) bool) (n int) {
 // a primary. The stream must also resume without a gap after the node restarts.
 func TestEventStream(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
 	banks := w.startBanks(50)
 	old := w.ready(banks)

@@ -177,6 +177,7 @@ func TestExecOnPrimary(t *testing.T) {
 // promoted node only.
 func TestExecRestart(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, time.Minute, testcluster.Options{})
 	appLog := w.notes()
@@ -216,6 +217,7 @@ func TestExecRestart(t *testing.T) {
 // of opening the replica.
 func TestExecMakesDatabases(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 3, Databases: []string{}})
 	// The first node's application creates its database only once the file "begin" exists.
@@ -268,6 +270,7 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1].split(":")[1])), P
 // in-flight write requests before stopping it.
 func TestExecAnswersBeforeStop(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	testenv.Tool(t, "python3")
 	w := newWebCluster(t, 2*time.Minute)
 	appLog, program := w.notes(), filepath.Join(w.Dir, "app.py")

@@ -80,6 +80,7 @@ func (s *shell) run(sql string) string {
 // arguments to the extension's functions, and a connection that becomes writable after a switchover.
 func TestExtensionMemory(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "compiles or starts other programs")
 	asan := sanitizerLibrary(t, "libasan.so")
 	testenv.Tool(t, "sqlite3")
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -125,6 +126,7 @@ func TestExtensionMemory(t *testing.T) {
 // the WAL hook.
 func TestExtensionThreads(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "compiles or starts other programs")
 	for _, library := range []string{"libasan.so", "libubsan.so", "libtsan.so"} {
 		sanitizerLibrary(t, library)
 	}

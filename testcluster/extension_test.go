@@ -229,6 +229,7 @@ func (w *world) asPrimary(n *testcluster.Node, c *connections, number int, want 
 // lsnode's SQLite extension. A connection that was already open on the new primary must then be able to write.
 func TestCommitSurvivesKill(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: []string{"--extension"}})
 	pools := map[*testcluster.Node]*connections{}
 	for _, n := range w.Nodes {
@@ -280,6 +281,7 @@ func TestCommitSurvivesKill(t *testing.T) {
 // error is also accepted, because the primary's lease may have expired.
 func TestCommitWithoutMajority(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
 	n := w.primary()
 	c := w.connect(n.DB(testcluster.DatabaseName), 2)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -191,7 +192,7 @@ func TestPrimaryPartitioned(t *testing.T) {
 		}},
 		{"its link is down", w.Network.Unplug},
 	}
-	for i := range pick(2, 16) {
+	for i := range testenv.ByTier(1, 2, 16) {
 		cut := cuts[i%len(cuts)]
 		old := w.ready(banks)
 		host := int(old.Name[1] - '0')
@@ -215,6 +216,7 @@ func TestPrimaryPartitioned(t *testing.T) {
 // partition heals.
 func TestFollowerPartitioned(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, 2*time.Minute, testcluster.Options{Namespace: true, Args: calm})
 	banks := w.startBanks(100)
 	primary := w.ready(banks)

@@ -121,6 +121,7 @@ func (f *smallDiskCluster) checkRecovery(d *testcluster.SmallDisk) {
 // must report the full disk.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "keeps a cluster under load")
 	f := newSmallDiskCluster(t)
 	for range pick(1, 5) {
 		f.followerLogFull()

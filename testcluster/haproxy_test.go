@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -59,6 +60,7 @@ func (w *world) requestUntil(client *http.Client, method, address, what string, 
 // followers, also after the primary's host dies and after it returns.
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "compiles or starts other programs")
 	w := startWebCluster(t, 3*time.Minute)
 	address := w.haproxy(w.targets)
 	client := &http.Client{Timeout: 15 * time.Second}

@@ -2,15 +2,12 @@ package testcluster_test
 
 import (
 	"context"
-	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
-	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -37,22 +34,12 @@ func runTests(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(buildDir)
-	if err := errors.Join(setS3Env(), raiseParallelism()); err != nil {
+	if err := setS3Env(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	testenv.Parallel(3) // the tests mostly wait for elections and for the archive
 	return m.Run()
-}
-
-// raiseParallelism runs twice as many tests in parallel as there are processors, unless -parallel was
-// changed from its default. The tests mostly wait for elections and for the archive.
-func raiseParallelism() error {
-	flag.Parse()
-	f := flag.Lookup("test.parallel")
-	if f.Value.String() != f.DefValue {
-		return nil
-	}
-	return f.Value.Set(strconv.Itoa(2 * runtime.GOMAXPROCS(0)))
 }
 
 var build = sync.OnceValues(func() (string, error) {
@@ -60,7 +47,7 @@ var build = sync.OnceValues(func() (string, error) {
 })
 
 // long reports whether the tests run in long mode (LSNODE_LONG=1).
-func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
+func long() bool { return testenv.Long() }
 
 // pick returns its second argument if LSNODE_LONG=1 selects the long tests, and its first argument otherwise.
 func pick(short, inLong int) int {
@@ -133,6 +120,7 @@ func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	ctx, cancel := context.WithTimeout(t.Context(), timeoutFactor*limit)
 	t.Cleanup(func() {
 		cancel()
+		checkNoRace(t, c)
 		if t.Failed() {
 			t.Log(c.Logs(12 << 10))
 		}
@@ -141,6 +129,16 @@ func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 		}
 	})
 	return &world{Cluster: c, t: t, ctx: ctx, rng: rand.New(rand.NewPCG(seed, 1))}
+}
+
+// checkNoRace fails the test if a node's log has a report of the race detector. ".ci/run race" sets LSNODE_BIN
+// to a binary that is built with it.
+func checkNoRace(t *testing.T, c *testcluster.Cluster) {
+	for _, n := range c.Nodes {
+		if _, report, found := strings.Cut(n.LogTail(1<<30), "WARNING: DATA RACE"); found {
+			t.Errorf("data race in %s: %.8000s", n.Name, report)
+		}
+	}
 }
 
 // started is like newWorld, but also starts all nodes.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
@@ -66,6 +67,7 @@ func checkOutage(t *testing.T, f api.Failover) {
 // how many commits it lost.
 func TestHistory(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
 	banks := w.startBanks(100)
 	first := w.ready(banks)

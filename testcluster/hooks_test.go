@@ -87,6 +87,7 @@ func TestHooks(t *testing.T) {
 // fails must give up the primary role.
 func TestHooksThatFail(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := newWorld(t, 3*time.Minute, testcluster.Options{})
 	hookLog := w.notes()
 	for _, n := range w.Nodes {

@@ -44,6 +44,7 @@ func TestJoinUnderLoad(t *testing.T) {
 // TestAwayLongerThanTheLog checks that a restarted follower catches up even if it missed more commits than
 // the other nodes' logs retain.
 func TestAwayLongerThanTheLog(t *testing.T) {
+	testenv.Extended(t, "keeps a cluster under load")
 	if testing.Short() {
 		t.Skip("builds lsnode")
 	}
@@ -69,6 +70,7 @@ func TestAwayLongerThanTheLog(t *testing.T) {
 // ID.
 func TestEmptiedNodeJoinsAnew(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
 	bank := w.writer(w.Nodes[0], "bank", "--rate", "200")
 	for _, n := range []*testcluster.Node{w.Nodes[2], w.Nodes[1]} {
@@ -128,6 +130,7 @@ func TestJoinOverEmptyFile(t *testing.T) {
 // must suggest "lsnode join" to rejoin, and "lsnode release" to make the replica writable.
 func TestFencedCopyStartsNoCluster(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
 	w.commitAndWait(3)
 	n := w.Nodes[1]
@@ -166,6 +169,7 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 // must be unaffected, and it must always catch up.
 func TestFollowerKilledWhileApplying(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	testenv.Tool(t, "python3")
 	w := started(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true})
 	w.commitAndWait(3)

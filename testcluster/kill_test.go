@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -18,7 +19,7 @@ type activity struct {
 	// unstarted makes the test skip the initial start of the cluster, so that it can kill a node during the
 	// node's first start.
 	unstarted bool
-	rounds    int
+	rounds    int // relative number of rounds in the long tier
 	database  int // Grow the database to at least this many bytes before starting the cluster.
 	// begin starts the operation that the test interrupts, such as a promotion, and returns the node to kill.
 	begin func(w *world, banks map[*testcluster.Node]*app.Child) *testcluster.Node
@@ -133,6 +134,10 @@ func TestKilledAnywhere(t *testing.T) {
 	t.Parallel()
 	for name, a := range activities {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if a.database > 0 {
+				testenv.Extended(t, "writes a large database")
+			}
 			w := newWorld(t, time.Duration(pick(4, 20))*time.Minute, testcluster.Options{Nonvoters: a.follow})
 			banks := map[*testcluster.Node]*app.Child{}
 			if !a.unstarted {
@@ -143,7 +148,7 @@ func TestKilledAnywhere(t *testing.T) {
 				w.must(w.Start(w.ctx))
 				banks = w.load(a.follow)
 			}
-			for range a.rounds * pick(1, 20) {
+			for range pick(1, 20*a.rounds) {
 				n := a.begin(w, banks)
 				for range 1 + a.again {
 					w.must(w.ensureRunning(n))

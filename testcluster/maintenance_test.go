@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -54,6 +55,7 @@ func (w *world) pathOf(n *testcluster.Node, name string) string {
 // Registering it again must resume replication.
 func TestRegisterAndUnregister(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
 	primary := w.primary()
 	file := filepath.Join(w.Dir, "new", "extra.db")
@@ -135,6 +137,7 @@ func TestRegisterAndUnregister(t *testing.T) {
 // crashed primary.
 func TestPausedFailover(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, 3*time.Minute, testcluster.Options{})
 	old := w.primary()
 	other := w.Nodes[1]

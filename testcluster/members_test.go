@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -82,6 +83,7 @@ func TestDataDirIsLocked(t *testing.T) {
 // one.
 func TestAddressChanges(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
 	bank := w.writer(w.Nodes[0], "bank", "--rate", "200")
 	moved := w.Nodes[1]

@@ -9,6 +9,7 @@ import (
 	natsserver "github.com/nats-io/nats-server/v2/server"
 	natsclient "github.com/nats-io/nats.go"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -17,6 +18,7 @@ import (
 // pull the commits they miss. After a token rotation, messages must be encrypted with the new token.
 func TestExternalNATS(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "compiles or starts other programs")
 	port := 0
 	start := func() *natsserver.Server {
 		if port == 0 {

@@ -54,6 +54,7 @@ func TestNoCommitMissedOverKills(t *testing.T) {
 // run concurrently. One of them checkpoints after every commit.
 func TestNoCommitMissedOfManyWriters(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "keeps a cluster under load")
 	w := started(t, 3*time.Minute, testcluster.Options{Nonvoters: true})
 	first := w.Nodes[0]
 	writers := []*app.Child{
@@ -120,6 +121,7 @@ func TestApplicationCheckpoints(t *testing.T) {
 // checks that all nodes adopt the restored content.
 func TestRestoredOverWhileDown(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	testenv.Tool(t, "sqlite3")
 	w := started(t, 3*time.Minute, testcluster.Options{Nonvoters: true})
 	first := w.Nodes[0]

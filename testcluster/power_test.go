@@ -303,6 +303,7 @@ func (p *powerCluster) allFail() {
 // A lost commit that reached a node's transaction log must end up in that node's quarantine directory.
 func TestPowerFails(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	p := newPowerCluster(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})
 	for i := range pick(3, 60) {
 		fail := []func(){p.primaryFails, p.allFail, p.followerFails, p.primaryFails, p.allFail}[i%5]
@@ -317,6 +318,7 @@ func TestPowerFails(t *testing.T) {
 // database.
 func TestPowerFailsOnSoleVoter(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	p := newPowerCluster(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true, Size: 2})
 	first := p.Nodes[0]
 	for range pick(2, 40) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -13,6 +14,7 @@ import (
 // that a node with --no-promote never does, even by explicit switchover.
 func TestPreferences(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Size: 4, Args: calm})
 	n1, n2, n3, shy := w.Nodes[0], w.Nodes[1], w.Nodes[2], w.Nodes[3]
 	n2.Args = append(n2.Args, "--priority", "1")

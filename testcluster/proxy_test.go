@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/ports"
@@ -273,6 +274,7 @@ func TestProxy(t *testing.T) {
 // seconds to start.
 func TestProxyOfStoppingPrimary(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := startWebCluster(t, 2*time.Minute)
 	old := w.primary()
 	for n, child := range w.apps {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
@@ -102,6 +103,7 @@ func TestRecoverLostMajority(t *testing.T) {
 // followers even though they form a quorum of the old cluster.
 func TestRecoverPrimaryWhileOthersComeBack(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
 	survivor := w.primary()
 	bank := w.writer(survivor, "bank", "--rate", "200")

@@ -20,6 +20,7 @@ import (
 // A client that picks up the new token keeps its transaction.
 func TestRotationRevokesOpenRequests(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	testenv.Tool(t, "sqlite3")
 	const db = testcluster.DatabaseName
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--changes", db}, calm...)})

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/oracle"
@@ -165,6 +166,7 @@ func (a *archived) checkPreRollbackState(txid string, undone *oracle.Record) {
 // either completely on every node or not at all.
 func TestRollbackIsCutOff(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	a := newArchived(t, 5*time.Minute, testcluster.Options{Args: calm})
 	a.startAll()
 	primary := a.primary()
@@ -231,6 +233,7 @@ func (a *archived) equal(want app.Digest) bool {
 // TestRollbackRefuses checks that an impossible rollback is refused with a reason and changes nothing.
 func TestRollbackRefuses(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Nonvoters: true, Size: 2, Args: calm})
 	a.startAll()
 	first, second := a.Nodes[0], a.Nodes[1]

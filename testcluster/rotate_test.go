@@ -16,6 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
@@ -249,6 +250,7 @@ func (a *archived) onlyNewTokenRestores(primary *testcluster.Node, first secure.
 // the new token. Every commit must be in the database or saved in a node's quarantine directory.
 func TestRotateTokenThroughKills(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
 	a.startAll()
 	banks := a.startBanks(50)

@@ -110,6 +110,7 @@ func (w *world) cursor(n *testcluster.Node, baton, sql string) (rows, bytes int,
 // on another node. It also checks POST /db/NAME, the endpoint that the DBeaver client uses.
 func TestCursors(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
 	primary, err := w.primary().Status(w.ctx)
 	w.must(err)
@@ -143,6 +144,7 @@ func TestCursors(t *testing.T) {
 // transaction.
 func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	testenv.Tool(t, "sqlite3")
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	old := w.primary()
@@ -201,6 +203,7 @@ var caches = []stack{
 // on the primary.
 func TestCaches(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "compiles or starts other programs")
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
 	primary := w.primary()
 	w.checkSQL(primary, "", "CREATE TABLE cache(key TEXT PRIMARY KEY, value TEXT, until REAL)")
@@ -227,7 +230,7 @@ func TestCaches(t *testing.T) {
 // requests over several nodes, which forward them to the primary.
 func TestWritesOverFailovers(t *testing.T) {
 	t.Parallel()
-	w := started(t, 4*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
+	w := started(t, time.Duration(pick(4, 20))*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
 	so, err := library()
 	w.must(err)
 	var addresses []string
@@ -248,7 +251,7 @@ func TestWritesOverFailovers(t *testing.T) {
 			}
 		}
 	}
-	for range 2 {
+	for range pick(1, 10) {
 		more()
 		killed := w.primary()
 		killed.Kill()
@@ -288,6 +291,7 @@ func TestWritesOverFailovers(t *testing.T) {
 // read-only transaction and then write.
 func TestWriteAfterReadOnlyTransaction(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
 	primary := w.primary()
 	follower := w.Nodes[(slices.Index(w.Nodes, primary)+1)%len(w.Nodes)]

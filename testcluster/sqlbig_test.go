@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -42,6 +43,7 @@ func workerPeak(n *testcluster.Node) (mb int) {
 // and the node's SQL worker process may each use at most 200 MB of memory.
 func TestSQLLoadsAndExportsLargeData(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "keeps a cluster under load")
 	const rowSize, limitMB = 1000, 200
 	rows := pick(20, 500) * 1000
 	w := started(t, 5*time.Minute, testcluster.Options{Size: 1, Args: calm})

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -32,6 +33,7 @@ func (w *world) roundRobinProxy() string {
 // requests going to different nodes.
 func TestLibSQLClients(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "compiles or starts other programs")
 	w := newWorld(t, 5*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	dir, err := filepath.Abs("../tools/libsql")
 	w.must(err)

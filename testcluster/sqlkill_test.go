@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/testcluster"
@@ -144,6 +145,7 @@ func (m *sqlCluster) otherVoters(but *testcluster.Node) []*testcluster.Node {
 //   - The primary and a second voter both die: NoPrimary.
 func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	m := newSQLCluster(t)
 	m.primary().Kill()
 	m.checkOutcome("before", (&sqlStream{w: m.world}).run(m.replica, addKey("before", 1)), done)
@@ -174,6 +176,7 @@ func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 // commit in their socket buffers.
 func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	m := newSQLCluster(t)
 	for _, voters := range []struct {
 		are        string
@@ -224,6 +227,7 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 // transaction. Then the follower dies, and the client commits through another node.
 func TestSQLWhenTheWayBreaks(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	m := newSQLCluster(t)
 	broken := func(s *sqlStream, key string) string {
 		answer := s.begin(m.replica, addKey(key, 3_000_000))

@@ -21,6 +21,7 @@ import (
 // succeed, and every write must be applied exactly once.
 func TestSwitchoverFailsNoSQL(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "keeps a cluster under load")
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	w.checkSQL(w.primary(), "", "CREATE TABLE notes(n)")
 	running, stop := context.WithCancel(w.ctx)
@@ -59,6 +60,7 @@ func TestSwitchoverFailsNoSQL(t *testing.T) {
 // every node. It covers both a read and a write.
 func TestLargeSQLResponse(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
 	w.checkSQL(w.primary(), "", "CREATE TABLE notes(n)")
 	for _, n := range w.Nodes {
@@ -80,6 +82,7 @@ func TestLargeSQLResponse(t *testing.T) {
 // outcome as unknown, and not claim that the write had no effect.
 func TestUnconfirmedSQLWrite(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	first, second, witness := w.Nodes[0], w.Nodes[1], w.Nodes[2]
@@ -123,6 +126,7 @@ func TestUnconfirmedSQLWrite(t *testing.T) {
 // primary must release the write lock.
 func TestDisconnectCancelsForwardedWrite(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	testenv.Tool(t, "sqlite3")
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
 	primary := w.primary()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
 )
@@ -19,6 +20,7 @@ import (
 // cluster is destroyed, the standby is promoted and must accept writes.
 func TestCopyFollowsArchive(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	a := newArchived(t, 2*time.Minute, testcluster.Options{})
 	a.startAll()
 	primary := a.primary()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -243,7 +244,7 @@ func TestSyncedSurvivesPrimary(t *testing.T) {
 		synced []int64
 		next   atomic.Int64
 	)
-	for i := range pick(3, 20) {
+	for i := range testenv.ByTier(1, 2, 20) {
 		w.must(w.WaitSettled(w.ctx))
 		old := w.primary()
 		bank := w.writer(old, "bank", "--rate", "100")
@@ -278,6 +279,7 @@ func TestSyncedSurvivesPrimary(t *testing.T) {
 // the hard case: new commits keep being acknowledged, so a joining node is nearly always slightly behind.
 func TestVotersUnderSyncs(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "keeps a cluster under load")
 	w := newWorld(t, time.Minute, testcluster.Options{Args: calm})
 	first := w.Nodes[0]
 	w.must(w.StartNode(first))
@@ -302,6 +304,7 @@ func TestVotersUnderSyncs(t *testing.T) {
 // waiting for a quorum. The target may be lagging, because a quorum need not include it.
 func TestSwitchoverUnderSyncs(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "keeps a cluster under load")
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
 	var next atomic.Int64
 	var synced []int64

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store/azure/azuretest"
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/s3server"
@@ -121,6 +122,7 @@ func second(_ *testcluster.Node, err error) error { return err }
 // reach the archive, that host takes over.
 func TestTwoHostsApart(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	on, through := newOnHub(t, 6*time.Minute, twoHostOptions())
 	a := &twoHosts{onS3: on}
 	a.startAll()
@@ -158,6 +160,7 @@ func TestTwoHostsApart(t *testing.T) {
 // --follow") and a node bootstrapped from the archive must all have the commits.
 func TestTwoHostsLost(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	o := twoHostOptions()
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}
@@ -208,6 +211,7 @@ func TestTwoHostsLost(t *testing.T) {
 // archive.
 func TestNewDatabaseWithOneHost(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	o := twoHostOptions()
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}

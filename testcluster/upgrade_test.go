@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 )
@@ -136,6 +137,7 @@ func (u *upgradeCluster) checkVersionWarnings(n *testcluster.Node, differ bool, 
 // No reader may fail or see an older state, and no commit may be lost.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "compiles or starts other programs")
 	u := newUpgradeCluster(t)
 	first := u.ready(u.banks)
 	u.checkVersionWarnings(first, false)
@@ -184,6 +186,7 @@ func TestUpgrade(t *testing.T) {
 // replaced with garbage, or removed.
 func TestProgramReplacedWhileItRuns(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "compiles or starts other programs")
 	u := newUpgradeCluster(t)
 	n := u.ready(u.banks)
 	for _, what := range []string{"another version", "rubbish", "nothing"} {

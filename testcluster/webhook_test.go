@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/mirror"
@@ -63,6 +64,7 @@ func (s *webhookSink) at() (walstream.Position, int) {
 // once and in order, even if the sending node dies.
 func TestWebhookOverFailover(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	s := &webhookSink{t: t, mirror: mirror.New(testcluster.DatabaseName), received: map[string]bool{}}
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
@@ -116,6 +117,7 @@ func documented(server, failed string) bool {
 // only with the documented status codes.
 func TestWebServers(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "compiles or starts other programs")
 	nginx, caddy := installed(t, "nginx"), installed(t, "caddy")
 	w := startWebCluster(t, 2*time.Minute, "--proxy-sync")
 	old := w.primary()

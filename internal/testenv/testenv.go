@@ -8,9 +8,12 @@
 package testenv
 
 import (
+	"flag"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -49,6 +52,14 @@ func Extended(t testing.TB, reason string) {
 	t.Helper()
 	if ByTier(true, false, false) {
 		t.Skipf("%s: LSNODE_CI=1 or LSNODE_LONG=1 runs it", reason)
+	}
+}
+
+// Parallel sets how many parallel tests run at a time for each processor, for a package whose tests mostly
+// wait. Call it from TestMain. An explicit -parallel flag overrides it.
+func Parallel(perProcessor int) {
+	if err := flag.Set("test.parallel", strconv.Itoa(perProcessor*runtime.GOMAXPROCS(0))); err != nil {
+		panic(err)
 	}
 }
 

@@ -36,10 +36,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// shortRuns is the sample of workloads and faults that TestChaos runs by default.
+// shortRuns is the sample of workloads and faults that .ci/run checks.
 var shortRuns = []string{"bank/kill-host", "sync/cut-primary", "databases/stop-primary", "checkpoints/full-follower", "register/several", "sql/terminate"}
 
-// TestChaos runs shortRuns, or every combination if LSNODE_LONG=1.
+// TestChaos runs the first of shortRuns, all of them if LSNODE_CI=1, or every combination if LSNODE_LONG=1.
 func TestChaos(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real processes take their time")
@@ -58,7 +58,7 @@ func TestChaos(t *testing.T) {
 	}
 	seed := uint64(time.Now().UnixNano())
 	var plans []Plan
-	for i, only := range shortRuns {
+	for i, only := range shortRuns[:testenv.ByTier(1, len(shortRuns), 0)] {
 		one, err := Plans(seed+uint64(i), 1, only)
 		if err != nil {
 			t.Fatal(err)

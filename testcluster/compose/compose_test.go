@@ -25,9 +25,7 @@ const waitTimeout = 5 * time.Minute
 // The cluster in docker-compose.yml replicates writes, fails over when the primary is killed or
 // disconnected, and can be restored from its archive.
 func TestCompose(t *testing.T) {
-	if testing.Short() {
-		t.Skip("real containers take their time")
-	}
+	testenv.Extended(t, "builds images and starts containers")
 	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Minute)
 	defer cancel()
 	if why := skipReason(ctx); why != "" {

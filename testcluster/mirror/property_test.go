@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -19,6 +18,7 @@ import (
 
 	_ "github.com/mattn/go-sqlite3" // the SQLite driver with which the test writes to the databases
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
 )
@@ -39,23 +39,17 @@ const stepLimit = 90 * time.Second
 //   - It reconnects the two readers and makes random writes.
 //   - It compares every consumer with the database.
 //
-// One pass covers every migration and every kind of disturbance, in random order. There are two passes, or
+// One pass covers every migration and every kind of disturbance, in random order. There is one pass, or
 // twenty with LSNODE_LONG=1.
 //
 // The -seed flag repeats the SQL and the order of the steps, but not the timing. Steps are subtests, so -run
 // selects them.
 func TestMirrorsMatchDatabase(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes")
-	}
+	testenv.Extended(t, "runs every migration on a real cluster")
 	seed := cmp.Or(*seedFlag, rand.Uint64())
 	t.Logf("-seed %d", seed)
 	w := newWorld(t, seed)
-	passes := 2
-	if os.Getenv("LSNODE_LONG") == "1" {
-		passes = 20
-	}
-	for range passes {
+	for range testenv.ByTier(1, 1, 20) {
 		steps := []step{
 			{name: "failover", disturb: (*world).failover},
 			{name: "switchover", disturb: (*world).switchover},

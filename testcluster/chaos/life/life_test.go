@@ -18,12 +18,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// The cluster passes all checks during a random sequence of operator actions. By default the test runs one
+// The cluster passes all checks during a random sequence of operator actions. In .ci/run the test runs one
 // short sequence; with LSNODE_LONG=1 it runs many long ones.
 func TestLife(t *testing.T) {
-	if testing.Short() {
-		t.Skip("real processes take their time")
-	}
+	testenv.Extended(t, "checks a whole cluster after each action")
 	testenv.Tool(t, "sqlite3")
 	apps, err := app.Self()
 	if err != nil {
