@@ -115,7 +115,7 @@ func (a *twoHosts) dieInTurn() {
 
 // second returns its second argument. It lets a test check only the error of a call that returns (node,
 // error).
-func second(_ *testcluster.Node, err error) error { return err }
+func second[T any](_ T, err error) error { return err }
 
 // TestTwoHostsApart checks that two partitioned hosts are never writable at the same time. The archive's object
 // store is the third voter, so the primary continues while it can reach the archive. If only the other host can

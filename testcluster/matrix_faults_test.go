@@ -1,0 +1,67 @@
+package testcluster_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// A fileFault is something that happens to a database file in [TestFileMatrix].
+type fileFault struct {
+	name     string
+	destroys bool // the fault itself removes or corrupts data
+	inject   func(m *matrixRun, path string)
+}
+
+// fileFaults lists the faults. A commit on a fenced file fails, and the oracle then does not expect it.
+var fileFaults = []fileFault{
+	{"nothing", false, func(*matrixRun, string) {}},
+	{"wal-commits", false, func(m *matrixRun, path string) {
+		// An open connection keeps SQLite from removing the WAL.
+		db := openSQLite(path)
+		m.t.Cleanup(func() { db.Close() })
+		m.must(second(readRows(db)))
+		m.tryCommit(m.target, m.insertRow())
+		m.tryCommit(m.target, m.updateColdRows(1))
+	}},
+	{"checkpointed-update", false, func(m *matrixRun, _ string) { m.tryCommit(m.target, m.updateColdRows(1)) }},
+	{"checkpointed-commits", false, func(m *matrixRun, _ string) {
+		m.tryCommit(m.target, m.insertRow())
+		m.tryCommit(m.target, m.updateColdRows(4))
+	}},
+	{"older-copy", true, func(m *matrixRun, path string) { m.must(os.WriteFile(path, m.olderCopy, 0o644)) }},
+	{"foreign-copied", true, func(m *matrixRun, path string) {
+		content, err := os.ReadFile(m.createForeign())
+		m.must(err)
+		m.must(os.WriteFile(path, content, 0o644))
+	}},
+	{"foreign-moved", true, func(m *matrixRun, path string) { m.must(os.Rename(m.createForeign(), path)) }},
+	{"damaged-page", true, func(m *matrixRun, path string) {
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		m.must(err)
+		defer f.Close()
+		// No commit has written the last cold row since lsnode adopted the file, so no log has its page.
+		at := bytes.Index(m.olderCopy, []byte(coldValue(coldRows, "first")))
+		m.must(second(f.WriteAt([]byte("damaged"), int64(at))))
+	}},
+	{"lost-wal", true, func(m *matrixRun, path string) { m.must(os.RemoveAll(path + "-wal")) }},
+	{"lost-shm", false, func(m *matrixRun, path string) { m.must(os.RemoveAll(path + "-shm")) }},
+	{"empty", true, func(m *matrixRun, path string) { m.must(os.Truncate(path, 0)) }},
+}
+
+// foreignValue identifies the only row of the foreign database.
+const foreignValue = "a row of another database"
+
+// createForeign creates an unrelated database with more tables than the cluster's, and returns its path.
+func (m *matrixRun) createForeign() string {
+	path := filepath.Join(m.Dir, "foreign.db")
+	m.must(os.WriteFile(path, nil, 0o644))
+	script := "PRAGMA journal_mode=WAL; " + matrixSchema + fmt.Sprintf("INSERT INTO ledger VALUES(-1, '%s');", foreignValue)
+	for i := range 30 {
+		script += fmt.Sprintf("CREATE TABLE other%d(v);", i)
+	}
+	m.must(execSQLite(path, script))
+	m.foreign = true
+	return path
+}

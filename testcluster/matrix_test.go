@@ -1,0 +1,265 @@
+package testcluster_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+// A matrixCell is one combination of a fault in a database file and the circumstances in which it occurs.
+type matrixCell struct {
+	topology   topology
+	onFollower bool // the fault hits a follower instead of the primary
+	othersDown bool // the other hosts with a replica are down from before the fault until after the restart
+	when       moment
+	fault      fileFault
+}
+
+// A topology is a way to form a quorum.
+type topology string
+
+const (
+	singleVoter topology = "single"
+	withWitness topology = "witness"
+	withArchive topology = "archive"
+	threeHosts  topology = "three"
+)
+
+// A moment is the state of lsnode on the host when the fault occurs.
+type moment string
+
+const (
+	whileRunning moment = "running"
+	afterStop    moment = "stopped"
+	afterKill    moment = "killed"
+	afterCrash   moment = "crashed" // lsnode and its guard were killed together
+	afterRelease moment = "released"
+)
+
+func (c matrixCell) String() string {
+	role, others := "primary", "up"
+	if c.onFollower {
+		role = "follower"
+	}
+	if c.othersDown {
+		others = "down"
+	}
+	return fmt.Sprintf("%s.%s.%s.%s.%s", c.topology, role, others, c.when, c.fault.name)
+}
+
+// matrixCells enumerates all cells. A single voter has neither followers nor other hosts.
+func matrixCells() (cells []matrixCell) {
+	for _, topology := range []topology{singleVoter, withWitness, withArchive, threeHosts} {
+		for _, onFollower := range []bool{false, true} {
+			for _, othersDown := range []bool{false, true} {
+				if topology == singleVoter && (onFollower || othersDown) {
+					continue
+				}
+				for _, when := range []moment{whileRunning, afterStop, afterKill, afterCrash, afterRelease} {
+					for _, fault := range fileFaults {
+						cells = append(cells, matrixCell{topology, onFollower, othersDown, when, fault})
+					}
+				}
+			}
+		}
+	}
+	return cells
+}
+
+// sampledCells is the number of random cells that run without LSNODE_LONG=1.
+const sampledCells = 3
+
+// TestFileMatrix injects each file fault at each moment, on each role and topology. It uses only the binary,
+// SQLite and a record of its own commits, and checks that:
+//   - everything that the primary had at a successful sync survives;
+//   - the replicas and the archive converge, without damaged or foreign rows;
+//   - any other commit, and any foreign file, survives in the cluster, in quarantine or in a renamed file.
+//
+// The exceptions are the limits in docs/guarantees.md, which [matrixCell.limits] lists. LSNODE_LONG=1 runs
+// all cells. Otherwise a sample runs, which LSNODE_SEED repeats.
+func TestFileMatrix(t *testing.T) {
+	t.Parallel()
+	cells := matrixCells()
+	if !long() {
+		seed, err := strconv.ParseUint(os.Getenv("LSNODE_SEED"), 10, 64)
+		if err != nil {
+			seed = rand.Uint64()
+		}
+		t.Logf("LSNODE_SEED=%d", seed)
+		rand.New(rand.NewPCG(seed, 0)).Shuffle(len(cells), func(i, j int) { cells[i], cells[j] = cells[j], cells[i] })
+		cells = cells[:sampledCells]
+	}
+	for _, cell := range cells {
+		t.Run(cell.String(), func(t *testing.T) {
+			t.Parallel()
+			newMatrixRun(t, cell).run()
+		})
+	}
+}
+
+// cellLimits lists the invariants that docs/guarantees.md waives for a cell.
+type cellLimits struct {
+	// fileWins means that a single voter's file overrides its log. The archive must still have the synced
+	// commits, and the cluster must recover once an operator has restored them.
+	fileWins bool
+	// unsyncedLost means that commits which no sync has confirmed may have been destroyed with the file.
+	unsyncedLost bool
+}
+
+func (c matrixCell) limits() cellLimits {
+	return cellLimits{fileWins: c.topology == singleVoter && c.fault.destroys, unsyncedLost: c.fault.destroys}
+}
+
+// matrixRun is the cluster and the oracle of one cell.
+type matrixRun struct {
+	*archived
+	matrixCell
+	hosts  []*testcluster.Node // the nodes that have a replica
+	target *testcluster.Node   // the node whose file the fault hits
+	matrixOracle
+}
+
+func newMatrixRun(t *testing.T, cell matrixCell) *matrixRun {
+	o := testcluster.Options{Size: 3, Accounts: 1, Args: calm}
+	switch cell.topology {
+	case singleVoter:
+		o.Size = 1
+	case withArchive:
+		o = twoHostOptions()
+		o.Accounts = 1
+	}
+	m := &matrixRun{archived: newArchived(t, time.Minute, o), matrixCell: cell}
+	m.hosts = m.Nodes
+	if cell.topology == withWitness {
+		m.hosts = m.Nodes[:2]
+		m.Nodes[2].Databases, m.Nodes[2].Args = nil, append([]string{"--witness"}, calm...)
+	}
+	return m
+}
+
+func (m *matrixRun) run() {
+	m.prepare()
+	m.startCluster()
+	for range 3 {
+		m.commitAndSync()
+	}
+	m.awaitConverged()
+	m.target = m.awaitWriter()
+	if m.onFollower {
+		m.target = m.otherHosts()[0]
+	}
+	if m.othersDown {
+		for _, n := range m.otherHosts() {
+			n.Crash()
+		}
+		// This commit is only in the target's log, so that the returning hosts are behind.
+		m.tryCommit(m.target, m.insertRow())
+		m.trySync(m.target, 500*time.Millisecond)
+	}
+	m.interrupt()
+	m.fault.inject(m, m.path(m.target))
+	m.startIfStopped(m.target)
+	if m.othersDown {
+		m.useAlone()
+	}
+	m.startIfStopped(m.hosts...)
+	if m.limits().fileWins {
+		m.restoreSingleVoter()
+	}
+	m.awaitConverged()
+	m.commitAndSync()
+	m.awaitConverged()
+	m.checkArchive()
+	m.checkNothingDropped()
+}
+
+func (m *matrixRun) startCluster() {
+	m.startFirst()
+	m.startIfStopped(m.Nodes...)
+	_, err := m.Nodes[0].WaitFor(m.ctx, "all voters", func(s testcluster.Status) bool {
+		if m.topology == withArchive {
+			return s.Archive.Vote.State == "ready" && s.Archive.Vote.MayFail == 1
+		}
+		return s.Voters() == len(m.Nodes)
+	})
+	m.must(err)
+}
+
+func (m *matrixRun) startIfStopped(nodes ...*testcluster.Node) {
+	for _, n := range nodes {
+		if !n.Running() {
+			m.must(m.StartNode(n))
+		}
+	}
+}
+
+func (m *matrixRun) path(n *testcluster.Node) string { return n.DB(testcluster.DatabaseName) }
+
+func (m *matrixRun) otherHosts() (others []*testcluster.Node) {
+	for _, n := range m.hosts {
+		if n != m.target {
+			others = append(others, n)
+		}
+	}
+	return others
+}
+
+// interrupt brings lsnode on the target into the cell's state.
+func (m *matrixRun) interrupt() {
+	switch m.when {
+	case afterStop, afterRelease:
+		// A primary exits with status 1 if no other host has its last commits.
+		if err := m.target.Terminate(time.Minute); err != nil && !m.othersDown {
+			m.t.Fatal(err)
+		}
+	case afterKill:
+		m.target.Kill()
+		m.waitUntil("the guard has exited", func() bool { return len(m.target.Guards()) == 0 })
+	case afterCrash:
+		m.target.Crash()
+		m.must(m.target.KillGuards())
+	}
+	if m.when == afterRelease {
+		m.must(second(m.target.Exec(m.ctx, "release", m.path(m.target))))
+	}
+}
+
+// aloneFor is how long the target may try to become primary without the other hosts. It covers a lease and an
+// election. The target may also decline, so there is no condition to wait for in that case.
+const aloneFor = 10 * time.Second
+
+// useAlone gives the target the opportunity to accept and confirm a commit while the other hosts are down.
+func (m *matrixRun) useAlone() {
+	if m.topology == threeHosts { // one of three hosts has no quorum
+		m.must(second(m.target.WaitFor(m.ctx, "a status", func(testcluster.Status) bool { return true })))
+		return
+	}
+	for end := time.Now().Add(aloneFor); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		// The sync comes first, because it makes a running primary notice the fault. A commit on top of a file
+		// that was overwritten while in use is a documented limit.
+		m.trySync(m.target, 500*time.Millisecond)
+		if s, err := m.target.Status(m.ctx); err == nil && testcluster.IsPrimary(s) && m.tryCommit(m.target, m.insertRow()) {
+			m.trySync(m.target, 500*time.Millisecond)
+			return
+		}
+	}
+}
+
+// restoreSingleVoter follows the manual after a single voter's file was destroyed: it restores the last synced
+// state from the archive and moves it into place.
+func (m *matrixRun) restoreSingleVoter() {
+	m.must(second(m.target.WaitFor(m.ctx, "the role of primary", func(s testcluster.Status) bool { return s.Role == "primary" })))
+	restored := m.restoreArchive("--txid", m.syncedTXID)
+	_ = m.target.Terminate(time.Minute) // The exit status may report the damaged file.
+	path := m.path(m.target)
+	for _, suffix := range []string{"-wal", "-shm"} {
+		m.must(os.RemoveAll(path + suffix))
+	}
+	m.must(os.Rename(restored, path))
+	m.startIfStopped(m.target)
+}
