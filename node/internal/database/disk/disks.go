@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -44,12 +45,13 @@ type Disks struct {
 
 	dirs  func() []string
 	check func(dir string) error
+	stat  func(dir string, st *unix.Stat_t) error
 
 	mu     sync.Mutex
 	probes map[uint64]*probe // latest probe of each device; guarded by mu
 
-	measuring chan struct{} // Closed when the running free-space measurement ends; nil if none is running. Guarded by mu.
-	full      bool          // result of the last measurement; guarded by mu
+	survey  *probe       // latest run of measure, or nil; guarded by mu
+	systems []fileSystem // result of the last finished survey; guarded by mu
 }
 
 // probe is one check of a file system.
@@ -62,17 +64,16 @@ type probe struct {
 }
 
 // New returns a monitor for the file systems of the directories that dirs returns.
-func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, check: checkWritable} }
+func New(dirs func() []string) *Disks {
+	return &Disks{dirs: dirs, check: checkWritable, stat: unix.Stat}
+}
 
 // Run probes the disks periodically until ctx is done. It does not wait for probes that hang.
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.startProbes()
-		// Measure whether a disk is full, even if there is no d.Announce callback to receive the result. When a
-		// disk hangs, d.Full returns its last measurement, so that measurement needs to be recent.
-		full := d.Full()
 		if d.Announce != nil {
-			d.Announce(full)
+			d.Announce(d.Full())
 		}
 		backoff.SleepAligned(ctx, ProbeInterval)
 	}
@@ -95,7 +96,7 @@ func (d *Disks) Probe() error {
 // startProbes starts a probe on each file system that has none running, and forgets file systems that are
 // no longer used.
 func (d *Disks) startProbes() map[uint64]*probe {
-	all := fileSystems(d.dirs())
+	all := d.measure(probeWait)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	tries := map[uint64]*probe{}
@@ -125,7 +126,7 @@ func (d *Disks) Err() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var errs []error
-	for _, t := range d.probes {
+	for _, t := range slices.AppendSeq([]*probe{d.survey}, maps.Values(d.probes)) {
 		if err := t.result(); err != nil {
 			errs = append(errs, fmt.Errorf("nothing can be written to the disk of %s: %w", t.dir, err))
 		}
@@ -134,49 +135,58 @@ func (d *Disks) Err() error {
 }
 
 // Status returns one entry per file system, in the order of the directories. It omits file systems whose
-// size cannot be determined.
-func (d *Disks) Status() (all []api.Disk) {
-	for _, s := range fileSystems(d.dirs()) {
-		var fs unix.Statfs_t
-		if unix.Statfs(s.dir, &fs) != nil || fs.Blocks == 0 {
+// size cannot be determined. If a disk hangs, it returns the previous sizes.
+func (d *Disks) Status() []api.Disk { return d.status(probeWait) }
+
+// Full reports whether any of the file systems is full, as defined by [api.Disk.Full]. If measuring takes too
+// long, for example because a disk hangs, it returns the result of the previous measurement.
+func (d *Disks) Full() bool { return slices.ContainsFunc(d.status(measureWait), api.Disk.Full) }
+
+func (d *Disks) status(wait time.Duration) (all []api.Disk) {
+	systems := d.measure(wait)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, s := range systems {
+		if s.size == 0 {
 			continue
 		}
-		one := api.Disk{Path: s.dir, SizeBytes: int64(fs.Blocks) * fs.Frsize, FreeBytes: int64(fs.Bavail) * fs.Frsize}
-		d.mu.Lock()
-		if t := d.probes[s.device]; t != nil && t.result() != nil {
-			one.Error = t.result().Error()
+		one := api.Disk{Path: s.dir, SizeBytes: s.size, FreeBytes: s.free}
+		err := d.probes[s.device].result()
+		if err == nil && d.survey.dir == s.dir {
+			err = d.survey.result()
 		}
-		d.mu.Unlock()
+		if err != nil {
+			one.Error = err.Error()
+		}
 		all = append(all, one)
 	}
 	return all
 }
 
-// Full reports whether any of the file systems is full, as defined by [api.Disk.Full]. If measuring takes too
-// long, for example because a disk hangs, it returns the result of the previous measurement.
-func (d *Disks) Full() bool {
+// measure returns the file systems and their sizes. Even a stat can hang, so a goroutine surveys them, and the
+// caller gets the previous result once that survey has run for the given time.
+func (d *Disks) measure(wait time.Duration) []fileSystem {
 	d.mu.Lock()
-	if d.measuring == nil {
-		d.measuring = make(chan struct{})
-		go d.measure() // This goroutine blocks for as long as a disk hangs.
+	survey := d.survey
+	if survey == nil || survey.ended() {
+		survey = &probe{began: time.Now(), done: make(chan struct{})}
+		d.survey = survey
+		go func() { // This goroutine blocks for as long as a disk hangs.
+			systems := d.fileSystems(survey)
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.systems = systems
+			close(survey.done)
+		}()
 	}
-	measured := d.measuring
 	d.mu.Unlock()
 	select {
-	case <-measured:
-	case <-time.After(measureWait):
+	case <-survey.done:
+	case <-time.After(wait - time.Since(survey.began)):
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.full
-}
-
-func (d *Disks) measure() {
-	full := slices.ContainsFunc(d.Status(), api.Disk.Full)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	close(d.measuring)
-	d.full, d.measuring = full, nil
+	return d.systems
 }
 
 func (t *probe) ended() bool {
@@ -191,6 +201,9 @@ func (t *probe) ended() bool {
 // result returns the probe's error. While the probe is running, it returns the previous result, or a
 // timeout error after hangTimeout.
 func (t *probe) result() error {
+	if t == nil {
+		return nil
+	}
 	if t.ended() {
 		return t.err
 	}
@@ -204,6 +217,8 @@ func (t *probe) result() error {
 type fileSystem struct {
 	dir    string
 	device uint64
+	// The total and available bytes, or zero if unknown.
+	size, free int64
 }
 
 // failedDevice stands in for a directory's device number when stat fails with a disk fault, as it does after
@@ -211,25 +226,30 @@ type fileSystem struct {
 // would go unreported.
 const failedDevice = math.MaxUint64
 
-// fileSystems returns the distinct file systems of dirs. It skips a directory if stat fails on it for another
-// reason than a disk fault. It compares device numbers, because the file system ID from statfs is not always
-// unique.
-func fileSystems(dirs []string) (all []fileSystem) {
+// fileSystems returns the distinct file systems, and notes in the survey which directory it is visiting. It skips
+// a directory if stat fails on it for another reason than a disk fault. It compares device numbers, because the
+// file system ID from statfs is not always unique.
+func (d *Disks) fileSystems(survey *probe) (all []fileSystem) {
 	dirsSeen, seen := map[string]bool{}, map[uint64]bool{}
-	for _, dir := range dirs {
+	for _, dir := range d.dirs() {
 		var st unix.Stat_t
 		if dirsSeen[dir] {
 			continue
 		}
 		dirsSeen[dir] = true
-		if err := unix.Stat(dir, &st); isDiskFault(err) {
+		d.mu.Lock()
+		survey.dir = dir
+		d.mu.Unlock()
+		if err := d.stat(dir, &st); isDiskFault(err) {
 			st.Dev = failedDevice
 		} else if err != nil {
 			continue
 		}
 		if !seen[st.Dev] {
 			seen[st.Dev] = true
-			all = append(all, fileSystem{dir, st.Dev})
+			var fs unix.Statfs_t
+			_ = unix.Statfs(dir, &fs) // The sizes stay zero after an error.
+			all = append(all, fileSystem{dir, st.Dev, int64(fs.Blocks) * fs.Frsize, int64(fs.Bavail) * fs.Frsize})
 		}
 	}
 	return all

@@ -68,7 +68,11 @@ func TestReadOnly(t *testing.T) {
 		if err := unix.Mount("tmpfs", dir, "tmpfs", flags, ""); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.Probe(); errors.Is(err, unix.EROFS) != readOnly {
+		d.measure(time.Minute)
+		for _, p := range d.startProbes() {
+			<-p.done
+		}
+		if err := d.Err(); errors.Is(err, unix.EROFS) != readOnly {
 			t.Errorf("read-only %t: %v", readOnly, err)
 		}
 		all := d.Status()
@@ -132,10 +136,36 @@ func TestShutDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := New(func() []string { return []string{dir} })
+	d.measure(time.Minute)
 	for _, p := range d.startProbes() {
 		<-p.done
 	}
 	if err := d.Err(); !errors.Is(err, unix.EIO) {
 		t.Errorf("got %v, want an I/O error", err)
 	}
+}
+
+// A stat that hangs is reported like a probe that hangs, and blocks no caller.
+func TestStatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, responds := t.TempDir(), make(chan struct{}, 1)
+		d := New(func() []string { return []string{dir} })
+		d.stat = func(dir string, st *unix.Stat_t) error { <-responds; return unix.Stat(dir, st) }
+		responds <- struct{}{}
+		if err := errors.Join(d.Probe(), d.Probe()); err != nil {
+			t.Fatalf("before the timeout: %v", err)
+		}
+		time.Sleep(hangTimeout)
+		if err := d.Probe(); err == nil || !strings.Contains(err.Error(), dir+": the disk has not responded") {
+			t.Errorf("after the timeout: %v", err)
+		}
+		if all := d.Status(); len(all) != 1 || all[0].SizeBytes == 0 || all[0].Error == "" {
+			t.Errorf("the status is %+v", all)
+		}
+		close(responds)
+		synctest.Wait()
+		if err := d.Probe(); err != nil {
+			t.Errorf("after the response: %v", err)
+		}
+	})
 }

@@ -1,0 +1,43 @@
+package testcluster_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+// TestStatHangs covers the primary's database directory with a FUSE mount that has no server, so that even a stat
+// blocks. The probes must keep responding and report the fault, and another node must take over.
+func TestStatHangs(t *testing.T) {
+	t.Parallel()
+	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
+	if err != nil || os.Getuid() != 0 {
+		t.Skip("needs root and /dev/fuse")
+	}
+	defer fuse.Close() // This ends the blocked calls.
+	w := started(t, time.Minute, testcluster.Options{Args: calm})
+	old := w.primary()
+	dir := filepath.Dir(old.DB(testcluster.DatabaseName))
+	w.must(unix.Mount("hang", dir, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse.Fd())))
+	defer func() { w.must(unix.Unmount(dir, unix.MNT_DETACH)) }()
+	client := http.Client{Timeout: 20 * time.Second}
+	for _, path := range []string{"/readyz", "/primary"} {
+		w.waitUntil(path+" fails", func() bool {
+			response, err := client.Get("http://" + old.HTTP + path)
+			w.must(err)
+			w.must(response.Body.Close())
+			time.Sleep(100 * time.Millisecond)
+			return response.StatusCode == http.StatusServiceUnavailable
+		})
+	}
+	heir := w.primary(old)
+	w.must(w.insertItem(heir.DB(testcluster.DatabaseName)))
+	w.mustSync(heir, time.Minute, http.StatusOK)
+}
