@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/lsnode/lsnode/node/extension"
-	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/node/internal/database/release"
 )
 
 type releaseCmd struct {
@@ -19,7 +19,7 @@ func (c *releaseCmd) Run(a *app) error {
 	var errs []error
 	all := []releaseResult{}
 	for _, path := range c.Path {
-		err := apply.Release(a.ctx, path)
+		err := release.Release(a.ctx, path)
 		if err == nil {
 			// Remove the node's socket for this file, so that applications that load lsnode.so stop trying to
 			// contact the node.

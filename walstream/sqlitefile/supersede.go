@@ -76,3 +76,13 @@ func Supersede(page1, present []byte) error {
 	})
 	return nil
 }
+
+// SetChangeCounter sets the change counter in page 1. The header's page count stays as valid as it was, which
+// depends on whether the version-valid-for number equals the counter.
+func SetChangeCounter(page1 []byte, counter uint32) {
+	editPage1(page1, func() {
+		be := binary.BigEndian
+		be.PutUint32(page1[offVersionValid:], be.Uint32(page1[offVersionValid:])+counter-be.Uint32(page1[offChangeCounter:]))
+		be.PutUint32(page1[offChangeCounter:], counter)
+	})
+}
