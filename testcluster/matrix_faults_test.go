@@ -44,6 +44,9 @@ var fileFaults = []fileFault{
 		// No commit has written the last cold row since lsnode adopted the file, so no log has its page.
 		at := bytes.Index(m.olderCopy, []byte(coldValue(coldRows, "first")))
 		m.must(second(f.WriteAt([]byte("damaged"), int64(at))))
+		if m.limits().damageAccepted {
+			m.tolerated = "damaged" + coldValue(coldRows, "first")[len("damaged"):]
+		}
 	}},
 	{"lost-wal", true, func(m *matrixRun, path string) { m.must(os.RemoveAll(path + "-wal")) }},
 	{"lost-shm", false, func(m *matrixRun, path string) { m.must(os.RemoveAll(path + "-shm")) }},

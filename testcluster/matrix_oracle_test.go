@@ -39,6 +39,7 @@ type matrixOracle struct {
 	synced     rowSet // accepted rows that the primary had at a successful sync
 	syncedTXID string // position of the last successful sync
 	foreign    bool   // a foreign database was put at the target's path
+	tolerated  string // a damaged value that the cluster may accept
 	lastID     int
 }
 
@@ -148,8 +149,11 @@ func (m *matrixRun) trySync(n *testcluster.Node, timeout time.Duration) bool {
 // awaitWriter returns the primary once it has confirmed a sync.
 func (m *matrixRun) awaitWriter() (primary *testcluster.Node) {
 	m.waitUntil("a sync succeeds", func() bool {
-		primary = m.primary()
-		return m.trySync(primary, 2*time.Second)
+		if primary, _ = m.PrimaryNow(m.ctx); primary != nil && m.trySync(primary, 2*time.Second) {
+			return true
+		}
+		time.Sleep(matrixPoll)
+		return false
 	})
 	return primary
 }
@@ -159,9 +163,12 @@ func (m *matrixRun) commitAndSync() {
 		primary := m.awaitWriter()
 		return m.tryCommit(primary, m.insertRow()) && m.trySync(primary, 2*time.Second)
 	})
-	m.waitUntil("the commit is archived", func() bool {
-		_, err := m.primary().Run(m.ctx, "sync", "--archived", testcluster.DatabaseName)
-		return err == nil
+}
+
+func (m *matrixRun) awaitArchived() {
+	m.waitUntil("the synced commits are archived", func() bool {
+		s, err := m.primary().Status(m.ctx)
+		return err == nil && s.Archived(testcluster.DatabaseName).TXID >= m.syncedTXID
 	})
 }
 
@@ -178,7 +185,7 @@ func (o *matrixOracle) valid(rows rowSet) error {
 		}
 	}
 	for key, value := range rows {
-		if value != o.initial[key] && value != o.accepted[key] {
+		if value != o.initial[key] && value != o.accepted[key] && value != o.tolerated {
 			return fmt.Errorf("the row %s was never committed: %.30q", key, value)
 		}
 	}
@@ -187,20 +194,22 @@ func (o *matrixOracle) valid(rows rowSet) error {
 
 // awaitConverged waits until all hosts serve the database, with the same valid rows.
 func (m *matrixRun) awaitConverged() {
-	var last error
-	m.eventually("the replicas converge", func() bool {
-		if last != nil {
-			time.Sleep(100 * time.Millisecond)
+	for attempt := 1; ; attempt++ {
+		primary := m.awaitWriter()
+		err := m.converged(primary)
+		if err == nil {
+			return
 		}
-		last = m.converged(m.awaitWriter())
-		return last == nil
-	}, &errorText{&last})
+		if deadline, _ := m.ctx.Deadline(); time.Until(deadline) < 10*time.Second {
+			m.t.Fatalf("the replicas do not converge: %v", err)
+		}
+		// Damage that a spot check misses waits for the daily audit, for which this command stands in.
+		if attempt%20 == 0 {
+			_, _ = primary.Run(m.ctx, "verify", "--deep", "--timeout", "5s")
+		}
+		time.Sleep(matrixPoll)
+	}
 }
-
-// errorText prints the error that a variable has at the time of printing.
-type errorText struct{ err *error }
-
-func (e *errorText) String() string { return fmt.Sprint(*e.err) }
 
 func (m *matrixRun) converged(primary *testcluster.Node) error {
 	want, err := rowsAt(m.path(primary))
@@ -219,8 +228,6 @@ func (m *matrixRun) converged(primary *testcluster.Node) error {
 			err = fmt.Errorf("the rows differ from those on %s", primary)
 		}
 		if err != nil {
-			// Damage that changes no timestamp waits for the daily audit, for which this command stands in.
-			_, _ = primary.Run(m.ctx, "verify", "--deep", "--timeout", "5s")
 			return fmt.Errorf("%s: %w", n, err)
 		}
 	}

@@ -109,10 +109,16 @@ type cellLimits struct {
 	fileWins bool
 	// unsyncedLost means that commits which no sync has confirmed may have been destroyed with the file.
 	unsyncedLost bool
+	// damageAccepted means that the file is released, so that a changed page counts as a commit.
+	damageAccepted bool
 }
 
 func (c matrixCell) limits() cellLimits {
-	return cellLimits{fileWins: c.topology == singleVoter && c.fault.destroys, unsyncedLost: c.fault.destroys}
+	return cellLimits{
+		fileWins:       c.topology == singleVoter && c.fault.destroys,
+		unsyncedLost:   c.fault.destroys,
+		damageAccepted: c.when == afterRelease,
+	}
 }
 
 // matrixRun is the cluster and the oracle of one cell.
@@ -145,9 +151,9 @@ func newMatrixRun(t *testing.T, cell matrixCell) *matrixRun {
 func (m *matrixRun) run() {
 	m.prepare()
 	m.startCluster()
-	for range 3 {
-		m.commitAndSync()
-	}
+	m.commitAndSync()
+	m.commitAndSync()
+	m.awaitArchived()
 	m.awaitConverged()
 	m.target = m.awaitWriter()
 	if m.onFollower {
@@ -174,6 +180,7 @@ func (m *matrixRun) run() {
 	m.awaitConverged()
 	m.commitAndSync()
 	m.awaitConverged()
+	m.awaitArchived()
 	m.checkArchive()
 	m.checkNothingDropped()
 }
@@ -218,16 +225,22 @@ func (m *matrixRun) interrupt() {
 			m.t.Fatal(err)
 		}
 	case afterKill:
+		guard := m.waitGuard(m.target)
 		m.target.Kill()
-		m.waitUntil("the guard has exited", func() bool { return len(m.target.Guards()) == 0 })
+		m.waitUntil("the guard has exited", func() bool {
+			command, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", guard)) // empty for a zombie
+			return len(command) == 0
+		})
 	case afterCrash:
 		m.target.Crash()
-		m.must(m.target.KillGuards())
 	}
 	if m.when == afterRelease {
 		m.must(second(m.target.Exec(m.ctx, "release", m.path(m.target))))
 	}
 }
+
+// matrixPoll is the interval of checks that open the databases.
+const matrixPoll = 250 * time.Millisecond
 
 // aloneFor is how long the target may try to become primary without the other hosts. It covers a lease and an
 // election. The target may also decline, so there is no condition to wait for in that case.
@@ -239,7 +252,7 @@ func (m *matrixRun) useAlone() {
 		m.must(second(m.target.WaitFor(m.ctx, "a status", func(testcluster.Status) bool { return true })))
 		return
 	}
-	for end := time.Now().Add(aloneFor); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(aloneFor); time.Now().Before(end); time.Sleep(matrixPoll) {
 		// The sync comes first, because it makes a running primary notice the fault. A commit on top of a file
 		// that was overwritten while in use is a documented limit.
 		m.trySync(m.target, 500*time.Millisecond)

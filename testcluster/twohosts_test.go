@@ -113,8 +113,7 @@ func (a *twoHosts) dieInTurn() {
 	a.t.Logf("%d rows are synced", len(a.rows))
 }
 
-// second returns its second argument. It lets a test check only the error of a call that returns (node,
-// error).
+// second returns its second argument. It lets a test check only the error of a call with two results.
 func second[T any](_ T, err error) error { return err }
 
 // TestTwoHostsApart checks that two partitioned hosts are never writable at the same time. The archive's object

@@ -150,6 +150,9 @@ func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 	if err == nil && c.unsealed {
 		err = c.waitAndResealLocked(ctx)
 	}
+	if err == nil && !c.tableMatchesLocked() {
+		err = fmt.Errorf("%w: the page checksums do not add up to the checksum of %s", ErrDiscontinuous, c.Position())
+	}
 	if err != nil {
 		return walstream.Position{}, fmt.Errorf("flush %s: %w", c.cfg.Name, err)
 	}

@@ -62,6 +62,9 @@ func (c *Capture) Rebase(ctx context.Context) (pages int, err error) {
 // scanLocked ships the pages of the snapshot s that differ from their last captured checksums, and returns
 // their number. h is the wal-index header at which s was taken.
 func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlitefile.IndexHeader) (int, error) {
+	if !c.tableMatchesLocked() { // The table cannot show what has changed, so every page is shipped.
+		c.table.Reset()
+	}
 	d, err := Scan(ctx, s, c.table)
 	if err != nil {
 		return 0, err
@@ -85,6 +88,9 @@ func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlite
 	c.countLocked(1, d.Len())
 	return d.Len(), nil
 }
+
+// tableMatchesLocked reports whether the page checksums add up to the checksum of the last shipped transaction.
+func (c *Capture) tableMatchesLocked() bool { return c.table.Checksum() == c.Position().Checksum }
 
 // start is the common part of Resume and Rebase. It resets the Capture and takes a read lock on the WAL. It
 // then passes the wal-index header and, if requested, a snapshot to the begin callback. On error it releases

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
@@ -165,4 +166,37 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 		d.Logger.Warn("no other node can take over yet", "database", d.Name, "error", failed, "retry_in", wait)
 	}
 	return context.Cause(ctx)
+}
+
+// errNowSole restarts the capture of a file with unexplained pages, so that the only voter logs them.
+var errNowSole = errors.New("this node has become the only voter, so its file overrides its log")
+
+// unexplainedRetry is how often a primary with unexplained pages looks for a successor.
+const unexplainedRetry = 500 * time.Millisecond
+
+// run is like c.Run. While the file has unexplained pages, it also tries to hand over the primary role, so that
+// the file can be quarantined and repaired.
+func (r *Primary) run(ctx context.Context, c *capture.Capture) error {
+	if !r.Database.Unexplained() {
+		return c.Run(ctx)
+	}
+	r.Database.Progress.SetState(api.StatePrimary, dbfile.ErrUnexplained)
+	running, stop := context.WithCancelCause(ctx)
+	var retries sync.WaitGroup
+	defer retries.Wait()
+	defer stop(nil)
+	retries.Go(func() {
+		for backoff.Sleep(running, unexplainedRetry) {
+			if r.Session.Sole() {
+				stop(errNowSole)
+			} else if err := r.Session.HandOver(running); err != nil {
+				r.Database.Logger.Debug("no other node can take over yet", "database", r.Database.Name, "error", err)
+			}
+		}
+	})
+	err := c.Run(running)
+	if cause := context.Cause(running); errors.Is(cause, errNowSole) {
+		return cause
+	}
+	return err
 }

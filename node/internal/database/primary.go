@@ -231,7 +231,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 		r.Database.Progress.SetVisible(c.Position())
 		r.Database.Progress.SetState(api.StatePrimary, nil)
 		started := time.Now()
-		err := c.Run(ctx)
+		err := r.run(ctx, c)
 		if ctx.Err() == nil && displaced(err) {
 			if err = r.handleDisplaced(ctx, c, err); err != nil {
 				return err
@@ -289,6 +289,7 @@ const tailWait = 100 * time.Millisecond
 func unrecoverable(err error) bool {
 	return slices.ContainsFunc([]error{
 		capture.ErrFenced, capture.ErrReplaced, capture.ErrPageSize, capture.ErrRewritten, capture.ErrDiscontinuous,
+		errNowSole,
 	}, func(end error) bool { return errors.Is(err, end) })
 }
 
@@ -341,6 +342,12 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 			return nil, err
 		}
 	}
+	options := dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}
+	if written {
+		if last, err = d.LogAccepted(ctx, options, last); err != nil {
+			return nil, err
+		}
+	}
 	place, lifted, err := d.Unfence(ctx, r.Session.mayWrite)
 	if err != nil {
 		return nil, err
@@ -348,10 +355,10 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	if lifted && !written {
 		last.Place = place
 	}
-	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
+	c, err := d.Resume(ctx, options, last)
 	// Durably record that applications may write to this file. Normally that is recorded earlier. But if the
 	// file may hold commits that the transaction log lacks, d.Resume must check its content first.
-	if err == nil && written {
+	if err == nil && written && !d.Unexplained() {
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}

@@ -28,6 +28,9 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	if errors.Is(err, txlog.ErrTruncated) || errors.Is(err, txlog.ErrNotOnLine) || unappliable(err) {
 		f.Database.Logger.Info("no log reaches back to this replica's position; repairing it page by page",
 			"database", f.Database.Name, "position", after, "reason", err)
+		if errors.Is(err, txlog.ErrNotOnLine) {
+			f.Database.NoteRejected()
+		}
 		f.RequestRepair()
 		return errRepairRequested
 	}

@@ -139,17 +139,18 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	}
 	defer done()
 	d.Events.Add(events.Event{Type: events.Repair, Change: events.ChangeBegun, Database: d.Name})
-	if !found.AllListed(d.Table.PageCount()) {
-		if err := d.Rescan(ctx); err != nil {
+	have := d.Table.Clone()
+	if !found.AllListed(have.PageCount()) {
+		if have, err = d.FileSums(ctx); err != nil {
 			return err
 		}
 	}
 	for no := range found.Damaged {
-		if no <= d.Table.PageCount() {
-			d.Table.Set(no, 0)
+		if no <= have.PageCount() {
+			have.Set(no, 0)
 		}
 	}
-	txn, spool, err := d.fetch(ctx, dial, line, d.Table, d.File.PageSize())
+	txn, spool, err := d.fetch(ctx, dial, line, have, d.File.PageSize())
 	if err != nil {
 		return err
 	}
@@ -157,6 +158,9 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	if txn.PageSize != d.File.PageSize() {
 		d.Logger.Warn("the primary's page size has changed; rebuilding the replica", "database", d.Name,
 			"was", d.File.PageSize(), "now", txn.PageSize)
+		if err := d.BeginRepair(ctx, have, true); err != nil {
+			return err
+		}
 		return d.replaceReplica(ctx, authority, txn, spool)
 	}
 	release, err := d.Gate.Enter(authority)
@@ -164,7 +168,7 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 		return err
 	}
 	defer release()
-	if err := d.Replica.Forget(ctx); err != nil {
+	if err := d.BeginRepair(ctx, have, spool.Held() > 0 || txn.PageCount != have.PageCount()); err != nil {
 		return err
 	}
 	defer d.LockContent()()
@@ -209,7 +213,7 @@ func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch,
 // and must reopen the path.
 func (d *Database) replaceReplica(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
 	spool *pull.Spool) error {
-	if err := errors.Join(d.Replica.Forget(ctx), d.Replica.Retire()); err != nil {
+	if err := d.Replica.Retire(); err != nil {
 		return err
 	}
 	if err := d.Close(ctx); err != nil {

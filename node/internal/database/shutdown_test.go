@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/database/release"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 )
@@ -98,7 +99,7 @@ func TestReleasedAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for _, do := range []string{"INSERT INTO t VALUES(4)", "INSERT INTO t VALUES(4); DROP TABLE u; VACUUM"} {
 		s, last, _ := cleanlyStopped(t)
-		dbtest.Must(t, apply.Release(t.Context(), s.path))
+		dbtest.Must(t, release.Release(t.Context(), s.path))
 		dbtest.SQLite(t, s.path, do)
 		s.open()
 		repair, err := s.settle(timelineOf(s.at(last.TXID)), true)

@@ -68,6 +68,9 @@ func (c *Syncer) Sync(ctx context.Context, name string) (api.Synced, error) {
 // syncOnce performs one sync of a database on behalf of all callers that are waiting for it.
 func (c *Syncer) syncOnce(ctx context.Context, r *role.Session, d *database.Database) (api.Synced, error) {
 	pos, err := d.Flush(ctx)
+	if err == nil && d.Unexplained() { // The file may hold a commit that the log lacks.
+		err = fmt.Errorf("%w: %w", api.ErrNotServed, dbfile.ErrUnexplained)
+	}
 	if err == nil && pos.Epoch != r.Epoch {
 		err = fmt.Errorf("%w: the position is %s", dbfile.ErrDeposed, pos)
 	}

@@ -92,7 +92,7 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 // It does nothing if the file is missing or read-only, or if the database has no transaction log. The database
 // must be closed and not in use by a follower or primary.
 func (d *Database) AcceptCurrentFile(ctx context.Context) error {
-	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); !ordinary || d.TXLog.Last(d.Name).IsZero() {
+	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); !ordinary || !d.logged() {
 		return nil
 	}
 	return apply.RecordOpen(d.AppliedPath(), d.Path)
@@ -116,6 +116,55 @@ type CaptureOptions struct {
 	Sole bool
 }
 
+// LogAccepted prepares a fenced file for [Database.Unfence] if applications may have written to it. If the
+// candidate accepted changes that the WAL does not show, or if the page checksums do not add up to the log's
+// checksum, LogAccepted ships the difference as one transaction. The file therefore accepts no write before the
+// log describes it.
+//
+// The last argument is the header of the log's newest record. The result is the header from which
+// [Database.Resume] continues.
+func (d *Database) LogAccepted(ctx context.Context, w CaptureOptions, last walstream.Header) (_ walstream.Header, err error) {
+	finding := d.state.get().Finding
+	known := d.tableAt(last.Post) != nil
+	if w.Sole || !d.Replica.Fenced() || known && finding != reconcile.Unlogged && finding != reconcile.Unexplained {
+		return last, nil
+	}
+	if last.Place, err = d.WALEnd(ctx); err != nil || finding == reconcile.Unexplained {
+		return last, err
+	}
+	if !known {
+		d.Table.Reset()
+	}
+	snapshot, err := d.File.Snapshot(ctx, true)
+	if err != nil {
+		return last, err
+	}
+	defer func() { err = errors.Join(err, snapshot.Close()) }()
+	found, err := d.scan(ctx, snapshot)
+	if err != nil || found.Empty() {
+		return last, err
+	}
+	update, h := found.Update(), last
+	h.Kind, h.Uncounted, h.PageCount, h.Pre = walstream.KindPages, true, snapshot.PageCount(), last.Post
+	h.Post = walstream.Position{Epoch: w.Epoch, TXID: last.Post.TXID + 1, Checksum: update.Checksum()}
+	txn := &walstream.Txn{Header: h, Pages: found.Pages}
+	if err := w.Sink.Ship(ctx, txn); err != nil {
+		return last, err
+	}
+	update.Commit(txn.Post)
+	d.Logger.Warn("replicated uncaptured changes as one transaction", "database", d.Name, "pages", found.Len())
+	return txn.Header, nil
+}
+
+// ErrUnexplained indicates that the primary's file has pages that are not in the log; see
+// [reconcile.Unexplained].
+var ErrUnexplained = errors.New("a few pages changed while lsnode was not running, through a commit or through damage; " +
+	"start another host that has a replica, which quarantines the change, " +
+	"or remove the other hosts (lsnode remove), which accepts it")
+
+// Unexplained reports whether the primary has pages that it neither replicates nor can repair.
+func (d *Database) Unexplained() bool { return d.state.get().Finding == reconcile.Unexplained }
+
 // Resume starts copying application commits from SQLite's WAL into the transaction log. The caller passes the
 // header of the log's newest record. The database file must already contain every logged commit.
 //
@@ -138,13 +187,21 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	if err != nil {
 		return nil, err
 	}
+	unexplained := d.state.unexplained()
 	switch {
+	case unexplained != nil && !w.Sole:
+		if err = c.Ignore(ctx, unexplained); err == nil {
+			err = c.Resume(ctx)
+		}
 	case d.Replica.Record().Odd:
 		err = fmt.Errorf("%w: the file was overwritten", capture.ErrDiscontinuous)
-	case d.Table.Checksum() != last.Post.Checksum:
+	case d.tableAt(last.Post) == nil:
 		err = fmt.Errorf("%w: the page checksums were lost", capture.ErrDiscontinuous)
 	default:
 		err = c.Resume(ctx)
+	}
+	if errors.Is(err, capture.ErrDiscontinuous) && !w.Sole && d.Replica.Record().Odd { // Only a single voter accepts such a file.
+		return nil, errors.Join(fmt.Errorf("%w: %w", ErrDisplaced, err), c.Close())
 	}
 	if wrong, ok := errors.AsType[*capture.Rewritten](err); ok {
 		switch reconcile.DecidePrimary(d.ObserveCaptureError(err), w.Sole) {
@@ -174,7 +231,14 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	d.lostWAL = false
+	if unexplained != nil && !w.Sole {
+		d.ReportDamage(unexplained)
+		return c, nil
+	}
+	if unexplained != nil { // The only voter has logged the pages.
+		d.Progress.SetDamaged(0)
+	}
+	d.state.note(reconcile.NoFinding)
 	return c, nil
 }
 

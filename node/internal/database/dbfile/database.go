@@ -15,6 +15,8 @@ import (
 
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/database/guard"
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+	"github.com/lsnode/lsnode/node/internal/database/release"
 	"github.com/lsnode/lsnode/node/internal/host/batch"
 	"github.com/lsnode/lsnode/node/internal/host/clock"
 	"github.com/lsnode/lsnode/node/internal/metrics"
@@ -26,9 +28,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/filewatch"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
-	"github.com/lsnode/lsnode/walstream/sqlitefile"
 	"github.com/lsnode/lsnode/walstream/txlog"
-	"golang.org/x/sys/unix"
 )
 
 var (
@@ -91,12 +91,12 @@ type Database struct {
 	// This mutex is held while a follower changes the database file, while the file is opened or closed, and
 	// while a snapshot starts.
 	content sync.Mutex
-	// Handle for stopping the background checkpoint goroutine, or nil if the database is closed. Guarded by the
-	// mutex Database.content.
-	opened *opened
-	// The write lock on this host's existing database file before replication starts here, or nil. The lock
-	// keeps the file unchanged while its checksum is compared with data on other hosts. Guarded by the mutex
-	// Database.content.
+	// state says how the node holds the file, whether applications may write to it, and what is known to be wrong
+	// with it. Decisions depend on this field, and never on which of the resources below exist.
+	state fileState
+	// checkpointer runs while the database is open. Guarded by the content mutex.
+	checkpointer *checkpointer
+	// frozen holds the write lock while the handle is Frozen. Guarded by the content mutex.
 	frozen *frozenFile
 	// capture reads new commits from the WAL on the primary. It is nil while no capture is running. Guarded by
 	// the content mutex.
@@ -110,7 +110,6 @@ type Database struct {
 	fsyncs    batch.Group[struct{}]           // batches concurrent SyncFiles calls
 	flushes   batch.Group[walstream.Position] // batches concurrent FlushShared calls
 
-	writable atomic.Bool               // Set while this process, as primary, lets applications write to the file.
 	OpenedAt atomic.Pointer[time.Time] // When this process last made the database writable; nil if it never has.
 	// ClosedAt is a [Clock] time at which the database was still read-only, or 0. This node sets it just before
 	// it lets applications write, so their commits come after that time. A canceled switchover does not change
@@ -120,23 +119,15 @@ type Database struct {
 	// [Database.Unfence] clears it when this node makes the database writable again.
 	handover atomic.Pointer[handoverRecord]
 
-	// unusable is non-nil while all clients are locked out because the WAL or wal-index is missing or damaged.
-	// The field needs no mutex, because only the goroutine that runs this database as follower or primary
-	// accesses it.
+	// unusable holds the lockout while the handle is LockedOut. Only the goroutine that runs this database as
+	// follower or primary accesses it.
 	unusable *unusable
-	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
-	// the file into a replica again, or the database is closed.
-	wasPrimary atomic.Bool
 	// The replacement field keeps writers out of any new file at the database's path, because their commits
 	// would not be replicated. A current or former primary sets the field once its file is removed or replaced,
 	// or its WAL is broken.
 	//
 	// Only the goroutine that runs this database as follower or primary accesses the field.
 	replacement *replacement
-	// lostWAL is true if this node is the only voter and the database may lack commits because its WAL was
-	// deleted or damaged. It is used for a warning, and is cleared when replication resumes. Only the primary's
-	// goroutine for this database accesses it.
-	lostWAL bool
 
 	Parts
 }
@@ -162,8 +153,8 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	return d
 }
 
-// opened tracks the checkpoint goroutine of an open database.
-type opened struct {
+// checkpointer tracks the checkpoint goroutine of an open database.
+type checkpointer struct {
 	stop context.CancelFunc // stops the goroutine
 	done chan struct{}      // closed when the goroutine has exited
 }
@@ -179,7 +170,7 @@ type opened struct {
 func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	d.content.Lock()
 	defer d.content.Unlock()
-	if d.opened != nil {
+	if d.state.isOpen() {
 		return nil
 	}
 	if err := d.thawLocked(); err != nil {
@@ -197,6 +188,9 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	}
 	if err := os.MkdirAll(d.Dir, 0o700); err != nil {
 		return fmt.Errorf("create state directory: %w", err)
+	}
+	if err := release.Reclaim(ctx, d.Path, d.Embedded); err != nil {
+		return err
 	}
 	file, err := sqlitedb.Open(ctx, d.Path, sqlitedb.Options{Convert: convert, Shared: d.Embedded})
 	if err != nil {
@@ -218,6 +212,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 		return errors.Join(err, table.Close(), file.Close())
 	}
 	d.Parts = Parts{File: file, Table: table, Replica: replica}
+	d.state.setHandle(reconcile.Open)
 	d.startCheckpointer()
 	d.warnMounted()
 	return nil
@@ -226,20 +221,20 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 // startCheckpointer starts the goroutine that checkpoints the replica until Close.
 func (d *Database) startCheckpointer() {
 	ctx, stop := context.WithCancel(context.Background())
-	o := &opened{stop: stop, done: make(chan struct{})}
+	o := &checkpointer{stop: stop, done: make(chan struct{})}
 	replica := d.Replica
 	go func() {
 		defer close(o.done)
 		_ = replica.Run(ctx) // returns only when ctx is canceled
 	}()
-	d.opened = o
+	d.checkpointer = o
 	d.openCount.Add(1)
 }
 
 // Close closes the database, which can be reopened later. It closes this node's SQLite connections before the
 // file descriptors, because closing a descriptor would drop the connections' file locks.
 func (d *Database) Close(ctx context.Context) error {
-	if d.unusable != nil {
+	if d.state.get().Handle == reconcile.LockedOut {
 		return d.closeUnusable(ctx, d.quarantineOpenFiles(ctx))
 	}
 	wasOpen := d.IsOpen()
@@ -274,11 +269,11 @@ func (d *Database) forgetSQL(ctx context.Context) {
 func (d *Database) closeFiles(ctx context.Context) error {
 	d.content.Lock()
 	defer d.content.Unlock()
-	if d.opened == nil {
+	if !d.state.isOpen() {
 		return nil
 	}
-	d.opened.stop()
-	<-d.opened.done
+	d.checkpointer.stop()
+	<-d.checkpointer.done
 	// Clear any checkpoint error from the status. The next failed checkpoint reports it again.
 	d.Progress.Checkpointed(nil)
 	d.borrowers.Wait()
@@ -291,9 +286,9 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	if d.Replica.Overwritten() {
 		err = d.noteOverwritten(ctx)
 	}
-	d.wasPrimary.Store(false)
 	err = errors.Join(err, d.Replica.Close(ctx), d.Table.Close(), d.File.Close())
-	d.opened, d.Parts = nil, Parts{}
+	d.checkpointer, d.Parts = nil, Parts{}
+	d.state.setHandle(reconcile.Closed)
 	d.openCount.Add(-1)
 	return err
 }
@@ -302,143 +297,15 @@ func (d *Database) closeFiles(ctx context.Context) error {
 func (d *Database) IsOpen() bool {
 	d.content.Lock()
 	defer d.content.Unlock()
-	return d.opened != nil
+	return d.state.isOpen()
 }
+
+// logged reports whether this node has a transaction log of the database.
+func (d *Database) logged() bool { return !d.TXLog.Last(d.Name).IsZero() }
 
 // AppliedPath returns the path of the state record. This node stores the database's applied position there, and
 // whether applications may have written to the database.
 func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied") }
-
-// Fence makes the database read-only for applications, if its file exists. It waits for a write transaction in
-// progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
-//
-// Another program may have replaced the database with a new file. A primary blocks writes to the new file too.
-// So does a former primary, until its database has become a replica. A follower leaves the new file for
-// [Database.Settle] to repair.
-func (d *Database) Fence(ctx context.Context) (err error) {
-	for range maxSteps {
-		// ErrRevoked means that the database could not be marked read-only, so all connections were locked out
-		// instead, including this node's own. In that case, call fenceOnce again. It recovers the files,
-		// reopens the database and tries to mark it read-only.
-		if err = d.fenceOnce(ctx); !errors.Is(err, sqlitefile.ErrRevoked) {
-			break
-		}
-	}
-	return err
-}
-
-func (d *Database) fenceOnce(ctx context.Context) error {
-	if d.writable.Load() && d.needsLockout() {
-		// The WAL or wal-index is unusable. A repair is slow and would delay the next primary, so just block
-		// writers now. A later call to d.Fence, d.Settle or d.Close does the repair.
-		//
-		// The block is not durable, so the database stays registered with the guard. That separate process
-		// makes the file read-only if lsnode crashes.
-		if err := d.lockOut(ctx); err != nil {
-			return err
-		}
-		if err := d.holdPath(ctx); err != nil {
-			return err
-		}
-		d.Counts.Fences.Inc()
-		d.setWritable(false)
-		return nil
-	}
-	if err := d.closeIfReplaced(ctx); err != nil {
-		return err
-	}
-	if err := d.resetUnusable(ctx); err != nil {
-		return err
-	}
-	if !d.TXLog.Last(d.Name).IsZero() && !d.matchesRecord() && !d.writable.Load() {
-		return d.Guard.Closed(d.Name)
-	}
-	return d.openAndFence(ctx)
-}
-
-// openAndFence opens the database file and makes it read-only.
-//
-// A replicated database that is still writable may hold commits that the transaction log lacks. openAndFence
-// therefore first writes a "possibly modified" flag to disk. Without the flag, the read-only file would look
-// like an unmodified replica after a crash.
-func (d *Database) openAndFence(ctx context.Context) error {
-	logged := !d.TXLog.Last(d.Name).IsZero()
-	err := d.openReplica(ctx)
-	if unreadable(err) && logged && d.writable.Load() {
-		return d.evictUnreadable(ctx)
-	}
-	if errors.Is(err, ErrAbsent) {
-		return d.Guard.Closed(d.Name)
-	}
-	if err != nil {
-		return err
-	}
-	mark, err := d.readMark(ctx)
-	if err == nil && mark <= sqlitefile.MarkWAL && !d.Replica.Record().Open && logged {
-		err = d.markDirty(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	// The markDirty call above may have closed the database to remove a stale WAL. In that case, run this
-	// function again to reopen the database.
-	if !d.IsOpen() {
-		return d.openAndFence(ctx)
-	}
-	return d.fenceOpenFile(ctx)
-}
-
-// CloseDisplaced tries to make a primary's database read-only and close it. Call it after another program has
-// overwritten the file in place.
-//
-// It returns nil and leaves the database open in these cases:
-//   - The file, its -wal or its -shm was deleted, swapped for another file, or damaged.
-//   - The database cannot be made read-only.
-//
-// A later [Database.Fence] then needs the open files to lock out applications that are still connected.
-func (d *Database) CloseDisplaced(ctx context.Context) error {
-	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
-		return nil // Fence retries and reports
-	}
-	return d.Close(ctx)
-}
-
-// fenceWithin makes the open database read-only, and waits at most the given limit for an application's write
-// transaction. On timeout, the error names the blocking process if that is known. A limit of 0 waits until ctx
-// is done.
-func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
-	if limit == 0 {
-		return d.fenceOpenFile(ctx)
-	}
-	closing, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	err := d.fenceOpenFile(closing)
-	if err != nil && ctx.Err() == nil && closing.Err() != nil {
-		return fmt.Errorf("fence database %s within %v: %w", d.Name, limit, err)
-	}
-	return err
-}
-
-// fenceOpenFile makes an open database read-only. It takes the write lock and writes the fence mark, a
-// read-only flag in the database header. If the file system has become read-only, the lock alone suffices: the
-// mark cannot be written, but applications cannot write either.
-func (d *Database) fenceOpenFile(ctx context.Context) error {
-	open := !d.Replica.Fenced()
-	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
-		// Marking the file read-only failed, typically because the disk is full. If this node blocks writers by
-		// keeping the write lock instead, tell the guard. That watchdog process could otherwise mistake the
-		// held lock for a hang and kill the node.
-		if d.Replica.Fenced() && d.writable.Load() {
-			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
-		}
-		return err
-	}
-	if open {
-		d.Counts.Fences.Inc()
-	}
-	d.setWritable(false)
-	return d.Guard.Closed(d.Name)
-}
 
 // openReplica opens the database file for use as this node's replica.
 //
@@ -452,14 +319,14 @@ func (d *Database) openReplica(ctx context.Context) error {
 	replace := d.Replace
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
-		(!d.TXLog.Last(d.Name).IsZero() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
+		(d.logged() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
 		// A replica must be in WAL mode, but an unrelated database must stay unchanged. So convert the file in
 		// only two cases: this node has replicated the database before, as its transaction log shows, or the
 		// file has no rows to lose.
 		err = d.Open(ctx, true)
 	}
 	switch {
-	case err == nil && (!d.TXLog.Last(d.Name).IsZero() || d.Replica.Start() != apply.StartUnknown):
+	case err == nil && (d.logged() || d.Replica.Start() != apply.StartUnknown):
 		return nil
 	case err == nil:
 		rowless, rerr := d.fenceIfRowless(ctx)
@@ -473,7 +340,7 @@ func (d *Database) openReplica(ctx context.Context) error {
 		// The open failed because an unrelated file occupies the replica's path. Clear the error and continue
 		// below, where such a file is either rejected or renamed.
 		err = nil
-	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
+	case unreadable(err) && !d.logged():
 		// The file at the replica's path is not a readable database. It is either a corrupt replica or another
 		// program's file.
 		d.Logger.Warn("the file at the replica's path is not a database; renaming it and rebuilding the replica",
@@ -500,7 +367,7 @@ func (d *Database) isForeign(refused error) bool {
 		return false
 	}
 	_, err := os.Stat(d.AppliedPath())
-	return d.TXLog.Last(d.Name).IsZero() && errors.Is(err, fs.ErrNotExist)
+	return !d.logged() && errors.Is(err, fs.ErrNotExist)
 }
 
 // unreadable reports whether the error means that SQLite cannot read the file as a database.
@@ -563,39 +430,6 @@ func (d *Database) renameAside(aside string) error {
 		}
 	}
 	return durable.SyncDir(filepath.Dir(d.Path))
-}
-
-// Unfence makes the database writable. If the file was read-only until now, Unfence returns true and the
-// location in the WAL after which application commits will appear.
-//
-// Just before it allows writes to a read-only file, Unfence runs the callback under the write lock. The
-// callback reports whether this node may still act as primary. If the callback returns false, Unfence returns
-// [ErrDeposed].
-func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstream.Place, lifted bool, err error) {
-	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {
-		return place, false, err
-	}
-	mark, err := d.Replica.Mark()
-	if err != nil {
-		return place, false, err
-	}
-	if mark <= sqlitefile.MarkWAL && !d.Replica.Fenced() {
-		d.setWritable(true)
-		return place, false, nil
-	}
-	if err := d.Replica.Fence(ctx); err != nil {
-		return place, false, err
-	}
-	if !valid() {
-		return place, false, fmt.Errorf("open %s for writing: %w", d.Path, ErrDeposed)
-	}
-	d.ClosedAt.Store(Clock())
-	d.handover.Store(nil)
-	if place, err = d.Replica.Unfence(ctx); err != nil {
-		return place, false, err
-	}
-	d.setWritable(true)
-	return place, true, nil
 }
 
 // SetCapture sets the running capture, or clears it if c is nil.

@@ -15,12 +15,22 @@
 // FenceHeld.
 //
 // [Database.Settle] observes the file, asks package reconcile for the next step, performs it, and observes
-// again. To change how a file is repaired, start here:
+// again. [Database.Fence] and the methods that close a database stop writers in the same way. Observations
+// have no side effects. To change either, start here:
 //
-//	observation       observe.go
-//	decision          reconcile.Classify, reconcile.Decide
-//	steps             steps.go, logged.go (repair from the log), quarantine.go
-//	persistent state  record.go and [apply.Record]
+//	                  repairing                              stopping writers
+//	observation       observe.go, unproven.go                fence.go, Database.health
+//	decision          reconcile.Classify, reconcile.Decide   reconcile.DecideFence
+//	steps             steps.go, logged.go, quarantine.go     fence.go, revoked.go, replacement.go
+//	state             [reconcile.State] in memory; record.go and [apply.Record] on disk
+//
+// Two rules hold whatever path led to them:
+//
+//   - A primary's page checksums add up to its log's checksum before it accepts a write ([Database.LogAccepted]).
+//     Capture checks that again for every sync. A single voter is never fenced, so it logs the difference in
+//     [Database.Resume].
+//   - A replica that is intact but disagrees with the primary is quarantined before it is repaired
+//     ([Database.BeginRepair]).
 //
 // If a file has data that the cluster lacks, a copy is saved in the quarantine directory before the file is
 // changed. An existing file becomes a new database's initial content only if a primary calls [Database.Adopt].

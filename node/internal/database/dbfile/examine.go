@@ -137,5 +137,5 @@ func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Wait(ctx, to
 func (d *Database) mustBeFenced() bool {
 	d.content.Lock()
 	defer d.content.Unlock()
-	return d.opened != nil && d.capture == nil && d.Replica.Fenced()
+	return d.state.isOpen() && d.capture == nil && d.Replica.Fenced()
 }

@@ -65,7 +65,7 @@ func (d *Database) SyncFiles(ctx context.Context) error {
 	_, err := d.fsyncs.Do(ctx, func() (struct{}, error) {
 		d.content.Lock()
 		defer d.content.Unlock()
-		if d.opened == nil {
+		if !d.state.isOpen() {
 			return struct{}{}, fmt.Errorf("sync %s: %w", d.Path, ErrAbsent)
 		}
 		return struct{}{}, d.File.Sync(ctx)
@@ -79,7 +79,7 @@ func (d *Database) SyncReplica(ctx context.Context) error {
 	d.content.Lock()
 	defer d.content.Unlock()
 	switch {
-	case d.opened == nil:
+	case !d.state.isOpen():
 		return nil
 	case d.Replica.Fenced():
 		return d.Replica.Sync(ctx)

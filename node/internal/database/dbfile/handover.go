@@ -28,7 +28,7 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 		d.content.Lock()
 		c := d.capture
 		d.content.Unlock()
-		if c != nil || !d.writable.Load() || ctx.Err() != nil || time.Now().After(end) {
+		if c != nil || !d.Unfenced() || ctx.Err() != nil || time.Now().After(end) {
 			return c
 		}
 	}
@@ -55,7 +55,7 @@ func (d *Database) IntactAt() int64 {
 	now := Clock()
 	d.content.Lock()
 	defer d.content.Unlock()
-	if d.opened == nil {
+	if !d.state.isOpen() {
 		return 0
 	}
 	// Ignoring the error is safe, because Replaced returns true whenever it fails.
@@ -100,7 +100,7 @@ func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) erro
 		d.Replica.Settle(end)
 	}
 	d.Counts.Fences.Inc()
-	d.setWritable(false)
+	d.noteFenced()
 	return d.Guard.Closed(d.Name)
 }
 
@@ -119,11 +119,8 @@ func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, va
 	if !valid() {
 		return fmt.Errorf("make %s writable again: %w", d.Path, ErrDeposed)
 	}
-	if _, err := d.Replica.Unfence(ctx); err != nil {
-		return err
-	}
-	d.setWritable(true)
-	return nil
+	_, err := d.liftFence(ctx)
+	return err
 }
 
 // HasFenceMark reports whether page 1 marks the file as read-only.

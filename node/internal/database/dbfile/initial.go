@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+	"github.com/lsnode/lsnode/node/internal/database/release"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -73,7 +75,7 @@ func (d *Database) readComparison() (r comparisonRecord, err error) {
 // that decision. Once the database has a transaction log, updateComparisonLocked does nothing. The caller holds
 // the d.content mutex.
 func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error {
-	if !d.TXLog.Last(d.Name).IsZero() {
+	if d.logged() {
 		return nil
 	}
 	old, err := d.readComparison()
@@ -95,7 +97,7 @@ func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error 
 // host. Several hosts may already have a copy of a new database, and the cluster must pick one. Comparison
 // returns nil if no choice is pending.
 func (d *Database) Comparison() (*Comparison, error) {
-	if !d.TXLog.Last(d.Name).IsZero() {
+	if d.logged() {
 		return nil, nil
 	}
 	r, err := d.readComparison()
@@ -137,11 +139,14 @@ func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
 // unchanged, and computes its checksum. It keeps the locked file and the checksum in d.frozen. The caller holds
 // the d.content mutex.
 func (d *Database) freezeLocked(ctx context.Context) error {
-	if d.opened != nil || !d.TXLog.Last(d.Name).IsZero() {
+	if d.state.isOpen() || d.logged() {
 		return fmt.Errorf("compare %s: it is already being replicated", d.Path)
 	}
 	if d.frozenLocked() {
 		return nil
+	}
+	if err := release.Reclaim(ctx, d.Path, d.Embedded); err != nil {
+		return err
 	}
 	f, err := d.freeze(ctx, d.Path)
 	if err != nil {
@@ -154,16 +159,17 @@ func (d *Database) freezeLocked(ctx context.Context) error {
 	}
 	d.frozen = &frozenFile{f, InitialFile{Size: int64(count) * int64(f.PageSize()), Modified: f.Modified(),
 		Checksum: uint64(sum)}}
+	d.state.setHandle(reconcile.Frozen)
 	return nil
 }
 
 // frozenLocked reports whether this node still holds the write lock that freezeLocked took on the database
 // file. If the file has been moved or overwritten since, it releases the lock and returns false.
 func (d *Database) frozenLocked() bool {
-	if d.frozen != nil && d.frozen.Stale() {
+	if d.state.get().Handle == reconcile.Frozen && d.frozen.Stale() {
 		_ = d.thawLocked() // safe to ignore: nothing was written
 	}
-	return d.frozen != nil
+	return d.state.get().Handle == reconcile.Frozen
 }
 
 // Thaw releases the write lock that [Database.FreezeInitial] took, if it is held.
@@ -173,10 +179,12 @@ func (d *Database) Thaw() error {
 }
 
 func (d *Database) thawLocked() error {
-	f := d.frozen
-	if d.frozen = nil; f == nil {
+	if d.state.get().Handle != reconcile.Frozen {
 		return nil
 	}
+	f := d.frozen
+	d.frozen = nil
+	d.state.setHandle(reconcile.Closed)
 	return f.Close()
 }
 

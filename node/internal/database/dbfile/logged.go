@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -35,6 +36,9 @@ func (d *Database) rollForward(ctx context.Context, s *observation) (repair bool
 				err = apply.ErrChecksum
 			}
 		}
+	}
+	if !s.matched.IsZero() && d.state.get().Finding == reconcile.ApplyFailed {
+		return false, nil // The next observation finds out why.
 	}
 	if errors.Is(err, ErrNotInLog) || logUnusable(err) {
 		d.Logger.Warn("cannot roll the file forward to the end of the log; it will be repaired", "database", d.Name,
@@ -97,26 +101,27 @@ func (d *Database) RepairFromLog(ctx context.Context) error {
 	if d.File == nil {
 		return fmt.Errorf("roll %s forward: %w", d.Path, ErrAbsent)
 	}
-	rest, err := d.diffFromLog(ctx)
+	rest, file, err := d.diffFromLog(ctx)
 	if err != nil {
 		return fmt.Errorf("roll %s forward: %w", d.Path, err)
 	}
 	d.content.Lock()
 	defer d.content.Unlock()
+	d.setSumsLocked(file)
 	d.Progress.Expect(rest.Post)
 	if err := errors.Join(d.Replica.Repair(ctx, rest), d.Replica.Sync(ctx)); err != nil {
 		return err
 	}
 	d.Logger.Warn("rolled the file forward to the end of the log", "database", d.Name, "path", d.Path, "position", rest.Post)
+	d.state.note(reconcile.NoFinding)
 	d.Progress.SetDamaged(0)
 	d.Progress.SetVisible(rest.Post)
 	return nil
 }
 
 // logSuffices reports whether the local transaction log has all the pages needed to repair the database file.
-// As a side effect, it recomputes the page checksums from the file.
 func (d *Database) logSuffices(ctx context.Context) (bool, error) {
-	_, err := d.diffFromLog(ctx)
+	_, _, err := d.diffFromLog(ctx)
 	return err == nil, ignore(err, ErrNotInLog)
 }
 
@@ -140,40 +145,50 @@ func (d *Database) InLog(pages []uint32) bool {
 }
 
 // diffFromLog builds one transaction that repairs the database file, bringing it to the newest commit in the
-// transaction log. The transaction holds only the logged pages that differ from the file's. If those pages
-// would not produce that commit's checksum, the error is [ErrNotInLog].
-//
-// As a side effect, diffFromLog recomputes the page checksums in d.Table.
-func (d *Database) diffFromLog(ctx context.Context) (*walstream.Txn, error) {
-	last, ok := d.TXLog.LastHeader(d.Name)
-	if !ok {
-		return nil, ErrNotInLog
+// transaction log. It also returns the checksums of the file's present pages.
+func (d *Database) diffFromLog(ctx context.Context) (rest *walstream.Txn, file *pagesum.Table, err error) {
+	if !d.logged() {
+		return nil, nil, ErrNotInLog
 	}
-	if err := d.Rescan(ctx); err != nil {
-		return nil, err
+	if file, err = d.readSums(ctx); err == nil {
+		rest, err = d.pagesFromLog(file, d.TXLog.First(d.Name))
 	}
+	return rest, file, err
+}
+
+// pagesFromLog returns one transaction with the pages that were logged after a position and that differ from
+// the file, whose page checksums the caller passes. If those pages would not produce the content of the newest
+// commit, the error is [ErrNotInLog].
+func (d *Database) pagesFromLog(file *pagesum.Table, after walstream.Position) (*walstream.Txn, error) {
+	last, _ := d.TXLog.LastHeader(d.Name)
 	rest := &walstream.Txn{Header: last, Pages: walstream.NoPages}
-	rest.Kind, rest.Pre, rest.PageCount = walstream.KindPages, walstream.Position{}, d.Table.PageCount()
-	all, err := apply.Coalesce(d.TXLog.Since(d.Name, d.TXLog.First(d.Name)), 0)
+	rest.Kind, rest.Pre, rest.PageCount = walstream.KindPages, walstream.Position{}, file.PageCount()
+	all, err := apply.Coalesce(d.TXLog.Since(d.Name, after), 0)
 	switch {
 	case logUnusable(err):
 		return nil, errors.Join(ErrNotInLog, err)
 	case err != nil:
 		return nil, err
 	case all != nil && all.Kind == walstream.KindPages:
-		have := d.Table.Clone()
-		differs := func(p walstream.Page) bool { return pagesum.Page(p.No, p.Data) != have.Get(p.No) }
+		differs := func(p walstream.Page) bool { return pagesum.Page(p.No, p.Data) != file.Get(p.No) }
 		rest.PageCount, rest.Pages = all.PageCount, filterPages(all.Pages, differs)
 	}
-	update := d.Table.Begin(rest.PageCount, nil)
+	result := file.Clone()
+	update := result.Begin(rest.PageCount, nil)
 	for page, err := range rest.Pages {
 		if err != nil {
 			return nil, err
 		}
 		update.Set(page.No, pagesum.Page(page.No, page.Data))
 	}
-	if got := update.Checksum(); got != last.Post.Checksum {
+	update.Commit(last.Post)
+	if got := result.Checksum(); got != last.Post.Checksum {
 		return nil, fmt.Errorf("%w: the available pages yield checksum %s, but the log ends at %s", ErrNotInLog, got, last.Post)
+	}
+	if want := d.tableAt(last.Post); want != nil {
+		if left := differingPages(result, want); len(left) > 0 {
+			return nil, fmt.Errorf("%w: it lacks page %d", ErrNotInLog, left[0])
+		}
 	}
 	return rest, nil
 }

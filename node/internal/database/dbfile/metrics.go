@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/capture"
@@ -32,7 +33,7 @@ func (d *Database) RefreshStats() {
 		return
 	}
 	defer d.content.Unlock()
-	if d.opened == nil {
+	if !d.state.isOpen() {
 		d.Progress.SetWAL(0)
 		return
 	}
@@ -69,7 +70,7 @@ func (d *Database) updateMetricsLocked() {
 		d.Counts.LongestHold.Set(d.reportedStats.hold.Seconds())
 		d.reportedStats.capture = now
 	}
-	if d.opened != nil {
+	if d.state.isOpen() {
 		now, was := d.Replica.Stats(), d.reportedStats.replica
 		d.Counts.Checkpoints.Add(float64(now.Checkpoints - was.Checkpoints))
 		d.Counts.CheckpointTime.Add((now.Copying - was.Copying).Seconds())
@@ -85,7 +86,7 @@ func (d *Database) updateMetricsLocked() {
 }
 
 // countApplied updates the metrics for a transaction that was applied, or rejected because of a checksum
-// mismatch.
+// mismatch. It notes a mismatch for the next [Database.Settle].
 func (d *Database) countApplied(pre, post walstream.Position, err error) {
 	switch {
 	case err == nil:
@@ -93,6 +94,9 @@ func (d *Database) countApplied(pre, post walstream.Position, err error) {
 		d.Counts.AppliedCommits.Add(float64(post.TXID - min(pre.TXID, post.TXID)))
 	case errors.Is(err, apply.ErrChecksum):
 		d.Counts.Mismatches.Inc()
+		if !errors.Is(err, apply.ErrUnsettled) {
+			d.state.note(reconcile.ApplyFailed)
+		}
 	}
 }
 

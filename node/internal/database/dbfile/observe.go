@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
@@ -36,6 +37,9 @@ type observation struct {
 	// abandoned is set if lsnode has already decided to overwrite the file in a repair. Such a file has no data
 	// left to preserve, so it needs no copy in the quarantine directory.
 	abandoned bool
+	differing []uint32 // the pages to which the content FewPagesDiffer refers
+	// mostlyLogged is set if the whole file was read, and at least half of the logged pages are unchanged.
+	mostlyLogged bool
 }
 
 // observe finds out how the database file relates to the transaction log, so that [reconcile.Decide] can choose
@@ -47,40 +51,48 @@ type observation struct {
 //     for a writable file, which could change at any moment.
 //  3. The content. The whole file is read only if the WAL, the metadata and a sample of pages are inconclusive.
 //
-// observe has side effects. It opens the database and takes the write lock of a read-only file. It may also
-// remove an unusable wal-index, or rename a file that is not this cluster's replica.
+// observe has no side effects. If it needs the database opened or locked, it says so in the result.
 func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation, err error) {
 	s = observation{last: d.TXLog.Last(d.Name), cut: d.LastOnTimeline(q.line), exact: true}
-	s.Quiescent, s.Readable, s.Promoting, s.DivergedTail = true, true, q.alone != nil, s.cut != s.last
-	if err := d.resetUnusable(ctx); err != nil {
-		return s, err
-	}
-	if !d.IsOpen() {
-		switch {
-		case d.Missing():
-			if s.Path = reconcile.NoFile; apply.IsPlaceholder(d.Path) {
-				s.Path = reconcile.Placeholder
-			}
-			return s, nil
-		case !s.last.IsZero() && !q.waited && !d.matchesRecord() && !sqlitedb.Still(d.Path, d.Path+"-wal"):
-			// An unfamiliar file is still being written at this path, perhaps by someone restoring a backup. Do
-			// not open it yet: that would create a -wal file, and the restore may be about to copy its own.
-			s.Quiescent = false
-			return s, nil
-		}
-	} else if d.checkPath() != nil {
+	s.Quiescent, s.Readable, s.Promoting, s.DivergedTail = true, !q.unreadable, q.alone != nil, s.cut != s.last
+	health, _ := d.health()
+	switch open := d.IsOpen(); {
+	case health != reconcile.Usable:
 		s.Path = reconcile.OtherFile
 		return s, nil
-	}
-	if err = d.openReplica(ctx); err == nil {
+	case !open && d.Missing():
+		if s.Path = reconcile.NoFile; apply.IsPlaceholder(d.Path) {
+			s.Path = reconcile.Placeholder
+		}
+		return s, nil
+	case !open && !s.last.IsZero() && !q.waited && !d.matchesRecord() && !sqlitedb.Still(d.Path, d.Path+"-wal"):
+		// An unfamiliar file is still being written at this path, perhaps by someone restoring a backup. Do not
+		// open it yet: that would create a -wal file, and the restore may be about to copy its own.
+		s.Quiescent = false
+		return s, nil
+	case q.unreadable:
+	case !open || !q.opened:
+		s.Needs = reconcile.NeedsOpen
+		return s, nil
+	default:
 		err = d.observeFile(ctx, q, &s)
 	}
 	if unreadable(err) && !s.last.IsZero() {
 		s.Readable, err = false, nil
 	}
-	if relation := reconcile.Classify(s.Observation); relation == reconcile.Unreadable || relation >= reconcile.Damaged && !s.abandoned &&
-		(s.Fenced || !s.MaybeDirty) {
+	if err != nil || s.Needs != reconcile.NeedsNothing {
+		return s, err
+	}
+	relation := reconcile.Classify(s.Observation)
+	if relation == reconcile.Unreadable || relation >= reconcile.Damaged && !s.abandoned && (s.Fenced || !s.MaybeDirty) {
 		s.Quiescent = q.waited || sqlitedb.Still(d.Path)
+	}
+	// These two facts are expensive. They matter only if a candidate might keep a file that it cannot prove.
+	if s.Promoting && s.MaybeDirty && s.Fenced && relation >= reconcile.Damaged &&
+		(s.Content == reconcile.FewPagesDiffer || s.CountersPlausible) {
+		if s.OnlyReplica = q.alone(ctx); s.OnlyReplica {
+			s.LogSuffices, err = d.logSuffices(ctx)
+		}
 	}
 	return s, err
 }
@@ -100,26 +112,26 @@ func (d *Database) matchesRecord() bool {
 func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observation) error {
 	record := d.Replica.Record()
 	s.MatchesRecord, s.MaybeDirty, s.Tampered = record.Mine, record.Open, record.Odd
-	mark, err := d.readMark(ctx)
+	mark, err := d.Replica.Mark()
 	if err != nil {
-		return err
+		s.Needs = reconcile.NeedsOpen // Opening recovers the wal-index, or locks clients out.
+		return nil
 	}
 	mainFileMark, err := sqlitefile.FileMark(d.File.Files())
 	if err != nil {
 		return err
 	}
 	s.Fenced = mark > sqlitefile.MarkWAL && (s.MaybeDirty || mainFileMark > sqlitefile.MarkWAL)
-	// The content of a read-only file is inspected below. The read-only mark is just a header flag, not a lock.
-	// Take the write lock too, so that no other SQLite connection can commit during the inspection.
-	if s.Fenced {
-		err = d.fenceWithin(ctx, q.limit)
-	}
 	switch {
-	// Skip inspecting the content if applications can still write to the file.
-	case !s.Fenced || err != nil:
-		return err
+	case !s.Fenced: // Applications can still write to the file, so its content is not inspected.
+		return nil
+	case !q.locked || !d.Replica.Fenced():
+		// The mark is only a header flag. The write lock keeps other connections from committing during the
+		// inspection.
+		s.Needs = reconcile.NeedsLock
+		return nil
 	case s.MaybeDirty:
-		return d.observeWritten(ctx, q, s, record)
+		return d.observeWritten(ctx, s, record)
 	}
 	return d.observeReplica(ctx, s)
 }
@@ -133,7 +145,7 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 //   - Read the whole file and compare it with the log.
 //   - If neither the WAL nor the file matches the log, call observeUnproven to check whether the file is the
 //     same database at all.
-func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *observation, record apply.Record) error {
+func (d *Database) observeWritten(ctx context.Context, s *observation, record apply.Record) error {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {
 		s.commits, s.exact = 1, false
@@ -165,39 +177,10 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 			}
 		}
 	}
-	if err := d.compareWithLog(ctx, s, table != nil); err != nil || s.WALContinues || s.Content >= reconcile.EarlierState {
+	if err := d.compareWithLog(ctx, s); err != nil || s.WALContinues || s.Content >= reconcile.EarlierState {
 		return err
 	}
-	return d.observeUnproven(ctx, q, s, record, last)
-}
-
-// observeUnproven gathers evidence that a changed file is the replicated database plus newer commits. The WAL
-// normally proves this, but it may have been deleted while lsnode was stopped.
-//
-// The first requirement is that every logged commit reached the file. That is certain in two cases:
-//   - lsnode shut down cleanly with the file up to date.
-//   - The last logged commit was read from this very file, and the host has not rebooted since. A reboot can
-//     lose unsynced writes.
-//
-// A node that is about to become primary also checks SQLite's change counter and schema cookie, which can
-// reveal an old backup or another database.
-func (d *Database) observeUnproven(ctx context.Context, q *settleRequest, s *observation, record apply.Record,
-	last walstream.Header) error {
-	id := d.File.Identity()
-	s.Released = d.Replica.Released()
-	s.HadFullLog = record.Ended && record.Position == s.last ||
-		last.Place.BootID == id.BootID && last.Place.Device == id.Device && last.Place.Inode == id.Inode
-	if !s.HadFullLog || !s.Promoting {
-		return nil
-	}
-	var err error
-	if s.CountersPlausible, err = d.countersPlausible(); !s.CountersPlausible || s.Released || err != nil {
-		return err
-	}
-	if s.OnlyReplica = q.alone(ctx); s.OnlyReplica {
-		s.LogSuffices, err = d.logSuffices(ctx)
-	}
-	return err
+	return d.observeUnproven(ctx, s, record, last)
 }
 
 // observeReplica determines which position a read-only replica is at.
@@ -215,6 +198,8 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 		// commits from it.
 		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
+	case d.state.get().Finding == reconcile.ApplyFailed, d.state.get().Finding == reconcile.PositionRejected:
+		return d.observeMismatch(ctx, s)
 	// The file's saved position is behind the transaction log. Trust that position, unless the file needs full
 	// verification, as after a power loss. The position may then be out of date, and replaying the log from
 	// there would overwrite newer pages with older ones.
@@ -222,72 +207,94 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil
 	}
-	touched, err := d.File.Touched()
-	if err != nil {
-		return err
-	}
-	if touched {
-		d.Replica.Distrust()
-	}
-	table := d.tableAt(s.last)
-	if doubt := d.Replica.Doubt(); s.MatchesRecord && table != nil && doubt != apply.DoubtAll {
+	if doubt := d.Replica.Doubt(); doubt != apply.DoubtAll {
+		touched, err := d.File.StillTouched()
 		var wrong []uint32
-		if doubt == apply.DoubtSome {
+		known := s.MatchesRecord && d.tableAt(s.last) != nil
+		if err == nil && !touched && known && doubt == apply.DoubtSome {
 			wrong, err = d.mismatchedPages(ctx, samplePages)
 		}
-		if err != nil || len(wrong) == 0 {
-			s.Content = reconcile.AtLogEnd
+		switch {
+		case err != nil:
 			return err
+		case touched || len(wrong) > 0:
+			s.Needs = reconcile.NeedsDistrust
+			return nil
+		case known:
+			s.Content = reconcile.AtLogEnd
+			return nil
 		}
-		d.Replica.Distrust()
 	}
-	if err := d.compareWithLog(ctx, s, table != nil); err != nil || s.Content >= reconcile.EarlierState || !s.DivergedTail {
+	err := d.compareWithLog(ctx, s)
+	if err == nil && s.Content < reconcile.EarlierState && s.DivergedTail {
+		s.LogSuffices, err = d.logSuffices(ctx)
+	}
+	return err
+}
+
+// observeMismatch reads the whole replica after its checksum has disagreed with the primary's. If the replica has
+// exactly the content of a logged commit, its own pages are not the cause, and it may be the only intact copy.
+func (d *Database) observeMismatch(ctx context.Context, s *observation) (err error) {
+	if err := d.compareWithLog(ctx, s); err != nil {
 		return err
 	}
-	s.LogSuffices, err = d.logSuffices(ctx)
-	return err
+	// If only the stored page checksums were wrong, the log still repairs the file.
+	if s.LogSuffices, err = d.logSuffices(ctx); err != nil {
+		return err
+	}
+	rejected := d.state.get().Finding == reconcile.PositionRejected
+	if s.Mismatch = s.Content >= reconcile.EarlierState && (rejected || !s.LogSuffices); s.Mismatch {
+		s.LogSuffices = false
+	}
+	s.matched = walstream.Position{} // Applying the same transactions would fail again.
+	return nil
 }
 
 // compareWithLog finds out which commit the database file is at, by looking up the file's checksum in the
 // transaction log. The result goes into the observation s. A file that matches no commit is assumed to have
 // commits that the log lacks.
 //
-// Pass known=true if this node's stored page checksums are up to date. compareWithLog then also detects damaged
-// pages.
-func (d *Database) compareWithLog(ctx context.Context, s *observation, known bool) (err error) {
-	snapshot, err := d.File.Snapshot(ctx, true)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, snapshot.Close()) }()
-	found, err := d.scan(ctx, snapshot)
+// If the stored page checksums are up to date, compareWithLog compares page by page instead of trusting the
+// file's checksum, in which equal changes to two pages cancel out. It then also detects damaged pages.
+func (d *Database) compareWithLog(ctx context.Context, s *observation) error {
+	file, err := d.readSums(ctx)
 	if err != nil {
 		return fmt.Errorf("compare the file with the log: %w", err)
 	}
-	sum := found.Update().Checksum()
-	if sum == s.last.Checksum {
-		// The checksum matches, but it was computed with the WAL's pages in place of the main file's. Check the
-		// main file too, because damage there becomes visible when the WAL restarts.
-		var wrong []uint32
-		if copied := d.File.Index().Backfill(); known && copied > 0 && copied < snapshot.Header().MaxFrame {
-			wrong, err = d.mismatchedPages(ctx, math.MaxUint32)
+	known := d.tableAt(s.last) != nil
+	changed := differingPages(file, d.Table)
+	resized := file.PageCount() != d.Table.PageCount()
+	if file.Checksum() == s.last.Checksum && (!known || len(changed) == 0) {
+		// The pages were read with the WAL's versions in place of the main file's. Check the main file too,
+		// because damage there becomes visible when the WAL restarts.
+		header, err := d.File.Header(ctx)
+		if copied := d.File.Index().Backfill(); err == nil && known && copied > 0 && copied < header.MaxFrame {
+			s.differing, err = d.mismatchedPages(ctx, math.MaxUint32)
 		}
-		if s.Content = reconcile.AtLogEnd; len(wrong) > 0 {
+		if s.Content = reconcile.AtLogEnd; len(s.differing) > 0 {
 			s.Content = reconcile.FewPagesDiffer
 		}
 		return err
 	}
-	s.matched, err = d.TXLog.FindChecksum(d.Name, sum)
-	switch {
-	case err != nil && !logUnusable(err):
+	matched, err := d.TXLog.FindChecksum(d.Name, file.Checksum())
+	if err != nil && !logUnusable(err) {
 		return fmt.Errorf("find the file's position in the log: %w", err)
-	case !s.matched.IsZero():
-		s.Content, s.LogSuffices = reconcile.EarlierState, true
-		return nil
-	case known && found.Few():
-		s.Content = reconcile.FewPagesDiffer
 	}
-	s.commits, s.exact = 1, false
+	if !matched.IsZero() && known {
+		if _, err = d.pagesFromLog(file, matched); errors.Is(err, ErrNotInLog) {
+			matched = walstream.Position{}
+		} else if err != nil {
+			return err
+		}
+	}
+	if !matched.IsZero() {
+		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, matched, true
+		return nil
+	}
+	if known && !resized && len(changed) <= maxDamagedPages && !slices.Contains(changed, 1) {
+		s.Content, s.differing = reconcile.FewPagesDiffer, changed
+	}
+	s.commits, s.exact, s.mostlyLogged = 1, false, known && 2*len(changed) <= int(d.Table.PageCount())
 	return nil
 }
 
@@ -330,47 +337,6 @@ func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, e
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
 	page1 = make([]byte, snapshot.PageSize())
 	return page1, snapshot.PageCount(), snapshot.ReadPage(1, page1)
-}
-
-// maxSchemaChanges limits how far the schema cookie can plausibly grow while lsnode is stopped. A file with a
-// larger jump presumably comes from another primary. A new primary adds a large random number to the cookie, to
-// make connections reload the schema (see [sqlitefile.RenewSchema]).
-const maxSchemaChanges = 1 << 28
-
-// countersPlausible reports whether the database header could be a later version of the last replicated header.
-// SQLite normally only increases the change counter and schema cookie, so lower values indicate an old backup
-// or another database.
-func (d *Database) countersPlausible() (bool, error) {
-	now, err := sqlitefile.CurrentDBHeader(d.File.Files())
-	if err != nil {
-		return false, err
-	}
-	logged, err := d.loggedHeader()
-	return now.ChangeCounter >= logged.ChangeCounter && now.SchemaCookie >= logged.SchemaCookie &&
-		now.SchemaCookie-logged.SchemaCookie < maxSchemaChanges, err
-}
-
-// loggedHeader returns the database header from the newest page 1 in the log, or a zero header if the log
-// has no page 1.
-func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
-	for txn, err := range d.TXLog.Since(d.Name, d.TXLog.First(d.Name)) {
-		if logUnusable(err) {
-			break
-		}
-		if err != nil {
-			return h, fmt.Errorf("find the latest version of page 1 in the log: %w", err)
-		}
-		for page, err := range txn.Pages { // pages are in ascending order, so only the first can be page 1
-			if err == nil && page.No == 1 {
-				h, err = sqlitefile.ParseDBHeader(page.Data)
-			}
-			if err != nil {
-				return h, fmt.Errorf("read page 1 of %s in the log: %w", txn.Post, err)
-			}
-			break
-		}
-	}
-	return h, nil
 }
 
 // LastOnTimeline returns the newest position in the database's log that is also on the given timeline. A

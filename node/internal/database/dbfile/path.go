@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -19,16 +20,43 @@ import (
 // overwritten, or the WAL or wal-index has become unusable.
 var errReplaced = errors.New("the replica's file, or its -wal or -shm, was removed or replaced while it was open")
 
-// checkPath returns an error that wraps errReplaced if the path no longer leads to the open files, or if
-// their WAL or wal-index has become unusable.
-func (d *Database) checkPath() error {
+// health reports whether the database's files are usable, and if not, the reason. It has no side effects.
+func (d *Database) health() (reconcile.Health, error) {
+	if !d.IsOpen() {
+		if reason := d.checkClosed(); reason != nil {
+			return reconcile.BrokenWAL, reason
+		}
+		return reconcile.Usable, nil
+	}
+	reason := errReplaced
 	if replaced, err := d.File.Replaced(); replaced {
-		return errors.Join(errReplaced, err)
+		reason = errors.Join(reason, err)
+	} else if err := d.Replica.Check(); err != nil {
+		reason = fmt.Errorf("%w: %w", reason, err)
+	} else {
+		return reconcile.Usable, nil
 	}
-	if err := d.Replica.Check(); err != nil {
-		return fmt.Errorf("%w: %w", errReplaced, err)
+	if d.File.AtPath() {
+		return reconcile.BrokenWAL, reason
 	}
-	return nil
+	return reconcile.Replaced, reason
+}
+
+// checkClosed returns an error if the wal-index of a closed, replicated database prevents reopening it:
+//   - It is damaged.
+//   - lsnode invalidated it on purpose, to block writers.
+//   - The database file was truncated to zero bytes.
+//   - The index refers to a deleted WAL.
+func (d *Database) checkClosed() error {
+	emptied := d.emptied()
+	if !d.logged() || !emptied && d.Missing() {
+		return nil
+	}
+	reason := sqlitedb.CheckIndex(d.Path, d.Embedded)
+	if reason == nil && emptied && d.matchesRecord() {
+		return sqlitedb.ErrEmptied
+	}
+	return reason
 }
 
 // replacedFenceTimeout limits the wait for a write transaction on a file that was replaced.
@@ -42,7 +70,7 @@ const replacedFenceTimeout = 2 * time.Second
 // It does nothing if the database has no transaction log. A failure causes only a warning. Afterwards, the
 // caller must not use the database except to close it.
 func (d *Database) FenceReplaced(ctx context.Context) {
-	if d.TXLog.Last(d.Name).IsZero() {
+	if !d.logged() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
@@ -76,7 +104,7 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	d.File.StandStill()
 	s := observation{last: d.TXLog.Last(d.Name), exact: true}
 	s.Tampered = record.Odd
-	if err := d.observeWritten(ctx, new(settleRequest), &s, record); err != nil {
+	if err := d.observeWritten(ctx, &s, record); err != nil {
 		d.Logger.Debug("cannot count the commits in a replaced file", "database", d.Name, "error", err)
 		// The file's unreplicated commits could not be counted. To be safe, assume that there is one, so that
 		// the code below saves a copy of the file for the operator.
@@ -85,7 +113,7 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	from := d.replicatedUpTo(s.last)
 	// The code below saves a copy of the database if a failover could discard commits that are logged but not
 	// replicated yet. A cluster with one voter has no failovers, so its logged commits need no such copy.
-	if d.unusable != nil && d.unusable.sole {
+	if now := d.state.get(); now.Handle == reconcile.LockedOut && now.Finding == reconcile.LostWAL {
 		from = s.last
 	}
 	if s.commits > 0 || d.lostCommits(from, s.last) > 0 {
@@ -124,21 +152,17 @@ func (d *Database) RemoveStaleWAL() {
 	}
 }
 
-// closeIfReplaced closes the database if its file or WAL was removed or replaced, or has become unusable.
-// [Database.Settle] can then open the file that is now at the path and compare it with the log.
-func (d *Database) closeIfReplaced(ctx context.Context) error {
-	if !d.IsOpen() {
-		return nil
-	}
-	reason := d.checkPath()
-	if reason == nil {
-		return nil
-	}
+// warnUnusable logs why the open files are about to be closed.
+func (d *Database) warnUnusable() {
+	_, reason := d.health()
 	d.Logger.Warn("comparing the file at the replica's path with the log and replacing it with the replica", "database", d.Name,
 		"path", d.Path, "reason", reason)
-	if d.unusable != nil || d.needsLockout() {
-		return d.recoverUnusable(ctx)
-	}
+}
+
+// closeReplaced closes a database whose file was removed or replaced. [Database.Settle] can then open the file
+// that is now at the path and compare it with the log.
+func (d *Database) closeReplaced(ctx context.Context) error {
+	d.warnUnusable()
 	if err := d.fenceDisplaced(ctx); err != nil {
 		return err
 	}
@@ -161,7 +185,7 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 // If a large file may have been modified, CheckTampering verifies only a sample of its pages. If the sample is
 // intact, it returns true and a nil error. The caller should then verify the whole file.
 func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
-	if err := d.checkPath(); err != nil {
+	if _, err := d.health(); err != nil {
 		return false, err
 	}
 	if touched, err := d.File.Touched(); err != nil || !touched || d.tableAt(d.TXLog.Last(d.Name)) == nil {
@@ -235,7 +259,7 @@ func (d *Database) Missing() bool {
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()
-	if frozen := d.frozenLocked(); !d.TXLog.Last(d.Name).IsZero() || d.Missing() {
+	if frozen := d.frozenLocked(); d.logged() || d.Missing() {
 		return false
 	} else if frozen {
 		return true

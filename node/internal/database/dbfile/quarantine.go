@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/node/quarantine"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/nudge"
+	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
 // quarantineSnapshot saves a copy of the database in the quarantine directory, so that an operator can recover
@@ -148,4 +150,25 @@ func (d *Database) ReportLostCommits(cut walstream.Position) {
 	}
 	d.Logger.Error("commits that the cluster does not have are lost: their file was removed while lsnode was not running",
 		"database", d.Name, "path", d.Path, "commits", lost, "from", cut, "to", last)
+}
+
+// BeginRepair gives up the replica's content, which is about to be overwritten with pages from another node.
+// Every such repair calls it, after those pages have arrived. If the replica has diverged without evidence of
+// damage, and the repair changes it, BeginRepair first quarantines it.
+//
+// The sums argument holds the checksums of the file's present pages.
+func (d *Database) BeginRepair(ctx context.Context, sums *pagesum.Table, changes bool) error {
+	if changes && d.state.get().Finding == reconcile.Diverged {
+		last := d.TXLog.Last(d.Name)
+		if err := d.quarantineSnapshot(ctx, last, &observation{last: last, cut: last, commits: 1}); err != nil {
+			return err
+		}
+	}
+	d.state.note(reconcile.NoFinding)
+	if err := d.Replica.Forget(ctx); err != nil {
+		return err
+	}
+	defer d.LockContent()()
+	d.setSumsLocked(sums)
+	return nil
 }

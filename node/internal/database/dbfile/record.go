@@ -19,7 +19,7 @@ import (
 func (d *Database) record() (apply.Record, error) {
 	d.content.Lock()
 	defer d.content.Unlock()
-	if d.opened != nil {
+	if d.state.isOpen() {
 		return d.Replica.Record(), nil
 	}
 	r, err := apply.Recorded(d.AppliedPath(), d.Path)
@@ -81,7 +81,7 @@ func (d *Database) migrateDoubt(ctx context.Context, r *apply.Replica) error {
 // LacksReplica reports whether this node has a log of the database but no usable replica: the file is
 // missing or awaits repair.
 func (d *Database) LacksReplica() bool {
-	if d.TXLog.Last(d.Name).IsZero() {
+	if !d.logged() {
 		return false
 	}
 	r, err := d.record()

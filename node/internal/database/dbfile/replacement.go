@@ -14,6 +14,7 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -34,7 +35,7 @@ type replacement struct {
 //
 // It applies only to a replicated database that this node has made writable since opening it.
 func (d *Database) holdPath(ctx context.Context) error {
-	if d.replacement == nil && (d.wasPrimary.Load() || d.writable.Load()) && !d.TXLog.Last(d.Name).IsZero() {
+	if d.replacement == nil && d.state.get().Access != reconcile.ReadOnly && d.logged() {
 		d.replacement = new(replacement)
 	}
 	return d.renewHold(ctx)

@@ -24,6 +24,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -36,16 +37,12 @@ type unusable struct {
 	// emptied is set if the database file was truncated to zero bytes, as cp does before overwriting it. The
 	// old WAL would corrupt the new content, so that WAL must be deleted.
 	emptied bool
-	// sole is set if this node is the cluster's only voter. Recovery normally saves a copy of the database if a
-	// failover could discard logged commits. A one-voter cluster has no failovers, so its logged commits need
-	// no such copy.
-	sole bool
 }
 
 // lockOut locks all SQLite clients out of an open database. It invalidates the wal-index, which makes their
 // transactions fail. The lockout lasts until this node closes the database.
 func (d *Database) lockOut(ctx context.Context) error {
-	if d.unusable != nil {
+	if d.state.get().Handle == reconcile.LockedOut {
 		return nil
 	}
 	emptied := d.File.Emptied()
@@ -58,14 +55,16 @@ func (d *Database) lockOut(ctx context.Context) error {
 		return err
 	}
 	d.unusable = &unusable{lockout: lockout, emptied: emptied}
+	d.state.setHandle(reconcile.LockedOut)
 	return nil
 }
 
-// needsLockout reports whether an open, replicated database is still at its path but has an unusable WAL or
-// wal-index. lsnode normally stops writes by committing a read-only flag, which needs a working WAL. Without
-// one, it must lock all clients out instead.
-func (d *Database) needsLockout() bool {
-	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.checkPath() != nil
+// lockOutAndHold locks clients out of the open files, and of any file that replaces them.
+func (d *Database) lockOutAndHold(ctx context.Context) error {
+	if err := d.lockOut(ctx); err != nil {
+		return err
+	}
+	return d.holdPath(ctx)
 }
 
 // recoverUnusable locks clients out of a database whose WAL or wal-index is unusable, and then closes it.
@@ -73,10 +72,8 @@ func (d *Database) needsLockout() bool {
 //
 // It can be retried after an error.
 func (d *Database) recoverUnusable(ctx context.Context) error {
-	if err := d.lockOut(ctx); err != nil {
-		return err
-	}
-	if err := d.holdPath(ctx); err != nil {
+	d.warnUnusable()
+	if err := d.lockOutAndHold(ctx); err != nil {
 		return err
 	}
 	if err := d.awaitRefilled(ctx, d.unusable.lockout); err != nil {
@@ -98,6 +95,7 @@ func (d *Database) recoverUnusable(ctx context.Context) error {
 func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err error) {
 	u := d.unusable
 	d.unusable = nil
+	d.state.setHandle(reconcile.Open)
 	defer func() { err = errors.Join(err, u.lockout.Close()) }()
 	if quarantineErr != nil {
 		d.warnNotQuarantined(quarantineErr)
@@ -111,27 +109,11 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 	return d.endLockout(u.lockout)
 }
 
-// resetUnusable discards the wal-index of a closed database if the index prevents reopening it. It does nothing
-// while this node has the database open.
-//
-// An index is discarded in these cases:
-//   - It is damaged.
-//   - lsnode invalidated it on purpose, to block writers.
-//   - The database file was truncated to zero bytes.
-//   - The index refers to a deleted WAL. That WAL's unreplicated commits are lost.
+// resetUnusable discards the wal-index of a closed database that fails [Database.checkClosed]. If the index refers
+// to a deleted WAL, that WAL's unreplicated commits are lost.
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
-	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
-		return nil
-	}
-	reason := sqlitedb.CheckIndex(d.Path, d.Embedded)
-	if reason == nil && d.emptied() && d.matchesRecord() {
-		reason = sqlitedb.ErrEmptied
-	}
-	if reason == nil {
-		return nil
-	}
 	d.Logger.Warn("the database's files are unusable: clients are locked out and must reconnect; "+
-		"commits in a WAL that was removed cannot be quarantined", "database", d.Name, "path", d.Path, "reason", reason)
+		"commits in a WAL that was removed cannot be quarantined", "database", d.Name, "path", d.Path, "reason", d.checkClosed())
 	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded)
 	if err != nil {
 		return err
@@ -204,7 +186,7 @@ func (d *Database) readMark(ctx context.Context) (byte, error) {
 	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.Replica.Fenced() && d.File.Recover(ctx) == nil {
 		mark, err = d.Replica.Mark()
 	}
-	if err == nil || ctx.Err() != nil || d.TXLog.Last(d.Name).IsZero() {
+	if err == nil || ctx.Err() != nil || !d.logged() {
 		return mark, err
 	}
 	if rerr := d.Replica.Revoke(ctx); rerr != nil {

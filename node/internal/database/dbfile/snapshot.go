@@ -18,7 +18,7 @@ import (
 func (d *Database) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	d.content.Lock()
 	defer d.content.Unlock()
-	if d.opened == nil {
+	if !d.state.isOpen() {
 		return nil, fmt.Errorf("snapshot %s: %w", d.Name, pull.ErrUnknownDatabase)
 	}
 	if d.capture != nil {
@@ -49,7 +49,7 @@ func (d *Database) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 // slightly out of date. The caller must close it with the returned function.
 func (d *Database) View(ctx context.Context) (*sqlitedb.Snapshot, func() error, error) {
 	d.content.Lock()
-	if d.opened == nil {
+	if !d.state.isOpen() {
 		d.content.Unlock()
 		return nil, nil, fmt.Errorf("read %s: %w", d.Name, pull.ErrUnknownDatabase)
 	}
@@ -72,7 +72,7 @@ func (d *Database) View(ctx context.Context) (*sqlitedb.Snapshot, func() error, 
 func (d *Database) CloneTo(file *os.File) error {
 	d.content.Lock()
 	defer d.content.Unlock()
-	if d.opened == nil {
+	if !d.state.isOpen() {
 		return pull.ErrUnknownDatabase
 	}
 	return unix.IoctlFileClone(int(file.Fd()), int(d.File.Main().Fd()))

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -20,7 +21,10 @@ import (
 
 // LostWAL reports whether an open, replicated database has lost its WAL or wal-index while its main file is
 // still in place and not empty.
-func (d *Database) LostWAL() bool { return d.needsLockout() && !d.File.Emptied() }
+func (d *Database) LostWAL() bool {
+	health, _ := d.health()
+	return d.IsOpen() && d.logged() && health == reconcile.BrokenWAL && !d.File.Emptied()
+}
 
 // RestoreLostWAL recovers from a lost WAL on the cluster's only voter. The caller must have stopped reading the
 // WAL. The steps are:
@@ -33,7 +37,7 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	if err := d.lockOut(ctx); err != nil {
 		return err
 	}
-	d.unusable.sole, d.lostWAL = true, true
+	d.state.note(reconcile.LostWAL)
 	// Complete the recovery even during a shutdown. Stopping halfway could leave the database read-only or
 	// without its latest commits.
 	ctx = context.WithoutCancel(ctx)
@@ -46,13 +50,9 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	}
 	var err error
 	if intact {
-		if err = d.repairSole(ctx); err != nil {
-			// The repair failed, so the file may still differ from the transaction log. The primary finds such
-			// differences by comparing the file with the stored page checksums. Discard those checksums,
-			// because the repair may have recomputed them from this same file.
-			d.Table.Reset()
+		if err = d.repairSole(ctx); err == nil {
+			d.state.note(reconcile.NoFinding)
 		}
-		d.lostWAL = err != nil
 	}
 	_, _, unfenceErr := d.Unfence(ctx, valid)
 	return errors.Join(err, unfenceErr)
@@ -90,11 +90,11 @@ func (d *Database) repairSole(ctx context.Context) error {
 		return err
 	}
 	s := observation{last: d.TXLog.Last(d.Name)}
-	if err := d.compareWithLog(ctx, &s, false); err != nil {
+	if err := d.compareWithLog(ctx, &s); err != nil {
 		return err
 	}
 	if s.commits > 0 {
-		if _, err := d.diffFromLog(ctx); err != nil {
+		if _, _, err := d.diffFromLog(ctx); err != nil {
 			return err
 		}
 		if err := d.quarantineSnapshot(ctx, s.last, &s); err != nil {
@@ -161,7 +161,7 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 // to that commit.
 func (s soleSink) describe(sum walstream.Checksum) string {
 	d, place := s.d, s.last.Place
-	if at, err := d.TXLog.FindChecksum(d.Name, sum); err == nil && !at.IsZero() {
+	if at, err := d.TXLog.FindChecksum(d.Name, sum); err == nil && !at.IsZero() && sum != s.last.Post.Checksum {
 		return fmt.Sprintf("the file went back to transaction %d", uint64(at.TXID))
 	}
 	switch {
@@ -169,7 +169,7 @@ func (s soleSink) describe(sum walstream.Checksum) string {
 		return "the file was overwritten"
 	case place != (walstream.Place{}) && place.Inode != d.File.Identity().Inode:
 		return "the file was replaced"
-	case d.lostWAL:
+	case d.state.get().Finding == reconcile.LostWAL:
 		return "the file lost its WAL"
 	}
 	return ""

@@ -25,6 +25,8 @@ type settleRequest struct {
 	// waited is set after waiting for another program to finish writing the database file or its WAL. It
 	// prevents a second wait in the same attempt.
 	waited bool
+	// These flags record the results of the steps that prepare an observation. Opening the database resets them.
+	opened, unreadable, locked bool
 }
 
 // Settle turns the database file into a read-only replica that matches the transaction log. The line argument
@@ -53,26 +55,23 @@ func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit t
 
 // maxSteps limits the attempts to make a database file read-only, or to make it match the transaction log. The
 // limit is reached only if another program keeps changing the file.
-const maxSteps = 16
+const maxSteps = 32
 
 // errKeepsChanging indicates that the node gave up reconciling a database file with its log after maxSteps
 // attempts.
 var errKeepsChanging = errors.New("the file changed each time it was inspected")
 
 func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, err error) {
+	if f := d.state.get().Finding; f != reconcile.ApplyFailed && f != reconcile.PositionRejected {
+		d.state.note(reconcile.NoFinding)
+	}
 	for range maxSteps {
 		s, err := d.observe(ctx, &q)
-		// ErrRevoked means that d.observe could not use the file, and invalidated the wal-index to block
-		// writers in the meantime. Retry, because the next iteration resets the index and inspects the file
-		// again.
-		if errors.Is(err, sqlitefile.ErrRevoked) {
-			continue
-		}
 		if err != nil {
 			return false, err
 		}
 		a := reconcile.Decide(s.Observation)
-		if a != reconcile.Proceed {
+		if a != reconcile.Proceed && s.Needs == reconcile.NeedsNothing {
 			d.Logger.Debug("inspected database file", "database", d.Name, "action", a,
 				"relation", reconcile.Classify(s.Observation), "seen", s.Observation)
 		}
@@ -86,7 +85,12 @@ func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, er
 		default:
 			err = d.step(ctx, a, &q, &s)
 		}
-		if repair || err != nil {
+		// ErrRevoked means that the file could not be used, and that the wal-index was invalidated to block
+		// writers in the meantime. The next steps reset the index and inspect the file again.
+		if err = ignore(err, sqlitefile.ErrRevoked); repair || err != nil {
+			if repair {
+				d.state.note(reconcile.Pending(s.Observation))
+			}
 			return repair, err
 		}
 	}
@@ -99,32 +103,74 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 	switch a {
 	case reconcile.Wait:
 		q.waited = true
+		q.opened, q.unreadable = false, false // The program that was writing the file may have completed it.
 		return d.awaitQuiescent(ctx)
 	case reconcile.CloseReplaced:
-		return d.closeIfReplaced(ctx)
+		q.unreadable = false
+		// The file is observed again, because the step depends on how it is broken.
+		o := d.observeFence(reconcile.KeepRunning)
+		if o.Health == reconcile.Usable {
+			return nil
+		}
+		return d.fenceStep(ctx, reconcile.DecideFence(o), o)
+	case reconcile.OpenFile:
+		return d.openToSettle(ctx, q)
+	case reconcile.Distrust:
+		// The full comparison that follows covers the modifications so far.
+		_, err := d.File.Touched()
+		d.Replica.Distrust()
+		return err
 	case reconcile.MoveAside:
+		q.unreadable = false
 		return d.evictUnreadable(ctx)
 	case reconcile.MarkDirty:
 		return d.markDirty(ctx)
 	case reconcile.Fence:
-		return ignore(d.fenceWithin(ctx, q.limit), sqlitefile.ErrRevoked)
+		err := d.fenceWithin(ctx, q.limit)
+		q.locked = err == nil
+		return d.noteUnreadable(q, err)
 	case reconcile.Quarantine:
-		return d.quarantineDiverged(ctx, s)
+		if err := d.quarantineDiverged(ctx, s); err != nil {
+			return err
+		}
+		d.state.note(reconcile.NoFinding)
+		return nil
 	case reconcile.MarkClean:
 		return d.markClean(ctx, s)
 	}
 	return fmt.Errorf("%v %s: not a valid action for a replica", a, d.Path)
 }
 
+// openToSettle opens the database and makes its header readable. It may rename a file that is not this cluster's
+// replica.
+func (d *Database) openToSettle(ctx context.Context, q *settleRequest) error {
+	err := d.openReplica(ctx)
+	if err == nil {
+		_, err = d.readMark(ctx)
+	}
+	q.opened, q.locked = err == nil, false
+	return d.noteUnreadable(q, err)
+}
+
+// noteUnreadable passes an error that means "not a database" on to the next observation. It returns any other
+// error.
+func (d *Database) noteUnreadable(q *settleRequest, err error) error {
+	if q.unreadable = unreadable(err) && d.logged(); q.unreadable {
+		return nil
+	}
+	return err
+}
+
 // finishSettle marks the replica as up to date with the transaction log.
 //
-// It does nothing if the file may still have unlogged commits. A follower has removed such commits by this
+// That does not apply to a file that may still have unlogged commits. A follower has removed such commits by this
 // point. A node that is about to become primary keeps them and replicates them later.
 func (d *Database) finishSettle(ctx context.Context, s *observation) error {
+	d.state.note(reconcile.Pending(s.Observation), s.differing...)
 	if s.MaybeDirty {
 		return nil
 	}
-	d.wasPrimary.Store(false)
+	d.state.moveAccess(reconcile.ReadOnly, reconcile.Demoted)
 	if d.tableAt(s.last) == nil {
 		if err := d.Rescan(ctx); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -77,26 +78,63 @@ func (d *Database) replayInto(table *pagesum.Table) error {
 func (d *Database) FlushTable(ctx context.Context) error {
 	d.content.Lock()
 	defer d.content.Unlock()
-	if d.opened == nil {
+	if !d.state.isOpen() {
 		return nil
 	}
 	return d.Table.FlushCurrent(func(walstream.Position) error { return d.TXLog.Sync(ctx) })
 }
 
-// Rescan rebuilds the checksum table from the file. The database must be fenced.
-func (d *Database) Rescan(ctx context.Context) (err error) {
-	d.content.Lock()
-	defer d.content.Unlock()
+// readSums computes the checksums of the pages that the file has now. It does not change the checksum table. The
+// database must be fenced.
+func (d *Database) readSums(ctx context.Context) (sums *pagesum.Table, err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
-	at := d.Replica.Applied()
-	found, err := d.scan(ctx, snapshot)
+	sums = d.Table.Clone()
+	d.Counts.Scans.Inc()
+	found, err := capture.Scan(ctx, snapshot, sums)
 	if err != nil {
-		return fmt.Errorf("read the pages of the database: %w", err)
+		return nil, fmt.Errorf("read the pages of the database: %w", err)
 	}
-	found.Update().Commit(at)
-	return nil
+	found.Update().Commit(walstream.Position{})
+	return sums, nil
+}
+
+// differingPages returns the pages of the table "want" that have another checksum in "have", or none.
+func differingPages(have, want *pagesum.Table) (pages []uint32) {
+	for no, count := uint32(1), want.PageCount(); no <= count; no++ {
+		if have.Get(no) != want.Get(no) {
+			pages = append(pages, no)
+		}
+	}
+	return pages
+}
+
+// FileSums computes the checksums of the pages that the fenced file has now, for a repair. The checksum table
+// keeps describing the log until [Database.BeginRepair].
+func (d *Database) FileSums(ctx context.Context) (*pagesum.Table, error) {
+	defer d.LockContent()()
+	return d.readSums(ctx)
+}
+
+// Rescan rebuilds the checksum table from the file. The database must be fenced.
+func (d *Database) Rescan(ctx context.Context) error {
+	d.content.Lock()
+	defer d.content.Unlock()
+	sums, err := d.readSums(ctx)
+	if err == nil {
+		d.setSumsLocked(sums)
+	}
+	return err
+}
+
+// setSumsLocked makes the checksum table equal to sums. The caller holds d.content.
+func (d *Database) setSumsLocked(sums *pagesum.Table) {
+	update := d.Table.Begin(sums.PageCount(), nil)
+	for _, no := range differingPages(d.Table, sums) {
+		update.Set(no, sums.Get(no))
+	}
+	update.Commit(d.Replica.Applied())
 }

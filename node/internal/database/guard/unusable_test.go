@@ -2,30 +2,48 @@ package guard
 
 import (
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 )
 
 // After the node dies, its guard process prevents both open and new connections from committing, even if the
-// database's files were damaged or replaced.
+// database's files were damaged or replaced. The guard has its own code for that, which must have the effect of
+// the step that [reconcile.DecideFence] chooses for a primary.
 func TestFenceUnusableFiles(t *testing.T) {
 	t.Parallel()
-	for name, script := range map[string]string{
-		"file emptied":                   `: >$1`,
-		"file emptied and refilled":      `cp $1 $1.old; : >$1; sqlite3 $1 .tables; cat $1.old >$1; sqlite3 $1 .tables`,
-		"file overwritten with garbage":  `yes | head -c 8192 >$1`,
-		"file replaced":                  `cp $1 $1.old; rm $1-wal $1-shm; mv $1.old $1`,
-		"file in rollback journal mode":  `sqlite3 $1.new 'CREATE TABLE item(n)'; rm $1-wal $1-shm; mv $1.new $1`,
-		"WAL removed":                    `rm $1-wal`,
-		"WAL emptied":                    `: >$1-wal`,
-		"WAL overwritten with garbage":   `yes | head -c 100000 >$1-wal`,
-		"index removed":                  `rm $1-shm`,
-		"index emptied":                  `: >$1-shm`,
-		"index overwritten with garbage": `yes | head -c 32768 | dd of=$1-shm conv=notrunc`,
-	} {
+	faults := map[string]struct {
+		health reconcile.Health
+		script string
+	}{
+		"nothing":                        {reconcile.Usable, `true`},
+		"file emptied":                   {reconcile.BrokenWAL, `: >$1`},
+		"file emptied and refilled":      {reconcile.BrokenWAL, `cp $1 $1.old; : >$1; sqlite3 $1 .tables; cat $1.old >$1; sqlite3 $1 .tables`},
+		"file overwritten with garbage":  {reconcile.BrokenWAL, `yes | head -c 8192 >$1`},
+		"file replaced":                  {reconcile.Replaced, `cp $1 $1.old; rm $1-wal $1-shm; mv $1.old $1`},
+		"file in rollback journal mode":  {reconcile.Replaced, `sqlite3 $1.new 'CREATE TABLE item(n)'; rm $1-wal $1-shm; mv $1.new $1`},
+		"WAL removed":                    {reconcile.BrokenWAL, `rm $1-wal`},
+		"WAL emptied":                    {reconcile.BrokenWAL, `: >$1-wal`},
+		"WAL overwritten with garbage":   {reconcile.BrokenWAL, `yes | head -c 100000 >$1-wal`},
+		"index removed":                  {reconcile.BrokenWAL, `rm $1-shm`},
+		"index emptied":                  {reconcile.BrokenWAL, `: >$1-shm`},
+		"index overwritten with garbage": {reconcile.BrokenWAL, `yes | head -c 32768 | dd of=$1-shm conv=notrunc`},
+	}
+	// These are the errors that an open connection may get after each step that a primary would take.
+	refusals := map[reconcile.FenceAction][]string{
+		reconcile.Mark:     {"readonly"},
+		reconcile.LockOut:  {"readonly", "unable to open", "not a database"},
+		reconcile.CloseOld: {"unable to open"},
+	}
+	for name, fault := range faults {
+		script, action := fault.script, reconcile.DecideFence(reconcile.FenceObservation{
+			State:  reconcile.State{Handle: reconcile.Open, Access: reconcile.Writable},
+			Health: fault.health, Logged: true, MatchesRecord: true,
+		})
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newFixture(t, "")
@@ -49,8 +67,7 @@ func TestFenceUnusableFiles(t *testing.T) {
 			}
 			s.eventually("the open connection cannot commit", func() bool {
 				said := app.Run("INSERT INTO item VALUES(2);")
-				return strings.Contains(said, "readonly") || strings.Contains(said, "unable to open") ||
-					strings.Contains(said, "not a database")
+				return slices.ContainsFunc(refusals[action], func(refusal string) bool { return strings.Contains(said, refusal) })
 			})
 			if out, err := s.sql("PRAGMA user_version=2"); err == nil {
 				t.Errorf("a new connection can commit again: %q", out)

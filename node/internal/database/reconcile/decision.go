@@ -44,9 +44,11 @@ func Classify(o Observation) Relation {
 	case o.MaybeDirty && o.WALContinues && !o.CapturedIntact && !o.ExtraCommits && o.Content == FewPagesDiffer:
 		return Damaged
 	// The file has changed and its header looks plausible. But the WAL is gone, so nothing proves that the
-	// changes are application commits. Accept them in two cases: an operator made the file writable with the
-	// "lsnode release" command, or the database cannot be restored any other way.
-	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible && (o.Released || o.OnlyReplica && !o.LogSuffices):
+	// changes are application commits. Accept them if an operator made the file writable with "lsnode release".
+	// As a last resort, also accept them if the database cannot be restored any other way, unless they look
+	// like damage: replicating that would destroy the intact pages on every host.
+	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible &&
+		(o.Released || o.OnlyReplica && !o.LogSuffices && o.Content != FewPagesDiffer):
 		return Ahead
 	case !o.MaybeDirty && o.Fenced && o.MatchesRecord:
 		return Damaged
@@ -82,6 +84,8 @@ const (
 	Quarantine
 	Repair    // repair the file from the log or from another node
 	MarkClean // record that the file has no commits that the log lacks
+	OpenFile  // open the database
+	Distrust  // record that the replica must be verified in full
 )
 
 // Actions that only [DecidePrimary] returns.
@@ -104,6 +108,7 @@ func (a Action) String() string {
 	}
 	return []string{
 		"go on", "wait", "leave", "hold the place", "fetch", "put aside", "suspect", "close", "keep", "mend", "settle",
+		"open", "distrust",
 	}[a]
 }
 
@@ -117,6 +122,8 @@ func Decide(o Observation) Action {
 		return CreatePlaceholder
 	case relation == Absent:
 		return Fetch
+	case o.Needs != NeedsNothing:
+		return [...]Action{NeedsOpen: OpenFile, NeedsLock: Fence, NeedsDistrust: Distrust}[o.Needs]
 	case !o.Quiescent && relation != Equal:
 		return Wait
 	case relation == Unreadable:
@@ -128,10 +135,13 @@ func Decide(o Observation) Action {
 		return MarkDirty
 	case !o.Fenced:
 		return Fence
-	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead || relation == Damaged && o.OnlyReplica && !o.LogSuffices):
+	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead):
 		// This node is about to become primary, so leave its database file as it is. The node will replicate
-		// any new commits in the file once it is primary. This case also covers a damaged file that neither the
-		// log nor another node can repair.
+		// any new commits in the file once it is primary.
+		return Proceed
+	case o.MaybeDirty && o.Promoting && o.Content == FewPagesDiffer && !o.ExtraCommits && o.OnlyReplica && !o.LogSuffices:
+		// Neither the log nor another node can repair these pages. Serve the rest of the database without
+		// replicating them; see [Unexplained].
 		return Proceed
 	case o.MaybeDirty && (relation == Equal && !o.DivergedTail || relation == Behind):
 		return MarkClean
@@ -144,10 +154,24 @@ func Decide(o Observation) Action {
 		return Repair
 	case o.DivergedTail:
 		return Quarantine
-	case relation != Equal:
+	case relation != Equal, o.Mismatch:
 		return Repair
 	}
 	return Proceed
+}
+
+// Pending returns the finding that later steps must act on, after [Decide] has returned Proceed, or a Repair
+// that needs another node.
+func Pending(o Observation) Finding {
+	switch relation := Classify(o); {
+	case o.Mismatch:
+		return Diverged
+	case !o.MaybeDirty, relation == Equal, relation == Ahead && o.WALContinues:
+		return NoFinding
+	case relation == Ahead:
+		return Unlogged
+	}
+	return Unexplained
 }
 
 // DecidePrimary returns the action that a primary takes on its database file. Set "sole" if this node is the

@@ -37,6 +37,11 @@ func TestTable(t *testing.T) {
 		{"released, and the WAL gone", with(written, func(o *Observation) { o.Released, o.Promoting = true, true }), Ahead, Proceed, Capture, Capture},
 		{"the WAL gone", with(written, func(o *Observation) { o.Promoting = true }), Other, Quarantine, StepDown, Capture},
 		{"the WAL gone, and nobody has a copy", with(written, func(o *Observation) { o.Promoting, o.OnlyReplica = true, true }), Ahead, Proceed, Capture, Capture},
+		{"a few pages differ, the WAL is gone, and no other replica", with(written, func(o *Observation) { o.Promoting, o.OnlyReplica, o.Content = true, true, FewPagesDiffer }), Other, Proceed, StepDown, Capture},
+		{"a damaged only replica", with(onTop, func(o *Observation) {
+			o.CapturedIntact, o.ExtraCommits, o.Content, o.Promoting, o.OnlyReplica = false, false, FewPagesDiffer, true, true
+		}), Damaged, Proceed, HandOver, ReportDamage},
+		{"an intact replica that the primary rejects", with(copied, func(o *Observation) { o.Content, o.Mismatch = AtLogEnd, true }), Equal, Repair, Proceed, Proceed},
 		{"an application's file", with(copied, func(o *Observation) { o.Fenced = false }), Other, MarkDirty, StepDown, Capture},
 		{"the same, recorded", with(written, func(o *Observation) { o.Fenced = false }), Other, Fence, StepDown, Capture},
 		{"another host's copy", with(copied, func(o *Observation) { o.MatchesRecord = false }), Other, Quarantine, StepDown, Capture},

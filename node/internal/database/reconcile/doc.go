@@ -6,7 +6,9 @@
 //	     ▲                                                                │
 //	     └────────────────────────────────────────────────────────────────┘
 //
-// The progress of a repair therefore needs no record: after a crash at any step, the file is simply observed
+// [DecideFence] likewise chooses how to stop writers, from the node's [State] and the health of the files.
+//
+// The progress of a repair needs no record: after a crash at any step, the file is simply observed
 // again. The table in docs/guarantees.md lists the consequences for users.
 //
 // A repair overwrites data. If the cluster may lack that data, the node first saves a copy of the file, which

@@ -13,7 +13,7 @@ const (
 	NoFile                // no file, or an empty one
 	Placeholder           // an empty read-only database that lsnode created to reserve the path
 	// OtherFile means that the open database file, its -wal or its -shm was removed or replaced, or that the
-	// WAL or wal-index has become unusable.
+	// WAL or wal-index is unusable. [DecideFence] distinguishes these cases.
 	OtherFile
 )
 
@@ -31,10 +31,24 @@ const (
 	AtLogEnd     // The file has exactly the content that the last logged commit produced.
 )
 
+// Need is a step that must precede a complete observation, because observing has no side effects.
+type Need int
+
+// Values of [Observation.Needs].
+const (
+	NeedsNothing Need = iota
+	NeedsOpen         // the database is not open, or its header cannot be read
+	NeedsLock         // the file has the fence mark, but the node does not hold its write lock
+	// NeedsDistrust means that a cheap check has found the replica modified. That must be recorded before the
+	// whole file is read, so that an interruption does not leave the replica trusted.
+	NeedsDistrust
+)
+
 // Observation holds the facts about a database file from which [Decide] chooses an action. Some facts are
 // expensive to check, so the observer may skip them and leave their fields unset.
 type Observation struct {
-	Path PathState
+	Path  PathState
+	Needs Need
 	// Quiescent is normally true. It is false while another process seems to be changing the database's files.
 	// If the database differs from the transaction log, lsnode then waits instead of repairing it.
 	Quiescent bool
@@ -69,8 +83,8 @@ type Observation struct {
 	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
 	// CountersPlausible is set if the file's change counter and schema cookie could follow from those of the
-	// last replicated commit. A lower value, or a huge jump in the cookie, suggests an old backup or another
-	// database.
+	// last replicated commit, and the file is a well-formed database. Another value suggests an old backup or
+	// another database. Unless "lsnode release" has stamped the header, most logged pages must be unchanged too.
 	CountersPlausible bool
 	Content           Content
 	// LogSuffices is set if the log alone can bring the file up to date, because it has the current version of
@@ -79,6 +93,9 @@ type Observation struct {
 	// DivergedTail is set if the log ends with commits that are not in the cluster's history, because a
 	// failover left them behind.
 	DivergedTail bool
+	// Mismatch is set if the replica's checksum has disagreed with the primary's, although the file has exactly
+	// the content that one of this node's logged commits produced.
+	Mismatch bool
 	// Promoting is set if this node is about to become primary and has finished catching up.
 	Promoting   bool
 	OnlyReplica bool // OnlyReplica is set if no other reachable node has a replica.
@@ -99,7 +116,7 @@ func (o Observation) String() string {
 		{o.Tampered, "odd"}, {o.Released, "released"}, {o.HadFullLog, "whole"}, {o.WALContinues, "WAL continues"},
 		{o.CapturedIntact, "captured lies below"},
 		{o.ExtraCommits, "commits on top"}, {o.CountersPlausible, "counters not behind"}, {o.LogSuffices, "log suffices"},
-		{o.DivergedTail, "log has a tail"},
+		{o.DivergedTail, "log has a tail"}, {o.Mismatch, "checksum mismatch"},
 		{o.Promoting, "about to be primary"}, {o.OnlyReplica, "nobody else has a copy"},
 	} {
 		if f.is {

@@ -1,0 +1,89 @@
+package dbfile
+
+import (
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+)
+
+// fileState holds a database's [reconcile.State]. It is safe for concurrent use, and its mutex is never held
+// during I/O, so reading the state does not block.
+//
+// The Handle changes from or to Closed only while Database.content is held as well.
+type fileState struct {
+	mu    sync.Mutex
+	now   reconcile.State
+	pages []uint32 // the pages to which the finding Unexplained refers
+}
+
+func (s *fileState) get() reconcile.State {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.now
+}
+
+func (s *fileState) isOpen() bool { return s.get().Handle.IsOpen() }
+
+func (s *fileState) setHandle(h reconcile.Handle) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.now.Handle = h; !h.IsOpen() && s.now.Access == reconcile.Demoted {
+		s.now.Access = reconcile.ReadOnly
+	}
+}
+
+// moveAccess sets the access to "to" if it is one of "from", and reports whether it was.
+func (s *fileState) moveAccess(to reconcile.Access, from ...reconcile.Access) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, a := range from {
+		if s.now.Access == a {
+			s.now.Access = to
+			return true
+		}
+	}
+	return false
+}
+
+// note replaces the finding.
+func (s *fileState) note(f reconcile.Finding, pages ...uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.now.Finding, s.pages = f, pages
+}
+
+// unexplained returns the pages of the finding Unexplained, or nil if there is another finding.
+func (s *fileState) unexplained() []uint32 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.now.Finding != reconcile.Unexplained {
+		return nil
+	}
+	return s.pages
+}
+
+// Unfenced reports whether this process has made the database writable and has not yet succeeded in making it
+// read-only again.
+func (d *Database) Unfenced() bool { return d.state.get().Access == reconcile.Writable }
+
+// noteUnfenced records that applications can write, and emits a fence event if that is new.
+func (d *Database) noteUnfenced() {
+	if d.state.moveAccess(reconcile.Writable, reconcile.ReadOnly, reconcile.Demoted) {
+		now := time.Now()
+		d.OpenedAt.Store(&now)
+		d.Events.Add(events.Event{Type: events.Fence, Change: events.ChangeOpened, Database: d.Name})
+	}
+}
+
+// noteFenced records that applications cannot write, and emits a fence event if that is new.
+func (d *Database) noteFenced() {
+	if d.state.moveAccess(reconcile.Demoted, reconcile.Writable) {
+		d.Events.Add(events.Event{Type: events.Fence, Change: events.ChangeClosed, Database: d.Name})
+	}
+}
+
+// NoteRejected records that the primary's log does not contain this replica's position. The next
+// [Database.Settle] then finds out whether the replica must be quarantined before its repair.
+func (d *Database) NoteRejected() { d.state.note(reconcile.PositionRejected) }

@@ -1,0 +1,234 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/database/release"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+)
+
+// withColdPages creates a database whose table "cold" has one row per page, and adopts it. No log has those pages.
+// It returns the running primary and a follower.
+func withColdPages(t *testing.T) (s, follower *testNode, stop func()) {
+	t.Helper()
+	s, follower = newTestNode(t), newTestNode(t)
+	dbtest.CreateTable(t, s.path)
+	dbtest.SQLite(t, s.path, "CREATE TABLE cold(state, pad); WITH n(i) AS (SELECT 1 UNION SELECT i+1 FROM n WHERE i < 12) "+
+		"INSERT INTO cold SELECT 'open', zeroblob(3000) FROM n")
+	stop = s.lead(1)
+	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(1)")
+	follower.follow(s, 1, timelineOf(), s.reach(2))
+	return s, follower, stop
+}
+
+// pay returns a statement that makes the same change to each of the first pages of the cold table. With an even
+// number of pages, the database's checksum stays the same.
+func pay(rows int) string {
+	return fmt.Sprintf("UPDATE cold SET state = 'paid' WHERE rowid <= %d", rows)
+}
+
+func wantPaid(t *testing.T, path string, want int) {
+	t.Helper()
+	dbtest.WantOutput(t, dbtest.SQLite(t, path, "SELECT count(*) FROM cold WHERE state = 'paid'"), fmt.Sprint(want))
+}
+
+// electAlone settles the node as a candidate that reaches no other replica.
+func (s *testNode) electAlone() (repair bool) {
+	s.t.Helper()
+	repair, err := s.d.SettleCandidate(s.t.Context(), timelineOf(), 0, func(context.Context) bool { return true })
+	dbtest.Must(s.t, err)
+	return repair
+}
+
+// flush returns the primary's position after all commits so far.
+func (s *testNode) flush() walstream.Position {
+	s.t.Helper()
+	at, err := s.d.Flush(s.t.Context())
+	dbtest.Must(s.t, err)
+	return at
+}
+
+func notSole() bool { return false }
+
+// The only replica has commits whose WAL is gone. They are logged before the file accepts another write.
+func TestUnprovenCommitsAreLoggedFirst(t *testing.T) {
+	t.Parallel()
+	for _, rows := range []int{3, 4} {
+		s, follower, stop := withColdPages(t)
+		stop()
+		s.close()
+		dbtest.SQLite(t, s.path, pay(rows))
+		s.open()
+		start := s.d.TXLog.Last("app")
+		if s.electAlone() {
+			t.Fatal("the file was not accepted")
+		}
+		var writableEarly atomic.Bool
+		s.leadAs(&Session{Epoch: 2, Sole: notSole, Valid: func() bool {
+			if s.d.Unfenced() && s.d.TXLog.Last("app").TXID == start.TXID {
+				writableEarly.Store(true)
+			}
+			return true
+		}})
+		follower.follow(s, 2, timelineOf(start), s.reach(start.TXID+1))
+		wantPaid(t, follower.path, rows)
+		if writableEarly.Load() {
+			t.Error("the file was writable before its changes were logged")
+		}
+	}
+}
+
+// A change of one or two pages without a WAL may be damage, so it is not replicated. The primary serves the rest
+// and looks for a successor. It quarantines the pages as a follower, or logs them as the only voter.
+func TestUnexplainedPagesAreNotReplicated(t *testing.T) {
+	t.Parallel()
+	for _, becomesSole := range []bool{false, true} {
+		s, follower, stop := withColdPages(t)
+		stop()
+		s.close()
+		dbtest.SQLite(t, s.path, pay(2))
+		s.open()
+		start := s.d.TXLog.Last("app")
+		if s.electAlone() || !s.d.Unexplained() {
+			t.Fatal("the pages are not unexplained")
+		}
+		var sole, asked atomic.Bool
+		stop = s.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: sole.Load,
+			HandOver: func(context.Context) error { asked.Store(true); return errors.New("no successor") }})
+		dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(2)")
+		follower.follow(s, 2, timelineOf(start), s.flush())
+		dbtest.WantRows(t, follower.path, "1 2")
+		wantPaid(t, follower.path, 0)
+		s.until("a switchover is tried", asked.Load)
+		if becomesSole {
+			sole.Store(true)
+			s.until("the pages are logged", func() bool { return !s.d.Unexplained() })
+			follower.follow(s, 2, timelineOf(start), s.d.TXLog.Last("app"))
+			wantPaid(t, follower.path, 2)
+			continue
+		}
+		stop()
+		s.crash()
+		if repair, err := s.settle(timelineOf(start), false); err != nil || !repair {
+			t.Fatalf("repair %t, %v", repair, err)
+		}
+		_, saved := s.quarantineEntry()
+		wantPaid(t, saved, 2)
+	}
+}
+
+// A primary whose page checksums describe its file instead of its log must not conclude that nothing has changed.
+func TestRescannedTableHidesNoChange(t *testing.T) {
+	t.Parallel()
+	s, follower, stop := withColdPages(t)
+	stop()
+	s.close()
+	dbtest.SQLite(t, s.path, pay(1))
+	s.open()
+	dbtest.Must(t, errors.Join(s.d.Open(t.Context(), false), s.d.Rescan(t.Context())))
+	s.lead(1)
+	follower.follow(s, 1, timelineOf(), s.reach(3))
+	wantPaid(t, follower.path, 1)
+}
+
+// After a release, only the released file's own commits are accepted.
+func TestOtherFileOverReleasedFile(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{
+		"another database":           strings.Repeat("CREATE TABLE t(a); DROP TABLE t;", 10) + "CREATE TABLE t(a)",
+		"an old backup with commits": "DELETE FROM t; CREATE TABLE more(a)",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, _, stop := withColdPages(t)
+			other := filepath.Join(s.dir, "other.db")
+			if name != "another database" {
+				dbtest.SQLite(t, s.path, "PRAGMA wal_checkpoint")
+				dbtest.Run(t, "cp", s.path, other)
+			}
+			dbtest.SQLite(t, other, "PRAGMA journal_mode=WAL;"+script)
+			stop()
+			dbtest.Must(t, s.d.Fence(t.Context()))
+			s.close()
+			dbtest.Must(t, release.Release(t.Context(), s.path))
+			dbtest.Run(t, "cp", other, s.path)
+			s.open()
+			s.electAlone()
+			s.quarantineEntry()
+		})
+	}
+}
+
+// A release without commits leaves nothing to quarantine, however often it is repeated.
+func TestReleaseWithoutCommits(t *testing.T) {
+	t.Parallel()
+	_, s, _ := withColdPages(t)
+	for range 2 {
+		s.close()
+		dbtest.Must(t, errors.Join(release.Release(t.Context(), s.path), release.Release(t.Context(), s.path)))
+		if _, ok := release.Recorded(s.path); !ok {
+			t.Skip("the file system has no extended attributes")
+		}
+		s.open()
+		if repair, err := s.settle(timelineOf(), false); err != nil || repair {
+			t.Fatalf("repair %t, %v", repair, err)
+		}
+		if _, err := os.Stat(s.d.Quarantine.Path); err == nil {
+			t.Fatal("the file was quarantined")
+		}
+	}
+}
+
+// A follower with an intact replica quarantines it before it repairs a disagreement with the primary.
+func TestIntactReplicaIsQuarantinedBeforeRepair(t *testing.T) {
+	t.Parallel()
+	for name, diverge := range map[string]func(primary *testNode, end walstream.Header){
+		// The primary's next transaction has a checksum that the follower cannot reach.
+		"checksum mismatch": func(primary *testNode, end walstream.Header) {
+			page := make([]byte, end.PageSize)
+			end.Pre, end.Kind = end.Post, walstream.KindPages
+			end.Post.TXID, end.Post.Checksum = end.Post.TXID+1, primary.d.Table.Checksum()
+			f, err := os.Open(primary.path)
+			dbtest.Must(t, err)
+			defer f.Close()
+			_, err = f.ReadAt(page, int64(end.PageSize))
+			dbtest.Must(t, err)
+			if pagesum.Page(2, page) != primary.d.Table.Get(2) {
+				t.Fatal("page 2 is not checkpointed")
+			}
+			dbtest.Must(t, primary.d.TXLog.Append(&walstream.Txn{Header: end,
+				Pages: func(yield func(walstream.Page, error) bool) { yield(walstream.Page{No: 2, Data: page}, nil) }}, nil))
+		},
+		// The primary's log has another checksum at the follower's position.
+		"position rejected": func(primary *testNode, end walstream.Header) {
+			end.Pre, end.Kind, end.Post.Checksum = walstream.Position{}, walstream.KindBase, primary.d.Table.Checksum()
+			dbtest.Must(t, primary.d.TXLog.Base(&end))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			primary, s, stop := withColdPages(t)
+			stop()
+			primary.close()
+			dbtest.SQLite(t, primary.path, pay(1))
+			primary.open()
+			dbtest.Must(t, errors.Join(primary.d.Open(t.Context(), false), primary.d.Rescan(t.Context())))
+			end, _ := primary.d.TXLog.LastHeader("app")
+			diverge(primary, end)
+			primary.lead(1)
+			dbtest.SQLite(t, primary.path, "INSERT INTO t VALUES(2)")
+			s.follow(primary, 1, timelineOf(), primary.flush())
+			wantPaid(t, s.path, 1)
+			_, saved := s.quarantineEntry()
+			wantPaid(t, saved, 0)
+		})
+	}
+}
