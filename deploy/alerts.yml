@@ -126,6 +126,31 @@ groups:
           summary: "{{ $labels.instance }} cannot write to the archive, or cannot confirm that it is restorable"
           description: "Commits continue and are retained in the log. Run lsnode status to see the store's error or the problem with the archive."
 
+      - alert: LsnodeArchiveUnknown
+        expr: lsnode_archive_state{state="unknown"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no evidence that the archive is being written"
+          description: "Run lsnode status on that node to see the reason. It may be unable to read the store or to reach the primary."
+
+      - alert: LsnodeArchiveNotExpiring
+        expr: lsnode_archive_expiry_blocked == 1
+        for: 1d
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} reports that old archive objects are not being deleted"
+          description: "Restores work, but the archive grows. Run lsnode status to see the reason."
+
+      # The delay allows for changing a setting one node at a time.
+      - alert: LsnodeSettingDiffers
+        expr: max by (cluster, setting, node) (lsnode_setting_differs * on (instance) group_left (cluster) lsnode_info) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "--{{ $labels.setting }} differs on node {{ $labels.node }} of cluster {{ $labels.cluster }}"
+          description: "The cluster may behave differently after a failover. Use the same value on all nodes."
+
       # The archive is verified once a day, even if nothing is written.
       - alert: LsnodeArchiveUnproven
         expr: time() - lsnode_archive_proven_timestamp_seconds > 2 * 86400

@@ -39,6 +39,7 @@ func (n *Node) Status(context.Context) api.Status {
 		})
 	}
 	report.Timing = status.Timing(n.cluster.Timing(), s)
+	report.Settings = n.settings.Status()
 	report.Newer = report.NewerThan(n.cfg.Version)
 	if err := n.shared.Clock.CheckSkew(); err != nil {
 		report.Clock = err.Error()

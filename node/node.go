@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/initial"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/internal/replication/verify"
+	"github.com/lsnode/lsnode/node/internal/settings"
 	"github.com/lsnode/lsnode/node/internal/status"
 	"github.com/lsnode/lsnode/node/sql"
 )
@@ -62,6 +63,7 @@ type Node struct {
 	overviews *status.Overviews
 
 	verifier *verify.Verifier
+	settings *settings.Exchange
 	archives *archiving.Archives
 	others   *replication.Peers
 	initial  *initial.Files

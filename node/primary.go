@@ -106,7 +106,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	group.Go(func() error { n.heartbeats.Send(ctx, current); return nil })
 	group.Go(func() error { n.flushTables(ctx); return nil })
 	if current.Archiver != nil {
-		n.archives.SetPolicy(n.archives.Policy()) // the policy may have been reloaded since the archiver was created
+		group.Go(func() error { return n.archives.MaintainRetention(ctx, current) })
 		group.Go(func() error { return current.Archiver.Run(ctx) })
 		group.Go(func() error { return n.archives.MaintainOwnerRecords(ctx) })
 	}

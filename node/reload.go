@@ -50,11 +50,14 @@ func (n *Node) reload(next Config) {
 		n.log.Warn("a database was removed from the configuration but is still replicated; "+
 			"run lsnode unregister to stop replicating it", "database", name)
 	}
-	archive := !reflect.DeepEqual(n.archives.Policy(), next.ArchivePolicy)
+	archive := !reflect.DeepEqual(n.archives.ConfiguredPolicy(), next.ArchivePolicy)
 	if archive {
 		n.archives.SetPolicy(next.ArchivePolicy)
 	}
 	n.feeds.SetReceivers(next.ChangesTo)
+	running := n.cfg
+	running.ArchivePolicy, running.ChangesTo = next.ArchivePolicy, next.ChangesTo
+	n.settings.Publish(running)
 	for _, name := range config.NeedRestart(n.cfg, next) {
 		if n.cfg.Exec != "" && next.Exec != "" && slices.Contains(config.ApplicationSettings, name) {
 			n.log.Info("a setting of the application differs from the node's start; lsnode restart-app applies it", "setting", name)
@@ -70,7 +73,7 @@ func (n *Node) reload(next Config) {
 func (n *Node) copyReloaded(cfg *Config) {
 	n.app.CopySettings(cfg)
 	cfg.ChangesTo = n.feeds.Receivers()
-	cfg.ArchivePolicy, cfg.Databases = n.archives.Policy(), n.registry.Configured()
+	cfg.ArchivePolicy, cfg.Databases = n.archives.ConfiguredPolicy(), n.registry.Configured()
 	files := n.http.currentTokenFiles()
 	cfg.HTTPAdminTokenFile, cfg.HTTPReadTokenFile, cfg.HTTPSQLTokenFile = files.Admin, files.Read, files.SQL
 }

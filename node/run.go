@@ -30,6 +30,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/internal/replication/verify"
+	"github.com/lsnode/lsnode/node/internal/settings"
 	"github.com/lsnode/lsnode/node/internal/status"
 	"github.com/lsnode/lsnode/node/quarantine"
 	"github.com/lsnode/lsnode/node/sql"
@@ -197,7 +198,8 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
 	n.disks = disk.New(n.databases.Dirs)
 	n.roles = role.New(n.databases, n.disks)
-	n.archives = archiving.NewArchives(n.roles, seals)
+	n.settings = settings.New(n.roles)
+	n.archives = archiving.NewArchives(n.roles, seals, n.settings)
 	n.vote.Start(n.roles, n.archives)
 	n.app = app.NewSupervisor(n.roles, execEnv)
 	n.proxies = app.NewProxies(n.roles, n.Sync, n.app.CanWrite)
@@ -297,6 +299,7 @@ func (n *Node) registerHandlers() error {
 	n.cluster.Server.Handle(replication.MethodLookupChecksum, n.follower.HandleLookupChecksum)
 	n.cluster.Server.Handle(archiving.MethodTestRestore, n.archives.HandleTestRestore)
 	n.cluster.Server.Handle(archiving.MethodVerdict, n.archives.HandleVerdict)
+	n.cluster.Server.Handle(settings.Method, n.settings.Handle)
 	n.cluster.Handle(role.ProtocolPull, func(conn net.Conn, from string) {
 		if err := pulls.Serve(context.Background(), conn); err != nil {
 			n.log.Debug("cannot serve a pull", "node", from, "error", err)
@@ -348,6 +351,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	n.disks.Announce = n.cluster.AnnounceDiskFull
 	group.Go(func() error { return n.disks.Run(runCtx) })
 	group.Go(func() error { return n.archives.WatchPrimary(runCtx) })
+	group.Go(func() error { return n.settings.Run(runCtx) })
 	group.Go(func() error {
 		n.archives.ObserveDirectories(runCtx)
 		return nil

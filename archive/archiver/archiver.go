@@ -36,6 +36,7 @@ type Archiver struct {
 	// pauses counts the calls to Reset that are currently pausing the archiver. No job starts while it is above
 	// zero. Guarded by mu.
 	pauses int
+	newest string // see [Archiver.Newest]; guarded by mu
 }
 
 // Database holds the archiver's state for one database.
@@ -163,6 +164,7 @@ func (a *Archiver) Forget(name string) {
 	}
 	delete(a.databases, name)
 	d.forgotten = true
+	a.forgetNewestLocked(d)
 	for l, t := range d.tasks {
 		a.queue.remove(t)
 		a.starved[l] = slices.DeleteFunc(a.starved[l], func(s *task) bool { return s == t })

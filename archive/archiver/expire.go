@@ -60,6 +60,9 @@ var errIgnored = errors.New("the store accepted the deletion but still has the o
 func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now time.Time) error {
 	a.mu.Lock()
 	decided, done, next := d.plan.removable(now)
+	if len(decided) > 0 {
+		a.forgetNewestLocked(d)
+	}
 	a.mu.Unlock()
 	if len(decided) == 0 {
 		a.update(d, func(p *planner, here time.Time) { p.removed(done, here.Add(next)) })

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,8 +40,26 @@ func (a *Archiver) putFile(ctx context.Context, s store.Store, d *Database, fold
 			d.uploadedSizes = map[string]int64{}
 		}
 		d.uploadedSizes[key] = o.size
+		if level != levelSpare && !d.forgotten {
+			a.newest = key
+		}
 	}
 	return o, err
+}
+
+// Newest returns the key of the segment or snapshot that was uploaded last, by which another node can tell whether
+// it reads the same store. It returns "" if there is none, or if the object may have been deleted since.
+func (a *Archiver) Newest() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.newest
+}
+
+// forgetNewestLocked clears the result of [Archiver.Newest] if it is an object of d.
+func (a *Archiver) forgetNewestLocked(d *Database) {
+	if strings.HasPrefix(a.newest, d.name+"/") {
+		a.newest = ""
+	}
 }
 
 // verifyExisting returns nil if the object has the given size and metadata. The metadata includes a

@@ -70,6 +70,7 @@ func (a *Archiver) idle() bool {
 // by inspecting the store. Requests for a snapshot or a restore point stay pending. Pending calls to
 // [Archiver.Test] fail with errReset. The caller must ensure that no job is running.
 func (d *Database) resetLocked(now time.Time) {
+	d.a.forgetNewestLocked(d)
 	old := d.plan
 	d.plan = newPlanner(old.policy, Report{}, now)
 	d.plan.restorePoint, d.plan.wanted, d.plan.wantedTXID = old.restorePoint, old.wanted, old.wantedTXID

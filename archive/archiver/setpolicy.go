@@ -3,6 +3,7 @@ package archiver
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -24,6 +25,9 @@ func (a *Archiver) SetPolicy(p Policy) error {
 	defer a.mu.Unlock()
 	if have := a.cfg.Policy.Levels(); p.Levels() != have {
 		return fmt.Errorf("change archive policy: %w: from %d to %d", ErrLevels, have-1, p.Levels()-1)
+	}
+	if reflect.DeepEqual(p, a.cfg.Policy) {
+		return nil
 	}
 	retentionChanged := p.Retention != a.cfg.Policy.Retention || !slices.Equal(p.Detail, a.cfg.Policy.Detail)
 	a.cfg.Policy = p

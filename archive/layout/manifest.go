@@ -29,6 +29,10 @@ var (
 // ClusterKey is the key of the object that identifies the archive's owner.
 const ClusterKey = "cluster.json"
 
+// RetentionKey is the key of the object that records the archive's retention. It is separate from [ClusterKey],
+// because older primaries drop the fields that they do not know when they rewrite that object.
+const RetentionKey = "lsnode-retention.json"
+
 // Epoch is epoch.json, the manifest of an epoch's folder. It is written before the folder's first segment,
 // and its content never changes.
 type Epoch struct {

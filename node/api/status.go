@@ -78,6 +78,9 @@ type Status struct {
 	Newer []string `json:"newer,omitempty"`
 	// Clock describes a disagreement between this host's clock and other clocks. It is omitted if they agree.
 	Clock string `json:"clock,omitempty"`
+	// Settings compares the settings that must agree on all nodes. It is omitted without a recent report from the
+	// primary.
+	Settings *Settings `json:"settings,omitempty"`
 }
 
 // Node is one cluster member as seen by the responding node.
@@ -258,6 +261,9 @@ type Archive struct {
 	// Vote is the status of the archive as a tiebreaking voter between two hosts. It is nil if that feature is
 	// neither configured nor possible for this cluster.
 	Vote *ArchiveVote `json:"vote,omitempty"`
+	// Retention is the retention in force, or nil if it is unknown. Of several destinations, it describes one at
+	// which expiry is held, or else the first.
+	Retention *ArchiveRetention `json:"retention,omitempty"`
 }
 
 // VoteState says whether the archive acts as the third voter of a two-host cluster.
@@ -295,7 +301,8 @@ type ArchivePlace struct {
 	URL       string            `json:"url"`
 	State     ArchiveState      `json:"state"`
 	Databases []ArchiveDatabase `json:"databases"`
-	Reason    string            `json:"reason,omitempty"` // why State is unknown, or why the whole destination is failing
+	Reason    string            `json:"reason,omitempty"`    // why State is unknown, or why the whole destination is failing
+	Retention *ArchiveRetention `json:"retention,omitempty"` // nil if unknown
 }
 
 // ArchiveDatabase is the archiving progress of one database.
@@ -306,6 +313,8 @@ type ArchiveDatabase struct {
 	// which replicates from the archive, reports the time of the last commit that it has applied.
 	At    string `json:"at"`
 	Error string `json:"error"`
+	// Warning says why expired objects stay in the store. Restores are unaffected.
+	Warning string `json:"warning,omitempty"`
 	// Backlog is the number of known commits that are not yet archived. BacklogBytes is their size in the log,
 	// and BacklogSeconds the age of the oldest; these two are set on the primary only.
 	Backlog        uint64  `json:"backlog"`

@@ -49,7 +49,7 @@ func archiveDestinations(a api.Archive) []api.ArchivePlace {
 	if len(a.Places) > 0 {
 		return a.Places
 	}
-	return []api.ArchivePlace{{URL: a.URL, State: a.State, Reason: a.Reason, Databases: a.Databases}}
+	return []api.ArchivePlace{{URL: a.URL, State: a.State, Reason: a.Reason, Databases: a.Databases, Retention: a.Retention}}
 }
 
 // archiveFlags specify the archive to use when a command is not given a URL, and the keys to decrypt it.

@@ -38,6 +38,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 		fmt.Fprintf(&b, "\n%s\n", p.paint(red, printable(st.Voters.Note)))
 	}
 	writeVersions(&b, p, st)
+	writeSettings(&b, p, st.Settings)
 	if st.Clock != "" {
 		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "CLOCK"), printable(st.Clock))
 	}
@@ -189,6 +190,7 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 		func(db api.ArchiveDatabase) bool { return strings.Contains(db.Error, a.Reason) }) {
 		fmt.Fprintf(b, "%s\n", printable(a.Reason))
 	}
+	writeRetention(b, p, a.Retention)
 	if len(a.Databases) == 0 {
 		return
 	}
@@ -207,8 +209,10 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 	}
 	_ = table.print(b) // Writing to a strings.Builder never fails.
 	for _, db := range a.Databases {
-		if db.Error != "" {
-			fmt.Fprintf(b, "\narchive of %s: %s\n", printable(db.Name), printable(db.Error))
+		for _, problem := range []string{db.Error, db.Warning} {
+			if problem != "" {
+				fmt.Fprintf(b, "\narchive of %s: %s\n", printable(db.Name), printable(problem))
+			}
 		}
 	}
 }

@@ -64,8 +64,10 @@ type Config struct {
 	ArchiveAlso  []string // URLs of additional archive destinations, each written independently; default none
 	// ArchiveVotes sets whether the archive acts as the third voter of a two-host cluster. Setting it on one
 	// node is enough. If it is nil, the cluster keeps its current setting.
-	ArchiveVotes  *bool
-	ArchivePolicy policy.Policy // zero fields take their defaults
+	ArchiveVotes *bool
+	// ArchivePolicy's zero fields take their defaults, except that the archive's recorded values apply if
+	// Retention or Detail is not set.
+	ArchivePolicy policy.Policy
 	// Adopt lets a new cluster take over another cluster's archive, including its databases. Default false.
 	Adopt     bool
 	NATS      string // URL of an external NATS server; by default the node uses its embedded server
@@ -196,8 +198,8 @@ type Config struct {
 }
 
 // WithDefaults returns a copy of the configuration with defaults filled in, and with DataDir, DBDir and the
-// database paths made absolute. Some fields, such as Advertise and Token, stay empty, because the node
-// determines their defaults when it starts.
+// database paths made absolute. Some fields, such as Advertise, Token and the archive's retention, stay
+// empty, because the node determines their defaults when it starts.
 func (c Config) WithDefaults() (Config, error) {
 	if c.Name == "" {
 		host, err := os.Hostname()
@@ -216,7 +218,9 @@ func (c Config) WithDefaults() (Config, error) {
 	c.Hooks.Timeout = cmp.Or(c.Hooks.Timeout, 30*time.Second)
 	c.Version = cmp.Or(c.Version, moduleVersion())
 	c.AuditInterval = cmp.Or(c.AuditInterval, 24*time.Hour)
-	c.ArchivePolicy = c.ArchivePolicy.WithDefaults()
+	given := c.ArchivePolicy
+	c.ArchivePolicy = given.WithDefaults()
+	c.ArchivePolicy.Retention, c.ArchivePolicy.Detail = given.Retention, given.Detail // not set differs from the default
 	c.SQLIdle, c.SQLTime, c.SQLMemory = cmp.Or(c.SQLIdle, 2*time.Second), cmp.Or(c.SQLTime, 10*time.Second),
 		cmp.Or(c.SQLMemory, 256<<20)
 	c.LogBytes, c.ChangesBytes = cmp.Or(c.LogBytes, 1<<30), cmp.Or(c.ChangesBytes, 1<<30)
@@ -288,7 +292,7 @@ func (c Config) Validate() error {
 	if c.ArchiveVotes != nil && *c.ArchiveVotes {
 		errs = append(errs, c.validateVote())
 	}
-	errs = append(errs, c.ArchivePolicy.Validate())
+	errs = append(errs, c.ArchivePolicy.WithDefaults().Validate())
 	errs = append(errs, c.validateTenants()...)
 	errs = append(errs, c.validateProxies()...)
 	errs = append(errs, c.validateExecHealth())

@@ -7,6 +7,7 @@ import (
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/store/sealed"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/internal/settings"
 )
 
 // Archives is one node's access to all destinations of the cluster's archive. It is safe for concurrent
@@ -23,6 +24,7 @@ type Archives struct {
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
+	settings     *settings.Exchange
 	destinations []*destination
 	testRestores *TestRestoreRunner
 	// proofErr is the error from the last attempt to update the archive's owner record for a new cluster token,
@@ -40,8 +42,8 @@ type Archives struct {
 }
 
 // NewArchives returns an Archives for the configured destinations. It does not contact them.
-func NewArchives(r *role.Roles, encryptionKeys *sealed.Keys) *Archives {
-	a := &Archives{Roles: r, encryptionKeys: encryptionKeys, startedAt: time.Now()}
+func NewArchives(r *role.Roles, encryptionKeys *sealed.Keys, s *settings.Exchange) *Archives {
+	a := &Archives{Roles: r, settings: s, encryptionKeys: encryptionKeys, startedAt: time.Now()}
 	a.destinations, a.testRestores = a.newDestinations(), NewTestRestoreRunner(a.testRestoreLocally, isArchiveDamage)
 	a.accesses = make([]atomic.Pointer[access], len(a.destinations))
 	return a

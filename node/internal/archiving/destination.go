@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/layout"
@@ -29,6 +30,10 @@ type destination struct {
 	archives *Archives
 	url      string
 	index    int // index in the list of configured destinations
+
+	retainer atomic.Pointer[retainer] // set while this node is primary
+	replaced atomic.Bool              // a new disk needs the retention record
+	reading  atomic.Pointer[reading]  // what this node found here while another is primary; may be nil
 
 	mu             sync.Mutex
 	store          store.Store // nil until opened; guarded by mu
@@ -53,6 +58,25 @@ func (s *destination) writableStore(ctx context.Context) (store.Store, error) {
 	return s.writableStoreLocked(ctx, false)
 }
 
+// deletableStore returns the destination's store for reading, and for deleting expired objects. A full store
+// rejects the writes that [destination.writableStore] makes in each term. It is then enough that cluster.json
+// names this cluster as the undisputed owner.
+func (s *destination) deletableStore(ctx context.Context) (store.Store, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st, err := s.writableStoreLocked(ctx, false)
+	if err == nil || s.store == nil {
+		return st, err
+	}
+	now := s.archives.Cluster.State()
+	own, readErr := owner.Read(ctx, s.store)
+	if readErr != nil || own.Check(s.store, s.archives.Cluster.ID(), now.Began(), s.archives.Keys()...) != nil ||
+		own.Epoch > now.Primary.Epoch || own.Recovered != now.Recovered || errors.Is(err, owner.ErrOutlived) {
+		return nil, err
+	}
+	return s.store, nil
+}
+
 // writableStoreLocked returns the destination's store after checking that this cluster may write to it. The
 // caller must hold s.mu.
 //
@@ -68,7 +92,7 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 	epoch := now.Primary.Epoch
 	if time.Since(s.ownerCheckedAt) > ownershipTTL || epoch != s.epoch || !slices.Equal(s.members, members) {
 		marker := s.findMarker(s.store)
-		expect := owner.Expect{There: marker != "" && !newDisk, Fresh: s.archives.Policy().Retention / 2,
+		expect := owner.Expect{There: marker != "" && !newDisk, Fresh: s.retention() / 2,
 			Recovery: s.archives.recovery()}
 		err := owner.ClaimForEpoch(ctx, s.store, s.archives.Cluster.ID(), now.Began(), epoch, members, expect,
 			s.archives.Keys()...)

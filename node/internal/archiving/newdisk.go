@@ -80,6 +80,7 @@ func (s *destination) initialize(ctx context.Context, to *archiver.Archiver) err
 		if _, err := s.writableStoreLocked(ctx, true); err != nil {
 			return err
 		}
+		s.replaced.Store(true)
 		s.archives.Shared.Logger.Warn("started a new archive on an empty disk; earlier restore points are not on it",
 			"archive", s.url)
 		return nil

@@ -34,12 +34,14 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 	var places []api.ArchivePlace
 	for _, s := range a.destinations {
 		v := a.accesses[s.index].Load().verdict(uint64(session.Epoch))
-		places = append(places, api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason})
+		places = append(places, api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason,
+			Retention: s.retainer.Load().status()})
 	}
+	interval := a.Policy().Segment
 	for _, d := range a.Databases.All() {
 		empty := a.Shared.TXLog.Last(d.Name).TXID == 0
 		for i, s := range session.Archiver.Status(d.Name) {
-			db, state := primaryDatabaseStatus(d.Name, s, empty, a.Policy().Segment, now)
+			db, state := primaryDatabaseStatus(d.Name, s, empty, interval, now)
 			AddDatabaseStatus(&places[i], db, state)
 			if places[i].State == api.ArchiveUnknown && places[i].Reason == "" {
 				places[i].Reason = "no confirmation yet that " + d.Name + " is archived here"
@@ -57,14 +59,20 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 	// Read the list once, because CombineStatus needs the same databases for every destination.
 	databases := a.Databases.All()
 	for i, s := range a.destinations {
-		v := received.forDestination(s.url, len(a.destinations), a.Cluster.State().Primary, now)
+		term, read := a.Cluster.State().Primary, s.reading.Load()
+		v := read.qualify(received.forDestination(a.Config.Archives(), i, term, now), term.Epoch)
 		if primary {
 			v = verdict{State: api.ArchiveFailing, Reason: "the primary could not start archiving; see its log for the cause"}
 		}
-		place := api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason}
+		place := api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason, Retention: v.Retention}
+		policy := a.Policy()
 		for _, d := range databases {
-			db, state := reportedDatabaseStatus(d, a.report(reports, d.Name, i), a.Policy(), a.startedAt, now)
-			db.Error = cmp.Or(v.Errors[d.Name], db.Error)
+			var report archiver.Report
+			if !v.elsewhere && !read.mismatch() {
+				report = a.report(reports, d.Name, i)
+			}
+			db, state := reportedDatabaseStatus(d, report, policy, a.startedAt, now)
+			db.Error, db.Warning = cmp.Or(v.Errors[d.Name], db.Error), v.Warnings[d.Name]
 			AddDatabaseStatus(&place, db, state)
 		}
 		places = append(places, place)
@@ -81,6 +89,9 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		db.TXID, db.At = s.TXID.String(), s.Time.UTC().Format(time.RFC3339Nano)
 	}
 	setProofs(&db, archiver.Proof{TXID: s.Proven, At: s.ProvenAt}, s.Tested)
+	if s.Warning != nil {
+		db.Warning = s.Warning.Error()
+	}
 	age := time.Duration(0)
 	if s.Transactions > 0 && !s.Since.IsZero() {
 		age = now.Sub(s.Since)

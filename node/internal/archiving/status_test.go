@@ -12,8 +12,7 @@ import (
 )
 
 // A follower learns each archive destination's health from the current primary. Without a recent report for a
-// destination, the follower shows "unknown". Reports are matched by URL, unless the follower and the primary
-// each have a single destination.
+// destination, the follower shows "unknown". Reports are matched by URL, and the rest in order.
 func TestVerdictNeedsEvidence(t *testing.T) {
 	now, primary := time.Now(), state.Primary{Node: "n1", Epoch: 3}
 	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {
@@ -33,11 +32,12 @@ func TestVerdictNeedsEvidence(t *testing.T) {
 		"never received":              {nil, 1, api.ArchiveUnknown},
 		"expired":                     {from(primary, verdictTTL+time.Second, "a"), 1, api.ArchiveUnknown},
 		"of an earlier term":          {from(state.Primary{Node: "n1", Epoch: 2}, 0, "a"), 1, api.ArchiveUnknown},
-		"primary has no archive":      {from(primary, 0), 1, api.ArchiveUnknown},
-		"primary lacks this one":      {from(primary, 0, "b"), 2, api.ArchiveUnknown},
+		"primary has no archive":      {from(primary, 0), 1, api.ArchiveFailing},
+		"primary lacks this one":      {from(primary, 0, "b"), 2, api.ArchiveFailing},
+		"second, named differently":   {from(primary, 0, "c", "b"), 2, api.ArchiveOK},
 	} {
-		got := tt.received.forDestination("a", tt.count, primary, now)
-		if got.State != tt.want || (got.Reason != "") != (tt.want == api.ArchiveUnknown) {
+		got := tt.received.forDestination([]string{"a", "b"}[:tt.count], 0, primary, now)
+		if got.State != tt.want || (got.Reason != "") != (tt.want != api.ArchiveOK) {
 			t.Errorf("%s: %+v, want %s", name, got, tt.want)
 		}
 	}

@@ -14,10 +14,14 @@ import (
 func CombineStatus(places []api.ArchivePlace) api.Archive {
 	first := places[0]
 	if len(places) == 1 {
-		return api.Archive{URL: first.URL, State: first.State, Reason: first.Reason, Databases: first.Databases}
+		return api.Archive{URL: first.URL, State: first.State, Reason: first.Reason, Databases: first.Databases,
+			Retention: first.Retention}
 	}
-	all := api.Archive{URL: first.URL, State: first.State, Places: places}
+	all := api.Archive{URL: first.URL, State: first.State, Places: places, Retention: first.Retention}
 	for _, p := range places[1:] {
+		if p.Retention != nil && p.Retention.Held {
+			all.Retention = p.Retention
+		}
 		all.State = worse(all.State, p.State)
 	}
 	for i, db := range first.Databases {
@@ -61,12 +65,15 @@ func combineDatabaseStatus(places []api.ArchivePlace, rows []api.ArchiveDatabase
 		return cmp.Or(cmp.Compare(a.TestedTXID, b.TestedTXID), cmp.Compare(a.TestedAt, b.TestedAt))
 	})
 	best.TestedTXID, best.TestedAt = tested.TestedTXID, tested.TestedAt
-	var errs []string
+	var errs, warnings []string
 	for i, row := range rows {
+		if row.Warning != "" {
+			warnings = append(warnings, places[i].URL+": "+row.Warning)
+		}
 		if row.Error != "" {
 			errs = append(errs, places[i].URL+": "+row.Error)
 		}
 	}
-	best.Error = strings.Join(errs, "\n")
+	best.Error, best.Warning = strings.Join(errs, "\n"), strings.Join(warnings, "\n")
 	return best
 }

@@ -39,12 +39,21 @@ type verdict struct {
 	State  api.ArchiveState  `json:"state"`
 	Reason string            `json:"reason,omitempty"`
 	Errors map[string]string `json:"errors,omitempty"` // error text by database name
+	// Warnings holds, by database name, why expired objects stay in the store.
+	Warnings  map[string]string     `json:"warnings,omitempty"`
+	Retention *api.ArchiveRetention `json:"retention,omitempty"`
+	Newest    string                `json:"newest,omitempty"` // see [archiver.Archiver.Newest]
+
+	// elsewhere is set by a follower if the primary has no such destination.
+	elsewhere bool
 }
 
 // The verdicts type is the primary's report on the health of all archive destinations. The follower that
 // receives it fills in the unexported fields: which primary it asked, and when.
 type verdicts struct {
 	Places []verdict `json:"places"`
+	// NamesUploads is false in the response of an older version, which never sets verdict.Newest.
+	NamesUploads bool `json:"namesUploads,omitempty"`
 
 	primary state.Primary
 	at      time.Time
@@ -62,55 +71,78 @@ func unknown(reason string) verdict { return verdict{State: api.ArchiveUnknown, 
 // summarize reduces a destination's full status to the state, reason and errors that the primary sends to
 // other nodes.
 func summarize(p api.ArchivePlace) verdict {
-	v := verdict{ID: fanout.ID(p.URL), State: p.State, Reason: p.Reason, Errors: map[string]string{}}
+	v := verdict{ID: fanout.ID(p.URL), State: p.State, Reason: p.Reason, Retention: p.Retention,
+		Errors: map[string]string{}, Warnings: map[string]string{}}
 	for _, db := range p.Databases {
 		if db.Error != "" && len(v.Errors) < maxVerdictErrors {
 			v.Errors[db.Name] = db.Error
+		}
+		if db.Warning != "" && len(v.Warnings) < maxVerdictErrors {
+			v.Warnings[db.Name] = db.Warning
 		}
 	}
 	return v
 }
 
-// forDestination looks up one archive destination's health in v, the primary's report. The result is "unknown"
-// if v is nil, is outdated or does not cover that destination.
+// forDestination looks up the health of one of this node's destinations in v, the primary's report. The result is
+// "unknown" if v is nil or outdated, and "failing" if the primary has no such destination.
 //
-// The count parameter is the number of destinations on this node. If this node and the primary each have a
-// single destination, it is assumed to be the same. Otherwise destinations are matched by URL.
-func (v *verdicts) forDestination(url string, count int, primary state.Primary, now time.Time) verdict {
+// URLs can differ between hosts, so the destinations that match no URL are paired in order. [Archives.vouch] then
+// checks that each pair is one store.
+func (v *verdicts) forDestination(urls []string, index int, primary state.Primary, now time.Time) verdict {
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary; run lsnode status there")
 	}
-	// If this node and the primary each have a single archive destination, assume that it is the same
-	// destination. Do not compare the URLs, which can differ between hosts.
-	if count == 1 && len(v.Places) == 1 {
-		return v.Places[0]
+	unmatched, rank := slices.Clone(v.Places), 0
+	for i, url := range urls {
+		id := fanout.ID(url)
+		at := slices.IndexFunc(unmatched, func(p verdict) bool { return p.ID == id })
+		switch {
+		case at >= 0 && i == index:
+			return unmatched[at]
+		case at >= 0:
+			unmatched = slices.Delete(unmatched, at, at+1)
+		case i < index:
+			rank++
+		}
 	}
-	id := fanout.ID(url)
-	if i := slices.IndexFunc(v.Places, func(p verdict) bool { return p.ID == id }); i >= 0 {
-		return v.Places[i]
+	if rank < len(unmatched) {
+		return unmatched[rank]
 	}
-	return unknown("the primary does not archive to this destination; start all nodes with the same --archive")
+	return verdict{State: api.ArchiveFailing, elsewhere: true,
+		Reason: "the primary does not archive to this destination; start all nodes with the same --archive"}
 }
 
 // HandleVerdict serves [MethodVerdict].
 func (a *Archives) HandleVerdict(context.Context, string, []byte) (any, error) {
-	if a.Roles.Session() == nil {
+	session := a.Roles.Session()
+	if session == nil {
 		return nil, fmt.Errorf("report the state of the archive: %w", api.ErrNotPrimary)
 	}
 	a.verdictCache.mu.Lock()
 	defer a.verdictCache.mu.Unlock()
 	if now := time.Now(); now.Sub(a.verdictCache.last.at) >= verdictPollInterval/2 {
-		a.verdictCache.last = verdicts{at: now}
-		for _, p := range a.destinationStatus(now) {
-			a.verdictCache.last.Places = append(a.verdictCache.last.Places, summarize(p))
+		a.verdictCache.last = verdicts{at: now, NamesUploads: true}
+		for i, p := range a.destinationStatus(now) {
+			v := summarize(p)
+			if session.Archiver != nil {
+				v.Newest = session.Archiver.At(i).Newest()
+			}
+			a.verdictCache.last.Places = append(a.verdictCache.last.Places, v)
 		}
 	}
 	return a.verdictCache.last, nil
 }
 
-// WatchPrimary polls the primary for the state of the archive while another node is primary. It runs until
-// ctx is done, and returns immediately if no archive is configured.
+// WatchPrimary polls the primary for the state of the archive while another node is primary, and checks
+// that this node's destinations are the primary's. It runs until ctx is done, and returns immediately if no archive
+// is configured.
 func (a *Archives) WatchPrimary(ctx context.Context) error {
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	for _, dest := range a.destinations {
+		readers.Go(func() { a.vouch(ctx, dest) })
+	}
 	for len(a.destinations) > 0 {
 		if primary := a.Cluster.State().Primary; primary.Node != "" && primary.Node != a.Cluster.Self() {
 			a.pollVerdict(ctx, primary)

@@ -30,7 +30,8 @@ func status() api.Status {
 		},
 		Guard: api.Guard{State: api.GuardAlive, Restarts: 26, Late: 3, LateMS: 250},
 		Disks: []api.Disk{{Path: "/data", SizeBytes: 4096, FreeBytes: 1024}, {Path: "/srv", SizeBytes: 4096, Error: "read-only file system"}}, Voters: api.Voters{MayFail: 2},
-		Archive: api.Archive{State: api.ArchiveLagging, Databases: []api.ArchiveDatabase{
+		Settings: &api.Settings{Compared: []string{"archive", "proxy"}, Differences: []api.SettingDifference{{Setting: "proxy", Nodes: []string{"n2", "n3"}}}},
+		Archive: api.Archive{State: api.ArchiveLagging, Retention: &api.ArchiveRetention{Seconds: 3600, Held: true}, Databases: []api.ArchiveDatabase{
 			{Name: "app", TXID: "0000000000000100", At: "2026-05-06T07:08:09.5Z", Backlog: 35, BacklogBytes: 70_000, BacklogSeconds: 12.5,
 				ProvenAt: "2026-05-06T07:08:00Z", TestedAt: "2026-05-01T02:03:04Z"},
 		}, Places: []api.ArchivePlace{

@@ -44,6 +44,7 @@ type statusCollector struct {
 	proven, tested                                       *prometheus.Desc
 	destState, destTXID, destBacklog, destBacklogAge     *prometheus.Desc
 	vote, mayFail, followerTXID, followerLag             *prometheus.Desc
+	settingDiffers, retention, expiryBlocked             *prometheus.Desc
 	changesTXID, changesBytes, changesSent, changesWait  *prometheus.Desc
 }
 
@@ -122,6 +123,7 @@ func newStatusCollector(sources Sources) *statusCollector {
 	c.timing = d("timing_level", "1 for the timing level in force on this node, 0 for the others.", "level")
 	c.timingLease = d("timing_lease_seconds", "Length of the lease at this node's timing level.")
 	c.describeDestinations(d)
+	c.describeSettings(d)
 	c.all = all
 	return c
 }
@@ -203,6 +205,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	set(c.mayFail, float64(st.Voters.MayFail))
 	c.collectFollowers(set)
+	c.collectSettings(st, set)
 	var count [2][2]int // Number of nodes, indexed by [is voter][is alive], with 1 for true.
 	for _, n := range st.Nodes {
 		count[int(boolToFloat(n.Voter))][int(boolToFloat(n.Alive))]++

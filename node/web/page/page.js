@@ -112,8 +112,8 @@ function summarise() {
 // fullBelow is the free space below which a disk counts as full, as in "lsnode status".
 const fullBelow = 1 << 20;
 
-// concerns returns warnings for the health summary about the archive, full disks, paused failover, clocks, the token,
-// change data capture, and the live nodes in named that do not serve their databases.
+// concerns returns warnings for the health summary about the archive, full disks, paused failover, clocks, settings, the
+// token, change data capture, and the live nodes in named that do not serve their databases.
 function concerns(o, named) {
   const st = o.status, all = [];
   if (st.archive.state === "unknown") all.push("the state of the archive is unknown");
@@ -121,6 +121,8 @@ function concerns(o, named) {
   for (const d of st.disks) if (d.free_bytes < fullBelow) all.push(`the disk of ${d.path} on ${st.node} is full`);
   if (st.paused) all.push("failover is paused");
   if (st.clock) all.push("the clocks disagree");
+  for (const d of (st.settings || {}).differences || []) all.push(`--${d.setting} differs on ${d.nodes.join(", ")}`);
+  if ((st.archive.retention || {}).held || st.archive.databases.some((a) => a.warning)) all.push("old archive objects do not expire");
   if (st.token && st.token.error) all.push(`the other nodes reject the token of ${st.node}`);
   const stalled = (c) => c && (c.error || (c.receivers || []).some((r) => r.error));
   if (st.databases.some((d) => stalled(d.changes))) all.push(`change data capture has stalled on ${st.node}`);
@@ -315,7 +317,13 @@ function showDatabases(st) {
   if (!rows.length) rows.push(make("tr", [make("td", "No database yet.", { colspan: "8" })]));
   $("databases").replaceChildren(...rows);
   const places = st.archive.places || [st.archive];
-  set($("archive"), st.archive.state === "off" ? "No archive is configured on this node." : places.map((p) => `Archive ${p.url}: ${p.state}${p.reason ? ` (${p.reason})` : ""}.`).join(" "));
+  set($("archive"), st.archive.state === "off" ? "No archive is configured on this node." : places.map((p) => `Archive ${p.url}: ${p.state}${p.reason ? ` (${p.reason})` : ""}.${expiryNotes(p)}`).join(" "));
+}
+
+// expiryNotes returns the reasons why an archive destination retains objects for longer than a node asks for.
+function expiryNotes(place) {
+  const notes = [(place.retention || {}).note, ...place.databases.map((a) => a.warning && `${a.name}: ${a.warning}`)];
+  return notes.filter(Boolean).slice(0, 3).map((note) => ` Retention: ${note}.`).join("");
 }
 
 // progress describes how much of a replica has been copied or repaired. It counts pages if the source is another

@@ -68,17 +68,6 @@ func (a *Archiver) Forget(name string) {
 	}
 }
 
-// SetPolicy calls [archiver.Archiver.SetPolicy] for each destination.
-func (a *Archiver) SetPolicy(policy archiver.Policy) error {
-	// All archivers validate a policy the same way, so this loop updates either all of them or none.
-	for _, p := range a.destinations {
-		if err := p.SetPolicy(policy); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // Status returns the status of a database at each destination, in configuration order.
 func (a *Archiver) Status(name string) (all []archiver.Status) {
 	for _, p := range a.destinations {

@@ -118,6 +118,15 @@ func (r *Receiver) option(text string) error {
 		"exclude-column=TABLE.COLUMN and from=start, separated by &")
 }
 
+// Subscription returns a text that is equal for two receivers if they get the same changes at the same address.
+// It omits the credentials, which may differ between nodes, but the URL's path may be a secret too.
+func (r *Receiver) Subscription() string {
+	address := *r.url
+	address.User = nil
+	return fmt.Sprintf("%q %t", []string{r.Name, address.String(), r.prefix, r.selection.String(),
+		strings.Join(slices.Compact(slices.Sorted(slices.Values(r.databases))), ",")}, r.start)
+}
+
 // ParseReceivers parses all receivers of a node and rejects duplicate names.
 func ParseReceivers(texts []string) (all []Receiver, err error) {
 	var errs []error

@@ -1,0 +1,27 @@
+package api
+
+// Settings is the primary's comparison of the settings that must agree on all nodes. It holds no values.
+type Settings struct {
+	Compared    []string            `json:"compared,omitempty"` // the flags that matter on at least one node
+	Differences []SettingDifference `json:"differences,omitempty"`
+	// Unreported names the members that have not reported their settings to this primary, because they are down
+	// or run an older version.
+	Unreported []string `json:"unreported,omitempty"`
+}
+
+// SettingDifference is a setting that does not have the same value on all nodes.
+type SettingDifference struct {
+	Setting string   `json:"setting"` // the flag's name, such as "archive-retention"
+	Nodes   []string `json:"nodes"`   // the nodes that deviate from the most common value
+	Others  []string `json:"others"`  // the nodes that have that value
+}
+
+// ArchiveRetention is the retention in force at an archive destination.
+type ArchiveRetention struct {
+	Seconds       float64   `json:"seconds"`
+	DetailSeconds []float64 `json:"detail_seconds,omitempty"` // per compaction level, as in --archive-detail
+	// Held means that some or all objects do not expire, however old they are.
+	Held bool `json:"held,omitempty"`
+	// Note explains a hold, or why a node's setting is not in force.
+	Note string `json:"note,omitempty"`
+}

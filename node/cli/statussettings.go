@@ -1,0 +1,47 @@
+package cli
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// writeSettings names the settings that differ between nodes, and the nodes whose settings are not known.
+func writeSettings(b *strings.Builder, p palette, s *api.Settings) {
+	if s == nil || len(s.Differences)+len(s.Unreported) == 0 {
+		return
+	}
+	b.WriteByte('\n')
+	for _, d := range s.Differences {
+		fmt.Fprintf(b, "%s: --%s on %s differs from %s\n", p.paint(yellow, "SETTINGS"), printable(d.Setting),
+			printable(strings.Join(d.Nodes, ", ")), printable(strings.Join(d.Others, ", ")))
+	}
+	if len(s.Unreported) > 0 {
+		fmt.Fprintf(b, "settings not compared: no report from %s (down, or an older version)\n",
+			printable(strings.Join(s.Unreported, ", ")))
+	}
+}
+
+// writeRetention writes how long an archive destination retains history, and why that may be longer than set.
+func writeRetention(b *strings.Builder, p palette, r *api.ArchiveRetention) {
+	if r == nil {
+		return
+	}
+	if r.Seconds > 0 {
+		fmt.Fprintf(b, "history expires after %s\n", formatPeriod(r.Seconds))
+	}
+	for line := range strings.Lines(r.Note) {
+		fmt.Fprintf(b, "%s: %s\n", p.paint(yellow, "retention"), printable(strings.TrimSuffix(line, "\n")))
+	}
+}
+
+// formatPeriod formats a number of seconds in days if it is a whole number of them.
+func formatPeriod(seconds float64) string {
+	if days := seconds / 86400; days == math.Trunc(days) {
+		return fmt.Sprintf("%.0fd", days)
+	}
+	return time.Duration(seconds * float64(time.Second)).String()
+}

@@ -1,0 +1,192 @@
+package archiving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/archiver"
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// The primary's verdict describes the store that the primary writes to. Equal URLs do not show that another node
+// reaches that store, and neither does the cluster's ID, because archives get copied. A node therefore adopts the
+// verdict only after it has read the primary's epoch and newest upload at its own destination.
+
+const (
+	// While the primary uploads, the pause between two readings doubles from verdictPollInterval to vouchBusy.
+	// Otherwise a reading is repeated after vouchIdle.
+	vouchBusy = time.Minute
+	vouchIdle = time.Hour
+	// vouchRetry is the longest pause after a reading that failed.
+	vouchRetry   = 15 * time.Second
+	vouchTimeout = 20 * time.Second
+)
+
+// errElsewhere means that a destination lacks what the primary has written to its archive.
+var errElsewhere = errors.New("the primary does not write to this archive")
+
+// claim is what the primary claims to have written to a destination. It is comparable.
+type claim struct {
+	epoch uint64
+	key   string // the newest upload of this term
+	// If the primary names no upload, the newest position in the replicated state takes its place.
+	database string
+	folder   walstream.Epoch
+	txid     walstream.TXID
+}
+
+// reading is the result of checking a claim at this node's destination.
+type reading struct {
+	epoch uint64
+	err   error
+}
+
+// mismatch reports whether the reading shows that the destination is not the primary's archive, as opposed to an
+// outage. It is false if r is nil.
+func (r *reading) mismatch() bool {
+	return r != nil && slices.ContainsFunc([]error{errElsewhere, owner.ErrNone, owner.ErrForeign, owner.ErrOutlived,
+		store.ErrNoBucket, store.ErrNotMounted, store.ErrSealed, store.ErrDenied},
+		func(target error) bool { return errors.Is(r.err, target) })
+}
+
+// qualify returns the state that this node may report, given the verdict of the primary of an epoch. The reading
+// may be nil.
+func (r *reading) qualify(v verdict, epoch uint64) verdict {
+	switch {
+	case v.State == api.ArchiveFailing:
+	case r.mismatch():
+		return verdict{State: api.ArchiveFailing, Reason: "this node cannot find the primary's archive at " +
+			"its own destination; give all nodes the same --archive, and access to the same storage: " + r.err.Error()}
+	case v.State != api.ArchiveOK:
+	case r == nil || r.epoch != epoch:
+		v.State, v.Reason = api.ArchiveUnknown, "this node has not yet found the primary's uploads at its own destination"
+	case r.err != nil:
+		v.State, v.Reason = api.ArchiveUnknown, "this node cannot read its destination: "+r.err.Error()
+	}
+	return v
+}
+
+// claimFor returns what this node should find at a destination. It returns false unless another node is primary
+// and reports that it writes there.
+func (a *Archives) claimFor(dest *destination) (claim, bool) {
+	primary := a.Cluster.State().Primary
+	v := a.primaryVerdicts.Load().forDestination(a.Config.Archives(), dest.index, primary, time.Now())
+	c := claim{epoch: primary.Epoch, key: v.Newest}
+	return c, v.State == api.ArchiveOK || v.State == api.ArchiveLagging && c.key != ""
+}
+
+// withReportedPosition adds the most recently archived position in the replicated state to c.
+func (a *Archives) withReportedPosition(c claim, dest *destination) claim {
+	var newest archiver.Report
+	reports := a.reports()
+	for _, name := range a.Cluster.State().Databases {
+		if r := a.report(reports, name, dest.index); r.TXID != 0 && !r.Time.Before(newest.Time) {
+			newest, c.database, c.folder, c.txid = r, name, r.Epoch, r.TXID
+		}
+	}
+	return c
+}
+
+// vouch keeps dest.reading up to date until ctx is done.
+func (a *Archives) vouch(ctx context.Context, dest *destination) {
+	var (
+		st       store.Store
+		last     claim
+		lastAt   time.Time
+		pause    time.Duration
+		failures int
+	)
+	for backoff.SleepAligned(ctx, verdictPollInterval) {
+		if a.Roles.Session() != nil {
+			dest.reading.Store(nil)
+			last = claim{}
+			continue
+		}
+		c, ok := a.claimFor(dest)
+		if c.epoch != last.epoch {
+			pause, failures = 0, 0
+		}
+		// A primary of an older version never names its uploads, so its position is read every vouchBusy.
+		if since := time.Since(lastAt); !ok || since < pause ||
+			c == last && failures == 0 && since < vouchIdle && a.primaryVerdicts.Load().NamesUploads {
+			continue
+		}
+		was := dest.reading.Load()
+		var err error
+		if st == nil {
+			st, err = a.OpenStore(ctx, dest.url)
+		}
+		if err == nil {
+			err = a.checkClaim(ctx, st, dest, c, was == nil || was.epoch != c.epoch || was.err != nil || c.key == "")
+		}
+		last, lastAt, pause = c, time.Now(), min(max(2*pause, verdictPollInterval), vouchBusy)
+		now := &reading{c.epoch, err}
+		if err == nil {
+			failures = 0
+		} else if failures, pause = failures+1, min(verdictPollInterval<<min(failures, 4), vouchRetry); failures == 1 {
+			continue // the claim may be outdated, so read a newer one before reporting
+		}
+		if dest.reading.Store(now); now.mismatch() && !was.mismatch() {
+			a.Shared.Logger.Warn("this node's archive is not the one that the primary writes to; "+
+				"give all nodes the same --archive, and access to the same storage", "archive", dest.url, "reason", err)
+		}
+	}
+}
+
+// checkClaim returns nil if st holds what the primary claims. It skips cluster.json unless withOwner is true,
+// because the key of an upload includes its epoch.
+func (a *Archives) checkClaim(ctx context.Context, st store.Store, dest *destination, c claim, withOwner bool) error {
+	ctx, cancel := context.WithTimeout(ctx, vouchTimeout)
+	defer cancel()
+	if withOwner {
+		own, err := owner.Read(ctx, st)
+		if err == nil {
+			err = own.Check(st, a.Cluster.ID(), a.Cluster.State().Began(), a.Keys()...)
+		}
+		if err != nil {
+			return err
+		}
+		if own.Epoch < c.epoch {
+			return fmt.Errorf("%w: its last primary was in epoch %d, and the current epoch is %d", errElsewhere, own.Epoch, c.epoch)
+		}
+	}
+	if c.key == "" {
+		return checkPosition(ctx, st, a.withReportedPosition(c, dest))
+	}
+	_, err := st.Stat(ctx, c.key)
+	if errors.Is(err, store.ErrNotFound) {
+		return fmt.Errorf("%w: it lacks %s", errElsewhere, c.key)
+	}
+	return err
+}
+
+// checkPosition returns nil if st reaches the position in c, or c has none. It lists the largest segments first,
+// and of each smaller level only the remainder.
+func checkPosition(ctx context.Context, st store.Store, c claim) error {
+	folder, reached := layout.EpochFolder(c.database, c.folder, st.Directory()), walstream.TXID(0)
+	for _, level := range slices.Backward(layout.Levels()) {
+		if reached >= c.txid {
+			break
+		}
+		// A snapshot can end in the middle of a segment, so it must not move the start of the listings.
+		all, err := folder.List(ctx, st, level, reached)
+		if err != nil {
+			return err
+		}
+		if n := len(all); n > 0 && (all[n-1].Min > 1 || all[n-1].Max >= c.txid) {
+			reached = all[n-1].Max
+		}
+	}
+	if reached < c.txid {
+		return fmt.Errorf("%w: it lacks transaction %d of %s", errElsewhere, c.txid, c.database)
+	}
+	return nil
+}

@@ -1,0 +1,172 @@
+package settings
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+)
+
+// Method is the RPC with which a member sends its [Report] to the primary, and receives the comparison.
+const Method = "node.settings"
+
+const (
+	// tick is how often a node checks whether to report: after a change of its settings or of the primary, and
+	// otherwise every reportInterval.
+	tick           = time.Second
+	reportInterval = 2500 * time.Millisecond
+	reportTimeout  = 3 * time.Second
+	// TTL is how long a report, and the comparison in its response, count as current.
+	TTL = 15 * time.Second
+)
+
+// Exchange publishes this node's settings and, on the primary, collects those of the other members. It is safe
+// for concurrent use.
+type Exchange struct {
+	roles *role.Roles
+
+	mu  sync.Mutex
+	own *Report
+	// reports holds, by node ID, what this node has received as the primary of reportsEpoch.
+	reports      map[string]received
+	reportsEpoch uint64
+	response     api.Settings // the primary's last response to this node
+	responseAt   time.Time
+}
+
+type received struct {
+	report Report
+	at     time.Time
+}
+
+// New returns the Exchange of a node.
+func New(r *role.Roles) *Exchange {
+	e := &Exchange{roles: r}
+	e.Publish(*r.Config)
+	return e
+}
+
+// Publish replaces this node's settings, as after a reload.
+func (e *Exchange) Publish(c config.Config) {
+	r := Of(c)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.own = &r
+}
+
+// reportsLocked returns the reports of the current term. Those of an earlier term may have been superseded
+// while another node was primary.
+func (e *Exchange) reportsLocked() map[string]received {
+	if epoch := e.roles.Cluster.State().Primary.Epoch; e.reports == nil || epoch != e.reportsEpoch {
+		e.reports, e.reportsEpoch = map[string]received{}, epoch
+	}
+	return e.reports
+}
+
+// Members returns the cluster's members, sorted by name. Only the primary knows the other members' reports.
+func (e *Exchange) Members() (all []Member) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s, reports := e.roles.Cluster.State(), e.reportsLocked()
+	maps.DeleteFunc(reports, func(id string, _ received) bool { return s.Nodes[id].ID == "" })
+	for _, n := range s.Members() {
+		m := Member{ID: n.ID, Name: n.Name, Replica: n.Nonvoter}
+		if n.ID == e.roles.Cluster.Self() {
+			m.Report, m.Current = e.own, true
+		} else if r, ok := reports[n.ID]; ok {
+			m.Report, m.Current = &r.report, time.Since(r.at) < TTL
+		}
+		all = append(all, m)
+	}
+	return all
+}
+
+// Handle serves [Method].
+func (e *Exchange) Handle(_ context.Context, from string, body []byte) (any, error) {
+	if e.roles.Session() == nil {
+		return nil, fmt.Errorf("compare settings: %w", api.ErrNotPrimary)
+	}
+	var r Report
+	if err := json.Unmarshal(body, &r); err != nil {
+		return nil, fmt.Errorf("compare settings: %w", err)
+	}
+	e.mu.Lock()
+	e.reportsLocked()[from] = received{r, time.Now()}
+	e.mu.Unlock()
+	return compare(e.Members(), e.roles.Cluster.Self()), nil
+}
+
+// Status returns the comparison of the members' settings. It returns nil if the primary has not sent one
+// recently.
+func (e *Exchange) Status() *api.Settings {
+	if e.roles.Session() != nil {
+		s := compare(e.Members(), e.roles.Cluster.Self())
+		return &s
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if s := e.response; time.Since(e.responseAt) < TTL {
+		return &s
+	}
+	return nil
+}
+
+// Run reports this node's settings to the primary and logs new differences, until ctx is done.
+func (e *Exchange) Run(ctx context.Context) error {
+	var (
+		sent   *Report
+		epoch  uint64
+		logged []api.SettingDifference
+	)
+	for {
+		e.mu.Lock()
+		own, due := e.own, time.Since(e.responseAt) >= reportInterval
+		e.mu.Unlock()
+		p := e.roles.Cluster.State().Primary
+		if p.Node != "" && p.Node != e.roles.Cluster.Self() && (due || own != sent || p.Epoch != epoch) &&
+			e.report(ctx, p.Node, own) {
+			sent, epoch = own, p.Epoch
+		}
+		if s := e.Status(); s != nil {
+			e.logNew(s.Differences, logged)
+			logged = s.Differences
+		}
+		if !backoff.SleepAligned(ctx, tick) {
+			return nil
+		}
+	}
+}
+
+// report sends one report to the primary, and returns whether the primary responded.
+func (e *Exchange) report(ctx context.Context, primary string, r *Report) bool {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	var s api.Settings
+	if err := e.roles.Cluster.Call(ctx, primary, Method, r, &s); err != nil {
+		e.roles.Shared.Logger.Debug("cannot report this node's settings to the primary", "error", err)
+		return false
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.response, e.responseAt = s, time.Now()
+	return true
+}
+
+// logNew warns about each setting that differs now and did not before.
+func (e *Exchange) logNew(now, before []api.SettingDifference) {
+	for _, d := range now {
+		if !slices.ContainsFunc(before, func(b api.SettingDifference) bool { return b.Setting == d.Setting }) {
+			e.roles.Shared.Logger.Warn("a setting differs between nodes; use the same value on all of them",
+				"setting", d.Setting, "nodes", strings.Join(d.Nodes, ","), "others", strings.Join(d.Others, ","))
+		}
+	}
+}

@@ -1,0 +1,110 @@
+// Package settings compares the settings that must agree on all nodes, and tells the primary which archive
+// retention each member asks for.
+//
+//	member ── Report, every few seconds ──▶ primary: the latest Report of each member
+//	       ◀─ api.Settings ───────────────
+//
+// A [Report] holds a digest of each setting. The comparison is advisory: a difference is reported, but never
+// keeps a node from starting or joining, so settings can be changed one node at a time. Nothing is stored. A new
+// primary learns the settings again, and lists the members that are down or too old to report as unreported.
+package settings
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/cdc/sink"
+	"github.com/lsnode/lsnode/node/proxy"
+)
+
+// Report is what one node publishes about its settings.
+type Report struct {
+	// Digests maps a flag's name to a digest of its value. A setting that has no effect on the node is absent.
+	Digests map[string]string `json:"digests"`
+	// Archives is true if the node has an archive and may become primary.
+	Archives bool `json:"archives,omitempty"`
+	// Retention and Detail are the node's --archive-retention and --archive-detail, or zero and nil if not set.
+	Retention time.Duration   `json:"retention,omitempty"`
+	Detail    []time.Duration `json:"detail"`
+}
+
+// Of returns the report for a valid configuration. The digests omit secrets, and whatever normally differs
+// between hosts, such as paths, ports and the address at which a host reaches a store.
+func Of(c config.Config) Report {
+	leads := !c.Witness && !c.Nonvoter && !c.NoPromote
+	archives, proxies, sinks := c.Archive != "", len(c.Proxies) > 0, len(c.ChangesTo) > 0
+	r := Report{Digests: map[string]string{}, Archives: leads && archives,
+		Retention: c.ArchivePolicy.Retention, Detail: c.ArchivePolicy.Detail}
+	add := func(name string, matters bool, values ...string) {
+		if matters {
+			sum := sha256.Sum256(fmt.Appendf(nil, "%q", values))
+			r.Digests[name] = hex.EncodeToString(sum[:8])
+		}
+	}
+	// A node that never becomes primary may leave a feature out. If it uses the feature, it must agree.
+	policy := c.ArchivePolicy.WithDefaults()
+	add("archive", leads || archives, destinations(c.Archives())...)
+	add("archive-recipient", archives, recipients(c.ArchiveRecipients)...)
+	add("archive-retention", r.Archives || r.Retention != 0, policy.Retention.String())
+	add("archive-detail", r.Archives || r.Detail != nil, fmt.Sprint(policy.Detail))
+	add("changes-to", leads || sinks, receivers(c.ChangesTo)...)
+	add("changes", leads && sinks, set(c.Changes)...)
+	add("proxy", leads || proxies, routes(c.Proxies))
+	add("proxy-always-primary", proxies, set(c.ProxyRules.AlwaysPrimary)...)
+	add("proxy-passthrough", proxies, set(c.ProxyRules.Passthrough)...)
+	add("proxy-db", proxies, set(c.ProxyDatabases)...)
+	add("proxy-sync", proxies, fmt.Sprint(c.ProxyRules.Sync))
+	add("db-dir", leads, fmt.Sprint(c.DBDir != ""))
+	add("db-dir-nested", c.DBDir != "", fmt.Sprint(c.DBDirNested))
+	return r
+}
+
+func set(values []string) []string { return slices.Compact(slices.Sorted(slices.Values(values))) }
+
+// destinations names each archive within its store, in order, because the first one may be a voter. Whether
+// the nodes reach the same store cannot be told from URLs, so package archiving checks that by reading.
+func destinations(urls []string) (all []string) {
+	for _, url := range urls {
+		l, _ := open.Parse(url) // the configuration is valid
+		all = append(all, l.Scheme, l.Bucket, l.Path)
+	}
+	return all
+}
+
+// recipients returns the set of public keys, without the comments of SSH keys.
+func recipients(keys []string) (all []string) {
+	for _, key := range keys {
+		fields := strings.Fields(key)
+		all = append(all, strings.Join(fields[:min(2, len(fields))], " "))
+	}
+	return set(all)
+}
+
+func receivers(texts []string) (all []string) {
+	parsed, _ := sink.ParseReceivers(texts) // the configuration is valid
+	for _, r := range parsed {
+		all = append(all, r.Subscription())
+	}
+	return set(all)
+}
+
+// routes describes the number and order of the proxies. A request is forwarded to the primary's proxy with the
+// same index. Ports may differ between nodes, as they must on one host, so only their ranking counts.
+func routes(all []proxy.Route) string {
+	ports, order := make([]int, len(all)), make([]int, len(all))
+	for i, r := range all {
+		_, port, _ := net.SplitHostPort(r.Listen) // the configuration is valid
+		ports[i], _ = net.LookupPort("tcp", port)
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(ports[a], ports[b]) })
+	return fmt.Sprint(order)
+}

@@ -1,0 +1,73 @@
+package settings
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/proxy"
+)
+
+func proxies(listen ...string) (all []proxy.Route) {
+	for _, address := range listen {
+		all = append(all, proxy.Route{Listen: address, Target: "127.0.0.1:3000"})
+	}
+	return all
+}
+
+func TestOnlySettingsThatMustAgreeDiffer(t *testing.T) {
+	type cfg = config.Config
+	base := cfg{
+		Archive: "s3://b/pre?endpoint=http://a:9000", ArchiveRecipients: []string{"age1a", "ssh-ed25519 AAAA me@a"},
+		Changes: []string{"app"}, ChangesTo: []string{"crm=https://crm.example/in#secret=/a", "bus=nats://u:p@bus:4222/rows"},
+		Proxies: proxies(":80", ":81"), DBDir: "/srv/a",
+	}
+	for name, tt := range map[string]struct {
+		change func(*cfg)
+		want   string
+	}{
+		"host-specific details": {func(c *cfg) {
+			c.Archive, c.ArchiveRecipients = "s3://b/pre/?endpoint=http://b:9000", []string{"ssh-ed25519 AAAA me@b", "age1a"}
+			c.ChangesTo = []string{"bus=nats://v:q@bus:4222/rows", "crm=https://crm.example/in#secret=/b"}
+			c.Proxies, c.DBDir, c.ProxyRules.Wait = proxies("10.0.0.2:90", ":91"), "/srv/b", time.Second
+		}, "[]"},
+		"the default, spelled out": {func(c *cfg) { c.ArchivePolicy.Retention = 30 * 24 * time.Hour }, "[]"},
+		"plain read replica":       {func(c *cfg) { *c = cfg{Nonvoter: true} }, "[]"},
+		"witness":                  {func(c *cfg) { *c = cfg{Witness: true} }, "[]"},
+		"plain voter":              {func(c *cfg) { *c = cfg{} }, "[archive changes-to db-dir proxy]"},
+		"replica of other archive": {func(c *cfg) { c.Nonvoter, c.Archive = true, "s3://b/per" }, "[archive]"},
+		"second destination":       {func(c *cfg) { c.ArchiveAlso = []string{"file:///mnt/a"} }, "[archive]"},
+		"recipient":                {func(c *cfg) { c.ArchiveRecipients = []string{"age1a"} }, "[archive-recipient]"},
+		"retention":                {func(c *cfg) { c.ArchivePolicy.Retention = time.Hour }, "[archive-retention]"},
+		"detail":                   {func(c *cfg) { c.ArchivePolicy.Detail = []time.Duration{time.Hour} }, "[archive-detail]"},
+		"sink's filter":            {func(c *cfg) { c.ChangesTo = []string{c.ChangesTo[0] + "&table=t", c.ChangesTo[1]} }, "[changes-to]"},
+		"change logs":              {func(c *cfg) { c.Changes = []string{"*"} }, "[changes]"},
+		"order of proxies":         {func(c *cfg) { c.Proxies = proxies(":81", ":80") }, "[proxy]"},
+		"proxy rules": {func(c *cfg) {
+			c.ProxyRules, c.ProxyDatabases = proxy.Rules{AlwaysPrimary: []string{"/a"}, Passthrough: []string{"/b"}, Sync: true}, []string{"app"}
+		}, "[proxy-always-primary proxy-db proxy-passthrough proxy-sync]"},
+		"nested directories": {func(c *cfg) { c.DBDirNested = true }, "[db-dir-nested]"},
+	} {
+		other := base
+		tt.change(&other)
+		var got []string
+		for _, d := range compare([]Member{{ID: "1", Name: "n1", Report: new(Of(base))}, {Name: "n2", Report: new(Of(other))}}, "1").Differences {
+			if got = append(got, d.Setting); fmt.Sprint(d.Nodes, d.Others) != "[n2] [n1]" {
+				t.Errorf("%s: %+v", name, d)
+			}
+		}
+		if fmt.Sprint(got) != tt.want {
+			t.Errorf("%s: %v differ, want %s", name, got, tt.want)
+		}
+	}
+}
+
+func TestMinorityIsNamedEvenIfItIsThePrimary(t *testing.T) {
+	of := func(digest string) *Report { return &Report{Digests: map[string]string{"archive": digest}} }
+	got := compare([]Member{{ID: "1", Name: "n1", Report: of("a")}, {Name: "n2", Report: of("b")}, {Name: "n3", Report: of("b")},
+		{Name: "n4", Report: of("c")}, {Name: "n5"}}, "1")
+	if text := fmt.Sprint(got.Differences, got.Unreported); text != "[{archive [n1 n4] [n2 n3]}] [n5]" {
+		t.Error(text)
+	}
+}
