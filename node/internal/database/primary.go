@@ -319,6 +319,12 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 			return nil, fmt.Errorf("register %s: %w", d.Name, err)
 		}
 	}
+	if r.Session.Sole() && d.LacksReplica() {
+		// The file awaited a repair that no node can provide any more, so it overrides the log.
+		if err := d.AcceptUnrepaired(); err != nil {
+			return nil, err
+		}
+	}
 	record := d.Replica.Record()
 	// Whether applications may have made commits that are not in the transaction log yet.
 	written := record.Open || !record.Mine

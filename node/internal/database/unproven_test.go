@@ -232,3 +232,21 @@ func TestIntactReplicaIsQuarantinedBeforeRepair(t *testing.T) {
 		})
 	}
 }
+
+// A node that awaits a repair and then becomes the only voter logs its file, even where no spot check looks.
+func TestOnlyVoterLogsUnrepairedFile(t *testing.T) {
+	t.Parallel()
+	s, follower, stop := withColdPages(t)
+	dbtest.SQLite(t, s.path, "CREATE TABLE big(v); INSERT INTO big VALUES(zeroblob(8 << 20))")
+	s.flush()
+	stop()
+	s.close()
+	dbtest.SQLite(t, s.path, pay(1))
+	s.open()
+	if repair, err := s.settle(timelineOf(), false); err != nil || !repair {
+		t.Fatalf("repair %t, %v", repair, err)
+	}
+	s.lead(1)
+	follower.follow(s, 1, timelineOf(), s.flush())
+	wantPaid(t, follower.path, 1)
+}

@@ -13,11 +13,15 @@ import (
 )
 
 // OpenIfExists opens the database as a primary does, converting it to WAL mode if necessary. A missing file
-// is not an error. A failure is also shown in the database's status.
+// is not an error. Neither is a file that cannot be replicated, such as an empty or damaged one, because it must
+// not keep the other databases from having a primary. Every failure is shown in the database's status.
 func (d *Database) OpenIfExists(ctx context.Context) error {
 	err := ignore(d.Open(ctx, true), ErrAbsent)
 	if err != nil && ctx.Err() == nil {
 		d.Progress.SetState(api.StateRefused, err)
+	}
+	if sqlitedb.Refused(err) != "" {
+		return nil
 	}
 	return err
 }

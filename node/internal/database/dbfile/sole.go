@@ -104,6 +104,13 @@ func (d *Database) repairSole(ctx context.Context) error {
 	return d.RepairFromLog(ctx)
 }
 
+// AcceptUnrepaired makes [Database.Resume] compare every page of a file that awaits repair, and log the
+// difference. Only a single voter may call it.
+func (d *Database) AcceptUnrepaired() error {
+	d.state.note(reconcile.Unexplained)
+	return d.Replica.NoteOdd()
+}
+
 // soleSink keeps a corrupt database out of the transaction log and the archive in a one-voter cluster. The
 // primary of such a cluster cannot step down when its file is changed outside SQLite, so it normally accepts
 // the changes. soleSink runs an integrity check on the database before it passes those changes on.
