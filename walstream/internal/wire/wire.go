@@ -78,6 +78,20 @@ func (r *Reader) U64() uint64 {
 	return 0
 }
 
+// Uvarint reads an unsigned varint, which must not exceed limit.
+func (r *Reader) Uvarint(limit uint64) uint64 {
+	if r.Err != nil {
+		return 0
+	}
+	v, n := binary.Uvarint(r.B)
+	if n <= 0 || v > limit {
+		r.Err = fmt.Errorf("%w: a number is truncated or exceeds %d", walstream.ErrCorrupt, limit)
+		return 0
+	}
+	r.B = r.B[n:]
+	return v
+}
+
 // Position reads a position written by [walstream.AppendPosition].
 func (r *Reader) Position() walstream.Position {
 	return walstream.Position{
