@@ -20,7 +20,7 @@ func Main(args []string, out, errs io.Writer) int {
 		"prober":     runProber,
 		"checkpoint": runCheckpoint, "digest": runDigest, "stamp": runStamp, "watch": runWatch,
 		"insert": runInsert, "load": runLoad, "lookup": runLookup, "requests": runRequests, "spread": runSpread,
-		"claim": runClaim, "web": runWeb,
+		"claim": runClaim, "web": runWeb, "workload": runWorkload,
 		"mark": runMark, "carry": runCarry, "land": runLand, "spot": runSpot, "exec": runExec, "proof": runProof,
 	}
 	if len(args) == 0 || apps[args[0]] == nil {
@@ -140,10 +140,11 @@ func (r *run) defineFlags(name string) {
 	s.BoolVar(&r.monotonic, "forward", true, "reader: what was seen must never go back")
 	s.Int64Var(&r.reopenEvery, "fresh", 50, "reader: a new connection after so many reads; 0: never")
 	s.DurationVar(&r.slowThreshold, "limit", 100*time.Millisecond, "count what took longer")
-	s.StringVar(&r.mode, "mode", "all", "checkpoint: passive, full, restart, truncate, all")
+	s.StringVar(&r.mode, "mode", "all",
+		"checkpoint: passive, full, restart, truncate, all; workload: insert, insert50, update, queue, fts")
 	s.StringVar(&r.intervals, "intervals", "", "prober: file for the times at which it could write")
 	s.DurationVar(&r.reportInterval, "every", 100*time.Millisecond, "time between reports")
-	s.Int64Var(&r.maxSize, "grow-to", 0, "mixed: grow the database to so many bytes first; load: insert so many")
+	s.Int64Var(&r.maxSize, "grow-to", 0, "mixed: grow the database to so many bytes first; load, workload: insert so many")
 	s.Int64Var(&r.payload, "payload", 200, "stamp, insert, load: bytes in each row")
 	s.Int64Var(&r.batch, "batch", 1000, "load: rows in one transaction")
 	s.IntVar(&r.maxDatabases, "among", 0, "spread: commit to so many of the databases only; 0: to all")

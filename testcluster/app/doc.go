@@ -25,6 +25,7 @@
 //	watch       records when the rows from stamp become visible
 //	insert      commits one row at a time and records each latency
 //	load        inserts rows in large batches
+//	workload    commits typical transactions, whose replication the benchmark measures in bytes
 //	lookup      reads single rows at full speed
 //	requests    measures writes that are durable on a quorum
 //	web         serves HTTP requests that add and count notes

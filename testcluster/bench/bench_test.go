@@ -181,7 +181,7 @@ func TestChosen(t *testing.T) {
 	if err != nil || len(two) != 2 || two[0].name != "idle" || two[1].name != "lag" {
 		t.Errorf("got %v, %v", two, err)
 	}
-	names := slices.Sorted(slices.Values(partNames()))
+	names := slices.Sorted(slices.Values(partNames(parts)))
 	if len(slices.Compact(names)) != len(parts) {
 		t.Errorf("two parts have one name: %v", names)
 	}

@@ -34,6 +34,10 @@
 //	idle        CPU, memory and file descriptors for many idle databases, against Litestream
 //	many        time until 100 and 1,000 databases are writable on a new primary
 //	databases, followers, sizes  lag and CPU as each of these grows
+//	wan         bytes per commit and read replica, the rate on a slow link, and the effect on voters (needs root)
+//
+// The -wan flag selects among the measurements of "wan": bytes, link, fanout and lan. With -against PATH, each
+// also runs on another lsnode binary. LSNODE_BIN names the binary under test, which is otherwise built.
 //
 // A benchmark that cannot run, for example without root for network namespaces or because lsnode lacks a
 // command, is listed as skipped with the reason. The -quick flag is a smoke test whose results are meaningless.

@@ -57,7 +57,9 @@ type settings struct {
 	Followers  int           `json:"followers"` // maximum number of followers
 	Quick      bool          `json:"quick"`
 	Long       bool          `json:"long"`
-	Args       string        `json:"args,omitempty"` // extra flags for every lsnode
+	Args       string        `json:"args,omitempty"`    // extra flags for every lsnode
+	WAN        string        `json:"wan"`               // measurements of the "wan" benchmark
+	Against    string        `json:"against,omitempty"` // lsnode binary with which "wan" compares
 	Rqlited    string        `json:"rqlited,omitempty"`
 	Litestream string        `json:"-"`
 	S3Server   string        `json:"-"`
@@ -69,7 +71,7 @@ type settings struct {
 func parseSettings(args []string) (settings, error) {
 	var s settings
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	f.StringVar(&s.Parts, "parts", "all", "what to measure, separated by commas: all, or of "+strings.Join(partNames(),
+	f.StringVar(&s.Parts, "parts", "all", "what to measure, separated by commas: all, or of "+strings.Join(partNames(parts),
 		" "))
 	f.IntVar(&s.Rounds, "rounds", 5, "interleaved rounds")
 	f.IntVar(&s.Runs, "runs", 100, "runs of each kind of failover")
@@ -82,6 +84,9 @@ func parseSettings(args []string) (settings, error) {
 	f.BoolVar(&s.Quick, "quick", false, "see that all works: few short rounds, small sizes")
 	f.BoolVar(&s.Long, "long", false, "also what takes long: 5,000 databases, 4 GB")
 	f.StringVar(&s.Args, "args", "", "more flags for every lsnode, separated by blanks")
+	f.StringVar(&s.WAN, "wan", "all", "what the part wan measures, separated by commas: all, or of "+
+		strings.Join(partNames(wanMeasures), " "))
+	f.StringVar(&s.Against, "against", "", "another lsnode binary, with which the part wan compares")
 	f.StringVar(&s.Rqlited, "rqlited", "", "path of the rqlited binary; without it the comparison with rqlite is skipped")
 	f.StringVar(&s.Litestream, "litestream", "", "the litestream program; without it one is built")
 	f.StringVar(&s.S3Server, "s3", "", "the versitygw program; without it one is built")
@@ -111,6 +116,9 @@ func parseSettings(args []string) (settings, error) {
 	if _, err := selectParts(s.Parts); err != nil {
 		return s, err
 	}
+	if _, err := selectAmong(wanMeasures, s.WAN); err != nil {
+		return s, err
+	}
 	if f.NArg() > 0 {
 		return s, fmt.Errorf("read command line: don't know what %q is", f.Arg(0))
 	}
@@ -119,7 +127,9 @@ func parseSettings(args []string) (settings, error) {
 
 // selectParts returns the benchmarks named in a comma-separated list, in that order, or every benchmark for
 // "all".
-func selectParts(list string) ([]part, error) {
+func selectParts(list string) ([]part, error) { return selectAmong(parts, list) }
+
+func selectAmong(parts []part, list string) ([]part, error) {
 	if list == "all" {
 		return parts, nil
 	}
@@ -127,14 +137,14 @@ func selectParts(list string) ([]part, error) {
 	for _, name := range strings.Split(list, ",") {
 		i := slices.IndexFunc(parts, func(p part) bool { return p.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("measure %q: there is no such part; there are %s", name, strings.Join(partNames(), ", "))
+			return nil, fmt.Errorf("measure %q: there is no such part; there are %s", name, strings.Join(partNames(parts), ", "))
 		}
 		found = append(found, parts[i])
 	}
 	return found, nil
 }
 
-func partNames() []string {
+func partNames(parts []part) []string {
 	var names []string
 	for _, p := range parts {
 		names = append(names, p.name)

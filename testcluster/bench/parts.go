@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,12 +53,13 @@ var parts = []part{
 	{"many", "until many databases can be written on another node, after a kill and a switchover", (*bench).failoverMany},
 	{"followers", "lag and CPU with a growing number of followers", (*bench).growFollowers},
 	{"sizes", "lag and CPU with a growing database", (*bench).growSize},
+	{"wan", "bytes and CPU that read replicas cost, the commit rate on a slow link, and the effect on voters", (*bench).wan},
 }
 
 // cluster creates a cluster in its own directory, with the benchmark's binaries and flags. It does not
 // start the nodes.
 func (b *bench) cluster(name string, o testcluster.Options) (*testcluster.Cluster, error) {
-	o.Binary, o.Apps, o.Dir = b.binary, b.apps, b.partPath(name)
+	o.Binary, o.Apps, o.Dir = cmp.Or(o.Binary, b.binary), b.apps, b.partPath(name)
 	o.Args = append(strings.Fields(b.Args), o.Args...)
 	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory: %w", err)

@@ -1,0 +1,345 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/app"
+)
+
+// wanMeasures lists the measurements of the "wan" benchmark, which the -wan flag selects.
+var wanMeasures = []part{
+	{"bytes", "bytes on a read replica's interface per commit", (*bench).wanBytes},
+	{"link", "commits a second that a replica sustains on 10 Mbit/s", (*bench).wanLink},
+	{"fanout", "bytes and CPU per commit of a primary with 40 replicas", (*bench).wanFanout},
+	{"lan", "lag and commit rates of three voters", (*bench).wanVoters},
+}
+
+// wan measures what read replicas cost, and that voters do not pay for their savings.
+func (b *bench) wan(ctx context.Context) error {
+	measures, err := selectAmong(wanMeasures, b.WAN)
+	if err != nil {
+		return err
+	}
+	for _, m := range measures {
+		err := m.run(b, ctx)
+		if why, ok := errors.AsType[*skipError](err); ok {
+			b.skip(m.about, why.reason)
+		} else if err != nil {
+			return fmt.Errorf("%s: %w", m.name, err)
+		}
+	}
+	return nil
+}
+
+// version is an lsnode binary in a comparison.
+type version struct {
+	binary string
+	label  string // suffix for the names of its results; empty for the binary under test
+}
+
+// versions returns the binary under test, followed by the one that -against names, if any.
+func (b *bench) versions() []version {
+	if b.Against == "" {
+		return []version{{binary: b.binary}}
+	}
+	return []version{{binary: b.binary}, {b.Against, ", other binary"}}
+}
+
+// aims returns the targets for the binary under test, and none for the other.
+func (v version) aims(aims ...aim) []aim {
+	if v.label != "" {
+		return nil
+	}
+	return aims
+}
+
+// wanFillMB is the amount of row data that each workload's table starts with, unless -mb is lower. With its
+// indexes, the table of events is then about 17 times as large as SQLite's page cache.
+const wanFillMB = 20
+
+// withReplicas starts a primary and read replicas, each on its own host, and calls measure. The database
+// starts with rows for the given workloads.
+func (b *bench) withReplicas(ctx context.Context, v version, replicas int, fill []string,
+	measure func(*testcluster.Cluster) error) (err error) {
+	if why := testcluster.NetworkMissing(); why != "" {
+		return &skipError{why}
+	}
+	c, err := b.cluster("replicas", testcluster.Options{Binary: v.binary, Size: 1 + replicas, Nonvoters: true, Namespace: true})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err = errors.Join(err, c.Close()); err == nil {
+			err = os.RemoveAll(c.Dir)
+		}
+	}()
+	for _, workload := range fill {
+		size := min(b.SizeMB, wanFillMB) * mega
+		if _, err := b.runApp("workload", "--db", firstDB(c), "--mode", workload, "--grow-to", fmt.Sprint(size)); err != nil {
+			return err
+		}
+	}
+	limited, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	defer cancel()
+	if err := c.Start(limited); err != nil {
+		return err
+	}
+	if err := waitEqual(ctx, c); err != nil {
+		return err
+	}
+	return measure(c)
+}
+
+// commit runs a workload on the primary for the duration of one measurement.
+func (b *bench) commit(c *testcluster.Cluster, workload string, rate int) (app.Report, error) {
+	return b.runApp("workload", "--db", firstDB(c), "--mode", workload, "--rate", fmt.Sprint(rate), "--for", b.Time.String())
+}
+
+// cost is what one commit costs a node, including the node's share of heartbeats and other idle work.
+type cost struct {
+	received, sent float64 // bytes
+	cpu            float64 // milliseconds
+}
+
+// costs runs a workload once per round, and returns the node's cost per commit in each round.
+func (b *bench) costs(ctx context.Context, c *testcluster.Cluster, n *testcluster.Node, workload string,
+	rate int) (all []cost, err error) {
+	pids := processes(n)
+	for range b.Rounds {
+		before, err := n.Traffic()
+		if err != nil {
+			return nil, err
+		}
+		cpu := readUsage(pids...).cpu
+		r, err := b.commit(c, workload, rate)
+		if err == nil {
+			err = waitEqual(ctx, c)
+		}
+		if err != nil {
+			return nil, err
+		}
+		cpu = readUsage(pids...).cpu - cpu
+		after, err := n.Traffic()
+		if err != nil {
+			return nil, err
+		}
+		count := float64(r.Count)
+		all = append(all, cost{float64(after.Received-before.Received) / count, float64(after.Sent-before.Sent) / count,
+			cpu.Seconds() * 1000 / count})
+		logf("wan: %s: %d commits, each %+.2f", workload, r.Count, all[len(all)-1])
+	}
+	return all, nil
+}
+
+// wanBytes counts the bytes that cross a replica's interface in both directions, for each workload.
+func (b *bench) wanBytes(ctx context.Context) error {
+	type load struct {
+		workload, name string
+		rate           int
+		aims           []aim
+	}
+	loads := []load{
+		{"insert", "insert with two indexes", 100, []aim{atMost("median", 600)}},
+		{"update", "update of one column", 100, nil},
+		{"queue", "job queue", 100, nil},
+		{"fts", "FTS5 insert", 100, nil},
+		{"insert50", "50 inserts", 20, nil},
+	}
+	fill := []string{"insert", "queue", "fts"}
+	if !hasFTS5() {
+		b.skip("FTS5 insert", "build the benchmark with the tag sqlite_fts5")
+		loads, fill = slices.DeleteFunc(loads, func(l load) bool { return l.workload == "fts" }), fill[:2]
+	}
+	for _, v := range b.versions() {
+		err := b.withReplicas(ctx, v, 1, fill, func(c *testcluster.Cluster) error {
+			for _, l := range loads {
+				all, err := b.costs(ctx, c, c.Nodes[1], l.workload, l.rate)
+				if err != nil {
+					return err
+				}
+				b.add(medianFigure(fmt.Sprintf("%s, %d commits/s: a replica's traffic%s", l.name, l.rate, v.label), "bytes/commit",
+					each(all, func(c cost) float64 { return c.received + c.sent }), v.aims(l.aims...)...))
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasFTS5 reports whether the test applications, which run in this binary, can use FTS5.
+func hasFTS5() bool {
+	c, err := app.Open(":memory:", app.Settings{Create: true})
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	return c.Exec("CREATE VIRTUAL TABLE t USING fts5(body)") == nil
+}
+
+// sustainedLag is how soon after the last commit a replica must be current for the commit rate to count as
+// sustained.
+const sustainedLag = 250 * time.Millisecond
+
+// wanLink raises the rate of inserts until a replica on a 10 Mbit/s link falls behind, and reports the last rate
+// that it sustained.
+func (b *bench) wanLink(ctx context.Context) error {
+	for _, v := range b.versions() {
+		err := b.withReplicas(ctx, v, 1, []string{"insert"}, func(c *testcluster.Cluster) error {
+			if err := c.Network.Throttle(2, 10_000_000); err != nil {
+				return err
+			}
+			best, err := b.highestRate(ctx, c)
+			b.add(medianFigure("inserts with two indexes that a replica sustains on 10 Mbit/s"+v.label, "/s", []float64{best},
+				v.aims(atLeast("median", 1500))...))
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// highestRate returns the highest rate of inserts that the writer achieved and the replica sustained.
+func (b *bench) highestRate(ctx context.Context, c *testcluster.Cluster) (best float64, err error) {
+	for _, rate := range []int{50, 100, 200, 400, 800, 1600, 2400, 3200, 4000, 5000, 6000, 8000} {
+		r, err := b.commit(c, "insert", rate)
+		if err != nil {
+			return best, err
+		}
+		achieved, err := perSecond(r)
+		if err != nil {
+			return best, err
+		}
+		limited, cancel := context.WithTimeout(ctx, 5*time.Second)
+		_, err = c.WaitEqual(limited, testcluster.DatabaseName)
+		cancel()
+		lag := time.Duration(app.Clock() - r.Last)
+		logf("wan: %.0f of %d commits/s; waited %v for the replica", achieved, rate, lag.Round(time.Millisecond))
+		if err != nil || lag > sustainedLag {
+			break
+		}
+		best = max(best, achieved)
+	}
+	return best, ctx.Err()
+}
+
+// wanFanout measures the primary's cost per insert with 40 read replicas, or as many as -followers allows.
+func (b *bench) wanFanout(ctx context.Context) error {
+	replicas := min(b.Followers, 40)
+	name := fmt.Sprintf("primary with %d replicas, 100 commits/s: ", replicas)
+	var cpu [][]float64
+	for _, v := range b.versions() {
+		err := b.withReplicas(ctx, v, replicas, []string{"insert"}, func(c *testcluster.Cluster) error {
+			all, err := b.costs(ctx, c, c.Nodes[0], "insert", 100)
+			if err != nil {
+				return err
+			}
+			cpu = append(cpu, each(all, func(c cost) float64 { return c.cpu }))
+			b.add(medianFigure(name+"sent"+v.label, "bytes/commit", each(all, func(c cost) float64 { return c.sent }),
+				v.aims(atMost("median", 60_000*float64(replicas)/40))...))
+			b.add(medianFigure(name+"CPU"+v.label, "ms/commit", cpu[len(cpu)-1]))
+			return b.checkStreaming(ctx, c)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if len(cpu) > 1 {
+		b.add(ratioFigure(name+"CPU ÷ other binary", cpu[0], cpu[1], atMost("ratio", 1)))
+	}
+	return nil
+}
+
+// wanVoters compares three voters on loopback with those of the other binary, without and with a read replica.
+func (b *bench) wanVoters(ctx context.Context) error {
+	if b.Against == "" {
+		return &skipError{"nothing to compare with: pass -against PATH"}
+	}
+	for replicas, name := range []string{"three voters", "three voters and a read replica"} {
+		if err := b.compareVoters(ctx, name, replicas); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *bench) compareVoters(ctx context.Context, name string, replicas int) error {
+	var clusters []*testcluster.Cluster
+	for i, v := range b.versions() {
+		c, err := b.cluster(fmt.Sprintf("voters-%d-%d", replicas, i), testcluster.Options{Binary: v.binary, Size: 3 + replicas})
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		for _, n := range c.Nodes[3:] {
+			n.Nonvoter = true
+		}
+		limited, cancel := context.WithTimeout(ctx, 2*time.Minute)
+		defer cancel()
+		if err := c.Start(limited); err != nil {
+			return err
+		}
+		if err := b.warm(ctx, c); err != nil {
+			return err
+		}
+		clusters = append(clusters, c)
+	}
+	for _, m := range b.voterMeasures(ctx) {
+		got := make([][]float64, len(clusters))
+		err := b.rounds(len(clusters), func(round, i int) error {
+			value, err := m.run(clusters[i], round)
+			got[i] = append(got[i], value)
+			return errors.Join(err, waitEqual(ctx, clusters[i]))
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", m.name, err)
+		}
+		b.add(medianFigure(name+": "+m.name, m.unit, got[0]))
+		b.add(ratioFigure(name+": "+m.name+" ÷ other binary", got[0], got[1], m.aim))
+	}
+	return nil
+}
+
+// voterMeasure is one quantity by which clusters of voters are compared.
+type voterMeasure struct {
+	name, unit string
+	aim        aim // for the ratio to the other binary
+	run        func(c *testcluster.Cluster, round int) (float64, error)
+}
+
+func (b *bench) voterMeasures(ctx context.Context) []voterMeasure {
+	rate := func(c *testcluster.Cluster, name string, args ...string) (float64, error) {
+		r, err := b.runApp(name, append(args, "--db", firstDB(c), "--for", b.Time.String())...)
+		if err != nil {
+			return 0, err
+		}
+		return perSecond(r)
+	}
+	durable := func(clients string) func(*testcluster.Cluster, int) (float64, error) {
+		return func(c *testcluster.Cluster, _ int) (float64, error) {
+			url := "http://" + c.Nodes[0].HTTP + "/" + testcluster.DatabaseName
+			return rate(c, "requests", "--client", "lsnode", "--url", url, "--clients", clients)
+		}
+	}
+	return []voterMeasure{
+		{"median lag at 500 commits/s", "ms", atMost("ratio", 1.1), func(c *testcluster.Cluster, round int) (float64, error) {
+			lags, err := b.lagOn(ctx, c, 500, []int{1 + round%2}, 20*time.Microsecond)
+			return percentiles(lags, time.Millisecond)["p50"], err
+		}},
+		{"durable commits, 1 client", "/s", atLeast("ratio", 0.9), durable("1")},
+		{"durable commits, 16 clients", "/s", atLeast("ratio", 0.9), durable("16")},
+		{"commits at full speed", "/s", atLeast("ratio", 0.9), func(c *testcluster.Cluster, _ int) (float64, error) {
+			return rate(c, "insert")
+		}},
+	}
+}
