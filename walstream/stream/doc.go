@@ -9,6 +9,10 @@
 // the message holds only the header, and followers fetch the pages with package pull. They also pull after a
 // lost message and while NATS is unavailable.
 //
+// The stream has two forms, on separate subjects. A follower receives whole pages unless its [Selection] asks
+// for deltas, which are typically a thirtieth of the size but take time to compress and rebuild. A selection can
+// also limit the stream to some databases.
+//
 // A follower cannot slow the publisher: messages that a slow follower cannot accept are dropped for that
 // follower. It detects the gap because each transaction names the position at which it starts.
 //
@@ -17,6 +21,8 @@
 //   - Messages of one database are delivered in order and at most once, except that a third party on an
 //     external NATS server can replay a message. The receiver must therefore check that a transaction starts at
 //     the receiver's own position, and reject older epochs.
+//   - A node that is too old for deltas never receives one. The embedded server keeps them outside that node's
+//     subscription. On an external server the caller must ensure it, with [ExternalConfig.Deltas].
 //   - No input from a peer causes a panic or an allocation of more than a few MiB.
 //   - A peer that stalls is disconnected after a timeout.
 //

@@ -34,6 +34,10 @@ type ExternalConfig struct {
 	// Troubles tracks the current problems with the NATS server. The default is a new tracker that logs to
 	// Logger.
 	Troubles *Troubles
+	// Deltas reports whether [Publisher.PublishDelta] should send anything. It must return false while any
+	// subscriber might be too old to understand deltas, because such a node receives every subject. It is called
+	// for each transaction. By default no deltas are sent.
+	Deltas func() bool
 
 	pollInterval time.Duration // how often to check whether a problem has cleared; default 2s
 }
@@ -42,6 +46,9 @@ func (c ExternalConfig) withDefaults() (ExternalConfig, error) {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Troubles == nil {
 		c.Troubles = NewTroubles(c.URL, c.Logger)
+	}
+	if c.Deltas == nil {
+		c.Deltas = func() bool { return false }
 	}
 	c.pollInterval = cmp.Or(c.pollInterval, 2*time.Second)
 	switch {
@@ -63,7 +70,7 @@ func ConnectPublisher(cfg ExternalConfig) (*Publisher, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect publisher: %w", err)
 	}
-	p := &Publisher{cluster: cfg.Cluster}
+	p := &Publisher{cluster: cfg.Cluster, wantsDelta: func(string) bool { return cfg.Deltas() }}
 	p.external = newExternalConn(cfg, p.publishOn)
 	return p, nil
 }
@@ -87,7 +94,8 @@ const (
 // and monitors the connection; newExternalConn starts it and close stops it.
 type externalConn struct {
 	cfg          ExternalConfig
-	queue        *sendQueue
+	queue        *queue
+	publish      func(*nats.Conn, string, []byte) error
 	stop         context.CancelFunc
 	done         chan struct{}             // closed when the goroutine that connects and monitors has exited
 	firstAttempt chan struct{}             // closed after the first connection attempt; queued messages wait until then
@@ -105,8 +113,16 @@ type externalConn struct {
 
 func newExternalConn(cfg ExternalConfig, publish func(*nats.Conn, string, []byte) error) *externalConn {
 	ctx, stop := context.WithCancel(context.Background())
-	o := &externalConn{cfg: cfg, stop: stop, done: make(chan struct{}), firstAttempt: make(chan struct{}), denied: map[string]bool{}}
-	o.queue = newSendQueue(queueBytes, func(subj string, data []byte) error {
+	o := &externalConn{cfg: cfg, queue: newQueue(queueBytes), publish: publish, stop: stop, done: make(chan struct{}),
+		firstAttempt: make(chan struct{}), denied: map[string]bool{}}
+	go o.run(ctx) // the close method waits for this goroutine
+	return o
+}
+
+// put encrypts a message and queues it for sending. It returns false if the queue is full or closed.
+func (o *externalConn) put(h *walstream.Header, subj string, plain []byte) bool {
+	sealed := o.cfg.Sealer.seal(make([]byte, 0, len(plain)+128), h.Database, h.Post, plain)
+	return o.queue.put(len(sealed), func() {
 		<-o.firstAttempt
 		o.sending.Lock()
 		defer o.sending.Unlock()
@@ -114,15 +130,9 @@ func newExternalConn(cfg ExternalConfig, publish func(*nats.Conn, string, []byte
 		if nc != nil {
 			o.maxPayload.Store(nc.MaxPayload()) // the server can change the limit at any time
 		}
-		return publish(nc, subj, data)
+		// Ignore the error: the publisher counts failed messages, and followers pull the missing transactions.
+		_ = o.publish(nc, subj, sealed)
 	})
-	go o.run(ctx) // the close method waits for this goroutine
-	return o
-}
-
-// put encrypts a message and queues it for sending. It returns false if the queue is full or closed.
-func (o *externalConn) put(h *walstream.Header, subj string, plain []byte) bool {
-	return o.queue.put(subj, o.cfg.Sealer.seal(make([]byte, 0, len(plain)+128), h.Database, h.Post, plain))
 }
 
 // fits reports whether an encoded transaction of the given size, once encrypted, fits in the NATS server's
@@ -280,7 +290,8 @@ func (o *externalConn) probeDenied(nc *nats.Conn) {
 		probe := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now()}
 		message := o.cfg.Sealer.seal(nil, db, probe.Post, encodeNotice(nil, Standing, probe))
 		before := nc.LastError()
-		if nc.Publish(subj, message) != nil || nc.FlushTimeout(externalTimeout) != nil || nc.LastError() != before {
+		unused := isDeltaSubject(subj) && !o.cfg.Deltas()
+		if !unused && (nc.Publish(subj, message) != nil || nc.FlushTimeout(externalTimeout) != nil || nc.LastError() != before) {
 			// Publishing on this subject failed again, so try later.
 			return
 		}

@@ -229,18 +229,20 @@ func TestExternalNATSGoneAndBack(t *testing.T) {
 func TestQueueDropsWhatDoesNotFit(t *testing.T) {
 	enter, leave := make(chan struct{}, 10), make(chan struct{})
 	var handed []string
-	q := newSendQueue(100, func(subject string, data []byte) error {
-		enter <- struct{}{}
-		<-leave
-		handed = append(handed, subject) // no data race: the test reads the slice only after q.close has waited for this goroutine
-		return nil
-	})
-	took := []bool{q.put("a", make([]byte, 60))}
+	q := newQueue(100)
+	put := func(name string, bytes int) bool {
+		return q.put(bytes, func() {
+			enter <- struct{}{}
+			<-leave
+			handed = append(handed, name) // no data race: the test reads the slice only after q.close has waited for this goroutine
+		})
+	}
+	took := []bool{put("a", 60)}
 	<-enter // message "a" is now being published, and still counts toward the queue's 100-byte limit
-	took = append(took, q.put("b", make([]byte, 60)), q.put("c", make([]byte, 40)), q.put("d", make([]byte, 1)))
+	took = append(took, put("b", 60), put("c", 40), put("d", 1))
 	close(leave)
 	q.close()
-	took = append(took, q.put("e", nil))
+	took = append(took, put("e", 0))
 	if want := []bool{true, false, true, false, false}; !slices.Equal(took, want) {
 		t.Errorf("took %v, want %v", took, want)
 	}

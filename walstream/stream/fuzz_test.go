@@ -14,12 +14,15 @@ func FuzzMessage(f *testing.F) {
 	f.Add(encodeNotice(nil, Announced, &x.Header))
 	f.Add(encodeNotice(nil, Standing, &walstream.Header{Database: "db", Kind: walstream.KindBase, Post: wiretest.At(1, 2)}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m, err := decodeMessage(b)
+		m, err := decodeMessage(b, "db")
 		if err != nil {
 			return
 		}
 		if err := m.Header.Validate(); err != nil {
 			t.Errorf("taken: %v", err)
+		}
+		if m.Kind == Delta {
+			return // package delta fuzzes the body
 		}
 		if m.Kind != Whole {
 			if again := encodeNotice(nil, m.Kind, &m.Header); len(again) != len(b) {

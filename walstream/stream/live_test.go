@@ -380,5 +380,5 @@ func BenchmarkLive(b *testing.B) {
 // carries no transaction.
 func (p *Publisher) Standing(db string, at walstream.Position) error {
 	h := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now(), Post: at}
-	return p.send(h, encodeNotice(nil, Standing, h))
+	return p.send(h, subject(p.cluster, db), encodeNotice(nil, Standing, h))
 }

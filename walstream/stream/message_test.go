@@ -21,7 +21,7 @@ func TestMessagesOfLaterVersions(t *testing.T) {
 	}
 	sealed := sealer.seal(nil, "db", x.Post, message)
 	sealed[0] = 2
-	_, plainErr := decodeMessage(message)
+	_, plainErr := decodeMessage(message, "db")
 	_, sealedErr := sealer.open(sealed, "db")
 	for _, err := range []error{plainErr, sealedErr} {
 		if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "2 (supported up to 1); upgrade this node") {

@@ -34,6 +34,9 @@ type Publisher struct {
 	nc       *nats.Conn    // connection to the embedded broker; nil if external is set
 	external *externalConn // connection to an external server; nil if nc is set
 
+	wantsDelta func(db string) bool // reports whether any follower may subscribe to the database's deltas
+	encoders   encoders
+
 	dropped atomic.Uint64 // number of messages that could not be handed to NATS
 }
 
@@ -50,7 +53,10 @@ func (b *Broker) Publisher(cluster string) (*Publisher, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect publisher to message broker: %w", err)
 	}
-	return &Publisher{cluster: cluster, nc: nc}, nil
+	subscribed := func(db string) bool {
+		return b.srv.GlobalAccount().SubscriptionInterest(deltaSubject(cluster, db, false))
+	}
+	return &Publisher{cluster: cluster, nc: nc, wantsDelta: subscribed}, nil
 }
 
 // Publish sends a transaction to the followers in one message. h is the transaction's header, and record is the
@@ -72,7 +78,7 @@ func (p *Publisher) Publish(h *walstream.Header, record []byte) error {
 	message := messages.Get().(*[]byte)
 	defer messages.Put(message)
 	*message = encodeWhole((*message)[:0], record)
-	return p.send(h, *message)
+	return p.send(h, subject(p.cluster, h.Database), *message)
 }
 
 // messages is a pool of buffers for encoding messages. A buffer can be reused right after publishing, because
@@ -82,11 +88,12 @@ var messages = sync.Pool{New: func() any { return new([]byte) }}
 // Announce tells followers about a transaction that is too large for a message, so that they pull it. Call it
 // only once the transaction is in this node's transaction log, from which followers pull.
 func (p *Publisher) Announce(h *walstream.Header) error {
-	return p.send(h, encodeNotice(nil, Announced, h))
+	return p.send(h, subject(p.cluster, h.Database), encodeNotice(nil, Announced, h))
 }
 
 // Close makes a brief attempt to flush pending messages, and closes the connection.
 func (p *Publisher) Close() error {
+	p.encoders.close()
 	if p.external != nil {
 		p.external.close()
 		return nil
@@ -106,11 +113,10 @@ func flush(nc *nats.Conn) {
 }
 
 // send publishes a message on the embedded broker, or encrypts it and queues it for an external server.
-func (p *Publisher) send(h *walstream.Header, plain []byte) error {
+func (p *Publisher) send(h *walstream.Header, subj string, plain []byte) error {
 	if !walstream.ValidName(h.Database) {
 		return fmt.Errorf("publish: database name %q is not valid", h.Database)
 	}
-	subj := subject(p.cluster, h.Database)
 	if p.external == nil {
 		err := p.publishOn(p.nc, subj, plain)
 		// The NATS client sends the message from a goroutine of its own. Yield the processor so that the

@@ -6,49 +6,49 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// sendQueue buffers messages for an external NATS server, because writes to it may block. It drops messages
-// that would exceed its byte limit. It owns one goroutine, which newSendQueue starts and close stops.
-type sendQueue struct {
-	limit   int
-	publish func(subject string, data []byte) error // called only by the queue's goroutine
+// queue runs jobs in order, so that a caller does not wait for them. Each job holds a message in memory, and
+// the queue drops jobs that would exceed its byte limit. It owns one goroutine, which newQueue starts and close
+// stops.
+type queue struct {
+	limit int
 
 	mu struct {
 		sync.Mutex
-		waiting []queuedMessage
-		bytes   int // total size of the messages waiting or being published
+		waiting []job
+		bytes   int // total size of the jobs waiting or running
 		closed  bool
 	}
-	wake chan struct{} // signaled when a message is queued or the queue is closed
+	wake chan struct{} // signaled when a job is queued or the queue is closed
 	done chan struct{} // closed when the goroutine has exited
 }
 
-type queuedMessage struct {
-	subject string
-	data    []byte
+type job struct {
+	bytes int
+	run   func()
 }
 
-func newSendQueue(limit int, publish func(string, []byte) error) *sendQueue {
-	q := &sendQueue{limit: limit, publish: publish, wake: make(chan struct{}, 1), done: make(chan struct{})}
+func newQueue(limit int) *queue {
+	q := &queue{limit: limit, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go q.loop() // the close method waits for this goroutine
 	return q
 }
 
-// put enqueues a message without blocking. It returns false if the queue is full or closed.
-func (q *sendQueue) put(subject string, data []byte) bool {
+// put enqueues a job of the given size without blocking. It returns false if the queue is full or closed.
+func (q *queue) put(bytes int, run func()) bool {
 	q.mu.Lock()
-	if q.mu.closed || q.mu.bytes+len(data) > q.limit {
+	if q.mu.closed || q.mu.bytes+bytes > q.limit {
 		q.mu.Unlock()
 		return false
 	}
-	q.mu.waiting = append(q.mu.waiting, queuedMessage{subject, data})
-	q.mu.bytes += len(data)
+	q.mu.waiting = append(q.mu.waiting, job{bytes, run})
+	q.mu.bytes += bytes
 	q.mu.Unlock()
 	nudge.Send(q.wake)
 	return true
 }
 
-// close publishes the remaining messages and waits for the goroutine to exit.
-func (q *sendQueue) close() {
+// close runs the remaining jobs and waits for the goroutine to exit.
+func (q *queue) close() {
 	q.mu.Lock()
 	q.mu.closed = true
 	q.mu.Unlock()
@@ -56,14 +56,14 @@ func (q *sendQueue) close() {
 	<-q.done
 }
 
-func (q *sendQueue) loop() {
+func (q *queue) loop() {
 	defer close(q.done)
 	for range q.wake {
 		batch, closed := q.drain()
-		for _, m := range batch {
-			// Ignore the error: the publisher counts failed messages, and followers pull the missing transactions.
-			_ = q.publish(m.subject, m.data)
-			q.sent(len(m.data))
+		for i, j := range batch {
+			j.run()
+			batch[i] = job{} // free the message before it stops counting toward the limit
+			q.finished(j.bytes)
 		}
 		if closed {
 			return
@@ -71,7 +71,7 @@ func (q *sendQueue) loop() {
 	}
 }
 
-func (q *sendQueue) drain() ([]queuedMessage, bool) {
+func (q *queue) drain() ([]job, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	batch := q.mu.waiting
@@ -79,8 +79,8 @@ func (q *sendQueue) drain() ([]queuedMessage, bool) {
 	return batch, q.mu.closed
 }
 
-func (q *sendQueue) sent(n int) {
+func (q *queue) finished(bytes int) {
 	q.mu.Lock()
-	q.mu.bytes -= n
+	q.mu.bytes -= bytes
 	q.mu.Unlock()
 }

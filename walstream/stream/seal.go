@@ -123,7 +123,7 @@ func (s *Sealer) open(b []byte, db string) (*Message, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open message: %w", ErrSealed)
 	}
-	m, err := decodeMessage(plain)
+	m, err := decodeMessage(plain, db)
 	if err != nil {
 		return nil, fmt.Errorf("open message: %w", err)
 	}

@@ -43,6 +43,10 @@ type SubscriberConfig struct {
 	// from the primary only after this call. Otherwise a transaction that commits between the fetch and the
 	// subscription would be missed.
 	Ready func()
+	// Select, if set, returns the part of the stream to receive, and a channel that is closed when it should be
+	// called again. By default the subscriber receives whole pages of all databases. A change of the selection
+	// does not call Ready, and may lose the messages that are published meanwhile.
+	Select func() (Selection, <-chan struct{})
 	// Pending is how many bytes of messages may wait for the Handle callback before further messages are
 	// dropped. The default is 64 MiB.
 	Pending int
@@ -104,7 +108,11 @@ func (s *Subscriber) Run(ctx context.Context) error {
 		err = s.lostError(ctx, "connect to live stream", err)
 	} else {
 		defer nc.Close()
-		err = s.receive(ctx, nc)
+		if s.cfg.Select != nil {
+			err = s.receiveSelected(ctx, nc)
+		} else {
+			err = s.receive(ctx, nc)
+		}
 	}
 	if ctx.Err() != nil {
 		return nil
@@ -148,27 +156,17 @@ func (s *Subscriber) connect(ctx context.Context) (*nats.Conn, error) {
 	return nats.Connect("nats://node", opts...)
 }
 
-// subscribe subscribes to all databases of the cluster and waits for the NATS server's confirmation.
-func (s *Subscriber) subscribe(nc *nats.Conn) (*nats.Subscription, error) {
-	sub, err := nc.SubscribeSync(subjectAll(s.cfg.Cluster))
-	if err == nil {
-		err = sub.SetPendingLimits(-1, s.cfg.Pending)
-	}
+// confirm waits until the NATS server has accepted the subscriptions, and then calls Ready. The last argument is
+// the error from subscribing, if any.
+func (s *Subscriber) confirm(ctx context.Context, nc *nats.Conn, err error) error {
 	if err == nil {
 		err = nc.FlushTimeout(s.cfg.Timeout)
 	}
 	if denied := nc.LastError(); errors.Is(denied, nats.ErrPermissionViolation) {
-		// The calls above do not fail if the server denies the subscription, so check LastError. The server has
-		// sent any denial by the time it answers FlushTimeout's ping.
+		// Subscribing and flushing do not fail if the server denies a subscription, so check LastError. The
+		// server has sent any denial by the time it answers FlushTimeout's ping.
 		err = denied
 	}
-	return sub, err
-}
-
-// receive subscribes and passes messages to Handle until the connection is lost, Handle fails or ctx is
-// done.
-func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
-	sub, err := s.subscribe(nc)
 	if err != nil {
 		return s.lostError(ctx, "subscribe", err)
 	}
@@ -176,6 +174,19 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 	s.cfg.Troubles.resolve(opSubscribe)
 	if s.cfg.Ready != nil {
 		s.cfg.Ready()
+	}
+	return nil
+}
+
+// receive subscribes to whole pages of all databases, and passes messages to Handle until the connection is
+// lost, Handle fails or ctx is done.
+func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
+	sub, err := nc.SubscribeSync(subjectAll(s.cfg.Cluster))
+	if err == nil {
+		err = sub.SetPendingLimits(-1, s.cfg.Pending)
+	}
+	if err := s.confirm(ctx, nc, err); err != nil {
+		return err
 	}
 	counted := 0
 	for {
@@ -187,20 +198,30 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 		case err != nil:
 			return s.lostError(ctx, "receive live stream", cmp.Or(nc.LastError(), err))
 		}
-		m, err := s.read(msg)
-		if err != nil {
-			// An external NATS server may be shared, and its other clients could flood the log by sending
-			// invalid messages. To prevent that, log only the 1st, 2nd, 4th, 8th and so on.
-			if n := s.refused.Add(1); n&(n-1) == 0 {
-				s.cfg.Logger.Warn("refused a live message", "subject", msg.Subject, "refused", n, "error", err)
-			}
-			continue
-		}
-		if err := s.cfg.Handle(ctx, m); err != nil {
+		if err := s.handle(ctx, msg); err != nil {
 			return err
 		}
 	}
 }
+
+// handle decodes a message and passes it to Handle. It skips invalid messages, and returns only Handle's error.
+func (s *Subscriber) handle(ctx context.Context, msg *nats.Msg) error {
+	if isDeltaSubject(msg.Subject) && msg.Sub.Subject == subjectAll(s.cfg.Cluster) {
+		return nil // on an external server, the subscription to whole pages also matches the deltas
+	}
+	m, err := s.read(msg)
+	if err != nil {
+		// An external NATS server may be shared, and its other clients could flood the log by sending
+		// invalid messages. To prevent that, log only the 1st, 2nd, 4th, 8th and so on.
+		if n := s.refused.Add(1); n&(n-1) == 0 {
+			s.cfg.Logger.Warn("refused a live message", "subject", msg.Subject, "refused", n, "error", err)
+		}
+		return nil
+	}
+	return s.cfg.Handle(ctx, m)
+}
+
+const cannotKeepUp = "this node cannot keep up with the live stream"
 
 // countDropped logs and counts any newly dropped messages. It takes the subscription's previous total of
 // dropped messages and returns the new total.
@@ -214,7 +235,7 @@ func (s *Subscriber) countDropped(sub *nats.Subscription, counted int) int {
 		return counted
 	}
 	s.dropped.Add(uint64(n - counted))
-	s.cfg.Logger.Warn("this node cannot keep up with the live stream", "dropped", n-counted)
+	s.cfg.Logger.Warn(cannotKeepUp, "dropped", n-counted)
 	return n
 }
 
@@ -227,7 +248,7 @@ func (s *Subscriber) read(msg *nats.Msg) (*Message, error) {
 	if s.cfg.Sealer != nil && s.cfg.URL != "" {
 		return s.cfg.Sealer.open(msg.Data, db)
 	}
-	m, err := decodeMessage(msg.Data)
+	m, err := decodeMessage(msg.Data, db)
 	if err != nil {
 		return nil, err
 	}

@@ -321,10 +321,14 @@ func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 		return nil // The local log already has this transaction.
 	case h.Pre != last:
 		return errGap
-	case m.Kind != stream.Whole:
+	case m.Kind != stream.Whole && m.Kind != stream.Delta:
 		return errAnnounced
 	}
-	if err := f.Database.receive(ctx, f.Upstream.Epoch, m.Txn, m.Record); err != nil {
+	txn, err := f.transaction(m.Message)
+	if err != nil {
+		return err
+	}
+	if err := f.Database.receive(ctx, f.Upstream.Epoch, txn, m.Record); err != nil {
 		return err
 	}
 	f.Database.Counts.ApplyDelay.Observe(time.Since(m.at).Seconds())

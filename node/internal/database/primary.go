@@ -491,6 +491,7 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 	} else if !r.Session.Valid() {
 		return fmt.Errorf("ship %s: %w", txn.Database, dbfile.ErrDeposed)
 	}
+	before, _ := r.Database.TXLog.LastHeader(txn.Database)
 	whole, err := walstream.EncodeWithin(txn, stream.MaxRecord, func(record []byte) error {
 		if err := r.Database.TXLog.Append(txn, [][]byte{record}); err != nil {
 			return err
@@ -513,6 +514,9 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 	}
 	if err != nil {
 		return fmt.Errorf("log transaction of %s: %w", txn.Database, err)
+	}
+	if !r.termEnded {
+		r.publishDelta(txn, before.Place)
 	}
 	return nil
 }

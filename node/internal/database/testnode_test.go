@@ -34,6 +34,8 @@ type testNode struct {
 	path string // path of the database file
 	d    *Database
 	end  func() // closes the database, log and watcher that the open method created
+
+	broker *stream.Broker // NATS server of the node's latest term as primary
 }
 
 // newTestNode opens a test node in its own temporary directory.
@@ -139,6 +141,7 @@ func (s *testNode) begin(term *Session) (cancel func(), ended func() error) {
 	s.t.Helper()
 	broker, err := stream.NewBroker(stream.BrokerConfig{})
 	dbtest.Must(s.t, err)
+	s.broker = broker
 	publisher, err := broker.Publisher("test")
 	dbtest.Must(s.t, err)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/notify"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
@@ -46,6 +47,8 @@ type FollowerSession struct {
 	follower *Follower
 	upstream *database.Upstream
 	heads    headCache
+	noDeltas atomic.Bool     // set while the primary's heartbeats show that it sends only whole pages
+	reselect notify.Notifier // signaled when the result of the selection method may have changed
 
 	mu      sync.Mutex
 	workers map[string]*database.Follower // by database; guarded by mu

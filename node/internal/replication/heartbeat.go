@@ -125,6 +125,7 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 	synced := r.Barrier.Majority().TXIDs
 	beat := &quorum.Heartbeat{Digest: own.Digest(), Synced: h.followers.changedSynced(id, synced), Silent: h.link.Silent(),
 		Clock: h.Shared.Clock.Now().UnixMilli()}
+	beat.Deltas = h.Cluster.State().Nodes[id].Nonvoter && h.link.sendsDeltas()
 	if beat.Silent || h.followers.wantsPositions(id) {
 		beat.Positions = own.Positions
 	}

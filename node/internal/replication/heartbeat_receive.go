@@ -19,6 +19,7 @@ func (h *Heartbeats) Receive(from string, q quorum.Request) (compare func(own *q
 		return nil
 	}
 	h.Cluster.Heard(from)
+	session.observeDeltas(q.Deltas)
 	if q.Clock != 0 {
 		h.Shared.Clock.Follow(h.Cluster.State().Nodes[from].Name, time.UnixMilli(q.Clock))
 	}

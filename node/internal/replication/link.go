@@ -40,7 +40,7 @@ func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
 		troubles, end := l.TrackErrors()
 		p, err := stream.ConnectPublisher(stream.ExternalConfig{
 			URL: l.config.NATS, Login: l.config.NATSLogin(), Cluster: l.cluster.ID(), Sealer: l.sealer, Logger: l.logger,
-			Troubles: troubles,
+			Troubles: troubles, Deltas: l.sendsDeltas,
 		})
 		if err != nil {
 			end()

@@ -29,6 +29,7 @@ func (l *FollowerSession) run(ctx context.Context) error {
 	for {
 		changed, passStart := l.follower.Cluster.Changed(), time.Now()
 		names := l.follower.Config.Taken(l.follower.Cluster.State().Databases)
+		l.reselect.Notify()
 		var retry <-chan time.Time
 		if reregistered := l.follower.Databases.Reregistered(); len(reregistered) > 0 && time.Since(started) < raftReplayGrace {
 			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(reregistered, name) })
@@ -128,6 +129,9 @@ func (l *FollowerSession) subscribe(ctx context.Context, troubles *stream.Troubl
 	config := stream.SubscriberConfig{
 		Handle: func(_ context.Context, m *stream.Message) error { l.deliver(m); return nil },
 		Ready:  func() { requests.Go(func() { l.onSubscribed(ctx) }) },
+	}
+	if l.follower.Config.Nonvoter {
+		config.Select = l.selection
 	}
 	s, err := l.follower.link.Subscriber(config, l.follower.StreamDialer(l.upstream.Primary), troubles)
 	if err != nil {

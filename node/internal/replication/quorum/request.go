@@ -46,6 +46,9 @@ type Heartbeat struct {
 	// The primary sets Silent in its heartbeats while the external NATS server fails to deliver the live stream
 	// of commits. The follower should then pull missing transactions immediately.
 	Silent bool `json:"silent,omitempty"`
+	// Deltas tells a read replica that the primary publishes deltas. Otherwise the replica must subscribe to
+	// whole pages.
+	Deltas bool `json:"deltas,omitempty"`
 	// Clock is the current time in Unix milliseconds, from the clock with which the primary timestamps commits.
 	// Earlier versions send 0.
 	Clock int64 `json:"clock,omitempty"`

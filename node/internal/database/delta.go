@@ -1,0 +1,34 @@
+package database
+
+import (
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/stream"
+)
+
+// publishDelta sends a logged transaction to the read replicas that subscribe to deltas. The second argument is
+// the WAL location at which the preceding transaction ends. The page checksums still describe that state,
+// because they are updated only after a transaction has been shipped.
+func (r *Primary) publishDelta(txn *walstream.Txn, before walstream.Place) {
+	frame := before.Frame
+	if before.Salt != txn.Place.Salt {
+		frame = 0 // the WAL has restarted, so the previous images are in the database file
+	}
+	r.logPublishError(r.Session.Publisher.PublishDelta(txn, r.Database.PagesAt(frame)))
+}
+
+// transaction returns the transaction in a message that starts at the replica's position. If the message is a
+// delta whose pages cannot be rebuilt and verified, it returns errGap, so that the follower pulls them.
+func (f *Follower) transaction(m *stream.Message) (*walstream.Txn, error) {
+	if m.Kind != stream.Delta {
+		return m.Txn, nil
+	}
+	d := f.Database
+	// The header is unreadable only while a checkpoint restarts the WAL. The database file then has every page.
+	wal, _ := d.File.Index().Header()
+	txn, err := m.Rebuild(d.Table, d.PagesAt(wal.MaxFrame))
+	if err != nil {
+		d.Logger.Warn("cannot rebuild a transaction from its delta; pulling it", "database", d.Name, "error", err)
+		return nil, errGap
+	}
+	return txn, nil
+}

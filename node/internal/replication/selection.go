@@ -1,0 +1,47 @@
+package replication
+
+import (
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
+	"github.com/lsnode/lsnode/walstream/stream"
+)
+
+// selection returns the part of the live stream that this read replica wants, and a channel that is closed when
+// it may have changed. Voters have no selection: they need every database, and receive whole pages, so that a
+// sync never waits for compression.
+//
+// A session asks for deltas until a heartbeat shows that the primary sends none. Starting with whole pages
+// instead could congest a slow link before the first heartbeat arrives.
+func (l *FollowerSession) selection() (stream.Selection, <-chan struct{}) {
+	changed, config := l.reselect.Next(), l.follower.Config
+	return stream.Selection{
+		Databases: config.Taken(l.follower.Cluster.State().Databases), All: len(config.Take) == 0,
+		Deltas: !l.noDeltas.Load(),
+	}, changed
+}
+
+// observeDeltas records whether the primary sends deltas, according to its latest heartbeat.
+func (l *FollowerSession) observeDeltas(sent bool) {
+	if l.noDeltas.Swap(!sent) == sent {
+		l.reselect.Notify()
+	}
+}
+
+// sendsDeltas reports whether this node, as primary, offers deltas to read replicas. The embedded NATS server
+// always does, because it knows who subscribes to them. An external server does not tell, and it would deliver
+// deltas to older nodes too. There the cluster must have a read replica, and no member may be too old.
+func (l *Link) sendsDeltas() bool {
+	return l.config.NATS == "" || deltasUsable(l.cluster.State().Nodes, l.cluster.FeatureLevel)
+}
+
+// deltasUsable reports whether the members include a read replica, and all that subscribe understand deltas.
+func deltasUsable(nodes map[string]state.Node, level func(id string) feature.Level) bool {
+	wanted := false
+	for id, n := range nodes {
+		if !n.Witness && level(id) < feature.Reported {
+			return false
+		}
+		wanted = wanted || n.Nonvoter
+	}
+	return wanted
+}
