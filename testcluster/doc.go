@@ -25,6 +25,6 @@
 // use it too. The nodes and services that it starts die with the calling process. Every polling loop has a
 // timeout or a context. [Cluster.Close] removes the networks and mounts that the cluster created.
 //
-// By default the tests run in a short form; set LSNODE_LONG=1 for more rounds and the slow tests. Set
+// By default only the common scenarios run. LSNODE_CI=1 adds the others, and LSNODE_LONG=1 more rounds. Set
 // LSNODE_BIN to test an existing binary instead of one built from this tree.
 package testcluster
