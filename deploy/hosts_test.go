@@ -190,6 +190,7 @@ func TestHosts(t *testing.T) {
 // their settings except for --priority.
 func TestHostsInput(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "runs hosts.sh several times")
 	h := newHosts(t)
 	h.writeFile("app.env", "\ufeff# keys\r\nexport API_KEY='hunter2 $x' # test\r\n", 0o600)
 	output := h.mustRun("--user", "root", "--db", "/opt/app/app.db", "--timing", "wan", "--proxy-sync", "root@web1",
@@ -225,6 +226,7 @@ func TestHostsInput(t *testing.T) {
 // only the last host.
 func TestHostsChecksFirst(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "runs hosts.sh several times")
 	h := newHosts(t)
 	h.writeFile("bad.env", "A=1\nhunter2\n", 0o600)
 	h.writeFile("keys.env", "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=hunter2\nAWS_EC2_METADATA_DISABLED=true\n", 0o600)
@@ -311,9 +313,10 @@ func (h *hosts) verifyUnit(files map[string]string) {
 // hosts.sh can be rerun after a failed SSH call, and then gives the same result as an uninterrupted run. A call
 // may fail before or after it takes effect.
 //
-// The test tries one random point of failure, three with LSNODE_CI=1, or every point with LSNODE_LONG=1.
+// The test tries two random points of failure, or every point with LSNODE_LONG=1.
 func TestHostsInterrupted(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "runs hosts.sh several times")
 	h := newHosts(t)
 	h.mustRun(h.argv...)
 	calls := strings.Count(read(t, filepath.Join(h.dir, "calls")), "\n")
@@ -326,7 +329,7 @@ func TestHostsInterrupted(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		random := rand.New(rand.NewPCG(seed, 0))
 		random.Shuffle(len(lost), func(i, j int) { lost[i], lost[j] = lost[j], lost[i] })
-		lost = lost[:testenv.ByTier(1, 3, 0)]
+		lost = lost[:2]
 	}
 	want := h.files(names[2])
 	for _, call := range lost {

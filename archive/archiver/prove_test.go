@@ -7,6 +7,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sealed"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // TestHeals checks that the archive of an active database is restorable again about a minute after a random
@@ -15,7 +16,10 @@ func TestHeals(t *testing.T) { heals(t, nil) }
 
 // TestHealsEncrypted checks that an encrypted archive of an active database is restorable again about a minute
 // after a random object is deleted, emptied or overwritten.
-func TestHealsEncrypted(t *testing.T) { heals(t, newKey(t).keys(t)) }
+func TestHealsEncrypted(t *testing.T) {
+	testenv.Extended(t, "repeats TestHeals with encryption")
+	heals(t, newKey(t).keys(t))
+}
 
 func heals(t *testing.T, keys *sealed.Keys) {
 	if testing.Short() {

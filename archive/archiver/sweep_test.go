@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // sweepPolicy returns a policy under which merged segments expire quickly.
@@ -101,9 +102,7 @@ func TestMergedGo(t *testing.T) {
 // TestKeptWithoutDelete checks that archiving continues without errors while deletions are denied, and that
 // cleanup resumes once they are allowed.
 func TestKeptWithoutDelete(t *testing.T) {
-	if testing.Short() {
-		t.Skip("simulates a long run of the archiver")
-	}
+	testenv.Extended(t, "simulates a long run of the archiver")
 	inWorld(t, func(w *world) {
 		w.store.Inject(store.Fault{Kind: store.KindDelete, Err: store.ErrDenied})
 		w.newTerm(sweepPolicy())

@@ -7,18 +7,19 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // long reports whether LSNODE_LONG=1 enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// schedules returns how many seeds to simulate. The result is the given count by default, a quarter of it with
-// -short, and 250 times as many with LSNODE_LONG=1.
+// schedules returns how many seeds to simulate. The result is the given count with LSNODE_CI=1, a quarter of
+// it by default, and 250 times as many with LSNODE_LONG=1.
 func schedules(normal int) int {
 	switch {
 	case long():
 		return 250 * normal
-	case testing.Short():
+	case testenv.Quick():
 		return normal / 4
 	}
 	return normal

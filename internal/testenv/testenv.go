@@ -47,10 +47,13 @@ func ByTier[T any](byDefault, extended, long T) T {
 	return byDefault
 }
 
+// Quick reports whether the default tier is selected, with or without -short.
+func Quick() bool { return ByTier(true, false, false) }
+
 // Extended skips the test in the default tier. The reason says what makes the test slow.
 func Extended(t testing.TB, reason string) {
 	t.Helper()
-	if ByTier(true, false, false) {
+	if Quick() {
 		t.Skipf("%s: LSNODE_CI=1 or LSNODE_LONG=1 runs it", reason)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 )
@@ -152,7 +153,7 @@ func TestKilledApplier(t *testing.T) {
 	kills, steps := 12, 2400
 	if long() {
 		kills, steps = 200, 100000
-	} else if testing.Short() {
+	} else if testenv.Quick() {
 		kills, steps = 3, 600
 	}
 	s, first := newSource(t, 1024, ledgerTables...)

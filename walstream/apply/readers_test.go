@@ -54,7 +54,7 @@ func TestReaders(t *testing.T) {
 	steps := 4000
 	if long() {
 		steps = 150000
-	} else if testing.Short() {
+	} else if testenv.Quick() {
 		steps = 1000
 	}
 	s, first := newSource(t, 1024, ledgerTables...)
@@ -206,9 +206,7 @@ func python(t testing.TB, script string, args ...string) *exec.Cmd {
 // The WAL still restarts while readers overlap continuously, even if each read lasts longer than the
 // default MaxPause.
 func TestOverlappingReaders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("keeps four reader processes busy")
-	}
+	testenv.Extended(t, "keeps four reader processes busy")
 	for mode, restarts := range map[string]uint64{"busy": 5, "linger": 2} {
 		t.Run(mode, func(t *testing.T) { testOverlappingReaders(t, mode, restarts) })
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -18,7 +19,7 @@ const bigInsert = `with recursive n(i) as (select 1 union all select i+1 from n 
 // only the smallest and largest sizes are tested.
 func TestApplyPageSizes(t *testing.T) {
 	sizes := []int{512, 1024, 2048, 4096, 8192, 16384, 32768, 65536}
-	if testing.Short() {
+	if testenv.Quick() {
 		sizes = []int{512, 65536}
 	}
 	for _, size := range sizes {

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 var (
@@ -300,10 +302,11 @@ func TestRandom(t *testing.T) {
 	t.Logf("names: %d tables had changes, %d were named; all pages were read %d times", touched.Load(), named.Load(), scans.Load())
 }
 
-// historyCount returns how many random sequences of transactions a test runs: n, or at most two with
-// -short.
+// historyCount returns n, or at most 2 in the default tier unless a flag asks for a number of histories.
 func historyCount(n int) uint64 {
-	if testing.Short() {
+	asked := false
+	flag.Visit(func(f *flag.Flag) { asked = asked || f.Name == "seeds" || f.Name == "shadows" })
+	if testenv.Quick() && !asked {
 		n = min(n, 2)
 	}
 	return uint64(n)

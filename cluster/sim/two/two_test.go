@@ -3,15 +3,17 @@ package two
 import (
 	"os"
 	"testing"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
-// schedules returns how many seeds to simulate. That is the given number by default, a tenth of it with -short,
-// and 100 times as many with LSNODE_LONG=1.
+// schedules returns how many seeds to simulate. That is the given number with LSNODE_CI=1, a tenth of it by
+// default, and 100 times as many with LSNODE_LONG=1.
 func schedules(normal int) uint64 {
 	switch {
 	case os.Getenv("LSNODE_LONG") == "1":
 		return uint64(100 * normal)
-	case testing.Short():
+	case testenv.Quick():
 		return uint64(normal / 10)
 	}
 	return uint64(normal)

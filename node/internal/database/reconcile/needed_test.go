@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // search is the number of seeds to try when looking for a simulation that violates an invariant.
@@ -51,9 +52,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 // such outcomes are lost commits and unnecessary copies of the file. Disabling any one of these rules must make
 // its outcome more frequent in the simulation.
 func TestEachRuleHelps(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "simulates thousands of schedules for each rule")
 	tried := func(r rules) (total counts) {
 		for seed := range uint64(4000) {
 			total.add(randomSchedule(seed, &r, nil).counts)
