@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -18,14 +19,16 @@ import (
 func TestStatHangs(t *testing.T) {
 	t.Parallel()
 	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
-	if err != nil || os.Getuid() != 0 {
-		t.Skip("needs root and /dev/fuse")
+	if err != nil {
+		t.Skipf("needs /dev/fuse: %v", err)
 	}
 	defer fuse.Close() // This ends the blocked calls.
 	w := started(t, time.Minute, testcluster.Options{Args: calm})
 	old := w.primary()
 	dir := filepath.Dir(old.DB(testcluster.DatabaseName))
-	w.must(unix.Mount("hang", dir, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse.Fd())))
+	if err := unix.Mount("hang", dir, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse.Fd())); err != nil {
+		testenv.Missing(t, testenv.Root, "mount a FUSE file system: %v", err)
+	}
 	defer func() { w.must(unix.Unmount(dir, unix.MNT_DETACH)) }()
 	client := http.Client{Timeout: 20 * time.Second}
 	for _, path := range []string{"/readyz", "/primary"} {

@@ -23,6 +23,7 @@ func shell(path, statements string) string {
 }
 
 func TestEmergencyFence(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
 	path := filepath.Join(t.TempDir(), "a.db")
 	if got := shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1)"); !strings.HasPrefix(got, "wal") {
 		t.Fatal(got)
@@ -54,6 +55,7 @@ func TestEmergencyFence(t *testing.T) {
 
 // Fence waits for an active writer, and gives up when its context is done.
 func TestEmergencyFenceWaitsForWriter(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
 	path := filepath.Join(t.TempDir(), "a.db")
 	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
 	holder, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{})
@@ -99,6 +101,7 @@ func TestEmergencyFenceWithoutFile(t *testing.T) {
 // If a full disk prevents setting the read-only flag on page 1, Fence keeps the write lock to block writers. A
 // retry sets the flag once there is space.
 func TestEmergencyFenceOnFullDisk(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=256k"); err != nil {
 		testenv.Missing(t, testenv.Root, "mount a small file system: %v", err)
@@ -143,6 +146,7 @@ func TestEmergencyFenceOnFullDisk(t *testing.T) {
 // An EmergencyFence can block writers temporarily: TryHold takes SQLite's write lock, and Release drops it.
 // While the EmergencyFence holds the lock, Fence can still mark the database as read-only.
 func TestEmergencyFenceHolds(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
 	path := filepath.Join(t.TempDir(), "a.db")
 	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
 	b := NewEmergencyFence(path)
@@ -187,6 +191,7 @@ func TestEmergencyFenceHolds(t *testing.T) {
 // The test acquires a database's write lock through an EmergencyFence, and then replaces the database file. The
 // Fence method must make the new file read-only, and Close must release the write lock.
 func TestEmergencyFenceHoldsReplacedFile(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
 	dir := t.TempDir()
 	path, other := filepath.Join(dir, "a.db"), filepath.Join(dir, "b.db")
 	for _, p := range []string{path, other} {

@@ -10,12 +10,15 @@ import (
 	"testing"
 
 	_ "github.com/mattn/go-sqlite3"
+
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // Options.Shared protects the locks of an application that runs in the same process as lsnode. The application
 // starts a read transaction, and lsnode then closes the database. With the option set, the reader must keep its
 // lock and block another process's checkpoint.
 func TestSharedKeepsTheApplicationsLocks(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
 	for _, shared := range []bool{true, false} {
 		path := filepath.Join(t.TempDir(), "app.db")
 		app, err := sql.Open("sqlite3", path+"?_journal_mode=WAL")

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 )
@@ -16,6 +17,7 @@ import (
 // the step that [reconcile.DecideFence] chooses for a primary.
 func TestFenceUnusableFiles(t *testing.T) {
 	t.Parallel()
+	testenv.Tool(t, "sqlite3")
 	faults := map[string]struct {
 		health reconcile.Health
 		script string
