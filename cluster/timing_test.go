@@ -1,7 +1,9 @@
 package cluster_test
 
 import (
+	"context"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 	"github.com/lsnode/lsnode/internal/testenv"
 )
 
@@ -103,5 +106,42 @@ func TestAutoNodeAdoptsFixedTiming(t *testing.T) {
 	})
 	if got := auto.c.Timing(); got.Timing != w.timing.Timing || got.Raft != w.timing.Raft {
 		t.Errorf("the node runs with %+v", got)
+	}
+}
+
+// The level rises for a distant host before that host votes, although a read replica is dead. A distant read
+// replica has no effect, and a member that is too old blocks the change.
+func TestTimingSuitsDistantHost(t *testing.T) {
+	t.Parallel()
+	w := newTestCluster(t)
+	w.timing = cluster.TimingAuto()
+	first := w.add("n1", nil)
+	bootstrapApp(w, first)
+	join := func(name string, replica bool, roundTrip time.Duration) *node {
+		n := w.add(name, func(c *cluster.Config) { c.Nonvoter = replica })
+		n.start(first.c.Address())
+		n.c.Server.Handle("cluster.timing", func(context.Context, string, []byte) (any, error) {
+			time.Sleep(roundTrip)
+			return map[string]bool{"auto": true}, nil
+		})
+		return n
+	}
+	join("dead", true, 0).kill()
+	join("replica", true, 500*time.Millisecond)
+	old := join("old", true, 0)
+	old.downgrade(feature.Sinks)
+	join("far", false, 110*time.Millisecond)
+	first.pinAddress()
+	first.kill()
+	first.start() // a new leader polls immediately, and knows the dead member only from its file
+	w.eventually("the old member blocks", func() bool { return first.log.Contains("node old runs an older lsnode") })
+	if changes := first.c.State().TimingChanges; len(changes) > 0 {
+		t.Fatalf("the level changed although a member is too old: %+v", changes)
+	}
+	old.kill()
+	old.start() // upgrade
+	w.eventually("a change of level", func() bool { return len(first.c.State().TimingChanges) > 0 })
+	if got := first.c.State().TimingChanges[0]; got.Level == lease.LevelLAN || !strings.Contains(got.Reason, "n1 and far") {
+		t.Errorf("got %+v, want a level that suits the distant host", got)
 	}
 }

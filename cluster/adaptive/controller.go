@@ -4,15 +4,17 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 const (
-	methodSetting = "cluster.timing"  // sent by the leader to request a member's timing setting
+	methodSetting = "cluster.timing"  // requests a member's timing setting, and measures the round trip
 	methodStalled = "cluster.stalled" // sent to the leader by a former primary whose lease renewals were late
 )
 
@@ -33,16 +35,24 @@ type Controller struct {
 	// primary role because a lease renewal was late.
 	stalls chan stall
 
-	mu          sync.Mutex         // held while the leader decides whether to change the cluster's lease timing
-	settings    map[string]setting // each member's last reported timing setting, by ID; guarded by mu
-	lastWarning string             // the last logged reason why the lease timing could not change; guarded by mu
+	pollNow notify.Notifier // signaled to poll the members immediately
+	polled  notify.Notifier // signaled after each poll
+	// timeouts is the lease.Level to which failed elections have raised this node's Raft timers.
+	timeouts atomic.Int32
+
+	mu    sync.Mutex
+	peers map[string]peer // the members that this node polls, by ID; guarded by mu
+
+	changeMu    sync.Mutex    // held while the leader decides on a change of level; guards the fields below
+	lastWarning string        // the last logged reason why the level could not change
+	neededAt    time.Duration // when round trips or failed elections last called for the current level
 }
 
 // New returns the controller for member m. The node's uptime, which the Raft leader can query, is measured from
 // this call.
 func New(m *member.Member, config Config) *Controller {
 	return &Controller{member: m, config: config, started: clock.Now(), stalls: make(chan stall, 1),
-		settings: map[string]setting{}}
+		peers: map[string]peer{}}
 }
 
 // RegisterHandlers registers the controller's RPC methods.
@@ -54,6 +64,7 @@ func (c *Controller) RegisterHandlers() {
 }
 
 // Run applies the cluster's timing level, a preset of lease and Raft timeouts, to this node until ctx is done.
+// While this node is the Raft leader, Run also adapts the level to the members' settings and round trips.
 //
 // A late lease renewal can cost this node the primary role. Run then reports the delay to the Raft leader,
 // which may lengthen the lease; see [Controller.Deposed].
@@ -64,22 +75,7 @@ func (c *Controller) Run(ctx context.Context) {
 	wg.Go(func() {
 		c.config.Voter.KeepRecord(ctx, func() time.Duration { return c.member.Timing().Lease }, c.config.Logger)
 	})
-	for applied := c.config.Timing; ; {
-		changed := c.member.Changed()
-		if timing := c.member.Timing(); timing != applied {
-			applied = timing
-			// The timing has changed, so the primary may soon request longer leases. A voter may grant a longer
-			// lease only after saving its duration to disk, so that it can wait out the lease after a restart.
-			// Call Limit for its side effect of starting that save now.
-			c.config.Voter.Limit(timing.Lease)
-			if err := c.member.RetimeRaft(); err != nil {
-				c.config.Logger.Error("apply timing level", "timing", timing.Level(), "error", err)
-			}
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
+	wg.Go(func() { c.survey(ctx) })
+	wg.Go(func() { c.lead(ctx) })
+	c.runTimers(ctx)
 }

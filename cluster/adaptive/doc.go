@@ -6,10 +6,15 @@
 // The primary, which is also the Raft leader, measures its lease renewals and changes the level. A late renewal
 // can cost the primary its role. The former primary then reports the delay to the new Raft leader.
 //
-// Before a change, the leader asks all members for their timing settings. Older versions of lsnode exit on
-// reading a change of level, so the level stays the same while any member runs one. If a voter was started with
-// a fixed --timing value, that value decides the level.
+// Renewals show only the fastest quorum, and only while there is a primary. The voters and the hosts that are about
+// to vote therefore also poll each other and measure the round trips. The Raft leader, primary or not, raises the
+// level to suit the slowest link. A node with a slow link, or whose elections time out, lengthens its own Raft
+// timers without waiting for a leader.
 //
-// Package lease holds the rules for choosing a level. Safety does not depend on this package. At worst, a node
-// that misses a change grants or requests a lease of a different duration.
+// The polls also return each member's --timing setting. If a voter has a fixed value, that value decides the level.
+// Older versions of lsnode exit on reading a change of level, so the first change requires a sufficient feature
+// level of every member, alive or not.
+//
+// Packages lease and pacing hold the rules for choosing a level. Safety does not depend on this package. At worst,
+// a node that misses a change grants or requests a lease of a different duration.
 package adaptive

@@ -3,60 +3,50 @@ package adaptive
 import (
 	"context"
 	"fmt"
-	"maps"
-	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
+	"github.com/lsnode/lsnode/cluster/internal/pacing"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/feature"
 )
 
-// A setting describes a member's --timing flag, which controls the lease duration. The leader polls the members
-// for their settings by RPC. Settings are not stored in the members' Raft entries, because a leader that runs
-// an older lsnode would drop them.
+// A setting is a member's response to a poll. It describes the member's --timing flag, which controls the lease
+// duration. Settings are not stored in the members' Raft entries, because a leader that runs an older lsnode would
+// drop them.
 type setting struct {
 	Auto   bool          `json:"auto"`
 	Lease  time.Duration `json:"lease"`
-	Uptime time.Duration `json:"uptime"` // the member's process uptime; zero if it did not respond to the last poll
-	older  bool          // the member runs a version without adaptive timing
+	Uptime time.Duration `json:"uptime"` // the member's process uptime
+	// Slowest is the member's longest round trip to a voter or to a host that is about to vote. Older versions omit
+	// it.
+	Slowest link `json:"slowest,omitzero"`
+	older   bool // the member runs a version without adaptive timing
 }
 
 func (c *Controller) ownSetting() setting {
-	return setting{Auto: c.config.Timing.Auto, Lease: c.config.Timing.Lease, Uptime: clock.Now() - c.started}
+	slowest, _ := c.slowestLinks()
+	return setting{Auto: c.config.Timing.Auto, Lease: c.config.Timing.Lease, Uptime: clock.Now() - c.started,
+		Slowest: slowest}
 }
 
-// pollLocked asks all members for their timing settings. A member that does not respond keeps its last known
-// setting.
-func (c *Controller) pollLocked(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, c.member.Timing().Lease+time.Second)
-	defer cancel()
-	members := c.member.State().Members()
-	answers, errs := make([]setting, len(members)), make([]error, len(members))
-	var wg sync.WaitGroup
-	for i, n := range members {
-		if n.ID == c.member.Self() {
-			answers[i] = c.ownSetting()
-			continue
+// settings returns the last known settings of the members that have responded after the given time, including this
+// node. The result is complete if every member that counts has been polled, successfully or not.
+func (c *Controller) settings(after time.Duration) (settings map[string]setting, complete bool) {
+	settings, complete = map[string]setting{c.member.Self(): c.ownSetting()}, true
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id := range c.member.State().Nodes {
+		p, polled := c.peers[id]
+		if p.responded > after {
+			settings[id] = p.setting
 		}
-		wg.Go(func() { errs[i] = c.member.Call(ctx, n.ID, methodSetting, member.Empty{}, &answers[i]) })
+		complete = complete && (polled || id == c.member.Self() || !c.counts(id))
 	}
-	wg.Wait()
-	last := maps.Clone(c.settings)
-	clear(c.settings)
-	for i, n := range members {
-		switch old, known := last[n.ID]; {
-		case errs[i] == nil:
-			c.settings[n.ID] = answers[i]
-		case rpc.Code(errs[i]) == rpc.CodeUnknownMethod:
-			c.settings[n.ID] = setting{older: true}
-		case known:
-			old.Uptime = 0
-			c.settings[n.ID] = old
-		}
-	}
+	return settings, complete
 }
 
 // The decide function returns how the cluster's lease duration should change, or nil for no change. The wanted
@@ -76,12 +66,10 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	)
 	for _, n := range s.Members() {
 		switch own, known := settings[n.ID]; {
-		case !known:
+		case !known && !n.Nonvoter:
 			unknown = fmt.Errorf("%w: node %s has not reported its timing; start it, or remove it with lsnode remove %s",
 				member.ErrUnreachable, n.Name, n.Name)
-		case own.older:
-			return nil, fmt.Errorf("%w: node %s runs an older lsnode without timing levels; upgrade it",
-				member.ErrInvalid, n.Name)
+		case !known || own.older:
 		case own.Auto:
 			anyAuto = true
 		case !n.Nonvoter && (explicit.ID == "" || own.Lease < settings[explicit.ID].Lease):
@@ -90,19 +78,14 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	}
 	level := lease.LevelOf(settings[explicit.ID].Lease)
 	switch {
-	// Old versions of lsnode exit on reading a Raft entry that changes the lease duration. Postpone the first
-	// such entry until every member has reported its settings, and so is known to be new enough. Once such an
-	// entry exists, old versions can no longer join.
-	case unknown != nil && !recorded:
-		return nil, unknown
 	case explicit.ID != "" && (!recorded && !anyAuto || newest.Fixed && newest.Level == level):
 		return nil, nil
 	case explicit.ID != "":
 		return &state.TimingChange{Level: level, Fixed: true, Cause: state.TimingSetting,
 			Reason: fmt.Sprintf("%s runs with --timing %s", explicit.Name, level)}, nil
 	// Automatic changes of the lease duration are disabled, because a member ran with a fixed --timing value.
-	// Keep them disabled until every member has reported its settings. A member that has not reported may still
-	// use that value.
+	// Keep them disabled until every voter has reported its settings. A voter that has not reported may still use
+	// that value.
 	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:
@@ -112,33 +95,114 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	return wanted, nil
 }
 
-// changeLocked asks [decide] whether to change the timing level, a preset of lease and Raft timeouts, and
-// commits any change.
-//
-// The caller can propose a change in the wanted argument, and passes the level that it last saw in the from
-// argument. If that level is no longer current, the proposal is dropped.
-func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted *state.TimingChange) error {
-	s := c.member.State()
-	was := c.level()
-	if was != from {
+// retryInterval is the pause after a change of level has failed.
+const retryInterval = 2 * time.Second
+
+// lead adapts the level to the results of the polls while this node is the Raft leader, until ctx is done. It does
+// not wait for this node to be primary, because the lease may be too short for any node to obtain.
+func (c *Controller) lead(ctx context.Context) {
+	for ctx.Err() == nil {
+		leader, polled := c.member.Raft.Changed(), c.polled.Next()
+		var retry <-chan time.Time
+		if c.member.Raft.IsLeader() {
+			if err := c.change(ctx, c.level(), nil); err != nil {
+				c.config.Logger.Debug("adapt timing", "error", err)
+				polled, retry = nil, aligned.After(retryInterval)
+			}
+		}
+		select {
+		case <-leader:
+		case <-polled:
+		case <-retry:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// needed returns a change to the lowest level that suits the round trips and this node's failed elections.
+func (c *Controller) needed() *state.TimingChange {
+	_, slowest := c.slowestLinks()
+	level := pacing.ForRoundTrip(slowest.RoundTrip)
+	if timeouts := lease.Level(c.timeouts.Load()); timeouts > level {
+		return &state.TimingChange{Level: timeouts, Cause: state.TimingStall,
+			Reason: "elections timed out although a majority was reachable"}
+	}
+	return &state.TimingChange{Level: level, Cause: state.TimingSlow, Reason: fmt.Sprintf("the round trip between %s and %s is %v",
+		slowest.From, slowest.To, slowest.RoundTrip.Round(10*time.Millisecond))}
+}
+
+// planLocked returns the change that is due now, or nil. It drops the caller's proposal if the level is no longer
+// from, or if the proposal would lower a level that was needed recently.
+func (c *Controller) planLocked(from lease.Level, wanted *state.TimingChange) (*state.TimingChange, error) {
+	was, needed := c.level(), c.needed()
+	if needed.Level >= was {
+		c.neededAt = clock.Now()
+	}
+	if was != from || wanted != nil && wanted.Level < was && clock.Now()-c.neededAt < c.config.Quiet {
 		wanted = nil
 	}
-	change, err := decide(s, c.settings, wanted)
-	if err != nil && wanted != nil && err.Error() != c.lastWarning {
+	if needed.Level > was && c.config.Timing.Auto && (wanted == nil || wanted.Level < needed.Level) {
+		wanted = needed
+	}
+	settings, complete := c.settings(0)
+	if !complete {
+		return nil, nil
+	}
+	change, err := decide(c.member.State(), settings, wanted)
+	if err != nil && wanted != nil {
+		c.warnLocked(wanted, err)
+	}
+	return change, err
+}
+
+func (c *Controller) warnLocked(wanted *state.TimingChange, err error) {
+	if err.Error() != c.lastWarning {
 		c.lastWarning = err.Error()
 		c.config.Logger.Warn("cannot change the timing level", "wanted", wanted.Level, "reason", wanted.Reason, "error", err)
 	}
+}
+
+// change runs on the Raft leader, and commits a change of the timing level if one is due. The caller can propose a
+// change in the wanted argument, and passes the level that it last saw in the from argument.
+func (c *Controller) change(ctx context.Context, from lease.Level, wanted *state.TimingChange) error {
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, c.member.Patience())
+	defer cancel()
+	change, err := c.supportedLocked(ctx, from, wanted)
 	if change == nil {
 		return err
 	}
-	newest, _ := s.Timing()
-	change.Seq, change.Was, change.At = newest.Seq+1, was, state.Wall(time.Now())
+	// A new leader's state may lack members or changes, so decide again once it is up to date.
+	if err := c.member.Raft.Barrier(ctx); err != nil {
+		return err
+	}
+	if change, err = c.supportedLocked(ctx, from, wanted); change == nil {
+		return err
+	}
+	newest, _ := c.member.State().Timing()
+	change.Seq, change.Was, change.At = newest.Seq+1, c.level(), state.Wall(time.Now())
 	if _, err := c.member.Apply(ctx, state.Command{SetTiming: change}); err != nil {
 		return fmt.Errorf("set timing level %s: %w", change.Level, err)
 	}
 	c.lastWarning = ""
-	c.config.Logger.Info("timing level changed", "timing", change.Level, "was", was, "reason", change.Reason)
+	c.config.Logger.Info("timing level changed", "timing", change.Level, "was", change.Was, "reason", change.Reason)
 	return nil
+}
+
+// supportedLocked is like planLocked, but fails if a member might exit on reading the change. Once the state records
+// a change, such a member can no longer join or start.
+func (c *Controller) supportedLocked(ctx context.Context, from lease.Level,
+	wanted *state.TimingChange) (*state.TimingChange, error) {
+	change, err := c.planLocked(from, wanted)
+	if _, recorded := c.member.State().Timing(); change == nil || recorded {
+		return change, err
+	}
+	if err := c.member.AllSupport(ctx, feature.Timing); err != nil {
+		c.warnLocked(change, err)
+		return nil, err
+	}
+	return change, nil
 }
 
 // level returns the timing preset that the cluster currently uses: lan, medium or wan. This node's own preset

@@ -26,17 +26,18 @@ func TestDecide(t *testing.T) {
 		want     string
 		err      error
 	}{
-		"all auto":               {nil, settings{"a": auto, "b": auto, "c": auto}, "wan stall false", nil},
-		"an older binary":        {nil, settings{"a": auto, "b": auto, "c": {older: true}}, "", member.ErrInvalid},
-		"possibly an older one":  {nil, settings{"a": auto, "b": auto}, "", member.ErrUnreachable},
-		"absent after a change":  {raised, settings{"a": auto, "b": auto}, "wan stall false", nil},
-		"all explicit":           {nil, settings{"a": wan, "b": lan, "c": wan}, "", nil},
-		"auto adopts explicit":   {nil, settings{"a": wan, "b": auto, "c": auto}, "wan setting true", nil},
-		"shortest explicit":      {raised, settings{"a": wan, "b": lan, "c": auto}, "lan setting true", nil},
-		"explicit read replica":  {nil, settings{"a": auto, "b": auto, "c": lan}, "wan stall false", nil},
-		"stays fixed":            {fixed, settings{"a": wan, "b": auto, "c": auto}, "", nil},
-		"explicit may be absent": {fixed, settings{"b": auto, "c": auto}, "", member.ErrUnreachable},
-		"last explicit is auto":  {fixed, settings{"a": auto, "b": auto, "c": auto}, "wan setting false", nil},
+		"all auto":            {nil, settings{"a": auto, "b": auto, "c": auto}, "wan stall false", nil},
+		"absent read replica": {nil, settings{"a": auto, "b": auto}, "wan stall false", nil},
+		"absent voter":        {nil, settings{"a": auto, "c": auto}, "wan stall false", nil},
+		"absent read replica after a fixed level": {fixed, settings{"a": auto, "b": auto}, "wan setting false", nil},
+		"absent after a change":                   {raised, settings{"a": auto, "b": auto}, "wan stall false", nil},
+		"all explicit":                            {nil, settings{"a": wan, "b": lan, "c": wan}, "", nil},
+		"auto adopts explicit":                    {nil, settings{"a": wan, "b": auto, "c": auto}, "wan setting true", nil},
+		"shortest explicit":                       {raised, settings{"a": wan, "b": lan, "c": auto}, "lan setting true", nil},
+		"explicit read replica":                   {nil, settings{"a": auto, "b": auto, "c": lan}, "wan stall false", nil},
+		"stays fixed":                             {fixed, settings{"a": wan, "b": auto, "c": auto}, "", nil},
+		"explicit may be absent":                  {fixed, settings{"b": auto, "c": auto}, "", member.ErrUnreachable},
+		"last explicit is auto":                   {fixed, settings{"a": auto, "b": auto, "c": auto}, "wan setting false", nil},
 	} {
 		s := &state.State{TimingChanges: c.changes, Nodes: map[string]state.Node{
 			"a": {ID: "a", Name: "a"}, "b": {ID: "b", Name: "b"}, "c": {ID: "c", Name: "c", Nonvoter: true}}}

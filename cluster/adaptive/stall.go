@@ -86,18 +86,33 @@ func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, err
 	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Empty{}, err
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	from, next := c.level(), lease.AfterStall(s.Level, s.Delay)
-	if next <= from {
+	if next <= from || !c.awaitSurvivors(ctx, s.Age) {
 		return member.Empty{}, nil
 	}
-	if c.pollLocked(ctx); !quorumSurvived(c.member.Voters(), c.settings, s.Age) {
-		return member.Empty{}, nil
-	}
-	return member.Empty{}, c.changeLocked(ctx, from, &state.TimingChange{Level: next, Cause: state.TimingStall,
+	return member.Empty{}, c.change(ctx, from, &state.TimingChange{Level: next, Cause: state.TimingStall,
 		Reason: fmt.Sprintf("%s lost the primary role after a delay of %v and returned without a restart", s.Name,
 			s.Delay.Round(10*time.Millisecond))})
+}
+
+// awaitSurvivors polls the members, and reports whether a quorum has been running for longer than age. It returns as
+// soon as such a quorum has responded.
+func (c *Controller) awaitSurvivors(ctx context.Context, age time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	asked := clock.Now()
+	c.pollNow.Notify()
+	for {
+		polled := c.polled.Next()
+		if settings, complete := c.settings(asked); complete && quorumSurvived(c.member.Voters(), settings, age) {
+			return true
+		}
+		select {
+		case <-polled:
+		case <-ctx.Done():
+			return false
+		}
+	}
 }
 
 // quorumSurvived reports whether a quorum of the voters kept running throughout a delayed lease renewal. The

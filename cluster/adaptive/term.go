@@ -3,8 +3,6 @@ package adaptive
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -14,14 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-const (
-	// checkInterval is how often a primary checks its lease renewal delays to decide whether the lease should
-	// be longer or shorter.
-	checkInterval = time.Second
-	// pollInterval is how often a primary routinely asks the members for their timing settings, which can
-	// change when a member restarts.
-	pollInterval = 15 * time.Second
-)
+// checkInterval is how often a primary checks its lease renewal delays to decide whether the lease should be
+// longer or shorter.
+const checkInterval = time.Second
 
 // Term tracks the lease renewal delays of one primary during its term. Based on them, it changes the cluster's
 // timing level, which sets the lease duration. It is safe for concurrent use.
@@ -45,33 +38,21 @@ func (t *Term) Observe(delay time.Duration) {
 	t.adapter.Observe(clock.Now(), t.c.member.Timing().Level(), delay)
 }
 
-// Run lengthens or shortens the cluster's lease as needed, until ctx is done. It bases each change on the lease
-// renewal delays and on the members' --timing settings.
+// Run lengthens or shortens the cluster's lease according to the renewal delays, until ctx is done.
 func (t *Term) Run(ctx context.Context) {
-	var (
-		polled   []string // member IDs at the time of the last poll for timing settings
-		nextPoll time.Duration
-		refused  bool // the last attempt to change the lease duration had no effect
-	)
-	for {
+	for interval := checkInterval; ; {
 		select {
-		case <-aligned.After(checkInterval):
+		case <-aligned.After(interval):
 		case <-ctx.Done():
 			return
 		}
-		members := slices.Sorted(maps.Keys(t.c.member.State().Nodes))
-		from, wanted := t.wanted()
-		if clock.Now() < nextPoll && slices.Equal(members, polled) && (wanted == nil || refused) {
-			continue
+		interval = checkInterval
+		if from, wanted := t.wanted(); wanted != nil {
+			if err := t.c.change(ctx, from, wanted); err != nil {
+				t.c.config.Logger.Debug("adapt timing", "error", err)
+				interval = retryInterval
+			}
 		}
-		t.c.mu.Lock()
-		t.c.pollLocked(ctx)
-		err := t.c.changeLocked(ctx, from, wanted)
-		t.c.mu.Unlock()
-		if err != nil {
-			t.c.config.Logger.Debug("adapt timing", "error", err)
-		}
-		polled, nextPoll, refused = members, clock.Now()+pollInterval, wanted != nil && t.c.level() == from
 	}
 }
 

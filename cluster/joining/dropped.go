@@ -30,9 +30,6 @@ import (
 // contact the dropped nodes. Once it succeeds, one side joins the other; see [Joining.TellDropped].
 
 const (
-	// peerTimeout limits the requests to other nodes while this node checks whether "lsnode recover" has
-	// rebuilt the cluster without it.
-	peerTimeout = time.Second
 	// archiveTimeout limits the request that checks the archive for a record of "lsnode recover".
 	archiveTimeout = 3 * time.Second
 	// recheckPause is the pause between attempts to reach a cluster that "lsnode recover" rebuilt without this
@@ -42,6 +39,12 @@ const (
 	// rebuilt without it.
 	warnInterval = time.Minute
 )
+
+// peerTimeout limits the requests to other nodes while this node checks whether "lsnode recover" has rebuilt the
+// cluster without it. It grows with the lease, to cover a new connection to a distant node.
+func (j *Joining) peerTimeout() time.Duration {
+	return min(max(time.Second, j.member.Timing().Lease), 3*time.Second)
+}
 
 // NoticeTime is how long a primary may need to start up and notify the members that "lsnode recover" has
 // removed. A removed member that runs an older lsnode may campaign for primary before it gets the notice.
@@ -196,7 +199,7 @@ func (j *Joining) saveMissed(r state.Recovery) error {
 // eachOtherMember calls the given function concurrently for every other permanent member, and waits for the calls to
 // return. Their context expires after peerTimeout.
 func (j *Joining) eachOtherMember(ctx context.Context, ask func(context.Context, state.Node)) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, j.peerTimeout())
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, n := range j.member.State().Permanent() {
@@ -232,7 +235,7 @@ func (j *Joining) archivedRecovery(ctx context.Context) ArchivedRecovery {
 // It ignores nodes with a different cluster ID. It returns the response with the highest recovery epoch, or the
 // zero value if no node reports a recovery.
 func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newest recoveryResponse) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, j.peerTimeout())
 	defer cancel()
 	answers := make([]recoveryResponse, len(addresses))
 	var wg sync.WaitGroup

@@ -9,13 +9,22 @@ import (
 
 // Timing returns the lease and Raft timeouts in force on this node. If the node's timing is fixed, those are
 // the configured values. With automatic timing, they follow the preset ([lease.Level]) that the cluster
-// currently uses.
+// currently uses, and [Member.ExtendRaftTimers] can lengthen the Raft timeout.
 func (m *Member) Timing() Timing {
+	level := lease.Level(m.adopted.Load())
 	if newest, ok := m.State().Timing(); ok {
-		return m.config.Timing.At(newest.Level)
+		level = newest.Level
 	}
-	return m.config.Timing.At(lease.Level(m.adopted.Load()))
+	t := m.config.Timing.At(level)
+	if own := lease.Level(m.raftLevel.Load()); own > level {
+		t.Raft = m.config.Timing.At(own).Raft
+	}
+	return t
 }
+
+// ExtendRaftTimers sets a minimum level for this node's Raft timeout in [Member.Timing]. It has no effect on the
+// lease, or on a node with fixed timing.
+func (m *Member) ExtendRaftTimers(level lease.Level) { m.raftLevel.Store(int32(level)) }
 
 // With --timing auto, a node normally takes its timeouts from a cluster-wide setting in Raft. That setting can
 // be missing, for example in a cluster with older binaries. AdoptLease sets the fallback for that case:

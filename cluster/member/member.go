@@ -57,7 +57,8 @@ type Member struct {
 	// The adopted field is this node's fallback preset of lease and Raft timeouts, a lease.Level. It applies
 	// until the leader records a cluster-wide preset in Raft. [Member.AdoptLease] derives the fallback from a
 	// lease duration, such as the one that the primary requests.
-	adopted atomic.Int32
+	adopted   atomic.Int32
+	raftLevel atomic.Int32 // the lease.Level set by ExtendRaftTimers
 	// rejoined tracks the nodes that have come back after "lsnode recover" rebuilt the cluster without them.
 	rejoined rejoined
 	features features // the members' feature levels

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/internal/dialing"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/walstream/rawio"
 )
@@ -245,7 +246,7 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 
 // dial makes a single attempt to open a TLS connection to hostport, using the credentials in config.
 func (m *Mux) dial(ctx context.Context, hostport string, config *tls.Config) (*Conn, error) {
-	dialer := net.Dialer{KeepAliveConfig: keepAlive()}
+	dialer := net.Dialer{KeepAliveConfig: keepAlive(), Timeout: dialing.ConnectTimeout(ctx)}
 	raw, err := dialer.DialContext(ctx, "tcp", hostport)
 	if err != nil {
 		return nil, err

@@ -380,7 +380,7 @@ func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) 
 	}
 	vs.lastCatchUp = time.Now()
 	release = vs.Expect(lagging)
-	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	ctx, cancel := context.WithTimeout(ctx, min(max(catchUpTimeout, vs.currentTiming().Lease/4), ExpectAtMost))
 	defer cancel()
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
@@ -412,7 +412,7 @@ func (vs *Voters) Expect(nodes []string) (release func()) {
 
 const (
 	// catchUpTimeout is how long the primary waits for lagging non-voters to catch up, so that they can become
-	// voters. catchUpInterval is the minimum time between such waits.
+	// voters. The wait must cover a round trip, so it grows with the lease. catchUpInterval is the minimum time between such waits.
 	catchUpTimeout  = 250 * time.Millisecond
 	catchUpInterval = 2 * time.Second
 	// Before a membership change, [Voters.Expect] delays commit acknowledgements so that lagging nodes can

@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/internal/dialing"
 	"github.com/lsnode/lsnode/cluster/mux"
 )
 
@@ -14,13 +15,17 @@ import (
 // exponentially delayed retransmission.
 const PeerTimeout = 2 * time.Second
 
+// connectTimeout limits the TCP handshake. It is short because TCP doubles the delay between retransmissions of a
+// lost SYN. A long attempt that started during a network partition could keep waiting after the partition heals.
+const connectTimeout = time.Second
+
 // NewMuxClient returns a client that dials through m. Addresses are "host:port" or "ID@host:port".
 func NewMuxClient(m *mux.Mux) *Client { return NewClient(MuxDialer(m)) }
 
 // MuxDialer returns a Dialer that connects through m and sets [PeerTimeout].
 func MuxDialer(m *mux.Mux) Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := m.Dial(ctx, address, Protocol)
+		conn, err := m.Dial(dialing.WithConnectTimeout(ctx, connectTimeout), address, Protocol)
 		if err != nil {
 			return nil, err
 		}

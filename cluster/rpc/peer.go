@@ -8,10 +8,9 @@ import (
 	"time"
 )
 
-// dialTimeout limits one connection attempt, which concurrent callers share. It is short because TCP doubles
-// the delay between retransmissions of a lost SYN. A long attempt that started during a network partition could
-// keep waiting after the partition heals.
-const dialTimeout = time.Second
+// dialTimeout limits one connection attempt, which concurrent callers share. It covers the TCP and TLS handshakes
+// with a distant node.
+const dialTimeout = 3 * time.Second
 
 // peer is the client's state for one address. It has at most one current connection, which is dialed on
 // demand.
