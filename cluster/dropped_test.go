@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"time"
 	"context"
 	"errors"
 	"log/slog"
@@ -8,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
@@ -17,6 +19,7 @@ import (
 func splitByRecovery(t *testing.T, change func(*cluster.Config)) (w *testCluster, recovered *node, old []*node) {
 	t.Helper()
 	w = newTestCluster(t)
+	w.timing.Lease, w.timing.Margin = time.Second, 100*time.Millisecond // a restarted voter waits for this lease
 	w.startThree()
 	for _, n := range w.nodes {
 		address := n.c.Address()
@@ -153,5 +156,45 @@ func TestDroppedNodesLearnFromArchive(t *testing.T) {
 	}
 	if old[0].c.MissedRecovery() {
 		t.Error("the recovered node reports a missed recovery")
+	}
+}
+
+// Dropped nodes learn of the recovery although the recovered node has rotated the token and restarted. If that node
+// is down when they return, their primary learns of it later.
+func TestDroppedNodesReturnAfterRotation(t *testing.T) {
+	t.Parallel()
+	for name, reachable := range map[string]bool{"at the election": true, "as primary": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w, recovered, old := splitByRecovery(t, nil)
+			all := w.nodes
+			w.nodes = []*node{recovered}
+			w.autoConfirmArchive()
+			w.nodes = all
+			if _, err := recovered.c.Keys.RotateToken(timeoutCtx(t), secure.Token{}, false); err != nil {
+				t.Fatal(err)
+			}
+			at := recovered.c.State().RecoveredAt
+			recovered.stop()
+			w.checkTokenNotStored(recovered, w.token)
+			recovered.referee = newReferee(t)
+			if reachable {
+				recovered.start()
+			} else { // an earlier primary would count as one that never stopped
+				w.eventually("the allowance for clock skew has passed", func() bool { return time.Since(at) > state.ClocksDiffer })
+			}
+			w.referee = newReferee(t)
+			terms := startTogether(old)
+			if !reachable {
+				w.primary()
+				recovered.start()
+			}
+			w.eventually("a node of the old cluster is dropped", func() bool {
+				if reachable {
+					neverPrimary(t, old, terms)
+				}
+				return t.Failed() || errors.Is(errors.Join(old[0].c.Removal(), old[1].c.Removal()), cluster.ErrDropped)
+			})
+		})
 	}
 }

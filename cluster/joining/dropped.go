@@ -2,6 +2,7 @@ package joining
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/recovery"
+	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
@@ -32,6 +34,8 @@ import (
 const (
 	// archiveTimeout limits the request that checks the archive for a record of "lsnode recover".
 	archiveTimeout = 3 * time.Second
+	// noticeTimeout limits reading the notice of a node that rejects this node's token.
+	noticeTimeout = 3 * time.Second
 	// recheckPause is the pause between attempts to reach a cluster that "lsnode recover" rebuilt without this
 	// node.
 	recheckPause = time.Second
@@ -232,16 +236,23 @@ func (j *Joining) archivedRecovery(ctx context.Context) ArchivedRecovery {
 }
 
 // newestRecovery asks the nodes at the given addresses about the last run of "lsnode recover" in their cluster.
-// It ignores nodes with a different cluster ID. It returns the response with the highest recovery epoch, or the
-// zero value if no node reports a recovery.
-func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newest recoveryResponse) {
-	ctx, cancel := context.WithTimeout(ctx, j.peerTimeout())
+// It ignores nodes with a different cluster ID. A node that has since rotated the token responds with a notice.
+// It returns the response with the highest recovery epoch, or the zero value if no node reports a recovery.
+func (j *Joining) newestRecovery(outer context.Context, addresses []string) (newest recoveryResponse) {
+	ctx, cancel := context.WithTimeout(outer, j.peerTimeout())
 	defer cancel()
 	answers := make([]recoveryResponse, len(addresses))
 	var wg sync.WaitGroup
 	for i, address := range addresses {
 		wg.Go(func() {
-			if err := j.member.CallAddress(ctx, address, methodRecovery, member.Empty{}, &answers[i]); err != nil {
+			err := j.member.CallAddress(ctx, address, methodRecovery, member.Empty{}, &answers[i])
+			if errors.Is(err, secure.ErrKeyID) {
+				// The refusal may have used up most of the timeout, but it shows that the node is there.
+				reading, cancel := context.WithTimeout(outer, noticeTimeout)
+				defer cancel()
+				answers[i] = recoveryResponse{Cluster: j.member.ID(), Address: address,
+					Recovery: j.config.Keys.NoticedRecovery(reading, address)}
+			} else if err != nil {
 				j.config.Logger.Debug("ask for the last recovery", "address", address, "error", err)
 			}
 		})
@@ -253,6 +264,19 @@ func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newes
 		}
 	}
 	return newest
+}
+
+// checkSilentVoters runs on the primary. It makes this node rejoin if a voter that appears to be dead belongs to a
+// recovered cluster. That cluster normally notifies this node, but cannot once it has rotated the token.
+func (j *Joining) checkSilentVoters(ctx context.Context, s *state.State) {
+	var addresses []string
+	for id, n := range s.Nodes {
+		if j.member.IsVoter(id) && !j.member.Alive(id) {
+			addresses = append(addresses, member.At(n))
+		}
+	}
+	found := j.newestRecovery(ctx, addresses)
+	j.Rejoin(ctx, found.Recovery, found.Address)
 }
 
 // The Rejoin method reports whether r, a run of "lsnode recover", has replaced this node's cluster with a new

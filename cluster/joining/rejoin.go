@@ -67,7 +67,8 @@ type droppedRequest struct {
 // node.
 //
 // If the removed nodes have kept working on their own, the recovery was a mistake. TellDropped then tries to
-// make this node join them instead, and returns on success.
+// make this node join them instead, and returns on success. Conversely, it makes this node rejoin if its own
+// cluster was replaced; see checkSilentVoters.
 func (j *Joining) TellDropped(ctx context.Context) {
 	// The loop below asks the removed members whether they have had a primary since "lsnode recover" ran. To
 	// allow for clock skew, they disregard the first seconds after the recovery. Sleep through those seconds,
@@ -85,6 +86,7 @@ func (j *Joining) TellDropped(ctx context.Context) {
 		} else if !lived {
 			j.notifyDropped(ctx, s)
 		}
+		j.checkSilentVoters(ctx, s)
 		select {
 		case <-aligned.After(droppedInterval):
 		case <-ctx.Done():

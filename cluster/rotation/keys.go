@@ -84,6 +84,9 @@ func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 		return nil, err
 	}
 	k.keys, err = secure.NewKeyring(k.member.Self(), use, k.held.Accept...)
+	if err == nil {
+		k.keys.SetNotices(k.held.Notices)
+	}
 	return k.keys, err
 }
 
@@ -238,18 +241,23 @@ func (k *Keys) known(keyID string) secure.Token {
 
 // applyTokens changes which token this node authenticates with, and which other tokens it accepts from peers.
 // The change is saved to disk before it takes effect.
-func (k *Keys) applyTokens(use secure.Token, accept []secure.Token, serial uint64) error {
+func (k *Keys) applyTokens(use secure.Token, accept []secure.Token, serial uint64) (err error) {
 	old := k.keys.Tokens()
 	wanted := append([]secure.Token{use}, accept...)
 	same := slices.EqualFunc(old, wanted, secure.Token.Equal)
 	if same && serial == k.held.Serial {
 		return nil
 	}
-	held, err := k.held.Take(k.config.DataDir, old[0], use, accept, serial)
-	if err != nil {
+	held := k.held
+	retired := slices.DeleteFunc(slices.Clone(old), func(t secure.Token) bool { return slices.ContainsFunc(wanted, t.Equal) })
+	if held.Notices, err = k.noticesFor(retired); err != nil {
+		return err
+	}
+	if held, err = held.Take(k.config.DataDir, old[0], use, accept, serial); err != nil {
 		return err
 	}
 	k.held = held
+	k.keys.SetNotices(held.Notices)
 	if same {
 		return nil
 	}

@@ -33,6 +33,8 @@ type Held struct {
 	Accept []Token
 	// Former lists the key IDs of previously used tokens, oldest first.
 	Former []string
+	// Notices holds the messages for the holders of previously used tokens, oldest first.
+	Notices []Notice
 }
 
 // heldFile is the JSON format in which a node's token rotation state ([Held]) is stored on disk.
@@ -41,6 +43,7 @@ type heldFile struct {
 	Serial  uint64   `json:"serial"`
 	Accept  []string `json:"accept,omitempty"` // tokens in plain text
 	Former  []string `json:"former,omitempty"`
+	Notices []Notice `json:"notices,omitempty"`
 }
 
 // LoadHeld reads the rotation state of a data directory. It returns the zero value if the file is missing.
@@ -60,7 +63,7 @@ func LoadHeld(dataDir string) (Held, error) {
 	if f.Version != heldVersion {
 		return Held{}, fmt.Errorf("read %s: unsupported format version %d (expected %d)", path, f.Version, heldVersion)
 	}
-	h := Held{Serial: f.Serial, Former: f.Former}
+	h := Held{Serial: f.Serial, Former: f.Former, Notices: f.Notices}
 	for _, text := range f.Accept {
 		t, err := ParseToken(text)
 		if err != nil {
@@ -73,7 +76,7 @@ func LoadHeld(dataDir string) (Held, error) {
 
 // Save atomically and durably writes h to a data directory with mode 0600.
 func (h Held) Save(dataDir string) error {
-	f := heldFile{Version: heldVersion, Serial: h.Serial, Former: h.Former}
+	f := heldFile{Version: heldVersion, Serial: h.Serial, Former: h.Former, Notices: h.Notices}
 	for _, t := range h.Accept {
 		f.Accept = append(f.Accept, t.Reveal())
 	}

@@ -18,6 +18,7 @@ var ErrKeyID = errors.New("peer uses a different cluster token")
 type Keyring struct {
 	nodeID  string
 	current atomic.Pointer[ring]
+	notices atomic.Pointer[[]Notice]
 }
 
 // ring is an immutable set of tokens. The first element of each slice is the one in use.
@@ -90,14 +91,17 @@ func (k *Keyring) Credentials() []*Credentials { return k.current.Load().credent
 //
 // A client must offer a supported protocol, send the key ID of an accepted token in SNI, and present a
 // certificate issued with that token. Otherwise it is rejected before it receives any application data. The
-// server sends its certificate only to clients that send an accepted key ID. Use [Explain] to interpret
-// handshake errors.
+// server sends its certificate only to clients that send an accepted key ID; see also [Notice]. Use
+// [Explain] to interpret handshake errors.
 func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			c := k.current.Load().find(keyIDFromServerName(hello.ServerName))
 			if c == nil {
+				if config := k.noticeConfig(hello); config != nil {
+					return config, nil
+				}
 				// The client's token is not accepted. Return a configuration without a certificate, so that crypto/tls
 				// sends the "unrecognized name" alert and the client learns the reason.
 				return &tls.Config{MinVersion: tls.VersionTLS13}, nil
