@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -130,6 +131,8 @@ type Promote struct {
 	// The Record field holds details for the failover history. Its epoch and node names may be omitted, because
 	// [Apply] fills them in.
 	Record *Failover `json:"record,omitempty"`
+	// FirstEpoch is the candidate's [State.Began]. It restores the value on nodes where an older binary dropped it.
+	FirstEpoch uint64 `json:"firstEpoch,omitempty"`
 }
 
 // RaiseEpoch raises the epoch counter to at least Floor.
@@ -410,6 +413,9 @@ func (s *State) promote(c Promote) error {
 		default:
 			start[db] = p
 		}
+	}
+	if s.FirstEpoch = cmp.Or(s.Began(), c.Epoch); c.FirstEpoch > 0 {
+		s.FirstEpoch = min(s.FirstEpoch, c.FirstEpoch)
 	}
 	s.History = trimHistory(append(s.History, Term{Epoch: c.Epoch, Node: c.Node, Start: start}))
 	s.recordFailover(c, s.Primary)

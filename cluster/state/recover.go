@@ -28,15 +28,14 @@ func Beyond(known uint64, node string) uint64 {
 // nextStep returns the smallest multiple of epochStep that is greater than known.
 func nextStep(known uint64) uint64 { return (known/epochStep + 1) * epochStep }
 
-// The Began method returns the oldest epoch in s.History, or zero if the history is empty.
+// The Began method returns the epoch of the cluster's first primary, or zero if there has been none. It tells a
+// cluster restored from the archive from the original, because the restored cluster starts at a much higher epoch.
+// Neither "lsnode recover" nor trimming the history changes it.
 //
-// The result helps to tell a cluster restored from the archive from the original: the restored cluster's
-// history starts at a much higher epoch.
-//
-// Trimming old history entries can raise the result. "lsnode recover" does not change it.
+// In a state written by an older binary, the oldest epoch in s.History stands in until the next promotion.
 func (s *State) Began() uint64 {
-	if len(s.History) == 0 {
-		return 0
+	if s.FirstEpoch > 0 || len(s.History) == 0 {
+		return s.FirstEpoch
 	}
 	return s.History[0].Epoch
 }

@@ -34,3 +34,36 @@ func TestRecover(t *testing.T) {
 		t.Errorf("a node that is no member: %v", err)
 	}
 }
+
+// An archive locks out a superseded cluster by its first epoch. A recovery raises that cluster's epochs above the
+// lockout, so the first epoch must not follow the trimmed history.
+func TestFirstEpochOutlastsHistory(t *testing.T) {
+	s := New()
+	s.Nodes = map[string]Node{"a": {ID: "a", Name: "n1"}}
+	elect := func(known uint64) {
+		t.Helper()
+		if err := errors.Join(s.candidacy(Candidacy{Node: "a"}), s.promote(Promote{Epoch: s.Epoch, Node: "a", FirstEpoch: known})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	elect(0)
+	s.FirstEpoch = 0 // as written by an older binary
+	s, err := s.Recover("a", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range MaxHistory + 1 {
+		elect(0)
+	}
+	snapshot, err := s.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s, err = Decode(snapshot); err != nil || s.History[0].Epoch < epochStep || s.Began() != 1 {
+		t.Fatalf("began in epoch %d with a history from epoch %d: %v", s.Began(), s.History[0].Epoch, err)
+	}
+	s.FirstEpoch = 0
+	if elect(1); s.Began() != 1 {
+		t.Errorf("began in epoch %d after the candidate reported epoch 1", s.Began())
+	}
+}

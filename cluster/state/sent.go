@@ -85,7 +85,7 @@ func (s *State) recordSinks(names []string) {
 // not list it and s.Sent records no progress for it.
 //
 // A cluster restored from the archive cannot know its earlier sinks, so it treats none as new. IsNewSink
-// assumes such a restore if the oldest epoch in s.History is at least epochStep.
+// assumes such a restore if [State.Began] is at least epochStep.
 func (s *State) IsNewSink(name string) bool {
 	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
 		return false

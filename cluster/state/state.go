@@ -42,6 +42,9 @@ type State struct {
 	Candidate string  `json:"candidate,omitempty"`
 	Primary   Primary `json:"primary"` // the most recently promoted node
 	History   []Term  `json:"history,omitempty"`
+	// FirstEpoch is the epoch of the cluster's first primary, which outlasts the trimming of History. Older binaries
+	// drop it, so read it with [State.Began].
+	FirstEpoch uint64 `json:"firstEpoch,omitempty"`
 
 	// Failovers lists the most recent changes of primary, oldest first. States written by older versions have
 	// none.
