@@ -21,6 +21,10 @@ import (
 // node.
 var errHandedOver = errors.New("leadership was handed over")
 
+// errHandOverFailed ends a candidacy whose leadership transfer has failed. The voters were told that the epoch is
+// fenced and grant no lease for it, so the node must campaign again in a new epoch.
+var errHandOverFailed = errors.New("leadership could not be handed over")
+
 // candidate is this node's state in one epoch, from its election as Raft leader until its promotion to primary.
 type candidate struct {
 	c        *Cluster
@@ -74,7 +78,7 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 
 // plan asks the voters which commits they have, and chooses each database's starting position for the new
 // primary. If another node would be a better primary, plan tries to transfer Raft leadership to it, and returns
-// errHandedOver on success.
+// errHandedOver or errHandOverFailed.
 //
 // The boolean result reports whether a quorum responded. If so, no earlier primary can still write, because
 // voters respond only after the leases they granted have ended.
@@ -86,25 +90,21 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 	d.record.Answered, d.record.Candidates = state.Wall(time.Now()), d.candidates(answers)
 	in := promote.Input{Self: d.c.Self(), Voters: d.voters, Databases: d.c.State().Databases, Line: d.timeline,
 		Answers: answers, Chosen: d.chosen, Former: d.previous.Node, Excluded: append(d.c.barred(d.voters), d.c.failedHandOvers()...)}
-	for {
-		p, err := promote.Choose(in)
-		if err != nil {
-			return nil, true, err
-		}
-		if p.HandOver == "" {
-			return p.Targets, true, nil
-		}
-		d.c.logger.Info("hand over candidacy", "epoch", d.epoch, "to", d.c.NameOf(p.HandOver), "reason", p.Reason)
-		d.c.notifyFenced(ctx, d.epoch, succession.TermEnd{})
-		d.c.handOvers[p.HandOver] = handOver{time.Now(), d.epoch}
-		if err := d.c.Raft.TransferTo(ctx, p.HandOver); err == nil {
-			return nil, true, errHandedOver
-		} else if ctx.Err() != nil {
-			return nil, true, context.Cause(ctx)
-		} else {
-			d.c.logger.Warn("hand over candidacy", "to", d.c.NameOf(p.HandOver), "error", err)
-		}
-		in.Excluded = append(in.Excluded, p.HandOver)
+	p, err := promote.Choose(in)
+	if err != nil || p.HandOver == "" {
+		return p.Targets, true, err
+	}
+	d.c.logger.Info("hand over candidacy", "epoch", d.epoch, "to", d.c.NameOf(p.HandOver), "reason", p.Reason)
+	d.c.notifyFenced(ctx, d.epoch, succession.TermEnd{})
+	d.c.handOvers[p.HandOver] = handOver{time.Now(), d.epoch} // the next candidacy excludes that node
+	switch err := d.c.Raft.TransferTo(ctx, p.HandOver); {
+	case err == nil:
+		return nil, true, errHandedOver
+	case ctx.Err() != nil:
+		return nil, true, context.Cause(ctx)
+	default:
+		d.c.logger.Warn("hand over candidacy", "to", d.c.NameOf(p.HandOver), "error", err)
+		return nil, true, errHandOverFailed
 	}
 }
 

@@ -57,6 +57,7 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	defer stop(nil)
 	wg.Go(func() { c.joining.Run(ctx) })
 	wg.Go(func() { c.ShareFeatureLevels(ctx) })
+	wg.Go(func() { c.WatchLiveness(ctx) })
 	wg.Go(func() { c.Keys.Run(ctx) })
 	wg.Go(func() { c.ForgetFormerMembers(ctx, c.config.expiry) })
 	wg.Go(func() { c.succession.Run(ctx) })
@@ -204,12 +205,18 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 		return c.ignoreIfCanceled(ctx, err)
 	}
 	targets, answered, err := d.plan(ctx)
+	if errors.Is(err, errHandOverFailed) {
+		return nil // campaign again without a pause
+	}
 	if err != nil {
 		if answered {
 			c.notifyFenced(ctx, d.epoch, succession.TermEnd{})
 		}
 		if errors.Is(err, errHandedOver) {
 			return c.awaitLeadershipLoss(ctx)
+		}
+		if errors.Is(err, promote.ErrAbstain) {
+			return c.leadWithoutSuccessor(ctx, d.epoch)
 		}
 		return c.abortCandidacy(ctx, err)
 	}
@@ -273,7 +280,8 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 		}
 	}
 	d.record.Advanced = state.Wall(time.Now())
-	command := state.Promote{Record: &d.record, Epoch: d.epoch, Node: c.Self(), Start: start, At: state.Wall(time.Now())}
+	command := state.Promote{Record: &d.record, Epoch: d.epoch, Node: c.Self(), Start: start, At: state.Wall(time.Now()),
+		FirstEpoch: c.State().Began()}
 	if _, err := c.Apply(ctx, state.Command{Promote: &command}); err != nil {
 		return nil, fmt.Errorf("commit term %d: %w", d.epoch, err)
 	}

@@ -34,7 +34,8 @@ func (n *Node) Status(context.Context) api.Status {
 		report.Nodes = append(report.Nodes, api.Node{
 			Name: m.Name, ID: m.ID, Address: m.Address, HTTP: m.HTTP, Role: n.roles.MemberRole(m.ID, primary),
 			Voter: slices.Contains(voters, m.ID), Alive: m.ID == n.cluster.Self() || n.cluster.Alive(m.ID),
-			Version: n.cluster.Version(m.ID), DiskFull: gossiped.Alive && gossiped.DiskFull,
+			Version: n.cluster.Version(m.ID), DiskFull: n.cluster.Alive(m.ID) && gossiped.DiskFull,
+			NoPromote: m.NoPromote || m.Witness, NoUDP: n.cluster.GossipBlocked(m.ID),
 			ReadReplica: m.Nonvoter, Ephemeral: m.Ephemeral, Problem: api.Problem(gossiped.Problem),
 		})
 	}
@@ -48,6 +49,9 @@ func (n *Node) Status(context.Context) api.Status {
 	report.Archive = n.archives.Status(now)
 	report.Archive.Vote = n.vote.Status(report.Archive)
 	report.Voters = api.CountVoters(report.Nodes, report.Archive.Vote)
+	if s.Paused != nil { // no node may replace the primary
+		report.Voters.MayFail = 0
+	}
 	if vote := report.Archive.Vote; vote != nil {
 		vote.MayFail = report.Voters.MayFail
 	}

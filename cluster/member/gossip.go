@@ -83,11 +83,11 @@ func (m *Member) Version(node string) string {
 	return other.Version
 }
 
-// Alive reports whether gossip considers a member alive. It is always true for this node. The result is a
-// hint, and correctness must not depend on it.
+// Alive reports whether gossip considers a member alive, or the member responds to pings over TCP. It is always true
+// for this node. The result is a hint, and correctness must not depend on it.
 func (m *Member) Alive(node string) bool {
 	other, _ := m.Gossip(node)
-	return node == m.Self() || other.Alive
+	return node == m.Self() || other.Alive || m.missesOf(node).count >= missesAlive
 }
 
 func gossipKeys(tokens []secure.Token) (keys [][]byte) {

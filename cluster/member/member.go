@@ -61,6 +61,7 @@ type Member struct {
 	raftLevel atomic.Int32 // the lease.Level set by ExtendRaftTimers
 	// rejoined tracks the nodes that have come back after "lsnode recover" rebuilt the cluster without them.
 	rejoined rejoined
+	misses   sync.Map // the misses of the members that gossip declares dead, by ID
 	features features // the members' feature levels
 
 	// The Start method sets keys, advertise, Mux, Server, Client and Raft. The Serve method sets stop. These

@@ -95,6 +95,10 @@ type Node struct {
 	Version string `json:"version"` // the lsnode version that it last reported; empty if unknown
 	// DiskFull means that the node is alive and reports a full disk. Older versions never report it.
 	DiskFull bool `json:"disk_full,omitempty"`
+	// NoPromote means that the node is never primary, because it runs with --no-promote or is a witness.
+	NoPromote bool `json:"no_promote,omitempty"`
+	// NoUDP means that the node responds over TCP but not to gossip, which uses UDP.
+	NoUDP bool `json:"no_udp,omitempty"`
 	// ReadReplica means that the node is configured never to vote. Ephemeral means that it is also removed
 	// automatically when it stops.
 	ReadReplica bool `json:"read_replica,omitempty"`

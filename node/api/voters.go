@@ -13,45 +13,66 @@ type Voters struct {
 	MayFail int `json:"may_fail"`
 	// Dead names the voters that are not alive. They count toward the quorum size until they are removed.
 	Dead []string `json:"dead,omitempty"`
-	// Note is human-readable advice about voters that are dead or whose disk is full, or about a run of "lsnode
-	// recover" that excluded this node. It is omitted if there is none.
+	// Note is human-readable advice about voters that are dead, have a full disk or cannot be primary, about blocked
+	// UDP, or about a run of "lsnode recover" that excluded this node. It is omitted if there is none.
 	Note string `json:"note,omitempty"`
 }
 
 // CountVoters computes the cluster's failure tolerance from its voting members, including the archive if it
-// votes.
+// votes. Writes need a quorum of live voters with free disk space, one of which may be primary.
 func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
-	all, alive := 0, 0
-	count := func(lives bool) {
+	var (
+		all, alive          int
+		full, able, blocked []string
+		declines            bool
+	)
+	for _, n := range nodes {
+		if n.NoUDP {
+			blocked = append(blocked, n.Name)
+		}
+		if !n.Voter {
+			continue
+		}
 		all++
-		if lives {
+		switch {
+		case !n.Alive:
+			v.Dead = append(v.Dead, n.Name)
+			continue
+		case n.DiskFull:
+			full = append(full, n.Name)
+		case n.NoPromote:
+			declines = true
+		default:
+			able = append(able, n.Name)
+		}
+		alive++
+	}
+	if vote != nil && (vote.State == VoteReady || vote.State == VoteNeeded || vote.State == VoteUnreachable) {
+		all++
+		if vote.State != VoteUnreachable {
 			alive++
 		}
 	}
-	var full []string
-	for _, n := range nodes {
-		if n.Voter && n.DiskFull {
-			full = append(full, n.Name)
-		}
-		if n.Voter {
-			count(n.Alive)
-		}
-		if n.Voter && !n.Alive {
-			v.Dead = append(v.Dead, n.Name)
-		}
-	}
-	if vote != nil && (vote.State == VoteReady || vote.State == VoteNeeded || vote.State == VoteUnreachable) {
-		count(vote.State != VoteUnreachable)
-	}
 	spare := majority.Of(all).Spare(alive)
-	v.MayFail = max(0, spare)
+	v.MayFail = max(0, min(spare-len(full), len(able)-1))
 	var notes []string
 	if len(v.Dead) > 0 {
-		notes = append(notes, deadNote(v.Dead, spare))
+		notes = append(notes, deadNote(v.Dead, min(spare, v.MayFail)))
 	}
 	if len(full) > 0 && all > 1 {
 		notes = append(notes, "A voter's disk is full on "+strings.Join(full, ", ")+
 			": a failover may not be possible, and sync cannot count on that voter. Free some space there")
+	}
+	switch {
+	case !declines || spare < 0:
+	case len(able) == 0 && len(full) == 0:
+		notes = append(notes, "No live voter may be primary: start a host that may, or restart a voter without --no-promote")
+	case len(able) == 1 && spare > len(full):
+		notes = append(notes, "Only "+able[0]+" may be primary, so writes stop if it fails. Restart another voter without --no-promote")
+	}
+	if len(blocked) > 0 {
+		notes = append(notes, "Gossip does not reach "+strings.Join(blocked, ", ")+
+			", although TCP does: allow UDP on the cluster port in both directions")
 	}
 	v.Note = strings.Join(notes, ". ")
 	return v

@@ -6,17 +6,19 @@ import (
 	"testing"
 )
 
-// makeNodes returns one node per letter: v is a live voter, x a dead voter, and r a nonvoter.
+// makeNodes returns one node per letter: v is a live voter, x a dead voter, and r a nonvoter. The
+// letters n, f and u are live voters with --no-promote, with a full disk, and without UDP.
 func makeNodes(word string) (nodes []Node) {
 	for i, c := range word {
-		nodes = append(nodes, Node{Name: "n" + string(rune('1'+i)), Voter: c != 'r', Alive: c != 'x'})
+		nodes = append(nodes, Node{Name: "n" + string(rune('1'+i)), Voter: c != 'r', Alive: c != 'x',
+			NoPromote: c == 'n', DiskFull: c == 'f', NoUDP: c == 'u'})
 	}
 	return nodes
 }
 
 func TestCountVoters(t *testing.T) {
 	for _, tt := range []struct {
-		nodes   string // one letter per node: v is a live voter, x a dead voter, r a nonvoter
+		nodes   string // see makeNodes
 		archive VoteState
 		may     int
 		dead    []string
@@ -32,6 +34,15 @@ func TestCountVoters(t *testing.T) {
 		{"vvvvx", "", 1, []string{"n5"}, "one more host may fail"},
 		{"vvvxx", "", 0, []string{"n4", "n5"}, "lsnode remove NAME"},
 		{"vvvvvvx", "", 2, []string{"n7"}, "2 more hosts may fail"},
+		{"vvn", "", 1, nil, ""},
+		{"vnn", "", 0, nil, "Only n1 may be primary"},
+		{"vn", VoteReady, 0, nil, "Only n1 may be primary"},
+		{"vvnnn", "", 1, nil, ""},
+		{"vnnnx", "", 0, []string{"n5"}, "no other host may fail now"},
+		{"xnn", "", 0, []string{"n1"}, "No live voter may be primary"},
+		{"vvf", "", 0, nil, "full on n3"},
+		{"vvvvf", "", 1, nil, "full on n5"},
+		{"vuu", "", 1, nil, "n2, n3, although TCP does: allow UDP"},
 		{"vv", VoteReady, 1, nil, ""},
 		{"vv", VoteUnreachable, 0, nil, ""},
 		{"vx", VoteNeeded, 0, []string{"n2"}, "no other host may fail now"},
