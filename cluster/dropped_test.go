@@ -1,12 +1,12 @@
 package cluster_test
 
 import (
-	"time"
 	"context"
 	"errors"
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
