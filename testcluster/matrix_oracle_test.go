@@ -252,27 +252,39 @@ func (m *matrixRun) checkArchive() {
 	}
 }
 
-// checkNothingDropped looks for the commits that the cluster lacks in the files that lsnode has saved.
-func (m *matrixRun) checkNothingDropped() {
-	var saved []byte
+// saved returns the content of all files that lsnode has quarantined or renamed.
+func (m *matrixRun) saved() (saved []byte) {
 	for _, n := range m.hosts {
 		quarantined, _ := filepath.Glob(filepath.Join(n.DataDir, "quarantine", "*", "*.db"))
 		renamed, _ := filepath.Glob(m.path(n) + ".replaced-*")
 		for _, path := range slices.Concat(quarantined, renamed) {
-			content, err := os.ReadFile(path)
-			m.must(err)
+			content, _ := os.ReadFile(path) // An entry that is still being written has a temporary name.
 			saved = append(saved, content...)
 		}
 	}
+	return saved
+}
+
+// awaitForeignSaved waits until lsnode has saved a foreign file. No reader may open that file earlier, because
+// SQLite would checkpoint the previous file's WAL into it.
+func (m *matrixRun) awaitForeignSaved() {
+	if m.foreign && !m.limits().fileWins {
+		m.waitUntil("the foreign file is saved", func() bool {
+			time.Sleep(matrixPoll)
+			return bytes.Contains(m.saved(), []byte(foreignValue))
+		})
+	}
+}
+
+// checkNothingDropped looks for the commits that the cluster lacks in the files that lsnode has saved.
+func (m *matrixRun) checkNothingDropped() {
+	saved := m.saved()
 	rows, err := rowsAt(m.path(m.primary()))
 	m.must(err)
 	for key, value := range m.accepted {
 		if rows[key] != value && !bytes.Contains(saved, []byte(value)) && !m.limits().unsyncedLost {
 			m.t.Errorf("the commit of %s is neither in the cluster nor in quarantine", key)
 		}
-	}
-	if m.foreign && !bytes.Contains(saved, []byte(foreignValue)) && !m.limits().fileWins {
-		m.t.Error("the foreign file was overwritten without being saved")
 	}
 	if m.fault.name == "nothing" && !m.othersDown && len(saved) > 0 {
 		m.t.Error("a file was quarantined although nothing happened to it")

@@ -177,6 +177,7 @@ func (m *matrixRun) run() {
 	if m.limits().fileWins {
 		m.restoreSingleVoter()
 	}
+	m.awaitForeignSaved()
 	m.awaitConverged()
 	m.commitAndSync()
 	m.awaitConverged()
@@ -253,10 +254,12 @@ func (m *matrixRun) useAlone() {
 		return
 	}
 	for end := time.Now().Add(aloneFor); time.Now().Before(end); time.Sleep(matrixPoll) {
-		// The sync comes first, because it makes a running primary notice the fault. A commit on top of a file
-		// that was overwritten while in use is a documented limit.
-		m.trySync(m.target, 500*time.Millisecond)
-		if s, err := m.target.Status(m.ctx); err == nil && testcluster.IsPrimary(s) && m.tryCommit(m.target, m.insertRow()) {
+		// A sync makes a running primary notice the fault. A commit on top of a file that was overwritten while in
+		// use is a documented limit.
+		_, _ = m.sync(m.target, 500*time.Millisecond)
+		if s, err := m.target.Status(m.ctx); err == nil && testcluster.IsPrimary(s) {
+			m.trySync(m.target, 500*time.Millisecond)
+			m.tryCommit(m.target, m.insertRow())
 			m.trySync(m.target, 500*time.Millisecond)
 			return
 		}

@@ -77,8 +77,10 @@ func (r *Replica) clearCleanFlagLocked() error {
 	}
 	s := r.record.state.last
 	// Save the current boot ID too. After an unclean exit, it tells the next process whether the host has
-	// rebooted and may have lost writes.
-	s.clean, s.file = false, r.c.DB.Identity()
+	// rebooted and may have lost writes. The state of an earlier file must not come to describe this one.
+	if s.clean = false; s.isForFile(r.c.DB.Identity()) {
+		s.file = r.c.DB.Identity()
+	}
 	if s.end = (sqlitedb.Written{}); r.apply.doubt == DoubtAll {
 		s.end = unverified
 	}

@@ -250,3 +250,21 @@ func TestOnlyVoterLogsUnrepairedFile(t *testing.T) {
 	follower.follow(s, 1, timelineOf(), s.flush())
 	wantPaid(t, follower.path, 1)
 }
+
+// A fenced file that replaces a cleanly stopped replica is not mistaken for that replica after it has been locked.
+func TestOtherFencedFileIsQuarantined(t *testing.T) {
+	t.Parallel()
+	_, s, _ := withColdPages(t)
+	_, other, _, _ := followed(t)
+	s.close()
+	other.close()
+	for _, suffix := range []string{"", "-wal", "-shm"} {
+		dbtest.Must(t, os.Rename(other.path+suffix, s.path+suffix))
+	}
+	s.open()
+	if repair, err := s.settle(timelineOf(), false); err != nil || !repair {
+		t.Fatalf("repair %t, %v", repair, err)
+	}
+	_, saved := s.quarantineEntry()
+	dbtest.WantRows(t, saved, "1 2 3")
+}
