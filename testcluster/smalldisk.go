@@ -53,5 +53,19 @@ func (d *SmallDisk) Free() error {
 	return nil
 }
 
+// Resize changes the disk's size. It fails if more than that is in use.
+func (d *SmallDisk) Resize(size int64) error {
+	return runTool("mount", "-o", fmt.Sprintf("remount,size=%d", size), d.dir)
+}
+
+// Shrink reduces the disk's size to a megabyte more than is in use, so that Fill takes little memory.
+func (d *SmallDisk) Shrink() error {
+	var s unix.Statfs_t
+	if err := unix.Statfs(d.dir, &s); err != nil {
+		return fmt.Errorf("shrink %s: %w", d.dir, err)
+	}
+	return d.Resize(int64(s.Blocks-s.Bfree)*int64(s.Bsize) + 1<<20)
+}
+
 // Close unmounts the disk, discarding its contents.
 func (d *SmallDisk) Close() error { return runTool("umount", "--lazy", d.dir) }

@@ -130,7 +130,8 @@ func (r *retainer) logChange(was, now retention.Record) {
 		return
 	}
 	a := r.dest.archives
-	log := a.Shared.Logger.With("archive", r.dest.url, "retention", now.Periods.Retention(), "detail", now.Periods.Detail())
+	log := a.Shared.Logger.With("archive", r.dest.url, "retention", now.Periods.Retention(),
+		"detail", fmt.Sprint(now.Periods.Detail()))
 	before := func(age time.Duration) string { return time.Now().Add(-age).UTC().Format(time.RFC3339) }
 	var doomed []string
 	if now.Periods.Retention() < was.Periods.Retention() || now.Hold < was.Hold {

@@ -109,6 +109,10 @@ var actions = []action{
 		do: (*life).testArchive, can: withArchive},
 	{name: "archive-away", description: "the archive is away for a while, and perhaps another node becomes primary",
 		do: (*life).archiveOutage, can: withArchive},
+	{name: "retention", description: "a node is restarted with other archive settings",
+		do: (*life).changeRetention, can: withArchive},
+	{name: "archive-full", description: "the archive's disk is full, and perhaps a shorter retention makes room",
+		do: (*life).fillArchive, can: func(l *life) bool { return withArchive(l) && l.disk != nil }},
 	// Actions that change a host's wall clock.
 	{name: "clock", description: "a host's clock is set wrong, or right",
 		do: (*life).skewClock, can: func(*life) bool { return canSetClock }, skipIn: archived},

@@ -24,7 +24,7 @@ func (l *life) rollback(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
-	if err := l.rollBackTo(ctx, b, to); err != nil || newest.ambiguous || l.rng.IntN(2) == 0 {
+	if err := l.rollBackTo(ctx, b, to); err != nil || newest.ambiguous || l.mayHaveExpired(newest) || l.rng.IntN(2) == 0 {
 		return err
 	}
 	if err := l.rollBackTo(ctx, b, newest); err != nil {

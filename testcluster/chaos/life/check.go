@@ -46,9 +46,19 @@ func (l *life) checkOnce(ctx context.Context) error {
 	if err := l.awaitWrites(ctx); err != nil {
 		return err
 	}
+	if l.setting == archived {
+		if err := l.awaitRetention(ctx); err != nil {
+			return err
+		}
+	}
 	for _, b := range l.ledgers {
 		if err := l.checkLedger(ctx, b); err != nil {
 			return err
+		}
+		if l.setting == archived {
+			if err := l.checkRetained(ctx, b, 1); err != nil {
+				return err
+			}
 		}
 		if l.setting == archived && l.rng.IntN(3) == 0 {
 			if err := l.checkRestores(ctx, b); err != nil {

@@ -31,6 +31,7 @@ func (l *life) newHost(name string) error {
 		Args:      l.Args, Nice: l.Nice,
 	})
 	l.Nodes = append(slices.Clone(l.Nodes), n)
+	l.randomArchiveSettings(n)
 	if err := l.start(n); err != nil {
 		return err
 	}
@@ -49,6 +50,7 @@ func (l *life) loseHost(n *testcluster.Node) error {
 	l.writers[n].Kill()
 	delete(l.writers, n)
 	l.Nodes = slices.DeleteFunc(slices.Clone(l.Nodes), func(m *testcluster.Node) bool { return m == n })
+	l.membersChanged()
 	if err := n.KillGuards(); err != nil {
 		return err
 	}

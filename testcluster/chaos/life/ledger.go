@@ -257,10 +257,12 @@ func firstFew(keys []oracle.Key) []oracle.Key {
 // pickMoment picks a random target for a restore by timestamp, from the past database states that the test has
 // recorded. It returns false if none is suitable.
 //
-// It skips the newest state. It also skips states recorded just after a rollback, because a restore can land
+// It skips the newest state, and those outside the retention. It also
+// skips states recorded just after a rollback, because a restore can land
 // slightly early and return the data from before the rollback.
 func (l *life) pickMoment(b *ledger) (moment, bool) {
-	sharp := slices.DeleteFunc(slices.Clone(b.moments[:len(b.moments)-1]), func(m moment) bool { return m.ambiguous })
+	sharp := slices.DeleteFunc(slices.Clone(b.moments[:len(b.moments)-1]),
+		func(m moment) bool { return m.ambiguous || l.mayHaveExpired(m) })
 	if len(sharp) == 0 {
 		return moment{}, false
 	}

@@ -69,7 +69,9 @@ type life struct {
 	replica      *replica             // replica that is fed from the archive; nil without an archive
 	away         *testcluster.Node    // the member that the scenario keeps down on purpose; nil if none
 	logs         map[string]*logWatch // warnings seen in each node's log, by log file path
-	notes        []string             // unexpected events that are not failures
+	retained     retained
+	disk         *testcluster.SmallDisk // holds the archive; nil if there is none, or without root
+	notes        []string               // unexpected events that are not failures
 }
 
 // Result is the outcome of one scenario run.
@@ -79,6 +81,7 @@ type Result struct {
 	Dir     string // directory of the run's files; removed after a passing run unless Options.Keep is set
 	Acts    int
 	Commits int
+	Points  int // number of restores that checked the retention
 	Took    time.Duration
 	Notes   []string // unexpected events that are not failures
 	Fault   error    // why the run or its cleanup failed; nil on success
@@ -90,7 +93,8 @@ type Result struct {
 func Run(ctx context.Context, o Options, p Plan) Result {
 	began := time.Now()
 	l := &life{opts: o, plan: p, rng: rand.New(rand.NewPCG(p.Seed, 1)), setting: p.Setting,
-		writers: map[*testcluster.Node]*app.Child{}, logs: map[string]*logWatch{}}
+		writers: map[*testcluster.Node]*app.Child{}, logs: map[string]*logWatch{},
+		retained: retained{asks: map[*testcluster.Node]time.Duration{}, floor: longRetention}}
 	if l.setting == "" {
 		l.setting = settings[l.rng.IntN(len(settings))]
 	}
@@ -99,7 +103,8 @@ func Run(ctx context.Context, o Options, p Plan) Result {
 	if l.dir, err = os.MkdirTemp(o.Dir, fmt.Sprintf("life-%d-", p.Seed)); err == nil {
 		steps, err = l.run(ctx)
 	}
-	r := Result{Life: formatLife(l.setting, steps), Seed: p.Seed, Dir: l.dir, Acts: len(steps), Notes: l.notes}
+	r := Result{Life: formatLife(l.setting, steps), Seed: p.Seed, Dir: l.dir, Acts: len(steps), Notes: l.notes,
+		Points: l.retained.restored}
 	for _, b := range l.ledgers {
 		r.Commits += len(b.fates)
 	}
@@ -111,7 +116,7 @@ func Run(ctx context.Context, o Options, p Plan) Result {
 			err = violation
 		}
 	}
-	r.Fault = errors.Join(err, l.close())
+	r.Fault = errors.Join(err, l.close(), l.unmountArchiveDisk(err != nil || o.Keep))
 	if r.Fault == nil && !o.Keep {
 		r.Fault = os.RemoveAll(l.dir)
 	}
@@ -181,11 +186,11 @@ func (l *life) setUp(ctx context.Context) (err error) {
 		args = append(args, "--timing", l.opts.Timing)
 	}
 	if l.setting == archived {
-		if err := os.Mkdir(l.archive(), 0o755); err != nil {
+		if err := l.mountArchiveDisk(); err != nil {
 			return err
 		}
 		args = append(args, "--archive", "file://"+l.archive(), "--archive-interval", "100ms", "--archive-compaction",
-			"2s,10s,1h")
+			"2s,10s,1h", "--archive-grace", "5s")
 	}
 	l.Cluster, err = testcluster.New(testcluster.Options{Binary: l.opts.Binary, Dir: l.dir, Apps: l.opts.Apps,
 		Accounts: 20, Args: args, Nice: -10})
@@ -193,6 +198,9 @@ func (l *life) setUp(ctx context.Context) (err error) {
 		return err
 	}
 	l.hostsCreated = len(l.Nodes)
+	for _, n := range l.Nodes {
+		l.randomArchiveSettings(n)
+	}
 	l.ledgers = []*ledger{newLedger(testcluster.DatabaseName)}
 	if l.setting == archived {
 		if err := l.startReplica(ctx); err != nil {
@@ -214,7 +222,7 @@ func (l *life) setUp(ctx context.Context) (err error) {
 }
 
 // archive returns the archive's directory.
-func (l *life) archive() string { return filepath.Join(l.dir, "archive") }
+func (l *life) archive() string { return filepath.Join(l.archiveDisk(), "archive") }
 
 func (l *life) note(format string, args ...any) {
 	l.notes = append(l.notes, fmt.Sprintf(format, args...))
@@ -274,9 +282,10 @@ func (l *life) restartExited(ctx context.Context) error {
 	return nil
 }
 
-// finish stops the writers and waits until all replicas are equal.
+// finish stops the writers and waits until all replicas are equal. It also restores every recorded state that
+// is within the retention.
 func (l *life) finish(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 	for n, c := range l.writers {
 		if _, err := c.Finish(); err != nil {
@@ -287,6 +296,11 @@ func (l *life) finish(ctx context.Context) error {
 	for _, b := range l.ledgers {
 		if err := l.awaitEqual(ctx, b); err != nil {
 			return err
+		}
+		if l.setting == archived {
+			if err := l.checkRetained(ctx, b, len(b.moments)); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -32,6 +32,7 @@ func (l *life) returnTogether(ctx context.Context) error {
 		l.kill(n)
 	}
 	l.Nodes = []*testcluster.Node{survivor}
+	l.membersChanged()
 	if err := l.recoverAlone(ctx, survivor); err != nil {
 		return err
 	}

@@ -80,17 +80,32 @@ func unblock(pipe string) error {
 	return errors.Join(os.Remove(pipe), f.Close())
 }
 
-// linkTree copies a directory tree with hard links. It skips files that are deleted meanwhile.
+// linkTree copies a directory tree with hard links where possible. It skips files that are deleted meanwhile.
 func linkTree(from, to string) error {
 	return filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
 		if target := to + path[len(from):]; err == nil && d.IsDir() {
 			err = os.MkdirAll(target, 0o755)
 		} else if err == nil {
-			err = os.Link(path, target)
+			if err = os.Link(path, target); errors.Is(err, syscall.EXDEV) {
+				err = copyWithTime(path, target)
+			}
 		}
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		return err
 	})
+}
+
+// copyWithTime copies a file and its modification time, which a directory store uses as the commit time.
+func copyWithTime(from, to string) error {
+	info, err := os.Stat(from)
+	if err != nil {
+		return err
+	}
+	content, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.WriteFile(to, content, 0o600), os.Chtimes(to, info.ModTime(), info.ModTime()))
 }
