@@ -169,11 +169,22 @@ func (r *Record) checkPages() error {
 
 // AppendNumbers appends the record's page numbers to the given slice and returns the extended slice.
 func (r *Record) AppendNumbers(all []uint32) []uint32 {
-	for b := r.pages; len(b) > 0; {
-		all = append(all, binary.BigEndian.Uint32(b))
-		b = b[pageHeader+binary.BigEndian.Uint32(b[4:])&^lz4Bit:]
+	for no := range r.Packed {
+		all = append(all, no)
 	}
 	return all
+}
+
+// Packed yields the number of each of the record's pages, and the page as a [Packer] encoded it. The slices alias
+// the record.
+func (r *Record) Packed(yield func(no uint32, packed []byte) bool) {
+	for b := r.pages; len(b) > 0; {
+		size := pageHeader + binary.BigEndian.Uint32(b[4:])&^lz4Bit
+		if !yield(binary.BigEndian.Uint32(b), b[:size]) {
+			return
+		}
+		b = b[size:]
+	}
 }
 
 // pageBuffers pools decompression buffers, because recently used memory is faster than a fresh allocation.

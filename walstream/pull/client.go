@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
@@ -38,6 +39,8 @@ type Client struct {
 
 	mu   sync.Mutex
 	idle map[*link]*time.Timer // idle connections and the timers that close them; guarded by mu
+
+	refusesBacklog atomic.Bool // the node runs a version without [Client.Backlog]
 }
 
 // idleTimeout is how long an idle connection is kept for reuse.

@@ -1,10 +1,11 @@
 // Package pull fetches the data that a replica is missing from another node, as either log records or pages.
 //
-//	Server (log, snapshots) ◀── conn, ordinary backpressure ──── Client: Since, Repair
+//	Server (log, snapshots) ◀── conn, ordinary backpressure ──── Client: Since, Merge, Repair
 //
 // A client can request the transactions after a position from any node's log, either once or continuously.
-// Pulling thus replaces the live stream (package stream) when that is unavailable. A client can also repair or
-// seed a replica by comparing page checksums and fetching the pages that differ.
+// Pulling thus replaces the live stream (package stream) when that is unavailable. A client that does not need
+// each commit can request only the newest image of each page that those transactions wrote. A client can also
+// repair or seed a replica by comparing page checksums and fetching the pages that differ.
 //
 // Invariants:
 //

@@ -11,11 +11,13 @@ import (
 )
 
 // frameType identifies a frame of the pull protocol. The protocol runs over a dedicated connection. After a
-// hello that negotiates the version, the client makes one of three requests:
+// hello that negotiates the version, the client makes one of these requests:
 //
 //   - "heads" asks for the log positions of each database.
 //   - "since" asks for the transactions after a position. With its follow option, the server keeps sending new
 //     transactions as they arrive.
+//   - "backlog" asks how large the transactions between two positions are, and "merge" asks for the newest
+//     image of each page that they wrote. Older servers refuse both.
 //   - "repair" asks for the pages in which the client's replica differs from the server's database. It includes
 //     the number of earlier attempts that timed out.
 //
@@ -36,6 +38,12 @@ import (
 //	                                ◀─  record …, end (when following, also ping …)
 //	pong                            ─▶
 //
+//	backlog database, positions     ─▶
+//	                                ◀─  sizes
+//
+//	merge database, positions       ─▶
+//	                                ◀─  snapshot position and size, pages …, settled
+//
 //	repair database, timeout count  ─▶
 //	                                ◀─  snapshot position and size
 //	compare hashes of ranges        ─▶                    ┐
@@ -44,9 +52,9 @@ import (
 //	                                ◀─  pages …, settled  ┘
 //	                                ◀─  end
 //
-// The server may send an error frame in place of any other, and then closes the connection. After a "since"
-// request without the follow option has ended, the client may send another hello and request. Older servers
-// close the connection at that point.
+// The server may send an error frame in place of any other, and then closes the connection. After a "backlog"
+// or "merge" request, or a "since" request without the follow option, the client may send another hello and
+// request. Older servers close the connection at that point.
 type frameType uint8
 
 const (
@@ -57,6 +65,9 @@ const (
 	framePong     frameType = 5
 	frameSince    frameType = 10
 	frameRecord   frameType = 11
+	frameBacklog  frameType = 12
+	frameSizes    frameType = 13
+	frameMerge    frameType = 14
 	frameHeads    frameType = 20
 	frameHead     frameType = 21
 	frameRepair   frameType = 30

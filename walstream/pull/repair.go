@@ -105,6 +105,8 @@ var ErrLocal = errors.New("local spool failed")
 type repairReceiver struct {
 	q        Repair
 	received uint64
+	// unordered is set if page numbers ascend only within a frame, as in the response to [Client.Merge].
+	unordered bool
 
 	// The remaining fields belong to the current connection, and are reset for each retry.
 	l      *link
@@ -115,15 +117,7 @@ type repairReceiver struct {
 
 // run makes one attempt at the repair over the connection l.
 func (a *repairReceiver) run(l *link) error {
-	a.l = l
-	payload, err := l.expect(frameSnapshot, maxControl)
-	if err != nil {
-		return err
-	}
-	if a.header, err = walstream.ParseHeader(payload); err != nil {
-		return err
-	}
-	if err := a.begin(); err != nil {
+	if err := a.begin(l); err != nil {
 		return err
 	}
 	ranges := rangeCount(a.header.PageCount)
@@ -141,9 +135,17 @@ func (a *repairReceiver) run(l *link) error {
 	return a.verify()
 }
 
-// begin validates the header of the server's snapshot and prepares the spool (the on-disk store of received
+// begin receives and validates the header of the server's snapshot and prepares the spool (the on-disk store of received
 // pages) for this attempt.
-func (a *repairReceiver) begin() error {
+func (a *repairReceiver) begin(l *link) error {
+	a.l = l
+	payload, err := l.expect(frameSnapshot, maxControl)
+	if err != nil {
+		return err
+	}
+	if a.header, err = walstream.ParseHeader(payload); err != nil {
+		return err
+	}
 	h := &a.header
 	if h.Database != a.q.Database || !sqlitefile.ValidPageSize(h.PageSize) || h.PageCount > pagesum.MaxPages ||
 		h.Post.IsZero() {
@@ -225,6 +227,10 @@ func (a *repairReceiver) receivePages(upTo uint32) (err error) {
 		a.last, err = walstream.Unpack(payload, a.header.PageSize, a.last, upTo, a.storePage)
 		if err != nil {
 			return err
+		}
+		if a.unordered {
+			a.last = 0
+			continue
 		}
 		a.report(a.last)
 	}

@@ -12,9 +12,6 @@ import (
 // since handles a request for the log records after a position. If q.follow is set, it keeps sending newly
 // appended records until it reaches q.until or the client disconnects.
 func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
-	if s.cfg.Log.Last(q.database).IsZero() {
-		return fmt.Errorf("%w: %s", ErrUnknownDatabase, q.database)
-	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	f := &feed{cfg: &s.cfg, l: l, q: q, after: q.after}

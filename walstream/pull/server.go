@@ -149,10 +149,17 @@ func (s *Server) serveRequest(ctx context.Context, l *link) (more bool, err erro
 	switch t {
 	case frameHeads:
 		return false, s.heads(l)
-	case frameSince:
+	case frameSince, frameBacklog, frameMerge:
 		q, err := decodeSince(payload)
-		if err != nil {
+		switch {
+		case err != nil:
 			return false, fmt.Errorf("%w: %w", ErrRefused, err)
+		case s.cfg.Log.Last(q.database).IsZero():
+			return false, fmt.Errorf("%w: %s", ErrUnknownDatabase, q.database)
+		case t == frameBacklog:
+			return true, s.backlog(ctx, l, q)
+		case t == frameMerge:
+			return true, s.merge(ctx, l, q)
 		}
 		return !q.follow, s.since(ctx, l, q)
 	case frameRepair:
