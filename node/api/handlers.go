@@ -88,7 +88,7 @@ func replicaProblem(st Status, maxLag time.Duration) string {
 		if db.LagUnknown && maxLag >= 0 {
 			return fmt.Sprintf("the lag of database %s is not known yet", db.Name)
 		}
-		if lag := time.Duration(db.LagMS * float64(time.Millisecond)); maxLag >= 0 && lag > maxLag {
+		if lag := max(time.Duration(db.LagMS*float64(time.Millisecond)), db.Unconfirmed); maxLag >= 0 && lag > maxLag {
 			return fmt.Sprintf("database %s lags by %s, more than %s", db.Name, lag.Round(time.Millisecond), maxLag)
 		}
 	}

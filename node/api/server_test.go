@@ -135,6 +135,7 @@ func TestReading(t *testing.T) {
 		{"replica", &fakeBackend{status: follower(streaming(900))}, "GET", "/replica", 200, `{"lag_ms":900,"node":"n2"}`},
 		{"replica within lag", &fakeBackend{status: follower(streaming(900))}, "GET", "/replica?max_lag=1s", 200, `{"lag_ms":900,"node":"n2"}`},
 		{"replica lags", &fakeBackend{status: follower(streaming(1100))}, "GET", "/replica?max_lag=1s", 503, `{"error":"database app lags by 1.1s, more than 1s"}`},
+		{"current replica, not confirmed within the limit", &fakeBackend{status: follower(Database{Name: "app", State: StateStreaming, Unconfirmed: 900 * time.Millisecond})}, "GET", "/replica?max_lag=500ms", 503, `{"error":"database app lags by 900ms, more than 500ms"}`},
 		{"replica with unknown lag", &fakeBackend{status: follower(Database{Name: "app", State: StateStreaming, LagUnknown: true})}, "GET", "/replica?max_lag=1s", 503, `{"error":"the lag of database app is not known yet"}`},
 		{"replica lags in one", &fakeBackend{status: follower(streaming(0), streaming(11))}, "GET", "/replica?max_lag=10ms", 503, `{"error":"database app lags by 11ms, more than 10ms"}`},
 		{"replica repairs", &fakeBackend{status: follower(repairing)}, "GET", "/replica?max_lag=1s", 503, `{"error":"database app is repairing, not streaming"}`},

@@ -1,6 +1,9 @@
 package api
 
-import "cmp"
+import (
+	"cmp"
+	"time"
+)
 
 // Role is a node's role in its cluster.
 type Role string
@@ -134,8 +137,12 @@ type Database struct {
 	// rollback" or a restart.
 	Warning string `json:"warning,omitempty"`
 	// LagMS is the replication lag: the milliseconds since this node last knew that it was at the primary's
-	// position. It does not depend on synchronized clocks, and is 0 on the primary.
+	// position. It does not depend on synchronized clocks, and is 0 on the primary. It is also 0 on a follower
+	// that lacks no commit that it knows of, if the primary has confirmed that within the last second.
 	LagMS float64 `json:"lag_ms"`
+	// Unconfirmed is the lag without that last exception. The /replica probe uses it, so that a limit below one
+	// second also holds for a follower that has just lost contact. It is not sent to clients.
+	Unconfirmed time.Duration `json:"-"`
 	// LagUnknown means that the replication lag cannot be measured yet, and LagMS is then 0. Lag is measured
 	// from the last time this node was caught up with the primary. A newly started node may not have caught up
 	// yet.

@@ -288,6 +288,8 @@ func formatLag(db api.Database) string {
 		return "-"
 	case db.LagUnknown:
 		return "unknown"
+	case db.LagMS == 0 && db.State == api.StateStreaming:
+		return "current"
 	case db.LagMS < 10:
 		return fmt.Sprintf("%.1f ms", db.LagMS)
 	case db.LagMS < 1000:

@@ -1,11 +1,11 @@
 package database
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
@@ -15,7 +15,6 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/stream"
@@ -28,11 +27,6 @@ var errGap = errors.New("a transaction is missing")
 // errAnnounced indicates that a transaction was too large to be sent over NATS. The primary only announced
 // it, so the follower must pull it.
 var errAnnounced = errors.New("a transaction must be pulled")
-
-// inboxSize is the number of live messages (transactions that the primary pushes over NATS) buffered per
-// database. While the buffer is full, new messages are dropped, and the follower pulls their transactions
-// later.
-const inboxSize = 256
 
 // Upstream describes the primary that a follower replicates from during one term. All databases on the
 // follower share it.
@@ -53,26 +47,24 @@ type Upstream struct {
 	Archive func(ctx context.Context, name string) (*restore.Point, error)
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
-	// Last is an optional callback that returns the primary's newest position for a database, or false if that
-	// is unknown.
+	// Last is an optional callback that returns the primary's newest position for a database and the time at
+	// which it was requested, or false if the position is unknown.
 	//
 	// The primary may commit again right after responding. The follower does not miss those commits, because it
 	// subscribes to new commits before it calls Last.
-	Last func(ctx context.Context, db string) (walstream.Position, bool)
+	Last func(ctx context.Context, db string) (walstream.Position, time.Time, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
 	LookupChecksum func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error)
 	// Pulls, if not nil, limits how many databases catch up from other nodes concurrently, so that a few
 	// connections suffice. A slow database gives up its slot after a while.
 	Pulls dbfile.Limiter
+	// MayMerge, if not nil, reports whether this node can do without the intermediate commits of a database.
+	MayMerge func(db string) bool
+	Live     LiveStream
 
 	clients sync.Map // Maps a node ID to its *pull.Client.
-}
-
-// arrival is a message that the primary pushed over NATS, with the time at which it was received.
-type arrival struct {
-	*stream.Message
-	at time.Time
+	meter   sourceMeter
 }
 
 // Follower replicates one database from the primary for one term. It receives the transactions that the primary
@@ -81,12 +73,10 @@ type arrival struct {
 type Follower struct {
 	Database *Database
 	Upstream *Upstream
-	inbox    chan arrival
-	// Signaled by Nudge when transactions may be missing, for example after a dropped message. Run then pulls
-	// them.
-	missed          chan struct{}
-	lastTip         atomic.Pointer[walstream.Position] // The position that the primary last announced; see ObserveTip.
-	repairRequested chan struct{}                      // signaled when a request is added to pendingRepairs
+	inbox    *inbox
+	// replayUntil is the end of the last backlog that was not worth merging. Only [Follower.Run] uses it.
+	replayUntil     walstream.Position
+	repairRequested chan struct{} // signaled when a request is added to pendingRepairs
 	// lookedUp is set once the follower has checked whether an unknown file at its replica's path is an old
 	// version of the database. The check is expensive, so the flag keeps it from being repeated. Only
 	// [Follower.Run] uses the flag.
@@ -101,22 +91,28 @@ type Follower struct {
 
 // NewFollower returns a Follower that replicates d from upstream t.
 func NewFollower(d *Database, t *Upstream) *Follower {
-	return &Follower{Database: d, Upstream: t, inbox: make(chan arrival, inboxSize), missed: make(chan struct{}, 1),
-		repairRequested: make(chan struct{}, 1)}
+	return &Follower{Database: d, Upstream: t, inbox: newInbox(d.Name, &t.Live), repairRequested: make(chan struct{}, 1)}
 }
 
 // Offer queues a message that the primary pushed over NATS, without blocking. If the queue is full, the message
-// is dropped and its transaction is pulled later.
+// is dropped and its transaction is pulled later. A Follower serves only one epoch, and ignores other messages.
 func (f *Follower) Offer(m *stream.Message) {
-	select {
-	case f.inbox <- arrival{m, time.Now()}:
-	default:
-		f.Nudge()
+	h, now := &m.Header, time.Now()
+	if h.Post.Epoch != f.Upstream.Epoch {
+		return
 	}
+	// The message may have been queued for long, so its arrival says nothing about the primary's present position.
+	// Its commit time does. That time is not needed if a heartbeat has overtaken the message.
+	var at time.Time
+	if f.inbox.put(arrival{m, now}) && !h.Time.IsZero() {
+		at = f.Upstream.Live.localTime(h.Time, now)
+	}
+	f.Database.Progress.ObservePrimary(h.Post, at)
 }
 
-// Nudge asks the follower to pull any missing transactions. It does not block.
-func (f *Follower) Nudge() { nudge.Send(f.missed) }
+// Nudge asks the follower to pull the transactions that the primary has announced, or all if it has announced none.
+// It does not block.
+func (f *Follower) Nudge() { f.inbox.missAll() }
 
 // Run follows the primary until ctx is done. It reports errors and retries with backoff, while readers see the
 // last good state.
@@ -124,6 +120,7 @@ func (f *Follower) Nudge() { nudge.Send(f.missed) }
 // Once this node takes part in electing a new primary, it must reject the old primary's transactions. Run then
 // stops retrying and just waits until ctx is done.
 func (f *Follower) Run(ctx context.Context) {
+	defer f.inbox.close()
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
 		started := time.Now()
@@ -222,7 +219,13 @@ func (f *Follower) lookupChecksum(ctx context.Context, sum walstream.Checksum) (
 func (f *Follower) stream(ctx context.Context) error {
 	f.Database.Progress.SetState(api.StateCatchingUp, nil)
 	if !f.caughtUp(ctx) {
-		if err := f.pull(ctx, pull.Since{}); err != nil {
+		if err := f.pull(ctx, walstream.Position{}); err != nil {
+			return err
+		}
+	}
+	// The pull leaves out the transactions that have arrived meanwhile.
+	for range f.inbox.len() {
+		if err := cmp.Or(ctx.Err(), f.step(ctx)); err != nil {
 			return err
 		}
 	}
@@ -235,25 +238,45 @@ func (f *Follower) stream(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case m := <-f.inbox:
-			err = f.handleMessage(ctx, m)
-		case <-f.missed:
-			err = errGap
+		case <-f.inbox.work:
+			err = f.step(ctx)
+		case <-f.inbox.late:
+			err = f.skipBacklog(ctx)
 		case <-f.repairRequested:
 			err = errRepairRequested
 		case <-checkDue:
 			checkDue, err = f.nextFileCheck(), f.checkFile(ctx)
 		}
-		switch {
-		case errors.Is(err, errGap):
-			err = f.fillGap(ctx)
-		case errors.Is(err, errAnnounced):
-			err = f.pull(ctx, pull.Since{Follow: true})
-		}
 		if err != nil {
 			return err
 		}
 	}
+}
+
+// step applies the oldest queued message, and pulls whatever is missing up to its end. If no message is queued, it
+// pulls the transactions that the live stream has missed, if any.
+func (f *Follower) step(ctx context.Context) error {
+	m, ok := f.inbox.first()
+	if !ok {
+		if until, missed := f.inbox.takeMissed(); missed {
+			return f.fillGap(ctx, until)
+		}
+		return nil
+	}
+	defer f.inbox.removeFirst()
+	err := f.handleMessage(ctx, m)
+	if errors.Is(err, errGap) && f.Database.TXLog.Last(f.Database.Name).Compare(m.Header.Pre) < 0 {
+		if err = f.fillGap(ctx, m.Header.Pre); err == nil {
+			err = f.handleMessage(ctx, m)
+		}
+	}
+	switch {
+	case errors.Is(err, errGap):
+		return f.fillGap(ctx, m.Header.Post)
+	case errors.Is(err, errAnnounced):
+		return f.pull(ctx, m.Header.Post)
+	}
+	return err
 }
 
 // fileCheckInterval is how often a follower checks that its replica has not been replaced or overwritten.
@@ -285,18 +308,17 @@ func (f *Follower) caughtUp(ctx context.Context) bool {
 	if f.Upstream.Last == nil {
 		return false
 	}
-	last, ok := f.Upstream.Last(ctx, f.Database.Name)
-	if !ok || last != f.Database.TXLog.Last(f.Database.Name) {
-		return false
+	last, at, ok := f.Upstream.Last(ctx, f.Database.Name)
+	if ok {
+		f.Observe(last, at)
 	}
-	f.Database.Progress.ObservePrimary(last, time.Now())
-	return true
+	return ok && last == f.Database.TXLog.Last(f.Database.Name)
 }
 
-// fillGap pulls any transactions whose NATS messages did not arrive.
-func (f *Follower) fillGap(ctx context.Context) error {
+// fillGap pulls the transactions up to the given position, whose NATS messages did not arrive.
+func (f *Follower) fillGap(ctx context.Context, until walstream.Position) error {
 	before := f.Database.TXLog.Last(f.Database.Name)
-	err := f.pull(ctx, pull.Since{})
+	err := f.pull(ctx, until)
 	if f.Database.TXLog.Last(f.Database.Name) != before {
 		f.Database.Counts.Gaps.Inc()
 	}
@@ -304,18 +326,12 @@ func (f *Follower) fillGap(ctx context.Context) error {
 }
 
 // handleMessage appends a transaction from the primary to the transaction log, and applies it. It ignores
-// duplicates and messages from other epochs.
+// duplicates.
 //
 // It returns errGap if earlier transactions are missing, and errAnnounced if the message only announces a large
 // transaction. In both cases the follower must pull the data.
 func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
-	h := &m.Header
-	if h.Post.Epoch != f.Upstream.Epoch {
-		// Ignore a message from an earlier or later primary. This Follower serves only one epoch.
-		return nil
-	}
-	last := f.Database.TXLog.Last(f.Database.Name)
-	f.Database.Progress.ObservePrimary(h.Post, time.Now())
+	h, last := &m.Header, f.Database.TXLog.Last(f.Database.Name)
 	switch {
 	case h.Post.Compare(last) <= 0:
 		return nil // The local log already has this transaction.
@@ -356,13 +372,15 @@ func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *
 	return d.ApplyLogged(ctx, txn)
 }
 
-// ObserveTip handles the primary's periodic announcement of its position, and fetches missing commits if a
-// message seems lost. It allows one announcement interval for commits that are still in transit.
-func (f *Follower) ObserveTip(pos walstream.Position, now time.Time) {
-	f.Database.Progress.ObservePrimary(pos, now)
-	last := f.Database.TXLog.Last(f.Database.Name)
-	previous := f.lastTip.Swap(&pos)
-	if previous != nil && last.Compare(*previous) < 0 {
-		f.Nudge()
-	}
+// Observe records that the primary was at pos at the given local time or later.
+func (f *Follower) Observe(pos walstream.Position, at time.Time) {
+	f.Database.Progress.ObservePrimary(pos, at)
+	f.inbox.announce(pos)
+}
+
+// ObserveTip handles the primary's periodic announcement of its position. It makes the follower pull the commits
+// that the live stream has lost, but not those that are still in transit.
+func (f *Follower) ObserveTip(pos walstream.Position, beat Heartbeat) {
+	f.Database.Progress.ObservePrimary(pos, beat.Sampled)
+	f.inbox.heartbeat(pos, f.Database.TXLog.Last(f.Database.Name), beat)
 }

@@ -105,14 +105,14 @@ func TestLostLastMessageIsFound(t *testing.T) {
 	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 		primary.insertEach(app, 4)
-		f.ObserveTip(primary.at(5), time.Now())
+		f.ObserveTip(primary.at(5), Heartbeat{Arrived: time.Now()})
 		if visible, _ := s.d.Progress.Position(); visible == primary.at(5) {
 			t.Error("the first tip made it pull")
 		}
 		if behind := s.status().LagTXIDs; behind != 1 {
 			t.Errorf("%d commits behind, want 1", behind)
 		}
-		f.ObserveTip(primary.at(5), time.Now())
+		f.ObserveTip(primary.at(5), Heartbeat{Arrived: time.Now().Add(minPatience)})
 		s.awaitVisible(primary.at(5))
 	})
 	dbtest.WantRows(t, s.path, "1 2 3 4")
@@ -144,7 +144,7 @@ func TestAnnouncedIsPulled(t *testing.T) {
 	}
 }
 
-// If the follower's message queue overflows, the follower pulls the dropped transactions.
+// If the follower's message queue overflows, the follower leaves the live stream for a while, and pulls the dropped transactions.
 func TestFullInbox(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -153,12 +153,18 @@ func TestFullInbox(t *testing.T) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 		messages := primary.insertEach(app, 4, 5)
 		unlock := s.d.LockContent() // Keep the follower from applying transactions.
-		for range 2 * inboxSize {
+		for range 2 * inboxBytes / (messages[0].Size() + arrivalOverhead) {
 			f.Offer(messages[0])
 		}
 		f.Offer(messages[1])
+		if f.Upstream.Live.carries("app") {
+			t.Error("the database is still subscribed")
+		}
 		unlock()
 		s.awaitVisible(primary.at(6))
+		if !f.Upstream.Live.carries("app") || f.Upstream.Live.queued.Load() != 0 {
+			t.Errorf("not subscribed again, or %d bytes still count as queued", f.Upstream.Live.queued.Load())
+		}
 	})
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
@@ -211,7 +217,7 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	if err != nil || repair {
 		t.Fatalf("repair %v, %v", repair, err)
 	}
-	if err := f.pull(t.Context(), pull.Since{}); !errors.Is(err, away) {
+	if err := f.pull(t.Context(), walstream.Position{}); !errors.Is(err, away) {
 		t.Errorf("the rest is the primary's to give: %v", err)
 	}
 	if last := s.d.TXLog.Last("app"); last != other.at(6) {
@@ -298,7 +304,7 @@ func TestNothingToPull(t *testing.T) {
 			t.Error("the primary is asked for what it has not")
 			return primary.dial()
 		},
-		Last: func(context.Context, string) (walstream.Position, bool) { return goal, true },
+		Last: func(context.Context, string) (walstream.Position, time.Time, bool) { return goal, time.Now(), true },
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})

@@ -4,26 +4,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/pull"
-	"github.com/lsnode/lsnode/walstream/stream"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// pull fetches all transactions up to the current end of the primary's log. If that fails, pull tries the other
-// nodes, unless ctx is done or the replica has diverged.
+// pull fetches the transactions up to the given position from the primary. A zero position means up to the first
+// queued message, or else to the end of the primary's log. If that fails, pull tries the other nodes, unless ctx is
+// done or the replica has diverged.
 //
 // If the replica has diverged or no log reaches back far enough, pull requests a repair and returns
 // errRepairRequested.
-func (f *Follower) pull(ctx context.Context, query pull.Since) error {
+func (f *Follower) pull(ctx context.Context, until walstream.Position) error {
 	after := f.Database.TXLog.Last(f.Database.Name)
-	err := f.pullFrom(ctx, f.Upstream.Primary, query)
+	err := f.pullFrom(ctx, f.Upstream.Primary, until)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, txlog.ErrNotOnLine) && !unappliable(err) {
-		err = f.pullFromPeers(ctx, query, err)
+		err = f.pullFromPeers(ctx, until, err)
 	}
 	if errors.Is(err, txlog.ErrTruncated) || errors.Is(err, txlog.ErrNotOnLine) || unappliable(err) {
 		f.Database.Logger.Info("no log reaches back to this replica's position; repairing it page by page",
@@ -60,14 +59,13 @@ func unappliable(err error) bool {
 // pullFromPeers pulls from the nodes other than the primary, after a pull from the primary has failed. If that
 // makes progress, it pulls the remainder from the primary. Otherwise it returns the original error, which is
 // the reason argument.
-func (f *Follower) pullFromPeers(ctx context.Context, query pull.Since, reason error) error {
+func (f *Follower) pullFromPeers(ctx context.Context, until walstream.Position, reason error) error {
 	before := f.Database.TXLog.Last(f.Database.Name)
-	query.Follow = false
 	for _, id := range f.Upstream.Sources() {
 		if id == f.Upstream.Primary {
 			continue
 		}
-		if err := f.pullFrom(ctx, id, query); err != nil && ctx.Err() == nil {
+		if err := f.pullFrom(ctx, id, until); err != nil && ctx.Err() == nil {
 			f.Database.Logger.Debug("cannot pull from a node other than the primary", "database", f.Database.Name, "node", id,
 				"error", err)
 		}
@@ -75,15 +73,32 @@ func (f *Follower) pullFromPeers(ctx context.Context, query pull.Since, reason e
 	if f.Database.TXLog.Last(f.Database.Name) == before {
 		return reason
 	}
-	return f.pullFrom(ctx, f.Upstream.Primary, query)
+	return f.pullFrom(ctx, f.Upstream.Primary, until)
 }
 
-func (f *Follower) pullFrom(ctx context.Context, node string, query pull.Since) error {
-	query.Database, query.After = f.Database.Name, f.Database.TXLog.Last(f.Database.Name)
-	if !query.Follow {
-		defer f.Upstream.Pulls.AcquireBriefly(ctx)()
+// pullFrom is [Follower.pull] with one node as the source.
+func (f *Follower) pullFrom(ctx context.Context, node string, until walstream.Position) error {
+	d := f.Database
+	defer f.Upstream.Pulls.AcquireBriefly(ctx)()
+	g := f.inbox.gap(d.TXLog.Last(d.Name), until)
+	for {
+		merged, err := f.mergeGap(ctx, node, g)
+		if err != nil {
+			return err
+		}
+		if !merged {
+			break
+		}
+		if g.after = d.TXLog.Last(d.Name); until.IsZero() || g.after.Compare(until) >= 0 {
+			return nil
+		}
+		g = f.inbox.gap(g.after, until)
 	}
-	return f.Database.pullBy(ctx, f.Upstream.Epoch, f.Upstream.Line, f.Upstream.client(node), query)
+	if !g.until.IsZero() && g.after.Compare(g.until) >= 0 {
+		return nil
+	}
+	return d.pullBy(ctx, f.Upstream.Epoch, f.Upstream.Line, f.Upstream.client(node),
+		pull.Since{Database: d.Name, After: g.after, Until: g.until})
 }
 
 // client returns the client for fetching transactions from the given node. All databases share one client per
@@ -93,21 +108,9 @@ func (t *Upstream) client(node string) *pull.Client {
 	return c.(*pull.Client)
 }
 
-// errQuiet is the reason for closing a stream of transactions from another node when the stream has gone idle.
-// It is not a failure.
-var errQuiet = errors.New("nothing more to pull")
-
-// followLinger is how long a follower keeps a download open after a large transaction, in case another follows.
-// Otherwise each transaction of a bulk load would need a new request.
-const followLinger = 20 * time.Millisecond
-
 // PullFrom catches up from another node. It fetches the transactions that the local log lacks, logs them and
 // applies them. It fails if the other node sends a commit that is not on the given timeline, such as one lost
 // in a failover.
-//
-// The primary pushes small transactions over NATS, but large ones must be fetched. Set query.Follow to fetch a
-// series of large ones with one request. PullFrom then returns after the first small transaction, because NATS
-// can take over again. It also returns if no transaction arrives for a short time.
 func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
@@ -119,20 +122,8 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	query pull.Since) error {
 	ctx, cancel := d.Gate.WithEpoch(ctx, authority)
 	defer cancel()
-	pullCtx, stopPull := context.WithCancelCause(ctx)
-	defer stopPull(nil)
-	// The quiet timer ends the pull when no transaction arrives in time. It is stopped while a transaction is
-	// being applied.
-	quiet := time.AfterFunc(time.Hour, func() { stopPull(errQuiet) })
-	defer quiet.Stop()
 	buffer := new(pull.RecordBuffer)
-	for pulled, err := range client.Since(pullCtx, query) {
-		// The idle timer has fired, so end the download. A transaction may have arrived at the same moment, but
-		// dropping it is safe. The primary also announces each transaction over NATS, which makes this node
-		// fetch it again.
-		if errors.Is(err, errQuiet) || !quiet.Stop() {
-			return nil
-		}
+	for pulled, err := range client.Since(ctx, query) {
 		if err == nil && !onTimeline(line, d.Name, pulled.Txn.Post) {
 			err = fmt.Errorf("pull %s: %w: it sent %s", d.Name, errOffTimeline, pulled.Txn.Post)
 		}
@@ -141,12 +132,6 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 		}
 		if err != nil {
 			return err
-		}
-		if query.Follow && pulled.Record != nil && len(pulled.Record) <= stream.MaxRecord {
-			return nil
-		}
-		if quiet.Reset(time.Hour); query.Follow {
-			quiet.Reset(followLinger)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,7 +36,7 @@ var errBehind = errors.New("the source is behind")
 
 // seed creates a replica of the database when this node has no file for it. It tries the archive first, which
 // spares other nodes from reading their whole file. It then tries the running nodes in the order of
-// Upstream.Sources.
+// Upstream.Sources, and leaves a slow one for the next.
 func (f *Follower) seed(ctx context.Context) error {
 	var errs []error
 	if f.Upstream.Archive != nil {
@@ -52,11 +53,16 @@ func (f *Follower) seed(ctx context.Context) error {
 			"reason", err)
 		errs = append(errs, err)
 	}
-	for _, id := range f.Upstream.Sources() {
-		err := f.Database.RestoreReplica(ctx, f.Upstream.Epoch, f.Upstream.Dial(id), f.Upstream.Line)
+	for nodes := f.Upstream.Sources(); len(nodes) > 0; {
+		source := nodes[0]
+		err := f.Database.RestoreReplica(ctx, f.Upstream.Epoch, func(ctx context.Context) (conn net.Conn, err error) {
+			conn, source, err = f.dialSource(ctx, nodes)
+			return conn, err
+		}, f.Upstream.Line)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
+		nodes = slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return id == source })
 		// Report each distinct error only once.
 		if !slices.ContainsFunc(errs, func(e error) bool { return e.Error() == err.Error() }) {
 			errs = append(errs, err)
@@ -325,12 +331,7 @@ func (d *Database) progressDue() bool {
 //
 // A crash just before this call is harmless: the node repairs the replica again at the next start.
 func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int) error {
-	base := txn.Header
-	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}
-	if err := d.TXLog.Base(&base); err != nil {
-		return fmt.Errorf("start log of %s at %s: %w", d.Name, base.Post, err)
-	}
-	if err := d.TXLog.Sync(ctx); err != nil {
+	if err := d.rebaseLog(ctx, txn); err != nil {
 		return err
 	}
 	d.Progress.SetDamaged(0)
@@ -341,4 +342,14 @@ func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int
 		TXID: txn.Post.TXID.String(),
 	})
 	return nil
+}
+
+// rebaseLog durably discards the database's logged transactions, and starts its log at the end of txn.
+func (d *Database) rebaseLog(ctx context.Context, txn *walstream.Txn) error {
+	base := txn.Header
+	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}
+	if err := d.TXLog.Base(&base); err != nil {
+		return fmt.Errorf("start log of %s at %s: %w", d.Name, base.Post, err)
+	}
+	return d.TXLog.Sync(ctx)
 }

@@ -28,6 +28,7 @@ type Database struct {
 	SyncErrors         Counter
 	Fences             Counter // Times the database was fenced (closed to writers).
 	Gaps               Counter // Times this replica missed transactions on NATS and had to fetch them.
+	Merges             Counter // Times this replica fetched only the newest pages instead of each commit.
 	Scans              Counter // Times the whole file was read and compared with the stored page checksums.
 	Repairs            Counter // times the replica was repaired by fetching differing pages
 	RepairedPages      Counter
@@ -78,6 +79,8 @@ var databaseMetrics = []struct {
 		func(db *Database) any { return &db.AppliedTxns }},
 	{databaseDesc("gaps_total", "Gaps in the live stream, each filled by a pull."),
 		func(db *Database) any { return &db.Gaps }},
+	{databaseDesc("merges_total", "Times this read replica caught up by fetching only the newest image of each page."),
+		func(db *Database) any { return &db.Merges }},
 	{databaseDesc("scans_total", "Comparisons of the whole file with the page checksum table."),
 		func(db *Database) any { return &db.Scans }},
 	{databaseDesc("repairs_total", "Repairs of this replica by fetching the pages that differ."),

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster"
@@ -49,9 +49,11 @@ type FollowerSession struct {
 	heads    headCache
 	noDeltas atomic.Bool     // set while the primary's heartbeats show that it sends only whole pages
 	reselect notify.Notifier // signaled when the result of the selection method may have changed
+	exchange *exchange
 
-	mu      sync.Mutex
-	workers map[string]*database.Follower // by database; guarded by mu
+	mu       sync.Mutex
+	workers  map[string]*database.Follower // by database; guarded by mu
+	warnedAt time.Time                     // time of the last warning about lag; guarded by mu
 }
 
 // Follow replicates from the node t.Primary until ctx is done. If t.Primary is empty or is this node's own ID,
@@ -67,17 +69,21 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	r.fetchFileNames(ctx, t.Primary, r.Config.Taken(r.Cluster.State().Databases))
 	r.Databases.CreatePlaceholders()
 	r.Shared.Gate.Promise(walstream.Epoch(t.Epoch)) // reject all further data from earlier primaries
+	near := &proximity{dial: r.PullDialer}
 	l := &FollowerSession{follower: r, workers: map[string]*database.Follower{}, upstream: &database.Upstream{
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,
 		Now:  func() state.Line { return r.Cluster.State().Line() },
-		Dial: r.PullDialer, Sources: func() []string { return r.seedSources(t.Primary) },
-		Examine: examine, LookupChecksum: r.checksumLookup(t.Primary), Pulls: make(dbfile.Limiter, maxConcurrentPulls),
+		Dial: r.PullDialer, Sources: func() []string { return near.order(ctx, r.LiveDataPeers(), t.Primary) },
+		MayMerge: r.mayMerge,
+		Examine:  examine, LookupChecksum: r.checksumLookup(t.Primary), Pulls: make(dbfile.Limiter, maxConcurrentPulls),
 	}}
 	if r.Config.Archive != "" {
 		l.upstream.Archive = r.findSeed
 	}
 	l.heads.client = pull.NewClient(pull.ClientConfig{Dial: r.PullDialer(t.Primary), Logger: r.Shared.Logger})
-	l.upstream.Last = l.heads.get
+	l.upstream.Last, l.exchange = l.heads.get, newExchange(time.Now())
+	l.upstream.Live.OnChange = l.reselect.Notify
+	l.upstream.Live.SetDown(true)
 	r.current.Store(l)
 	defer r.current.CompareAndSwap(l, nil)
 	return l.run(ctx)
@@ -94,11 +100,10 @@ func (r *Follower) stayFenced(ctx context.Context) error {
 	return nil
 }
 
-// seedSources returns the nodes from which a new replica can be copied. The primary comes last, to keep the
-// read load off it.
-func (r *Follower) seedSources(primary string) []string {
-	ids := slices.DeleteFunc(r.Roles.LiveDataPeers(), func(id string) bool { return id == primary })
-	return append(ids, primary)
+// mayMerge reports whether this node can do without the intermediate commits of a database. A node that may become
+// primary cannot, because it may have to archive them. Change data capture needs them too.
+func (r *Follower) mayMerge(db string) bool {
+	return r.Config.Nonvoter && !r.Cluster.IsVoter(r.Cluster.Self()) && !walstream.NameFits(db, r.Config.Changes)
 }
 
 // MethodReseed is the RPC that asks a follower to compare its replicas with the primary's files and fetch the

@@ -38,9 +38,10 @@ type followerTracker struct {
 type followerState struct {
 	at       time.Time
 	caughtUp bool // The follower has reached all positions that the previous heartbeat announced.
-	// behind is set if the follower's log positions differed from the primary's. The next heartbeat then lists
-	// all positions, not only their hash.
+	// behind is set if the follower cannot tell the primary's log positions from their hash and their changes. The
+	// next heartbeat then lists them all.
 	behind    bool
+	stamp     uint64 // the response's stamp; 0 if the follower runs an earlier version
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
 	// Heartbeats tell a follower the highest TXID of each database that is durable on a quorum. The synced map
@@ -81,13 +82,23 @@ func (t *followerTracker) changedSynced(id string, synced map[string]walstream.T
 	return fresh
 }
 
-// wantsPositions reports whether the next heartbeat to a follower must list all log positions, not only their
-// hash. That is so if the follower has not responded yet, or if its positions differed from the primary's.
-func (t *followerTracker) wantsPositions(id string) bool {
+// describe adds the primary's log positions to a heartbeat for a follower, as briefly as that follower allows. They
+// were read at the time "sampled". The heartbeat's clock must be read at the time "now" or later.
+func (t *followerTracker) describe(beat *quorum.Heartbeat, id string, own map[string]walstream.Position,
+	sampled, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	beat.Echo = &quorum.Echo{Age: now.Sub(sampled)}
 	f := t.nodes[id]
-	return f == nil || f.behind
+	if f != nil && f.stamp != 0 {
+		beat.Echo.Stamp, beat.Echo.Held = f.stamp, now.Sub(f.at)
+	}
+	switch {
+	case f == nil, f.behind, f.stamp == 0 && beat.Silent:
+		beat.Positions = own
+	case f.stamp != 0:
+		beat.Echo.Changed, _ = quorum.Changes(f.sent, own)
+	}
 }
 
 // recordResponse records a heartbeat that the primary sent and the follower's response to it. It returns the
@@ -101,15 +112,20 @@ func (t *followerTracker) recordResponse(id string, sent map[string]walstream.Po
 		f = &followerState{syncedClearedAt: now}
 		t.nodes[id] = f
 	}
-	f.positions = a.Positions
-	if a.Equal {
+	switch {
+	case a.Equal:
 		f.positions = sent
+	case a.Partial:
+		f.positions = quorum.WithChanges(f.positions, a.Positions)
+	default:
+		f.positions = a.Positions
 	}
 	f.caughtUp = f.sent != nil || len(sent) == 0
 	for name, pos := range f.sent {
 		f.caughtUp = f.caughtUp && f.positions[name].Compare(pos) >= 0
 	}
-	f.at, f.behind, f.sent, f.synced = now, !a.Equal, sent, synced
+	f.at, f.stamp, f.sent, f.synced = now, a.Stamp, sent, synced
+	f.behind = a.Resend || !a.Equal && a.Stamp == 0
 	if now.Sub(f.syncedClearedAt) >= syncedRepeat {
 		f.synced, f.syncedClearedAt = nil, now
 	}

@@ -20,6 +20,13 @@ type response = quorum.Response
 // responseAt returns the heartbeat response of a follower at the given positions.
 func responseAt(at positionMap) response { return response{Positions: at} }
 
+// wantsPositions reports whether the next heartbeat to a follower lists all positions.
+func (t *followerTracker) wantsPositions(id string) bool {
+	var beat quorum.Heartbeat
+	t.describe(&beat, id, positionMap{}, time.Now(), time.Now())
+	return beat.Positions != nil
+}
+
 // A follower is caught up if it has reached the positions that the previous heartbeat announced. The
 // transactions that the latest heartbeat announced may still be in flight.
 func TestCaughtUp(t *testing.T) {

@@ -20,23 +20,24 @@ type headCache struct {
 	fetched bool
 	// last maps each database to the last position in the primary's transaction log. It is nil if the latest
 	// request for these positions failed. It is guarded by mu.
-	last map[string]walstream.Position
+	last    map[string]walstream.Position
+	askedAt time.Time // when last was requested; guarded by mu
 }
 
 // headsTimeout limits the request that fills a headCache. It can be short, because the cache is only an
 // optimization.
 const headsTimeout = time.Second
 
-// get returns the last position of a database in the primary's transaction log, and whether that position is
-// known. It fills the cache on first use.
-func (h *headCache) get(ctx context.Context, name string) (walstream.Position, bool) {
+// get returns the last position of a database in the primary's transaction log, when it was requested, and
+// whether it is known. It fills the cache on first use.
+func (h *headCache) get(ctx context.Context, name string) (walstream.Position, time.Time, bool) {
 	h.mu.Lock() // held during the request, so that concurrent callers share its result
 	defer h.mu.Unlock()
 	if !h.fetched {
 		h.fetchLocked(ctx)
 	}
 	last, ok := h.last[name]
-	return last, ok
+	return last, h.askedAt, ok
 }
 
 // refresh replaces the cached log positions with the primary's current ones. If the request fails, the cache is
@@ -50,6 +51,7 @@ func (h *headCache) refresh(ctx context.Context) {
 func (h *headCache) fetchLocked(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, headsTimeout)
 	defer cancel()
+	h.askedAt = time.Now()
 	all, err := h.client.Heads(ctx)
 	h.fetched, h.last = true, nil
 	if err != nil {

@@ -65,11 +65,15 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	defer calls.Wait()
 	var busy sync.Map // IDs of the nodes with a request in flight
 	var last *quorum.Ends
+	synced := time.Now() // the durable positions include every commit that was logged before this time
 	for round := 0; ; round++ {
-		if err := h.Shared.TXLog.Sync(ctx); err != nil && ctx.Err() == nil {
+		start := time.Now()
+		if err := h.Shared.TXLog.Sync(ctx); err == nil {
+			synced = start
+		} else if ctx.Err() == nil {
 			h.Shared.Logger.Error("cannot sync the log to disk", "error", err)
 		}
-		own := h.Ends()
+		own, sampled := h.Ends(), synced
 		if own != last {
 			r.Barrier.MarkDurable(h.Cluster.Self(), own.Positions)
 			last = own
@@ -88,7 +92,7 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 			}
 			calls.Go(func() {
 				defer busy.Delete(id)
-				h.send(ctx, r, id, own)
+				h.send(ctx, r, id, own, sampled)
 			})
 		}
 		if !backoff.SleepAligned(ctx, heartbeatInterval) {
@@ -119,16 +123,14 @@ func heartbeatTargets(nodes map[string]state.Node, self string, round int) []str
 	return targets
 }
 
-func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *quorum.Ends) {
+func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *quorum.Ends, sampled time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, 10*heartbeatInterval)
 	defer cancel()
 	synced := r.Barrier.Majority().TXIDs
-	beat := &quorum.Heartbeat{Digest: own.Digest(), Synced: h.followers.changedSynced(id, synced), Silent: h.link.Silent(),
-		Clock: h.Shared.Clock.Now().UnixMilli()}
+	beat := &quorum.Heartbeat{Digest: own.Digest(), Synced: h.followers.changedSynced(id, synced), Silent: h.link.Silent()}
 	beat.Deltas = h.Cluster.State().Nodes[id].Nonvoter && h.link.sendsDeltas()
-	if beat.Silent || h.followers.wantsPositions(id) {
-		beat.Positions = own.Positions
-	}
+	h.followers.describe(beat, id, own.Positions, sampled, time.Now())
+	beat.Clock = h.Shared.Clock.Now().UnixMilli()
 	resp, err := quorum.Query(ctx, h.Cluster, id, quorum.Request{Epoch: uint64(r.Epoch), Heartbeat: beat}, nil)
 	if err != nil {
 		h.Shared.Logger.Debug("cannot send the primary's positions", "node", id, "error", err)

@@ -1,22 +1,26 @@
 package replication
 
 import (
+	"slices"
+
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/feature"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// selection returns the part of the live stream that this read replica wants, and a channel that is closed when
-// it may have changed. Voters have no selection: they need every database, and receive whole pages, so that a
-// sync never waits for compression.
+// selection returns the part of the live stream that this node wants, and a channel that is closed when it may have
+// changed. Voters have a selection only while they have paused a database. They receive whole pages, so that a sync
+// never waits for compression.
 //
 // A session asks for deltas until a heartbeat shows that the primary sends none. Starting with whole pages
 // instead could congest a slow link before the first heartbeat arrives.
 func (l *FollowerSession) selection() (stream.Selection, <-chan struct{}) {
 	changed, config := l.reselect.Next(), l.follower.Config
+	names, paused := config.Taken(l.follower.Cluster.State().Databases), l.upstream.Live.Paused()
 	return stream.Selection{
-		Databases: config.Taken(l.follower.Cluster.State().Databases), All: len(config.Take) == 0,
-		Deltas: !l.noDeltas.Load(),
+		Databases: slices.DeleteFunc(slices.Clone(names), func(name string) bool { return paused[name] > 0 }),
+		All:       len(config.Take) == 0 && len(paused) == 0,
+		Deltas:    config.Nonvoter && !l.noDeltas.Load(),
 	}, changed
 }
 

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -121,19 +122,45 @@ func (l *FollowerSession) receive(ctx context.Context) {
 	}
 }
 
+// minSubscription is how long a subscription lasts at least before it is replaced to discard its backlog. Many
+// databases may ask for that in quick succession.
+const minSubscription = time.Second
+
+// subscribe receives the live stream until the connection fails, ctx is done or a database is paused.
 func (l *FollowerSession) subscribe(ctx context.Context, troubles *stream.Troubles) error {
+	live := &l.upstream.Live
+	defer live.SetDown(true)
 	ctx, cancel := context.WithCancel(ctx)
-	var requests sync.WaitGroup
-	defer requests.Wait()
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
 	defer cancel()
+	paused := live.NextPause()
+	helpers.Go(func() {
+		defer cancel()
+		if backoff.Sleep(ctx, minSubscription) {
+			select {
+			case <-paused:
+			case <-ctx.Done():
+			}
+		}
+	})
 	config := stream.SubscriberConfig{
 		Handle: func(_ context.Context, m *stream.Message) error { l.deliver(m); return nil },
-		Ready:  func() { requests.Go(func() { l.onSubscribed(ctx) }) },
+		Ready: func() {
+			live.SetDown(false)
+			helpers.Go(func() { l.onSubscribed(ctx) })
+		},
 	}
-	if l.follower.Config.Nonvoter {
+	if l.follower.Config.Nonvoter || len(live.Paused()) > 0 {
 		config.Select = l.selection
 	}
-	s, err := l.follower.link.Subscriber(config, l.follower.StreamDialer(l.upstream.Primary), troubles)
+	s, err := l.follower.link.Subscriber(config, func(ctx context.Context) (net.Conn, error) {
+		conn, err := l.follower.StreamDialer(l.upstream.Primary)(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return live.Watch(conn), nil
+	}, troubles)
 	if err != nil {
 		return err
 	}
@@ -148,6 +175,9 @@ func (l *FollowerSession) deliver(m *stream.Message) {
 	l.mu.Unlock()
 	if m.Header.Post.Epoch == l.upstream.Epoch {
 		l.follower.Cluster.Heard(l.upstream.Primary)
+		if m.Kind != stream.Standing {
+			l.upstream.Live.Delivered(m.Header.Time, time.Now())
+		}
 	}
 	if f != nil {
 		f.Offer(m)
@@ -155,12 +185,14 @@ func (l *FollowerSession) deliver(m *stream.Message) {
 }
 
 // onSubscribed makes this follower fetch the transactions that the primary published before the subscription to
-// its live stream started.
+// its live stream started. If the primary does not report its positions in time, its heartbeats reveal them.
 func (l *FollowerSession) onSubscribed(ctx context.Context) {
 	l.heads.refresh(ctx)
 	l.Each(func(f *database.Follower) {
-		if last, ok := l.heads.get(ctx, f.Database.Name); !ok || last != l.follower.Shared.TXLog.Last(f.Database.Name) {
-			f.Nudge()
+		if last, at, ok := l.heads.get(ctx, f.Database.Name); ok {
+			if f.Observe(last, at); last != l.follower.Shared.TXLog.Last(f.Database.Name) {
+				f.Nudge()
+			}
 		}
 	})
 }

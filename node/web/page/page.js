@@ -179,7 +179,7 @@ function stateOf(n) {
 // worstLag formats the largest known lag among the live nodes, or returns "" if there is none.
 function worstLag(nodes) {
   const lag = Math.max(-1, ...nodes.filter((n) => n.alive).map((n) => lagOf(n.name)));
-  return lag < 0 ? "" : (nodes.length > 1 ? "≤ " : "") + duration(lag);
+  return lag < 0 ? "" : lag === 0 ? "current" : (nodes.length > 1 ? "≤ " : "") + duration(lag);
 }
 
 // replicasBox returns the diagram's single box for many read replicas.
@@ -192,7 +192,8 @@ function replicasBox({ replicas, troubled }) {
 // unlistedRow returns a row that counts the unlisted read replicas, or no rows if there are none.
 function unlistedRow(unlisted) {
   const up = unlisted.filter((n) => n.alive), down = unlisted.length - up.length, parts = [];
-  if (up.length) parts.push(`${up.length} alive` + (worstLag(up) ? `, lag ${worstLag(up)}` : ""));
+  const lag = worstLag(up);
+  if (up.length) parts.push(`${up.length} alive` + (lag === "current" ? ", current" : lag && `, lag ${lag}`));
   if (down) parts.push(`${down} ephemeral and down, to be removed`);
   return parts.length ? [make("tr", [make("td", `Other read replicas: ${parts.join("; ")}.`, { colspan: "7", class: "muted rest" })])] : [];
 }

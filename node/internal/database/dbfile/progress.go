@@ -3,6 +3,7 @@ package dbfile
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,13 +35,8 @@ type Progress struct {
 	committed        walstream.Position
 	committedChanged notify.Notifier    // notified when the committed position advances
 	tip              walstream.Position // newest known position of the primary
-	// mark is a position that the replica must catch up to, and is used to measure lag. For example, suppose
-	// that the primary reports this position at 12:00. When the replica reaches it, the replica is known to
-	// have every commit made before 12:00.
-	mark walstream.Position
-	// markAt is when the primary reported the position that the replica is catching up to. Once the replica
-	// reaches that position, it is known to have every commit made before markAt.
-	markAt time.Time
+	// marks holds positions that the primary had and the replica has not reached yet, oldest first.
+	marks []mark
 	// The replica is known to have every commit made before this time. Replication lag is measured from it.
 	Current     time.Time
 	wal         int64 // WAL size in bytes
@@ -54,6 +50,16 @@ type Progress struct {
 	// When the archive was first seen to be behind at its current TXID.
 	aheadSince time.Time
 }
+
+// mark is a position of the primary. A replica that has reached it has every commit made before the mark's time.
+type mark struct {
+	pos walstream.Position
+	at  time.Time
+}
+
+// currentFor is how long a replica that lacks no known commit is shown as current after the primary last confirmed
+// that. It covers the interval between heartbeats.
+const currentFor = time.Second
 
 func NewProgress() *Progress {
 	return &Progress{state: api.StateFenced}
@@ -134,32 +140,37 @@ func (p *Progress) SetVisible(pos walstream.Position) {
 		return
 	}
 	p.visible = pos
-	if !p.mark.IsZero() && p.mark.Compare(pos) <= 0 && p.markAt.After(p.Current) {
-		p.Current = p.markAt
+	reached := 0
+	for ; reached < len(p.marks) && p.marks[reached].pos.Compare(pos) <= 0; reached++ {
+		if at := p.marks[reached].at; at.After(p.Current) {
+			p.Current = at
+		}
 	}
+	p.marks = slices.Delete(p.marks, 0, reached)
 	p.advanced.Notify()
 	if p.OnAdvance != nil {
 		p.OnAdvance()
 	}
 }
 
-// ObservePrimary records that the primary was at pos at the given time.
+// ObservePrimary records that the primary was at pos at the given time or later. Pass the zero time if none is
+// known. The arrival time of a message is not such a time, because the message may have been queued.
 func (p *Progress) ObservePrimary(pos walstream.Position, at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pos.Compare(p.tip) > 0 {
 		p.tip = pos
 	}
-	switch {
+	switch n := len(p.marks); {
+	case !at.After(p.Current):
 	case pos.Compare(p.visible) <= 0:
-		if at.After(p.Current) {
-			p.Current = at
-		}
-	// p.mark is a target position, which the primary had at time p.markAt. Once the replica reaches the target,
-	// lag is measured from that time. Set a new target only then, or a replica that is always slightly behind
-	// would never reach one.
-	case p.mark.Compare(p.visible) <= 0:
-		p.mark, p.markAt = pos, at
+		p.Current = at
+	case n > 0 && !at.After(p.marks[n-1].at):
+	case n > 0 && pos.Compare(p.marks[n-1].pos) <= 0:
+		p.marks[n-1].at = at
+	// Space the marks in proportion to the lag. A few hundred then cover any backlog, and overstate the lag by 3%.
+	case n == 0 || at.Sub(p.marks[n-1].at) >= at.Sub(p.marks[0].at)/32:
+		p.marks = append(p.marks, mark{pos, at})
 	}
 }
 
@@ -263,7 +274,7 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	if p.state != api.StatePrimary {
 		d.LagTXIDs = walstream.CommitsBetween(p.visible, p.tip)
 		if d.LagUnknown = p.Current.IsZero(); !d.LagUnknown {
-			d.LagMS = float64(p.lagLocked(now).Microseconds()) / 1000
+			d.LagMS, d.Unconfirmed = float64(p.lagLocked(now).Microseconds())/1000, max(0, now.Sub(p.Current))
 		}
 	}
 	return d
@@ -276,9 +287,15 @@ func (p *Progress) Readable() bool {
 	return !p.visible.IsZero() && p.state != api.StateSeeding && p.state.Replicated()
 }
 
-// lagLocked returns the time since the replica was last known to be up to date (p.Current). The result is
-// clamped to zero, because that timestamp may have advanced after the caller read the clock.
-func (p *Progress) lagLocked(now time.Time) time.Duration { return max(0, now.Sub(p.Current)) }
+// lagLocked returns the time since the replica was last known to be up to date (p.Current), or zero if the replica
+// counts as current. That timestamp may have advanced after the caller read the clock.
+func (p *Progress) lagLocked(now time.Time) time.Duration {
+	lag := max(0, now.Sub(p.Current))
+	if lag <= currentFor && p.state == api.StateStreaming && p.tip.Compare(p.visible) <= 0 {
+		return 0
+	}
+	return lag
+}
 
 // LagMillis returns the replication lag in milliseconds. It returns -1 on the primary. It also returns -1 if
 // the database is not replicated, is still being downloaded, or has never caught up.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // Lag is the time since this node last matched the primary's position, measured by the local clock only.
@@ -28,6 +29,10 @@ func TestLag(t *testing.T) {
 	p.SetVisible(dbtest.At(1, 10))
 	p.ObservePrimary(dbtest.At(1, 10), second(1))
 	check("at the tip", second(1), 0, 0)
+	check("idle between heartbeats", second(1).Add(190*time.Millisecond), 0, 0)
+	if s := p.Status("app", "", second(2)); s.Unconfirmed != time.Second {
+		t.Errorf("unconfirmed for %s, want 1s", s.Unconfirmed)
+	}
 	check("and nothing heard since", second(3), 2*time.Second, 0)
 	p.ObservePrimary(dbtest.At(1, 12), second(4))
 	// The primary advances from TXID 12 to 15 while the replica is still at 10. When the replica reaches 12,
@@ -44,6 +49,27 @@ func TestLag(t *testing.T) {
 	// An older report of the primary's position arrives late. It must not increase the lag.
 	p.ObservePrimary(dbtest.At(1, 15), second(6))
 	check("after a late word", second(8), 0, 0)
+}
+
+// A replica that works through a backlog reports the age of that backlog. Messages without a time do not reduce it.
+func TestLagOfABacklog(t *testing.T) {
+	p := NewProgress()
+	p.SetState(api.StateStreaming, nil)
+	start := time.Now()
+	at := func(txid walstream.TXID) time.Time { return start.Add(time.Duration(txid) * 200 * time.Millisecond) }
+	const behind = 1000
+	for txid := walstream.TXID(1); txid < 5*behind; txid++ {
+		p.ObservePrimary(dbtest.At(1, txid), at(txid))
+		if txid <= behind {
+			continue
+		}
+		p.ObservePrimary(dbtest.At(1, txid-behind), time.Time{})
+		p.SetVisible(dbtest.At(1, txid-behind))
+		want := at(txid).Sub(at(txid - behind))
+		if got, _ := p.lag(at(txid)); got < want || got > want+want/20 || len(p.marks) > 200 {
+			t.Fatalf("at %d: lag %s with %d marks, want %s", txid, got, len(p.marks), want)
+		}
+	}
 }
 
 // A checkpoint failure appears in the status of a streaming replica, unless there is a more serious error.

@@ -36,7 +36,8 @@ type Request struct {
 // commits.
 //
 // It usually carries just a hash of those positions. The primary adds the full list unless the follower's last
-// response matched. It also adds the list while live delivery of commits is failing.
+// response matched. It also adds the list while live delivery of commits is failing. A follower that stamps its
+// responses gets only the changes instead; see [Echo].
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
@@ -52,6 +53,22 @@ type Heartbeat struct {
 	// Clock is the current time in Unix milliseconds, from the clock with which the primary timestamps commits.
 	// Earlier versions send 0.
 	Clock int64 `json:"clock,omitempty"`
+	Echo  *Echo `json:"echo,omitempty"` // nil if the primary runs an earlier version
+}
+
+// Echo ties a heartbeat to the follower's last response that the primary received.
+//
+// A heartbeat may be queued for long, so its arrival time does not date its positions. The follower can date them by
+// its own clock, because the primary read them at least Held-Age after the follower sent that response.
+type Echo struct {
+	Stamp uint64 `json:"stamp,omitempty"` // the [Response.Stamp] of that response; 0 if there was none
+	// Held is the time from the arrival of that response until the primary read [Heartbeat.Clock].
+	Held time.Duration `json:"held,omitempty"`
+	// Age is how much earlier than the clock the primary read its positions.
+	Age time.Duration `json:"age,omitempty"`
+	// Changed holds the positions that differ from those in the heartbeat that the response answered. With many
+	// databases, complete lists would fill a slow link.
+	Changed map[string]walstream.Position `json:"changed,omitempty"`
 }
 
 // Response is a node's answer to a [Request]. It normally reports how much of each database's transaction log
@@ -63,6 +80,13 @@ type Response struct {
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
 	// Clock is the node's time in Unix milliseconds. It is set only in response to a heartbeat.
 	Clock int64 `json:"clock,omitempty"`
+	// Stamp is a reading of the node's monotonic clock, which only that node can interpret. It is set in response to a
+	// heartbeat that has an [Echo].
+	Stamp uint64 `json:"stamp,omitempty"`
+	// Partial means that Positions lists only the changes since the response that the heartbeat echoed.
+	Partial bool `json:"partial,omitempty"`
+	// Resend asks for all positions in the next heartbeat, because [Echo.Changed] did not suffice.
+	Resend bool `json:"resend,omitempty"`
 	Inventory
 }
 

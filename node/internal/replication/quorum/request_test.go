@@ -43,11 +43,11 @@ func follower(t *testing.T) (*rpc.Client, *dbfile.Gate) {
 	a := &Responder{
 		Shared: &dbfile.Shared{TXLog: log, Gate: dbfile.NewGate()},
 		Ends:   EndsOf(log, func() *state.State { return cluster }),
-		OnHeartbeat: func(_ string, q Request) func(*Ends) {
+		OnHeartbeat: func(_ string, q Request) func(*Ends, *Response) {
 			if q.Epoch != 3 {
 				return nil
 			}
-			return func(*Ends) {}
+			return func(*Ends, *Response) {}
 		},
 		Inventory: func(context.Context) Inventory { return Inventory{Epoch: 3, Lacks: []string{"app"}} },
 	}

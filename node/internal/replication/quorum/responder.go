@@ -20,8 +20,8 @@ type Responder struct {
 	// current primary and epoch.
 	//
 	// Otherwise it returns a function that detects lag. The Responder flushes the log and calls that function
-	// with this node's durable positions.
-	OnHeartbeat func(from string, q Request) (compare func(own *Ends))
+	// with this node's durable positions and its response, which the function may amend.
+	OnHeartbeat func(from string, q Request) (compare func(own *Ends, resp *Response))
 	Inventory   func(context.Context) Inventory
 }
 
@@ -78,7 +78,7 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 	if q.Survey {
 		return Response{Inventory: a.Inventory(ctx)}, nil
 	}
-	var compare func(*Ends)
+	var compare func(*Ends, *Response)
 	if q.Heartbeat != nil {
 		if compare = a.OnHeartbeat(from, q); compare == nil {
 			return Response{}, nil
@@ -113,7 +113,7 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 // that enforces this promise by rejecting requests from old epochs. For a primary's request, the method holds
 // that lock while it reads the log positions. No promise can thus take effect between the epoch check and the
 // read.
-func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
+func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends, *Response)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))
 		if err != nil {
@@ -123,11 +123,12 @@ func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) 
 	}
 	if compare != nil {
 		own := a.Ends()
-		compare(own)
-		if own.Digest() == q.Digest {
-			return Response{Equal: true, Clock: time.Now().UnixMilli()}, nil
+		resp := Response{Equal: own.Digest() == q.Digest, Clock: time.Now().UnixMilli()}
+		if !resp.Equal {
+			resp.Positions = own.Positions
 		}
-		return Response{Positions: own.Positions, Clock: time.Now().UnixMilli()}, nil
+		compare(own, &resp)
+		return resp, nil
 	}
 	have := make(map[string]walstream.Position, len(names))
 	for _, name := range names {
