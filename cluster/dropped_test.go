@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // splitByRecovery starts and stops a cluster of three voters. It then runs a quorum-loss recovery ("lsnode
@@ -166,6 +167,9 @@ func TestDroppedNodesReturnAfterRotation(t *testing.T) {
 	for name, reachable := range map[string]bool{"at the election": true, "as primary": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if !reachable {
+				testenv.Extended(t, "waits out the allowance for clock skew")
+			}
 			w, recovered, old := splitByRecovery(t, nil)
 			all := w.nodes
 			w.nodes = []*node{recovered}

@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/gossip"
+	"github.com/lsnode/lsnode/internal/testenv"
 )
 
 // A member that gossip cannot reach counts as alive for as long as it responds over TCP.
 func TestMemberWithoutGossipIsAlive(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for gossip to declare a member dead")
 	w, first := startOne(t)
 	second := w.add("n2", nil)
 	second.start(first.c.Address())
