@@ -29,7 +29,11 @@
 // If a segment is lost or damaged, the primary tries to rebuild it from its transaction log. This is called a
 // repair.
 //
+// A name can be deleted and used again. Positions continue from one of its databases to the next, and marks beside
+// the folders record where each one ended; see layout.Incarnation.
+//
 // Invariants:
+//   - The mark of a deletion is stored before any object of the next database with that name. No restore crosses it.
 //   - Nothing is archived beyond the position that is durable on a quorum of voters, so a failover never
 //     discards an archived transaction.
 //   - Segments and snapshots are created but never overwritten. cluster.json and manifests are replaced only by

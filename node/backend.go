@@ -75,6 +75,9 @@ func (n *Node) Ready() error {
 	if err := n.disks.Err(); err != nil {
 		errs = append(errs, err)
 	}
+	if err := n.checkDeletions(); err != nil {
+		errs = append(errs, err)
+	}
 	now := time.Now()
 	for _, name := range slices.Sorted(maps.Keys(n.requiredDatabases())) {
 		d := n.databases.Known(name)
@@ -131,7 +134,7 @@ func (n *Node) requiredDatabases() map[string]bool {
 	}
 	if n.roles.Current() == cluster.RolePrimary {
 		for name := range n.registry.Local() {
-			required[name] = required[name] || !n.cluster.State().IsUnregistered(name)
+			required[name] = required[name] || !n.databases.Unregistered(name)
 		}
 		maps.DeleteFunc(required, func(_ string, required bool) bool { return !required })
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/lsnode/lsnode/cluster"
@@ -55,6 +56,12 @@ func (n *Node) Prepare() {}
 func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
 	maxprocs.Boost()
+	if _, err := n.databases.Purge(ctx, n.databases.PendingDeletions()); err != nil {
+		// The files of a deleted database are in the way only if its name is in use again.
+		if slices.ContainsFunc(n.databases.PendingDeletions(), n.cluster.State().IsRegistered) {
+			return nil, err
+		}
+	}
 	n.databases.Reclaim()
 	var mu sync.Mutex
 	starts, lost := map[string]state.Position{}, 0
@@ -241,5 +248,12 @@ var (
 // Follow implements [cluster.Data].
 func (n *Node) Follow(ctx context.Context, t cluster.FollowerTerm) error {
 	maxprocs.Boost() // Raise GOMAXPROCS, because all databases start at the same time.
+	if t.Primary != "" && t.Primary != n.cluster.Self() {
+		var learning sync.WaitGroup
+		defer learning.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		learning.Go(func() { n.learnDeletions(ctx, t.Primary) })
+	}
 	return n.follower.Follow(ctx, t, n.verifier.ExamineWritten)
 }

@@ -49,6 +49,10 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 	if n.databases.Known(name) != nil && !wasUnregistered {
 		return fmt.Errorf("register %s: %w: a database with this name is already registered", name, api.ErrRefused)
 	}
+	if slices.Contains(n.databases.PendingDeletions(), name) {
+		return fmt.Errorf("register %s: %w: the deleted database with this name is not removed from this host yet", name,
+			api.ErrRefused)
+	}
 	if wasUnregistered {
 		if err := n.others.CheckCanReregister(ctx, name, r.Epoch); err != nil {
 			return fmt.Errorf("register %s: %w", name, err)
@@ -57,6 +61,17 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 	// Other hosts may have different files for the same database. The operator passed this file to "lsnode
 	// register", so prefer it as the database's initial content.
 	defer n.initial.Prefer(name)()
+	// The name of a deleted database stays detached until it is used again.
+	if !wasUnregistered && n.registry.Detached(name) {
+		if err := n.registry.Reattach(name); err != nil {
+			return fmt.Errorf("register %s: %w", name, err)
+		}
+		defer func() {
+			if err != nil && !n.cluster.State().IsRegistered(name) {
+				err = errors.Join(err, n.registry.Detach(name))
+			}
+		}()
+	}
 	if err := n.registry.Register(name, path); err != nil {
 		return fmt.Errorf("register %s: %w", name, err)
 	}
@@ -77,7 +92,10 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			}
 		}()
 	}
-	return n.awaitCaptured(ctx, r, name, path)
+	if err = n.awaitCaptured(ctx, r, name, path); err == nil && wasUnregistered {
+		n.markInArchive(ctx, r, name)
+	}
+	return err
 }
 
 // reregister resumes replication of a database that was unregistered. Changes that applications made to the
@@ -124,22 +142,34 @@ func (n *Node) awaitCaptured(ctx context.Context, r *role.Session, name, path st
 
 // Unregister implements [api.Maintenance].
 func (n *Node) Unregister(ctx context.Context, name string) error {
-	if _, err := n.roles.Serving(ctx); err != nil {
+	r, err := n.roles.Serving(ctx)
+	if err == nil && !n.cluster.State().IsRegistered(name) {
+		err = api.ErrUnknownDatabase
+	}
+	if err == nil {
+		err = n.unregister(ctx, name)
+	}
+	if err != nil {
 		return fmt.Errorf("unregister %s: %w", name, err)
 	}
-	if !slices.Contains(n.cluster.State().Databases, name) {
-		return fmt.Errorf("unregister %s: %w", name, api.ErrUnknownDatabase)
-	}
-	if err := n.registry.Forget(name); err != nil {
-		return fmt.Errorf("unregister %s: %w", name, err)
-	}
-	if err := n.cluster.RemoveDatabase(ctx, name); err != nil {
-		return fmt.Errorf("unregister %s: %w", name, toAPIError(err))
+	n.markInArchive(ctx, r, name)
+	return nil
+}
+
+// unregister stops the replication of a database, unless that has happened already, and waits until this node has
+// closed the database.
+func (n *Node) unregister(ctx context.Context, name string) error {
+	if n.cluster.State().IsRegistered(name) {
+		if err := n.registry.Forget(name); err != nil {
+			return err
+		}
+		if err := n.cluster.RemoveDatabase(ctx, name); err != nil {
+			return toAPIError(err)
+		}
 	}
 	for n.databases.Known(name) != nil {
 		if !backoff.Sleep(ctx, databasePollInterval) {
-			return fmt.Errorf("unregister %s: the database is unregistered, but this node has not closed it yet: %w",
-				name, ctx.Err())
+			return fmt.Errorf("the database is unregistered, but this node has not closed it yet: %w", ctx.Err())
 		}
 	}
 	return nil

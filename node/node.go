@@ -69,4 +69,6 @@ type Node struct {
 	initial  *initial.Files
 	vote     *voter.Archive // lets the archive act as the third voter of a two-host cluster
 
+	// knowsDeletions is set once the cluster state has all deletions from before this node started.
+	knowsDeletions atomic.Bool
 }

@@ -48,6 +48,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	}
 	defer func() { err = errors.Join(err, done()) }()
 	n.metrics.CountRoleChange(cluster.RolePrimary)
+	n.knowsDeletions.Store(true)
 	defer n.roles.SetLease(&r.Lease)()
 	first := role.NewFirstWrite()
 	current := &role.Session{First: first, Session: &database.Session{
@@ -155,6 +156,8 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 		changed, found, roundStart := n.cluster.Changed(), n.registry.Changed(), time.Now()
 		n.registerRecreated(ctx, vacant)
 		n.databases.Reclaim()
+		n.databases.AttachRecreated()
+		deleted := n.databases.PendingDeletions() // before Names, which then omits them
 		names := n.databases.Names()
 		waiting := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return workers[name] != nil })
 		for _, name := range catalog.InUseFirst(waiting, n.shared.TXLog.LastHeader, n.shared.Clock.Now()) {
@@ -170,12 +173,20 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 			})
 		}
 		n.databases.KeepOnly(ctx, names, workers, current.Archiver.Forget)
+		if ctx.Err() != nil { // KeepOnly may have left workers running
+			return nil
+		}
+		var retry <-chan time.Time
+		if _, err := n.databases.Purge(ctx, deleted); err != nil {
+			retry = time.After(backoff.MaxDelay)
+		}
 		backoff.Throttle(ctx, time.Since(roundStart))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
 		case <-found:
+		case <-retry:
 		}
 	}
 }

@@ -213,6 +213,8 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.heartbeats = replication.NewHeartbeats(n.roles, n.stream, n.follower)
 	n.confirmer = replication.NewSyncer(n.roles, n.heartbeats, n.follower)
 	n.feeds = cdc.New(n.roles, n.confirmer)
+	n.databases.RemoveChangeLog = n.feeds.Remove
+	n.shared.FirstTXID = func(name string) walstream.TXID { return n.cluster.State().Deleted[name].TXID + 1 }
 	n.others = &replication.Peers{Roles: n.roles}
 	n.initial = initial.New(n.roles)
 }
@@ -287,6 +289,7 @@ func (n *Node) registerHandlers() error {
 		return err
 	}
 	n.initial.Handle()
+	n.handleDeletions()
 	ends := &quorum.Responder{Shared: n.shared, Ends: n.heartbeats.Ends, OnHeartbeat: n.heartbeats.Receive,
 		Inventory: n.others.Inventory}
 	ends.Handle(n.cluster.Server)

@@ -28,6 +28,7 @@ type Archiver struct {
 
 	mu        sync.Mutex
 	databases map[string]*Database // guarded by mu
+	marks     map[string]*marked   // guarded by mu
 	queue     queue                // tasks with a due time; guarded by mu
 	// Tasks that are due but have not started yet. Each kind of work (uploads, maintenance, test restores) has
 	// its own list. Guarded by mu.
@@ -118,7 +119,7 @@ func New(cfg Config) *Archiver {
 	if cfg.DeleteStore == nil {
 		cfg.DeleteStore = func(ctx context.Context) (store.Store, error) { return cfg.Node.Store(ctx) }
 	}
-	return &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}}
+	return &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}, marks: map[string]*marked{}}
 }
 
 // Database returns the archiver's state for the named database. The first call registers the database, and
@@ -203,6 +204,9 @@ func (d *Database) touchLocked(now time.Time) {
 func (a *Archiver) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
+	if a.cfg.Registry != nil {
+		jobs.Go(func() { a.runMarks(ctx) })
+	}
 	for {
 		select {
 		case <-time.After(a.startDue(ctx, &jobs)):

@@ -74,7 +74,7 @@ const (
 	KindDamage     EventKind = "damage" // a test restore found damage
 )
 
-// Config configures an [Archiver]. All fields are required except Name, File, Encrypted, Hold, DeleteStore,
+// Config configures an [Archiver]. All fields are required except Name, File, Encrypted, Hold, Registry, DeleteStore,
 // Observe, Test and Agree.
 type Config struct {
 	Log     Log
@@ -96,6 +96,8 @@ type Config struct {
 	// Hold exempts the objects of all earlier epochs from expiry. [HoldAll] suspends expiry altogether. After
 	// New, it is guarded by Archiver.mu, because SetHold changes it.
 	Hold walstream.Epoch
+	// Registry, if set, makes the archiver record unregistration and deletion, and drop deleted databases.
+	Registry Registry
 	// DeleteStore returns the store for deleting expired objects. Unlike [Node.Store], which is the default, it
 	// should succeed even if the store is full.
 	DeleteStore func(ctx context.Context) (store.Store, error)

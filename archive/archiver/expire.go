@@ -117,7 +117,7 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 func (f *epochFolder) keys(dir layout.Folder, r Range) (keys []string) {
 	for _, level := range f.levels {
 		for _, o := range level {
-			if r.Folder || o.Level == r.Level && o.Max <= r.Max {
+			if (r.Folder || o.Level == r.Level && o.Max <= r.Max) && f.of.Contains(f.Epoch.Epoch, o.Max) {
 				keys = append(keys, dir.Key(o.Segment))
 			}
 		}

@@ -19,12 +19,15 @@ import (
 //
 // The archive may extend past that position, with commits that the cluster discarded after losing its quorum.
 func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) error {
-	epochs, err := restore.NewSource(s, d.name).Epochs(ctx)
+	epochs, marks, err := restore.NewSource(s, d.name).Marks(ctx)
 	if err != nil {
 		return err
 	}
 	lastReport := a.cfg.Node.Report(d.name)
 	for _, epoch := range slices.Backward(epochs) {
+		if !marks.Newest().Spans(epoch) {
+			break
+		}
 		if epoch > a.cfg.Epoch {
 			a.cfg.Logger.Warn("the archive contains an epoch later than this node's", "database", d.name, "epoch", epoch)
 			continue

@@ -43,6 +43,9 @@ func (a *Archiver) forgetProgress(ctx context.Context, prepare func(context.Cont
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	for _, m := range a.marks {
+		m.stored = Registration{}
+	}
 	now := time.Now()
 	for name, d := range a.databases {
 		d.resetLocked(now)

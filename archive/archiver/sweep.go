@@ -28,6 +28,8 @@ type epochFolder struct {
 	uncertain bool
 	// manifestWritten is the manifest's modification time, or zero if it is missing.
 	manifestWritten time.Time
+	// of is the incarnation whose objects count. Those of deleted databases expire separately; see Archiver.drop.
+	of layout.Incarnation
 }
 
 // list reads the names and modification times of the folder's objects into f.
@@ -47,7 +49,7 @@ func (f *epochFolder) list(ctx context.Context, s store.Store, db string) error 
 		}
 		prefix, name := path.Split(o.Key)
 		if l, ok := levels[prefix]; ok {
-			if segment, err := layout.ParseName(l, name); err == nil {
+			if segment, err := layout.ParseName(l, name); err == nil && f.of.Contains(f.Epoch.Epoch, segment.Max) {
 				f.levels[l] = append(f.levels[l], layout.Listed{Segment: segment, Written: o.Modified})
 			}
 		}
@@ -74,13 +76,17 @@ func (f *epochFolder) newest() time.Time {
 // It omits a folder whose manifest is corrupt, and all older folders, because a restore might need any of them
 // once the manifest is repaired. Nothing expires there, and corrupt is the key of that manifest.
 func listFolders(ctx context.Context, s store.Store, db string) (folders []*epochFolder, corrupt string, err error) {
-	epochs, err := restore.NewSource(s, db).Epochs(ctx)
+	epochs, marks, err := restore.NewSource(s, db).Marks(ctx)
 	if err != nil {
 		return nil, "", err
 	}
+	current := marks.Newest()
 	for _, epoch := range slices.Backward(epochs) {
+		if !current.Spans(epoch) {
+			break
+		}
 		key := layout.EpochFolder(db, epoch, s.Directory()).Manifest()
-		f := &epochFolder{Epoch: layout.Epoch{Epoch: epoch}}
+		f := &epochFolder{Epoch: layout.Epoch{Epoch: epoch}, of: current}
 		text, err := readManifest(ctx, s, key)
 		if err == nil {
 			f.Epoch, err = layout.DecodeEpoch(text, db, epoch)
@@ -95,6 +101,9 @@ func listFolders(ctx context.Context, s store.Store, db string) (folders []*epoc
 		}
 		if err := f.list(ctx, s, db); err != nil {
 			return nil, "", err
+		}
+		if current.Shares(epoch) && len(f.keys(layout.Folder{}, Range{Folder: true})) == 0 {
+			break
 		}
 		if !f.unreadable || !f.newest().IsZero() { // some stores list directories that have become empty
 			folders = append(folders, f)

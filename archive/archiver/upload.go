@@ -41,6 +41,9 @@ func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 	}
 	at := a.archived(d)
 	if at.IsZero() {
+		if err := a.markReuse(ctx, d.name); err != nil {
+			return err
+		}
 		if err := a.findEnd(ctx, s, d); err != nil {
 			return err
 		}
@@ -213,6 +216,10 @@ func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (*ltxfile.File
 // putSnapshot uploads a snapshot to the current epoch's archive folder.
 func (a *Archiver) putSnapshot(ctx context.Context, s store.Store, d *Database, f *ltxfile.File,
 	c layout.Contents) (object, error) {
+	// A job can outlast its database, and then read the next database with that name.
+	if err := a.markReuse(ctx, d.name); err != nil {
+		return object{}, err
+	}
 	if err := a.ensureManifest(ctx, s, d, f.Header.PageSize); err != nil {
 		return object{}, err
 	}

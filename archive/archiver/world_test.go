@@ -42,6 +42,7 @@ type world struct {
 	skew      time.Duration                 // How far the store's clock lags behind the host's. It takes effect at the next newTerm call.
 	wrap      func(store.Store) store.Store // if set, wraps the store of the archivers that are started from now on
 	hold      walstream.Epoch               // Config.Hold of those archivers
+	registry  Registry                      // Config.Registry of those archivers
 	log       *txlog.Log
 	epoch     walstream.Epoch
 
@@ -213,6 +214,11 @@ func (w *world) newTerm(p Policy) {
 		Header: walstream.Header{Database: testDB, Kind: walstream.KindEpoch, PageSize: testPageSize, PageCount: w.count, Time: now(), Pre: pre, Post: w.pos},
 		Pages:  walstream.NoPages,
 	})
+	w.start(p)
+}
+
+// start starts an archiver for the current epoch.
+func (w *world) start(p Policy) {
 	start := w.pos
 	if w.termStore = w.open(w.sealKeys); w.skew != 0 {
 		w.termStore = skewedStore{w.termStore, w.skew}
@@ -221,8 +227,8 @@ func (w *world) newTerm(p Policy) {
 		w.termStore = w.wrap(w.termStore)
 	}
 	a := New(Config{
-		Hold: w.hold,
-		Log:  w.log, Node: w, Cluster: "c", Self: "n1", Epoch: w.epoch, Start: func(string) walstream.Position { return start },
+		Hold: w.hold, Registry: w.registry,
+		Log: w.log, Node: w, Cluster: "c", Self: "n1", Epoch: w.epoch, Start: func(string) walstream.Position { return start },
 		Dir: filepath.Join(w.dir, "spool"), Encrypted: w.sealKeys != nil, Policy: p, Logger: slog.New(slog.DiscardHandler),
 		Agree: func(string, time.Time) error {
 			w.mu.Lock()
@@ -235,7 +241,9 @@ func (w *world) newTerm(p Policy) {
 			w.events[e.Kind]++
 		},
 	})
-	a.Database(testDB)
+	if !w.log.Last(testDB).IsZero() {
+		a.Database(testDB)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- a.Run(ctx) }()

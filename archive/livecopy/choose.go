@@ -1,11 +1,13 @@
 package livecopy
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // This file decides which archive destination to follow and how fresh the replica is. It does no I/O.
@@ -38,6 +40,26 @@ type answer struct {
 	// archives.
 	continues bool
 	err       error
+}
+
+// ErrDeleted means that the database that the replica follows was deleted.
+var ErrDeleted = errors.New("the database was deleted")
+
+// checkIncarnation returns an error unless a replica at the given position may be updated to head. A replica follows
+// one incarnation of a name to its end, and never receives the rows of the next. No new replica is created for a
+// deleted database.
+func checkIncarnation(head restore.Head, replica walstream.Position) error {
+	deleted := !head.Incarnation.Until.IsZero()
+	switch {
+	case replica.IsZero() && deleted:
+		return fmt.Errorf("%w: %w; waiting for a new database with its name", restore.ErrNoDatabase, ErrDeleted)
+	case replica.IsZero():
+		return nil
+	case replica.Compare(head.Incarnation.After) <= 0, deleted && head.Is(replica):
+		return fmt.Errorf("%w; the replica keeps its last state; to follow a new database with this name, "+
+			"stop the command and remove the replica", ErrDeleted)
+	}
+	return nil
 }
 
 // ok reports whether a poll of the archive has finished and succeeded.

@@ -61,7 +61,8 @@ func newPoller(places []Place, timeout time.Duration) *poller {
 //
 // If the store holds a Litestream backup, the method also checks that it is the backup from which the replica
 // was built.
-func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerprint) (a answer) {
+func (d *destination) poll(ctx context.Context, replica restore.Head) (a answer) {
+	fingerprints := replica.Fingerprints
 	a.began = time.Now()
 	if d.trail == nil {
 		var source *restore.Source
@@ -82,6 +83,9 @@ func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerpri
 	if errors.Is(a.err, restore.ErrNoDatabase) {
 		a.err = fmt.Errorf("%w; check the URL and, for a directory, that its disk is mounted", a.err)
 	}
+	if a.err == nil {
+		a.err = checkIncarnation(a.head, replica.Position)
+	}
 	return a
 }
 
@@ -91,7 +95,7 @@ func (p *poller) start(ctx context.Context, replica restore.Head) {
 	for _, d := range p.all {
 		if d.polling.IsZero() && !d.unused {
 			d.polling = time.Now()
-			go func() { p.finished <- finishedPoll{d, d.poll(ctx, replica.Fingerprints)} }()
+			go func() { p.finished <- finishedPoll{d, d.poll(ctx, replica)} }()
 		}
 		d.unused = false
 	}

@@ -90,7 +90,8 @@ func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at wa
 	defer func() { err = errors.Join(err, got.close()) }()
 	// The archive may have changed between the poll and the download. Check that the downloaded state is not
 	// older than the replica.
-	head := restore.Head{Manifest: plan.Manifest(), Position: got.Position, Fingerprints: d.answer.head.Fingerprints}
+	head := restore.Head{Manifest: plan.Manifest(), Position: got.Position, Incarnation: plan.Incarnation(),
+		Fingerprints: d.answer.head.Fingerprints}
 	if replica := l.head(); l.db != nil && !switching && !head.Is(replica.Position) && head.Compare(replica) < 0 {
 		return fmt.Errorf("%w: it can be restored only to %s, and the replica is at %s", ErrBehind, head.Position,
 			replica.Position)
@@ -150,6 +151,14 @@ func (f *Follower) download(ctx context.Context, l *live, d *destination, at wal
 	}
 	if plan == nil {
 		return nil, nil, fmt.Errorf("plan update: %s changed during the poll", d.URL)
+	}
+	// The name may have been deleted or reused since the poll.
+	held := l.position()
+	if held.IsZero() && l.db != nil {
+		held = l.history.Reached
+	}
+	if err := checkIncarnation(restore.Head{Incarnation: plan.Incarnation()}, held); err != nil {
+		return nil, nil, err
 	}
 	if plan.After == 0 && l.db != nil {
 		f.cfg.Logger.Warn("downloading the entire database; the pages that differ are applied as one transaction",

@@ -25,6 +25,8 @@ type Checked struct {
 	// Problems lists what the check found. Any problem that can break a restore is listed before the others.
 	Problems []Problem `json:"problems"`
 	Strays   []string  `json:"strays,omitempty"`
+	// Incarnation is as in [Listing].
+	Incarnation walstream.TXID `json:"incarnation,omitzero"`
 }
 
 // Problem describes one defect in an archive.
@@ -43,13 +45,13 @@ func (s *Source) Check(ctx context.Context, parallelism int, progress func(Progr
 	all, err := s.survey(ctx)
 	// The newest epoch's manifest is missing or damaged. Report that as the only problem.
 	if errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) {
-		return &Checked{Database: s.database, Problems: []Problem{{Err: err, Text: err.Error()}}}, nil
+		return &Checked{Database: s.database, Incarnation: s.id, Problems: []Problem{{Err: err, Text: err.Error()}}}, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("check %s: %w", s.database, err)
 	}
 	c := &checker{source: s, progress: progress, posts: map[walstream.TXID]Step{}, contents: map[Step]layout.Contents{}}
-	c.checked = Checked{Database: s.database, Problems: []Problem{}}
+	c.checked = Checked{Database: s.database, Incarnation: s.id, Problems: []Problem{}}
 	var steps []checkStep
 	chain := all.chain
 	for i, f := range slices.Concat(chain, all.others) {

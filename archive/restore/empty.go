@@ -37,13 +37,17 @@ func (s *Source) hasObjects(ctx context.Context, epochs []walstream.Epoch) (bool
 	return false, nil
 }
 
-// folderUnlessEmpty is like [Source.Folder], but returns nil and no error if the folder is empty.
+// folderUnlessEmpty is like [Source.Folder], but returns nil and no error if the folder is empty, or if it only
+// has objects of another incarnation.
 func (s *Source) folderUnlessEmpty(ctx context.Context, epoch walstream.Epoch) (*Folder, error) {
 	f, err := s.Folder(ctx, epoch)
 	if errors.Is(err, ErrMissing) {
 		if empty, listErr := s.isEmpty(ctx, epoch); empty || listErr != nil {
 			return nil, listErr
 		}
+	}
+	if err == nil && len(f.Objects) == 0 && s.scope.Shares(epoch) {
+		return nil, nil
 	}
 	return f, err
 }

@@ -49,6 +49,8 @@ type Folder struct {
 	FileName string       // name of the database file; empty if not recorded
 	Objects  []Object     // the segments and snapshots; after a full listing, sorted by level and then by name
 	Strays   []string     // the first few keys that do not fit the archive layout
+
+	scope scope // Objects omits the objects outside it
 }
 
 // maxStrays limits how many keys that do not fit the archive layout are recorded per folder.
@@ -69,7 +71,9 @@ func (f *Folder) add(key, rest string, size int64) {
 		return
 	}
 	f.Directory = directory
-	f.Objects = append(f.Objects, Object{Segment: segment, Size: size})
+	if f.scope.Contains(f.Manifest.Epoch, segment.Max) {
+		f.Objects = append(f.Objects, Object{Segment: segment, Size: size})
+	}
 }
 
 // splitLevel splits a relative key such as "0003/NAME" (S3 layout) or "ltx/3/NAME" (directory layout) into its

@@ -27,6 +27,8 @@ type Head struct {
 	// checksums, so fingerprints of its files serve to detect its replacement. The first describes the file
 	// with the newest transaction. The second, if present, describes the newest snapshot.
 	Fingerprints []Fingerprint
+	// Incarnation is the database that the state belongs to, among those that have had the name.
+	Incarnation layout.Incarnation
 }
 
 // Compare ranks two archived states of a database. It returns +1 if h is newer, -1 if h is older, and 0 for a

@@ -19,6 +19,12 @@ type Listing struct {
 	Ranges   []ListedRange `json:"ranges"` // the ranges of transactions within which the database can be restored
 	Epochs   []ListedEpoch `json:"epochs"` // in ascending order
 	Problems []string      `json:"problems,omitempty"`
+	// Incarnation is the ID of this database among those that have had its name; see [Target.Incarnation]. It is
+	// zero if the name was never deleted.
+	Incarnation walstream.TXID `json:"incarnation,omitzero"`
+	// Deleted and Unregistered say when the archive recorded that change. Both are zero for a registered database.
+	Deleted      time.Time `json:"deleted,omitzero"`
+	Unregistered time.Time `json:"unregistered,omitzero"`
 }
 
 // ListedRange is a [Range] with the commit times of its first and last transaction.
@@ -68,7 +74,10 @@ func (s *Source) List(ctx context.Context) (*Listing, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", s.database, err)
 	}
-	l := &Listing{Database: s.database, Ranges: []ListedRange{}, Epochs: []ListedEpoch{}}
+	l := s.newListing(all.chain[0].scope)
+	if all.chain[0].Manifest.Epoch > all.chain[0].scope.mark.At.Epoch {
+		l.Unregistered = time.Time{} // an older version has registered the database again
+	}
 	for _, err := range append([]error{all.lost}, append(all.chain.gaps(), all.errs...)...) {
 		if err != nil {
 			l.Problems = append(l.Problems, err.Error())
@@ -93,6 +102,28 @@ func (s *Source) List(ctx context.Context) (*Listing, error) {
 		l.Ranges = append(l.Ranges, listed)
 	}
 	return l, nil
+}
+
+// newListing returns a Listing without objects.
+func (s *Source) newListing(in scope) *Listing {
+	l := &Listing{Database: s.database, Ranges: []ListedRange{}, Epochs: []ListedEpoch{}, Deleted: in.Deleted}
+	if in.Incarnation != (layout.Incarnation{}) {
+		l.Incarnation = in.ID()
+	}
+	if in.Until.IsZero() && in.mark.Kind == layout.Unregistered {
+		l.Unregistered = in.mark.Written
+	}
+	return l
+}
+
+// Unlisted returns the Listing to show for a database that [Source.List] has failed on with the given error.
+func (s *Source) Unlisted(ctx context.Context, why error) *Listing {
+	if resolved, _, err := s.resolve(ctx); err == nil {
+		s = resolved
+	}
+	l := s.newListing(s.scope)
+	l.Problems = []string{why.Error()}
+	return l
 }
 
 // add appends a summary of one epoch's folder to the listing. onChain says whether the epoch is part of the

@@ -64,6 +64,9 @@ func (s Search) Newest(ctx context.Context, places []Place, name string,
 		point, err := p.find(ctx, name, target)
 		return point, err == nil, err
 	})
+	if after := dropDeleted(results); after.Compare(target.After) > 0 {
+		target.After = after
+	}
 	var found []*Point
 	for i, r := range results {
 		switch {

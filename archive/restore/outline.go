@@ -122,7 +122,7 @@ func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outli
 // summarizes an earlier plan, and gives the TXIDs at which to start listing. If the error wraps [ErrMissing] or
 // [ErrTooEarly], the caller needs a full listing.
 func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, error) {
-	epochs, err := s.Epochs(ctx)
+	s, epochs, err := s.resolve(ctx)
 	if err != nil {
 		return nil, err
 	}

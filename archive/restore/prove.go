@@ -28,7 +28,7 @@ func (s *Source) Prove(ctx context.Context, before *Outline,
 	good := make(map[string]int64, len(plan.Steps))
 	size := plan.Steps[0].Folder.Manifest.PageSize
 	for _, step := range plan.Steps {
-		if own := step.Folder.Manifest.PageSize; own != size {
+		if own := step.Folder.Manifest.PageSize; own != size && own != 0 && size != 0 {
 			return nil, nil, nil, fmt.Errorf("%w: page size is %d in %s, but %d in %s", ErrDamaged, size,
 				plan.Steps[0].Key(), own, step.Key())
 		}

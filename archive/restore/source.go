@@ -20,6 +20,10 @@ import (
 type Source struct {
 	store    store.Store
 	database string // empty if the store is a Litestream replica
+
+	id    walstream.TXID     // as in Target.Incarnation
+	after walstream.Position // as in Target.After
+	scope scope              // applies to the folders that s reads; see Source.resolve
 }
 
 // Databases returns the names of the databases in an archive, in ascending order.
@@ -87,19 +91,8 @@ func NewReplica(st store.Store) *Source { return &Source{store: st} }
 // Epochs returns the epochs that have a folder, in ascending order. Some stores also list folders that
 // have become empty.
 func (s *Source) Epochs(ctx context.Context) ([]walstream.Epoch, error) {
-	var epochs []walstream.Epoch
-	for o, err := range s.store.List(ctx, s.database+"/", "", true) {
-		if err != nil {
-			return nil, fmt.Errorf("list epochs of %s: %w", s.database, err)
-		}
-		if !strings.HasSuffix(o.Key, "/") {
-			continue
-		}
-		if _, epoch, err := layout.ParseEpochFolder(o.Key); err == nil {
-			epochs = append(epochs, epoch)
-		}
-	}
-	return epochs, nil
+	epochs, _, err := s.Marks(ctx)
+	return epochs, err
 }
 
 // Folder reads an epoch's manifest and lists its objects. It fails without a valid manifest, because only
@@ -144,6 +137,11 @@ func (s *Source) manifest(ctx context.Context, f *Folder, epoch walstream.Epoch)
 	f.NodeName, f.FileName, f.Written = layout.NodeName(object.Meta), layout.FileName(object.Meta), object.Modified
 	if f.Manifest, err = layout.DecodeEpoch(b, s.database, epoch); err != nil {
 		return &Hole{Step{Folder: f}, fmt.Errorf("%w: %s: %w", ErrDamaged, key, err)}
+	}
+	// The manifest of the folder in which an incarnation starts may describe the previous incarnation.
+	if f.scope = s.scope; epoch == s.scope.After.Epoch {
+		m := &f.Manifest
+		m.PageSize, m.Parent, m.Branch, m.BranchChecksum, m.Start = 0, 0, 0, 0, walstream.Position{}
 	}
 	return nil
 }
@@ -194,7 +192,7 @@ func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error
 		}
 		return Chain{f}, nil
 	}
-	epochs, err := s.Epochs(ctx)
+	s, epochs, err := s.resolve(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -204,17 +202,17 @@ func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error
 	}
 	for _, epoch := range slices.Backward(epochs) {
 		if f, err := read(ctx, epoch); err != nil {
-			return nil, err
+			return nil, s.scope.explain(err)
 		} else if f != nil {
 			return Chain{f}, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: %s at %s", ErrNoDatabase, s.database, s.store.URL())
+	return nil, s.scope.explain(fmt.Errorf("%w: %s at %s", ErrNoDatabase, s.database, s.store.URL()))
 }
 
 // extend reads the archive folder of the next older epoch in the database's history, and appends it to c.
 func (s *Source) extend(ctx context.Context, c Chain) (Chain, error) {
-	f, err := s.Folder(ctx, c.last().Manifest.Parent)
+	f, err := s.scoped(c.last().scope).Folder(ctx, c.last().Manifest.Parent)
 	if err != nil {
 		return nil, fmt.Errorf("follow %s: %w", c.last().Folder.Manifest(), err)
 	}
@@ -224,10 +222,19 @@ func (s *Source) extend(ctx context.Context, c Chain) (Chain, error) {
 // Plan returns a plan to restore the database to a target. Errors wrap one of this package's errors or come
 // from the store.
 func (s *Source) Plan(ctx context.Context, t Target) (*Plan, error) {
+	if t.Incarnation != 0 || !t.After.IsZero() {
+		s = &Source{store: s.store, database: s.database, id: t.Incarnation, after: t.After}
+	}
 	chain, err := s.chain(ctx, t.Epoch)
 	if err != nil {
 		return nil, fmt.Errorf("plan restore: %w", err)
 	}
+	plan, err := s.planFrom(ctx, chain, t)
+	return plan, chain[0].scope.explain(err)
+}
+
+// planFrom is [Source.Plan] for a chain that holds the newest folder.
+func (s *Source) planFrom(ctx context.Context, chain Chain, t Target) (_ *Plan, err error) {
 	target, doubt := walstream.TXID(math.MaxUint64), ""
 	switch {
 	case t.TXID != 0:

@@ -49,11 +49,12 @@ func (s *Source) survey(ctx context.Context) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
+	s = s.scoped(chain[0].scope)
 	if err := s.followParents(ctx, all); err != nil {
 		return nil, err
 	}
 	for _, epoch := range slices.Backward(epochs) {
-		if all.has(epoch) {
+		if all.has(epoch) || !s.scope.Spans(epoch) {
 			continue
 		}
 		f, err := s.folderUnlessEmpty(ctx, epoch)

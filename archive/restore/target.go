@@ -36,6 +36,13 @@ type Target struct {
 	// The Epoch field makes the restore ignore everything that was archived in later epochs. This gives access
 	// to commits that a later failover discarded. The default is the newest epoch.
 	Epoch walstream.Epoch
+	// Incarnation selects one of the databases that have had the name, by [layout.Incarnation.ID]. The default is
+	// the newest one. That is a deleted one if the name was not used again. A restore never crosses from one
+	// incarnation to another.
+	Incarnation walstream.TXID
+	// After excludes the incarnations that ended at or before this position, even from a destination that has not
+	// recorded their deletion. It is ignored if Incarnation is set.
+	After walstream.Position
 }
 
 // boundaryAt returns the TXID of the newest restore point committed at or before t. It appends older archive

@@ -118,7 +118,8 @@ func lastRawSteps(objects []Object) []Object {
 // A Litestream backup records no database checksums. For such a backup, the Head holds fingerprints of the
 // backup's files instead.
 func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) {
-	h := Head{Manifest: t.folder.Manifest, Position: walstream.Position{Epoch: last.Folder.Manifest.Epoch, TXID: last.Max}}
+	h := Head{Manifest: t.folder.Manifest, Incarnation: t.folder.scope.Incarnation,
+		Position: walstream.Position{Epoch: last.Folder.Manifest.Epoch, TXID: last.Max}}
 	if last.Folder.Litestream() {
 		f, err := s.fingerprint(ctx, last)
 		h.Fingerprints = []Fingerprint{f}
@@ -196,7 +197,7 @@ func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err 
 	return true, nil
 }
 
-// hasNewSnapshotOrEpoch reports whether the archive has gained an epoch, or a snapshot beyond the given TXID. A
+// hasNewSnapshotOrEpoch reports whether the archive has gained an epoch, a mark, or a snapshot beyond the given TXID. A
 // new snapshot at or before that TXID does not count, but is saved in the cache t.
 //
 // In a Litestream replica, every new snapshot yields true, because it may start a different history.
@@ -223,6 +224,9 @@ func (s *Source) hasNewSnapshotOrEpoch(ctx context.Context, t *tip, end walstrea
 			}
 			t.snapshot = Object{segment, o.Size}
 			continue
+		}
+		if m, ok := layout.ParseMark(o.Key); ok && m.Seq > t.folder.scope.mark.Seq {
+			return true, nil
 		}
 		folder, name, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
 		if epoch, err := walstream.ParseEpoch(folder); name != "" && err == nil && epoch > t.folder.Manifest.Epoch {

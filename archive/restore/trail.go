@@ -154,7 +154,7 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	if err != nil {
 		return nil, nil, err
 	}
-	if t.tip != nil && t.tip.folder.Manifest != chain[0].Manifest {
+	if t.tip != nil && (t.tip.folder.Manifest != chain[0].Manifest || t.tip.folder.scope != chain[0].scope) {
 		t.tip = nil
 	}
 	for !at.IsZero() && chain.last().Manifest.Branch > at.TXID {

@@ -23,6 +23,10 @@ type Origin struct {
 	Databases []string
 	// Files maps a database name to the name of its file, for the databases whose file name is known.
 	Files map[string]string
+	// Unregistered names the databases that the new cluster does not replicate until they are registered again.
+	Unregistered []string
+	// Deleted is the original cluster's State.Deleted.
+	Deleted map[string]state.Position
 }
 
 // Bootstrap creates a new cluster with this node as its only member. The cluster's state is on disk when
@@ -65,6 +69,19 @@ func (j *Joining) commitOrigin(ctx context.Context, from Origin) error {
 	if from.Epoch > 0 {
 		if _, err := j.member.Apply(ctx,
 			state.Command{RaiseEpoch: &state.RaiseEpoch{Floor: state.Beyond(from.Epoch, j.member.Self())}}); err != nil {
+			return err
+		}
+	}
+	var commands []state.Command
+	for name, end := range from.Deleted {
+		commands = append(commands, state.Command{DeleteDatabase: &state.DeleteDatabase{Name: name, End: end}})
+	}
+	for _, name := range from.Unregistered {
+		commands = append(commands, state.Command{AddDatabase: &state.AddDatabase{Name: name}},
+			state.Command{RemoveDatabase: &state.RemoveDatabase{Name: name}})
+	}
+	for _, c := range commands {
+		if _, err := j.member.Apply(ctx, c); err != nil {
 			return err
 		}
 	}

@@ -62,7 +62,7 @@ func (m *Member) Propose(ctx context.Context, command state.Command) error {
 // add a member.
 func (m *Member) propose(ctx context.Context, command state.Command) (proposeResponse, error) {
 	if command.AddDatabase == nil && command.RemoveDatabase == nil && command.Archive == nil &&
-		command.RaiseEpoch == nil && command.ResumeDatabase == nil &&
+		command.RaiseEpoch == nil && command.ResumeDatabase == nil && command.DeleteDatabase == nil &&
 		command.Opened == nil && command.Quarantined == nil && command.SetPause == nil && command.SetArchiveVote == nil &&
 		command.BeginRotation == nil && command.ConfirmRotation == nil && command.LeaveBehind == nil &&
 		command.CancelRotation == nil &&

@@ -53,6 +53,7 @@ type Command struct {
 	AddDatabase    *AddDatabase    `json:"addDatabase,omitempty"`
 	RemoveDatabase *RemoveDatabase `json:"removeDatabase,omitempty"`
 	ResumeDatabase *ResumeDatabase `json:"resumeDatabase,omitempty"`
+	DeleteDatabase *DeleteDatabase `json:"deleteDatabase,omitempty"`
 	Candidacy      *Candidacy      `json:"candidacy,omitempty"`
 	Promote        *Promote        `json:"promote,omitempty"`
 	RaiseEpoch     *RaiseEpoch     `json:"raiseEpoch,omitempty"`
@@ -229,6 +230,8 @@ func (s *State) apply(c Command) error {
 		return s.removeDatabase(*c.RemoveDatabase)
 	case c.ResumeDatabase != nil:
 		return s.resumeDatabase(*c.ResumeDatabase)
+	case c.DeleteDatabase != nil:
+		return s.deleteDatabase(*c.DeleteDatabase)
 	case c.Candidacy != nil:
 		return s.candidacy(*c.Candidacy)
 	case c.Promote != nil:

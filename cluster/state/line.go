@@ -24,6 +24,8 @@ type Term struct {
 // logs with it to find commits that a failover discarded. A Line is never modified in place.
 type Line struct {
 	Terms []Term `json:"reigns,omitempty"`
+	// Deleted is State.Deleted. It is too large for the messages of an election, and the candidate applies its own.
+	Deleted map[string]Position `json:"-"`
 }
 
 // Segment is the part of a database's timeline that lies within one epoch.
@@ -132,9 +134,12 @@ func (l Line) effectiveSegments(db string) []Segment {
 }
 
 // The OnLine method reports whether position p lies on the database's timeline. That is the case if no failover
-// has discarded the commit at p or the commits leading up to it. The result is always true for the zero
+// has discarded the commit at p or the commits leading up to it, and its database was not deleted. The result is always true for the zero
 // position.
 func (l Line) OnLine(db string, p Position) bool {
+	if l.IsDeleted(db, p) {
+		return false
+	}
 	segments := l.effectiveSegments(db)
 	if p.IsZero() || len(segments) == 0 {
 		return true
@@ -155,6 +160,9 @@ type Lookup func(epoch walstream.Epoch, txid walstream.TXID) (Position, bool)
 // failovers have discarded. The caller passes the log's end position, and a function that looks up earlier
 // positions. Cut returns the end position if the whole log is valid, and zero if none of it can be kept.
 func (l Line) Cut(db string, last Position, at Lookup) Position {
+	if l.IsDeleted(db, last) {
+		return Position{}
+	}
 	segments := l.effectiveSegments(db)
 	if len(segments) == 0 {
 		return last

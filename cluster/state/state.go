@@ -29,6 +29,10 @@ type State struct {
 	// Unregistered is the sorted list of removed databases. Nodes do not replicate these databases until they
 	// are registered again.
 	Unregistered []string `json:"unregistered,omitempty"`
+	// Deleted maps each name that was ever deleted to the position at which its last deleted database ended; see
+	// [DeleteDatabase]. An entry stays when the name is used again. Deletions counts those commands.
+	Deleted   map[string]Position `json:"deleted,omitempty"`
+	Deletions uint64              `json:"deletions,omitempty"`
 	// Files maps a database name to the file name that its replicas have on every node. A database may have no
 	// entry. Older binaries drop this map from their Raft snapshots. A node can restore a dropped entry by
 	// proposing [AddDatabase] again.
@@ -131,7 +135,7 @@ func New() *State { return &State{Version: Version} }
 
 // Line returns the cluster's timeline: its successive primaries, and the position at which each took over each
 // database.
-func (s *State) Line() Line { return Line{Terms: s.History} }
+func (s *State) Line() Line { return Line{Terms: s.History, Deleted: s.Deleted} }
 
 // Named looks up a node by name.
 func (s *State) Named(name string) (Node, bool) {
@@ -166,6 +170,8 @@ func (s *State) IsUnregistered(db string) bool {
 // snapshot.
 func (s *State) FeatureLevel() feature.Level {
 	switch {
+	case len(s.Deleted) > 0:
+		return feature.Reported
 	case len(s.TimingChanges) > 0:
 		return feature.Timing
 	case len(s.Sent) > 0:

@@ -22,6 +22,7 @@ var forwardable = []string{
 	"/v1/databases/{name}/snapshot",
 	"/v1/databases/{name}/test-archive",
 	"/v1/databases/{name}/unregister",
+	"/v1/databases/{name}/delete",
 	"/v1/databases/{name}/backfill",
 }
 

@@ -49,8 +49,8 @@ type Pause struct {
 }
 
 // addMaintenanceRoutes passes the path and handler of each of these endpoints to the callback: pause, resume,
-// reseed, leave, register, unregister and backfill. On success, each endpoint responds with an empty JSON
-// object.
+// reseed, leave, register, unregister, delete and backfill. On success, all but delete respond with an
+// empty JSON object.
 func (s *Server) addMaintenanceRoutes(add func(path string, h http.HandlerFunc)) {
 	act := func(path string, do func(ctx context.Context, r *http.Request) error) {
 		add(path, func(w http.ResponseWriter, r *http.Request) {
@@ -68,6 +68,7 @@ func (s *Server) addMaintenanceRoutes(add func(path string, h http.HandlerFunc))
 	act("/v1/databases/{name}/unregister", func(ctx context.Context, r *http.Request) error {
 		return b.Unregister(ctx, r.PathValue("name"))
 	})
+	add("/v1/databases/{name}/delete", s.deleteDatabase)
 	act("/v1/databases/{name}/backfill", s.backfill)
 }
 

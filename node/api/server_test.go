@@ -80,6 +80,9 @@ func (b *fakeBackend) Register(ctx context.Context, db, path string) error {
 func (b *fakeBackend) Unregister(ctx context.Context, db string) error {
 	return b.do(ctx, "unregister "+db)
 }
+func (b *fakeBackend) Delete(ctx context.Context, db string) (Deleted, error) {
+	return Deleted{Database: db}, b.do(ctx, "delete "+db)
+}
 func (b *fakeBackend) Reseed(ctx context.Context, node string) error {
 	return b.do(ctx, "reseed "+node)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // archiveCmd groups the commands that inspect and test an archive, and the command that generates its
@@ -36,30 +37,54 @@ func (c *archiveListCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
+	databases, err := sourcesOf(a.ctx, locations)
+	if err != nil {
+		return err
+	}
 	listings := []*restore.Listing{}
-	_, _, sources := sourcesOf(locations)
-	for _, source := range sources {
-		l, err := source.List(a.ctx)
-		if err != nil {
+	var failed []error
+	for _, d := range databases {
+		l, err := d.source.List(a.ctx)
+		// Damage to one database must not hide the others. It is a failure only if the database is still in use.
+		if errors.Is(err, restore.ErrMissing) || errors.Is(err, restore.ErrDamaged) ||
+			errors.Is(err, store.ErrSealed) && len(databases) > 1 {
+			if l = d.source.Unlisted(a.ctx, err); l.Deleted.IsZero() && l.Unregistered.IsZero() {
+				failed = append(failed, err)
+			}
+		} else if err != nil {
 			return err
 		}
 		listings = append(listings, l)
 	}
 	if c.JSON {
-		return a.printJSON(listings)
+		return errors.Join(append(failed, a.printJSON(listings))...)
 	}
 	for _, l := range listings {
 		if err := writeListing(a.out, a.palette(a.out), l); err != nil {
 			return err
 		}
 	}
-	return nil
+	return errors.Join(failed...)
+}
+
+// withIncarnation adds the ID of a database's incarnation to its name, unless the ID is zero.
+func withIncarnation(name string, id walstream.TXID) string {
+	if id == 0 {
+		return name
+	}
+	return fmt.Sprintf("%s (incarnation %d)", name, id)
 }
 
 // writeListing prints a database's restorable ranges, problems, epochs and snapshots as text.
 func writeListing(w io.Writer, p palette, l *restore.Listing) error {
-	name := cmp.Or(l.Database, "Litestream replica")
+	name := withIncarnation(cmp.Or(l.Database, "Litestream replica"), l.Incarnation)
 	fmt.Fprintf(w, "%s: %s, %s\n", printable(name), pluralize(l.Objects, "object"), formatSize(l.Bytes))
+	if !l.Deleted.IsZero() {
+		fmt.Fprintf(w, "  deleted at %s; it is removed after the retention period\n", l.Deleted.UTC().Format(time.RFC3339))
+	}
+	if !l.Unregistered.IsZero() {
+		fmt.Fprintf(w, "  unregistered at %s; a disaster recovery leaves it out\n", l.Unregistered.UTC().Format(time.RFC3339))
+	}
 	for _, r := range l.Ranges {
 		fmt.Fprintf(w, "  can be restored from transaction %d (%s) to %d (%s), at %s\n",
 			r.First, exactTime(r.FirstTime), r.Last, exactTime(r.LastTime), pluralize(r.Points, "point"))
@@ -144,15 +169,18 @@ func (c *archiveCheckCmd) Run(a *app) error {
 	all := []*restore.Checked{}
 	var first string
 	owners := map[string]bool{}
-	names, stores, sources := sourcesOf(locations)
-	for i, source := range sources {
+	databases, err := sourcesOf(a.ctx, locations)
+	if err != nil {
+		return err
+	}
+	for _, d := range databases {
 		bar := newBar(a.err)
-		checked, err := source.Check(a.ctx, c.Parallelism, bar.show)
+		checked, err := d.source.Check(a.ctx, c.Parallelism, bar.show)
 		bar.finish()
 		if err != nil {
 			return err
 		}
-		if err := addOwnerProblem(a.ctx, checked, stores[i], owners); err != nil {
+		if err := addOwnerProblem(a.ctx, checked, d.store, owners); err != nil {
 			return err
 		}
 		all = append(all, checked)
@@ -160,7 +188,7 @@ func (c *archiveCheckCmd) Run(a *app) error {
 			first = checked.Problems[0].Text
 		}
 		if !c.JSON {
-			writeChecked(a.out, names[i], checked)
+			writeChecked(a.out, withIncarnation(d.name, checked.Incarnation), checked)
 		}
 	}
 	if c.JSON {

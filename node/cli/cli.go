@@ -41,7 +41,7 @@ type cli struct {
 	Pause      pauseCmd      `cmd:"" help:"Disable automatic failover, for maintenance."`
 	Resume     resumeCmd     `cmd:"" help:"Enable automatic failover again."`
 	Register   registerCmd   `cmd:"" help:"Start replicating another database. Run it on the primary's host, where the file is."`
-	Unregister unregisterCmd `cmd:"" help:"Stop replicating a database. Its files stay on all hosts, read-only."`
+	Unregister unregisterCmd `cmd:"" help:"Stop replicating a database. Its files stay on all hosts, read-only, unless you pass --delete."`
 	Reseed     reseedCmd     `cmd:"" help:"Compare a follower's pages with the primary's and repair them."`
 	Release    releaseCmd    `cmd:"" help:"Turn a replica into an ordinary writable database. No node may be using the file."`
 	Verify     verifyCmd     `cmd:"" help:"Check that all nodes have identical databases."`

@@ -119,6 +119,7 @@ var examples = map[string][]example{
 	},
 	"unregister": {
 		{"lsnode unregister orders", "stop replicating on all nodes; no file is deleted"},
+		{"lsnode unregister orders --delete", "remove it from all hosts now, and from the archive after the retention period"},
 	},
 	"reseed": {
 		{"lsnode reseed n2", "check and repair all replicas on n2"},

@@ -94,22 +94,31 @@ func (p *archiveLocation) source() (*restore.Source, error) {
 	return restore.NewSource(p.store, p.name), nil
 }
 
-// sourcesOf returns the names, stores and sources of all databases at the given locations.
-func sourcesOf(locations []*archiveLocation) (names []string, stores []store.Store, sources []*restore.Source) {
+// inspected is one database to list or check.
+type inspected struct {
+	name   string
+	store  store.Store
+	source *restore.Source
+}
+
+// sourcesOf returns all databases at the given locations. Each incarnation of a name counts as a database.
+func sourcesOf(ctx context.Context, locations []*archiveLocation) (all []inspected, err error) {
 	for _, p := range locations {
-		add := func(name string, source *restore.Source) {
-			names, stores, sources = append(names, name), append(stores, p.store), append(sources, source)
+		names := p.databases
+		if p.litestream {
+			all = append(all, inspected{p.url, p.store, restore.NewReplica(p.store)})
+		} else if p.name != "" {
+			names = []string{p.name}
 		}
-		switch {
-		case p.litestream:
-			add(p.url, restore.NewReplica(p.store))
-		case p.name != "":
-			add(p.name, restore.NewSource(p.store, p.name))
-		default:
-			for _, name := range p.databases {
-				add(name, restore.NewSource(p.store, name))
+		for _, name := range names {
+			sources, err := restore.NewSource(p.store, name).Incarnations(ctx)
+			if err != nil {
+				return nil, err
+			}
+			for _, source := range sources {
+				all = append(all, inspected{name, p.store, source})
 			}
 		}
 	}
-	return names, stores, sources
+	return all, nil
 }

@@ -18,6 +18,7 @@ type restoreCmd struct {
 	pointFlags
 	followFlags
 	Epoch       uint64 `help:"If the archive has several timelines, restore the one that ends with this epoch; see archive list." placeholder:"N"`
+	Incarnation string `help:"If the name was deleted and used again, restore this one of its databases; see archive list. Default: the newest." placeholder:"ID"`
 	Parallelism int    `help:"Number of concurrent requests, 1 to 16." default:"6" placeholder:"N"`
 	Force       bool   `help:"Overwrite an existing database. No process may have it open."`
 }
@@ -46,6 +47,11 @@ func (c *restoreCmd) Run(a *app) error {
 		return err
 	}
 	target.Before, target.Epoch = c.OrBefore, walstream.Epoch(c.Epoch)
+	if c.Incarnation != "" {
+		if target.Incarnation, err = parseTXID(c.Incarnation); err != nil {
+			return usagef("--incarnation %q: use the number that lsnode archive list shows", c.Incarnation)
+		}
+	}
 	if c.Parallelism < 1 || c.Parallelism > 16 {
 		return usagef("--parallelism %d: must be between 1 and 16", c.Parallelism)
 	}
@@ -54,7 +60,7 @@ func (c *restoreCmd) Run(a *app) error {
 	}
 	if c.Follow {
 		if target != (restore.Target{}) || c.Exact || c.Force || c.JSON {
-			return usagef("--follow cannot be used with --txid, --timestamp, --or-before, --exact, --epoch, --force or --json")
+			return usagef("--follow cannot be used with --txid, --timestamp, --or-before, --exact, --epoch, --incarnation, --force or --json")
 		}
 		return c.follow(a)
 	}
@@ -69,6 +75,9 @@ func (c *restoreCmd) Run(a *app) error {
 	}
 	if err := a.warnIfUnencrypted(point.Store, point.Plan); err != nil {
 		return err
+	}
+	if i := point.Plan.Incarnation(); !i.Until.IsZero() {
+		a.messagef("%s was deleted at %s; this is its incarnation %d.\n", printable(name), i.Deleted.UTC().Format(time.RFC3339), i.ID())
 	}
 	warning := ""
 	if point.Plan.Inexact != nil {

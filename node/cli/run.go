@@ -10,14 +10,16 @@ import (
 
 type runCmd struct {
 	nodeFlags
-	OrJoin       bool `help:"Join the archive's cluster if it is running. One command then suits every host, even one that lost its disk." group:"Backup:"`
-	AdoptArchive bool `help:"Start a new cluster by restoring an archive that belongs to another cluster or whose token is lost. The old cluster can no longer write to it." group:"Backup:"`
-	Replace      bool `help:"Move aside an existing file where a database is to be restored." group:"Databases:"`
+	OrJoin       bool     `help:"Join the archive's cluster if it is running. One command then suits every host, even one that lost its disk." group:"Backup:"`
+	AdoptArchive bool     `help:"Start a new cluster by restoring an archive that belongs to another cluster or whose token is lost. The old cluster can no longer write to it." group:"Backup:"`
+	SkipDatabase []string `help:"In a disaster recovery, do not restore this database, for example because its archive is damaged. It then counts as unregistered. May be repeated." placeholder:"NAME" group:"Backup:"`
+	Replace      bool     `help:"Move aside an existing file where a database is to be restored." group:"Databases:"`
 }
 
 // node builds the node configuration from the flags.
 func (c *runCmd) node(a *app) (node.Config, error) {
 	cfg, err := c.config(a)
+	cfg.SkipDatabases = c.SkipDatabase
 	cfg.Adopt, cfg.Replace, cfg.OrJoin = c.AdoptArchive, c.Replace, c.OrJoin
 	return cfg, err
 }

@@ -2,21 +2,30 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 type unregisterCmd struct {
 	localFlags
 	jsonFlag
 	DB      string        `arg:"" name:"db" help:"Name of the database."`
+	Delete  bool          `help:"Also remove its replicas, change logs and quarantine entries from all hosts. The archive keeps it for the retention period. The name can be reused immediately."`
+	Yes     bool          `help:"Do not ask for confirmation of --delete."`
 	Timeout time.Duration `help:"How long to wait." default:"30s"`
 }
 
 // Run implements "lsnode unregister".
 func (c *unregisterCmd) Run(a *app) error {
+	if c.Delete {
+		return c.delete(a)
+	}
 	var st api.Status
 	err := a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
 		if st, err = client.Status(ctx); err != nil {
@@ -33,6 +42,46 @@ func (c *unregisterCmd) Run(a *app) error {
 			"to make one an ordinary database again, run:\n",
 			c.DB)
 		left.printReleaseCommands(a)
+		if st.Archive.URL != "" {
+			a.messagef("The archive keeps the database indefinitely. To remove it there and on all hosts, run:\n"+
+				"  lsnode unregister %s --delete\n", c.DB)
+		}
+		return nil
+	})
+}
+
+// delete implements "lsnode unregister --delete".
+func (c *unregisterCmd) delete(a *app) error {
+	if !c.Yes {
+		if err := a.confirm(fmt.Sprintf("Delete %s from all hosts? Only a backup or the archive can bring it back.",
+			printable(c.DB))); err != nil {
+			return fmt.Errorf("delete %s: %w", c.DB, err)
+		}
+	}
+	var done api.Deleted
+	err := a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
+		done, err = client.Delete(ctx, c.DB, c.Timeout)
+		return err
+	})
+	if failed, ok := errors.AsType[*api.Error](err); ok && failed.Code == http.StatusNotFound &&
+		!strings.Contains(failed.Message, api.ErrUnknownDatabase.Error()) {
+		return fmt.Errorf("delete %s: the node or the primary runs an older lsnode; upgrade all nodes first: %w", c.DB, err)
+	}
+	if err != nil {
+		return err
+	}
+	return c.show(a, done, func() error {
+		a.messagef("%s is deleted, and its name can be used again.\n", c.DB)
+		if len(done.Pending) > 0 {
+			a.messagef("Not removed yet from %s. A node removes it before it becomes ready.\n", strings.Join(done.Pending, ", "))
+		}
+		for _, f := range done.Kept {
+			a.messagef("%s on %s is not the replica and was left alone; remove it yourself.\n", printable(f.Path), f.Node)
+		}
+		if id, err := walstream.ParseTXID(done.Incarnation); err == nil && done.Archived {
+			a.messagef("The archive keeps it for the retention period. Until then, this command gets it back:\n"+
+				"  lsnode restore %s --incarnation %d -o FILE\n", c.DB, id)
+		}
 		return nil
 	})
 }

@@ -68,6 +68,8 @@ type Config struct {
 	// ArchivePolicy's zero fields take their defaults, except that the archive's recorded values apply if
 	// Retention or Detail is not set.
 	ArchivePolicy policy.Policy
+	// SkipDatabases names the databases that a disaster recovery leaves in the archive. They count as unregistered.
+	SkipDatabases []string
 	// Adopt lets a new cluster take over another cluster's archive, including its databases. Default false.
 	Adopt     bool
 	NATS      string // URL of an external NATS server; by default the node uses its embedded server
@@ -285,6 +287,9 @@ func (c Config) Validate() error {
 	errs = append(errs, fanout.Validate(c.Archives())...)
 	if c.Archive == "" && len(c.ArchiveAlso) > 0 {
 		errs = append(errs, errors.New("additional archive destinations are set without a first destination"))
+	}
+	if len(c.SkipDatabases) > 0 && c.Archive == "" {
+		errs = append(errs, errors.New("--skip-database requires --archive"))
 	}
 	if c.Adopt && c.Archive == "" {
 		errs = append(errs, errors.New("--adopt-archive requires --archive"))

@@ -12,7 +12,7 @@ import (
 //   - A configuration reload applies the new value.
 //   - The field matters only at startup, so a running node has nothing to apply.
 //   - The field is not a user setting.
-var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
+var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "SkipDatabases", "OrJoin", "Replace", "Guard", "Worker",
 	"Logger", "Version", "Reload", "Reread", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 
 // NeedRestart returns the flag names of the settings that differ between two configurations and that a reload

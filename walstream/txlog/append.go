@@ -161,6 +161,16 @@ func (l *Log) Void(db string, after walstream.Position) error {
 	return l.Sync(context.Background())
 }
 
+// Forget discards the entire log of db. The change is durable when Forget returns. The records stay in
+// the segment files until [Log.Trim] deletes those.
+func (l *Log) Forget(db string) error {
+	defer l.lockWriter(db).Unlock()
+	if err := l.putVoid(&format.Void{Database: db, Forget: true}); err != nil {
+		return err
+	}
+	return l.Sync(context.Background())
+}
+
 func (l *Log) putVoid(v *format.Void) error {
 	if !walstream.ValidName(v.Database) {
 		return fmt.Errorf("%w: database name %q", walstream.ErrHeader, v.Database)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
 var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0: another each time")
@@ -309,13 +308,4 @@ func (m *model) checkAt(t *testing.T, name string, l *timeline) {
 	if got, ok := m.log.Floor(name, limit); ok != floorOK || got != floor {
 		t.Errorf("%s: floor of %v is %v, %v, want %v", name, limit, got, ok, floor)
 	}
-}
-
-// Forget discards the entire log of db. The change is durable when Forget returns.
-func (l *Log) Forget(db string) error {
-	defer l.lockWriter(db).Unlock()
-	if err := l.putVoid(&format.Void{Database: db, Forget: true}); err != nil {
-		return err
-	}
-	return l.Sync(context.Background())
 }

@@ -43,8 +43,9 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 	if len(a.destinations) > 1 {
 		log = log.With("archive", dest.url)
 	}
+	node := &archiverNode{archives: a, term: r, dest: dest, reports: reports}
 	return archiver.New(archiver.Config{
-		Log: a.Shared.TXLog, Node: &archiverNode{archives: a, term: r, dest: dest, reports: reports}, Cluster: a.Cluster.ID(),
+		Log: a.Shared.TXLog, Node: node, Registry: node, Cluster: a.Cluster.ID(),
 		Self: a.Cluster.Self(), Name: a.Config.Name, File: a.Databases.ArchivedName, Epoch: r.Epoch, Dir: dir,
 		Start: func(db string) walstream.Position {
 			history := a.Cluster.State().History

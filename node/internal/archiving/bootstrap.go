@@ -42,11 +42,11 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("bootstrap cluster in %s: %w", b.Config.DataDir, err)
 	}
-	if err := b.Config.CheckBootstrap(len(origin.Databases) > 0); err != nil {
+	if err := b.Config.CheckBootstrap(len(origin.Databases)+len(origin.Unregistered) > 0); err != nil {
 		return err
 	}
 	for name, path := range b.Databases.Registry.Local() {
-		if slices.Contains(origin.Databases, name) {
+		if slices.Contains(origin.Databases, name) || slices.Contains(origin.Unregistered, name) || !origin.Deleted[name].IsZero() {
 			continue
 		}
 		if err := refuseFenced(ctx, path, b.Config.Embedded); err != nil {
@@ -85,15 +85,15 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	}
 	r := &bootstrapRestore{bootstrap: b}
 	if err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Place) error {
-		r.sources, r.planned = sources, nil
+		r.sources, r.planned, r.unregistered, r.deleted = sources, nil, nil, map[string]state.Position{}
 		return r.plan(ctx)
 	}); err != nil {
 		return cluster.Origin{}, err
 	}
-	if len(ownership.Owned) == 0 && len(r.planned) > 0 && !b.Config.Adopt {
+	if len(ownership.Owned) == 0 && len(r.planned)+len(r.unregistered)+len(r.deleted) > 0 && !b.Config.Adopt {
 		return cluster.Origin{}, fmt.Errorf("archive %s holds databases (%s) but no %s that identifies their cluster; "+
 			"use another archive, or pass --adopt-archive to transfer the archive and its databases to this cluster",
-			ownership.URLs(), strings.Join(r.names(), ", "), layout.ClusterKey)
+			ownership.URLs(), strings.Join(r.archived, ", "), layout.ClusterKey)
 	}
 	id, err := ownership.Claim(ctx, func() error { return secure.SaveToken(b.Config.DataDir, token) })
 	if err != nil {
@@ -116,7 +116,8 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 			return cluster.Origin{}, err
 		}
 	}
-	return cluster.Origin{ID: id, Epoch: known, Databases: r.names(), Files: r.files()}, nil
+	return cluster.Origin{ID: id, Epoch: known, Databases: r.names(), Files: r.files(), Unregistered: r.unregistered,
+		Deleted: r.deleted}, nil
 }
 
 // token returns the cluster token for a bootstrap. It prefers the configured token, then one that an earlier

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lsnode/lsnode/archive/archiver"
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
 	"github.com/lsnode/lsnode/node/internal/database"
@@ -21,6 +23,10 @@ type bootstrapRestore struct {
 	sources []restore.Place
 	epoch   walstream.Epoch  // highest epoch found in the archive
 	planned []plannedRestore // sorted by name
+
+	archived     []string                      // all names in the archive
+	unregistered []string                      // databases that were unregistered or are skipped
+	deleted      map[string]walstream.Position // as in the cluster state
 }
 
 // plannedRestore describes the restore of one database.
@@ -61,6 +67,12 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 		return err
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(append(names, held...))))
+	r.archived = names
+	for _, name := range r.bootstrap.Config.SkipDatabases {
+		if !slices.Contains(names, name) {
+			r.bootstrap.Shared.Logger.Warn("--skip-database names a database that is not in the archive", "database", name)
+		}
+	}
 	var errs []error
 	for _, name := range names {
 		if err := r.planDatabase(ctx, name); err != nil {
@@ -68,27 +80,6 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// newestEpoch returns the highest epoch under which any readable destination has archived the database. It
-// fails only if no destination is readable.
-func (r *bootstrapRestore) newestEpoch(ctx context.Context, name string) (newest walstream.Epoch, err error) {
-	var errs []error
-	for _, p := range r.sources {
-		st, err := p.Open(ctx)
-		if err == nil {
-			var epochs []walstream.Epoch
-			epochs, err = restore.NewSource(st, name).Epochs(ctx)
-			newest = max(newest, slices.Max(append(epochs, 0)))
-		}
-		if err != nil {
-			errs = append(errs, err)
-		}
-	}
-	if len(errs) == len(r.sources) {
-		return 0, errors.Join(errs...)
-	}
-	return newest, nil
 }
 
 // fileName returns the file name that the database had on the node that archived it, or "" if no
@@ -123,16 +114,82 @@ func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epo
 	return true
 }
 
+// findPoint returns the point to which a database is restored. It returns nil if the database is left out: if it was
+// unregistered or deleted, if the operator skips it, or if the archive has nothing of it except perhaps a manifest.
+func (r *bootstrapRestore) findPoint(ctx context.Context, name string, in archivedName) (*restore.Point, error) {
+	log := r.bootstrap.Shared.Logger.With("database", name)
+	if slices.Contains(r.bootstrap.Config.SkipDatabases, name) {
+		log.Warn("not restoring a database because of --skip-database; it counts as unregistered and stays in the archive")
+		r.unregistered = append(r.unregistered, name)
+		return nil, nil
+	}
+	places := voterlog.Restorer{Dir: r.bootstrap.Config.DataDir,
+		Warn: func(why error) { log.Warn("problem while restoring a database", "reason", why) }}.Places(r.sources, name)
+	p, err := r.bootstrap.archives.FindIn(ctx, places, name, restore.Target{After: in.deleted}, restore.Patience)
+	var newest walstream.Position
+	if err == nil {
+		newest = p.Position
+	}
+	// The new cluster must start above the restore point too. It may include commits that are newer than any
+	// archived epoch, taken from the separate log of the archive voter.
+	r.epoch = max(r.epoch, newest.Epoch)
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case in.unregistered(newest):
+		log.Warn("not restoring a database that was unregistered; lsnode restore can still read it from the archive")
+		r.unregistered = append(r.unregistered, name)
+	case err == nil:
+		return p, nil
+	case in.mark.Kind == layout.Deleted && in.epoch <= in.deleted.Epoch:
+		log.Info("not restoring a database that was deleted")
+	case !in.deleted.IsZero() && onlyAbsent(err):
+		log.Warn("the name of a deleted database was used again, but the new database is not in the archive")
+	// A primary may have stopped after it wrote the database's manifest but before it uploaded any content.
+	case errors.Is(err, restore.ErrMissing) && r.hasOnlyManifest(ctx, name, in.epoch):
+		log.Warn("the archive has a manifest but no content for a database", "epoch", in.epoch)
+	// This database was never archived in full. At most a few recent commits exist, in the separate log of the
+	// archive voter, a two-host cluster's tiebreaker. They are not enough for a restore.
+	case onlyAbsent(err):
+		log.Warn("the archive voter holds the last commits of a database that is not in the archive")
+	default:
+		return nil, skipAdvice(name, err)
+	}
+	return nil, nil
+}
+
+// onlyAbsent reports whether every destination's error says that it does not hold the database.
+func onlyAbsent(err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok && !slices.Contains(joined.Unwrap(), restore.ErrNoDatabase) {
+		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !errors.Is(err, restore.ErrNoDatabase) })
+	}
+	return errors.Is(err, restore.ErrNoDatabase)
+}
+
+// skipAdvice adds to the failure of a database's restore how to recover the other databases.
+func skipAdvice(name string, err error) error {
+	return fmt.Errorf("%w; to recover the cluster without this database, pass --skip-database %s", err, name)
+}
+
 // planDatabase finds the restore point of one database, checks that its path is available, and adds it to
-// r.planned. If the archive has nothing of the database except perhaps a manifest, planDatabase logs a warning
-// and skips it.
+// r.planned, unless [bootstrapRestore.findPoint] leaves it out.
 func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error {
-	newest, err := r.newestEpoch(ctx, name)
+	in, err := r.lookUp(ctx, name)
 	if err != nil {
 		return err
 	}
-	r.epoch = max(r.epoch, newest)
-	fileName := r.fileName(ctx, name, newest)
+	r.epoch = max(r.epoch, in.epoch, in.mark.At.Epoch, in.deleted.Epoch)
+	if !in.deleted.IsZero() {
+		r.deleted[name] = in.deleted
+	}
+	var p *restore.Point
+	restored := r.bootstrap.Shared.TXLog.Last(name)
+	if restored.IsZero() {
+		if p, err = r.findPoint(ctx, name, in); p == nil {
+			return err
+		}
+	}
+	fileName := r.fileName(ctx, name, in.epoch)
 	// Cancellation may have cut short the lookup of the database's file name in the archive. Stop here, or the
 	// database would permanently get the default file name instead of the archived one.
 	if err := ctx.Err(); err != nil {
@@ -145,38 +202,11 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	if at := r.bootstrap.Shared.TXLog.Last(name); !at.IsZero() {
-		r.bootstrap.Shared.Logger.Info("database was already restored", "database", name, "path", d.Path, "position", at)
+	if p == nil {
+		r.bootstrap.Shared.Logger.Info("database was already restored", "database", name, "path", d.Path, "position", restored)
 		r.planned = append(r.planned, plannedRestore{d: d})
 		return nil
 	}
-	places := voterlog.Restorer{Dir: r.bootstrap.Config.DataDir,
-		Warn: func(why error) {
-			r.bootstrap.Shared.Logger.Warn("problem while restoring a database",
-				"reason", why)
-		}}.Places(r.sources, name)
-	p, err := r.bootstrap.archives.FindIn(ctx, places, name, restore.Target{}, restore.Patience)
-	// A primary may have stopped after it wrote the database's manifest but before it uploaded any content.
-	// There is nothing to restore then, so skip the database instead of failing the bootstrap.
-	if errors.Is(err, restore.ErrMissing) && r.hasOnlyManifest(ctx, name, newest) {
-		r.bootstrap.Shared.Logger.Warn("the archive has a manifest but no content for a database", "database", name,
-			"epoch", newest)
-		return nil
-	}
-	// This database was never archived in full. Only a few recent commits exist, in the separate log of the
-	// archive voter, a two-host cluster's tiebreaker. They are not enough for a restore, so skip the database.
-	if errors.Is(err, restore.ErrNoDatabase) {
-		r.bootstrap.Shared.Logger.Warn("the archive voter holds the last commits of a database that is not in the archive",
-			"database", name)
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	// r.epoch tracks the highest epoch found, so that the new cluster can start above it. Count the restore
-	// point too. It may include commits that are newer than any archived epoch, taken from the separate log of
-	// the archive voter.
-	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {
 		return err
@@ -198,6 +228,9 @@ func (r *bootstrapRestore) restore(ctx context.Context) error {
 			continue
 		}
 		if err := r.restoreDatabase(ctx, b); err != nil {
+			if archiver.Unusable(err) {
+				err = skipAdvice(b.d.Name, err)
+			}
 			return fmt.Errorf("restore database %s: %w", b.d.Name, err)
 		}
 	}

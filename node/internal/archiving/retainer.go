@@ -290,6 +290,9 @@ func (r *retainer) status() *api.ArchiveRetention {
 		notes = append(notes, fmt.Sprintf("restore points from before the recovery in epoch %d do not expire, because "+
 			"the archive had no usable record of their retention; set --archive-retention to let them expire", d.Record.Hold))
 	}
+	if err := r.archiver.RemovalErr(); err != nil {
+		notes = append(notes, err.Error())
+	}
 	if r.err != nil {
 		notes = append(notes, "the retention is not recorded in the archive yet: "+r.err.Error())
 	}

@@ -154,7 +154,7 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 	if err := r.Archiver.Flush(ctx, name); err != nil { // make the latest commits available as restore points
 		return nil, err
 	}
-	target := restore.Target{TXID: to.TXID, Time: to.Time, Before: to.Before}
+	target := restore.Target{TXID: to.TXID, Time: to.Time, Before: to.Before, After: b.Cluster.State().Deleted[name]}
 	p, failures, err := b.archives.search(ctx, b.archives.RestoreSources(), name, target, restore.ShortPatience)
 	back := &rollback{d: d, term: r, point: p, target: target, exact: to.Exact, failures: failures, archives: b.archives}
 	if err == nil {

@@ -26,6 +26,8 @@ type Feeds struct {
 	*senders
 	confirmer *replication.Syncer
 
+	changing sync.Mutex // held while feeds are started or stopped
+
 	mu  sync.Mutex
 	all map[string]*runningFeed // guarded by mu
 }
@@ -85,12 +87,15 @@ func (f *Feeds) Run(ctx context.Context) error {
 		return nil
 	}
 	defer func() {
-		for name := range f.all { // no lock needed: only this goroutine modifies f.all
+		f.changing.Lock()
+		defer f.changing.Unlock()
+		for name := range f.all {
 			f.stopFeed(name, context.Canceled)
 		}
 	}()
 	for {
 		changed, checkedAt := f.Cluster.Changed(), time.Now()
+		f.changing.Lock()
 		ours := f.Databases.ClusterDatabases()
 		for name := range ours {
 			if f.enabled(name) && f.all[name] == nil && f.Databases.Known(name) != nil {
@@ -107,6 +112,7 @@ func (f *Feeds) Run(ctx context.Context) error {
 				}
 			}
 		}
+		f.changing.Unlock()
 		backoff.Throttle(ctx, time.Since(checkedAt))
 		select {
 		case <-ctx.Done():
@@ -116,6 +122,16 @@ func (f *Feeds) Run(ctx context.Context) error {
 		case <-time.After(time.Second):
 		}
 	}
+}
+
+// Remove stops the feed of a deleted database, if it is running, and deletes its change log.
+func (f *Feeds) Remove(name string) error {
+	f.changing.Lock()
+	defer f.changing.Unlock()
+	if f.all[name] != nil {
+		f.stopFeed(name, errUnregistered)
+	}
+	return changelog.Remove(f.dir(name))
 }
 
 // removeDisabled deletes the change logs of databases for which capture is no longer configured.

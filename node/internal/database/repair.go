@@ -58,7 +58,7 @@ func (f *Follower) seed(ctx context.Context) error {
 		err := f.Database.RestoreReplica(ctx, f.Upstream.Epoch, func(ctx context.Context) (conn net.Conn, err error) {
 			conn, source, err = f.dialSource(ctx, nodes)
 			return conn, err
-		}, f.Upstream.Line)
+		}, f.Upstream.timeline())
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := f.Database.checkSource(f.Upstream.Line, p.Position); err != nil {
+	if err := f.Database.checkSource(f.Upstream.timeline(), p.Position); err != nil {
 		return fmt.Errorf("restore %s from the archive: %w", f.Database.Name, err)
 	}
 	f.Database.Logger.Info("seeding from the archive", "database", f.Database.Name, "path", f.Database.Path,

@@ -2,9 +2,11 @@ package replication
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream/txlog"
@@ -70,6 +72,11 @@ func (o *Peers) inventories(ctx context.Context) map[string]quorum.Inventory {
 				o.Shared.Logger.Debug("cannot list a node's databases", "node", id, "error", err)
 				return
 			}
+			// A node may not have removed a deleted database yet. Its log says nothing about the next one.
+			line := o.Cluster.State().Line()
+			maps.DeleteFunc(answer.Inventory.Databases, func(name string, last quorum.LastTxn) bool {
+				return line.IsDeleted(name, state.Position{Epoch: last.Epoch, TXID: last.TXID})
+			})
 			mu.Lock()
 			defer mu.Unlock()
 			all[id] = answer.Inventory

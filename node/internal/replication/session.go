@@ -31,6 +31,10 @@ func (l *FollowerSession) run(ctx context.Context) error {
 		changed, passStart := l.follower.Cluster.Changed(), time.Now()
 		names := l.follower.Config.Taken(l.follower.Cluster.State().Databases)
 		l.reselect.Notify()
+		deleted := l.follower.Databases.PendingDeletions()
+		if len(deleted) > 0 {
+			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(deleted, name) })
+		}
 		var retry <-chan time.Time
 		if reregistered := l.follower.Databases.Reregistered(); len(reregistered) > 0 && time.Since(started) < raftReplayGrace {
 			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(reregistered, name) })
@@ -58,6 +62,14 @@ func (l *FollowerSession) run(ctx context.Context) error {
 			}
 		}
 		l.follower.Databases.KeepOnly(ctx, names, running, l.removeWorker)
+		if ctx.Err() != nil { // KeepOnly may have left workers running
+			return nil
+		}
+		if purged, err := l.follower.Databases.Purge(ctx, deleted); purged {
+			continue // the names may be in use again
+		} else if err != nil {
+			retry = time.After(backoff.MaxDelay)
+		}
 		backoff.Throttle(ctx, time.Since(passStart))
 		select {
 		case <-ctx.Done():

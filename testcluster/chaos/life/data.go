@@ -92,7 +92,12 @@ func (l *life) commit(ctx context.Context, b *ledger) error {
 // register creates a new database and registers it.
 func (l *life) register(ctx context.Context) error {
 	l.registered++
-	b := newLedger(fmt.Sprintf("more%d", l.registered))
+	return l.create(ctx, fmt.Sprintf("more%d", l.registered))
+}
+
+// create creates a database with the given name on the primary, and registers it.
+func (l *life) create(ctx context.Context, name string) error {
+	b := newLedger(name)
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
 		return err

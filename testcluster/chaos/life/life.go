@@ -62,6 +62,7 @@ type life struct {
 	// the main test database, which has a writer process on every node.
 	ledgers      []*ledger
 	unregistered []*ledger
+	deleted      []string              // names that are free because their database was deleted
 	backupRows   map[oracle.Key]uint32 // rows in the backup; nil if there is no backup
 	migrations   int                   // number of migrations run so far
 	registered   int                   // number of additional databases created so far

@@ -99,6 +99,14 @@ func (a *Archiver) Flush(ctx context.Context, name string) error {
 	return err
 }
 
+// Mark calls [archiver.Archiver.Mark] for all destinations, and returns as soon as one succeeds.
+func (a *Archiver) Mark(ctx context.Context, name string) error {
+	_, err := a.firstSuccess(ctx, func(ctx context.Context, p Destination) (walstream.Position, error) {
+		return walstream.Position{}, p.Mark(ctx, name)
+	})
+	return err
+}
+
 // FlushVerified calls [archiver.Archiver.FlushVerified] for all destinations, and returns as soon as one
 // succeeds. If all fail, it returns their joined errors.
 func (a *Archiver) FlushVerified(ctx context.Context, name string) error {

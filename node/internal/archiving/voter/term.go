@@ -153,7 +153,10 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 	if h == nil {
 		return old
 	}
-	return h.currentBuilder().Held(old)
+	// The commits of a deleted database are needed for no quorum, and must not outlast it in the archive.
+	held, line := maps.Clone(h.currentBuilder().Held(old)), v.Cluster.State().Line()
+	maps.DeleteFunc(held, func(db string, t archivevoter.Tail) bool { return line.IsDeleted(db, t.End()) })
+	return held
 }
 
 // sweepInterval is the minimum time between two sweeps. A sweep deletes obsolete chunks of the transaction log

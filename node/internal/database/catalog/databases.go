@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
@@ -33,6 +34,10 @@ type Set struct {
 	Shared   *dbfile.Shared
 	Metrics  *metrics.Metrics
 	Moved    func(*database.Database) // called when the position that a database's readers see changes; must not block
+	// RemoveChangeLog stops and removes the change log of a deleted database. Assign it before calling [Set.Purge].
+	RemoveChangeLog func(name string) error
+
+	purgedAll atomic.Uint64 // a value of State.Deletions at which no deletion was pending
 
 	mu        sync.Mutex
 	databases map[string]*database.Database // guarded by mu
@@ -54,18 +59,19 @@ func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Regist
 func (s *Set) Names() []string {
 	all := s.ClusterDatabases()
 	for name := range s.Registry.Local() {
-		if !s.unregistered(name) {
+		if !s.Unregistered(name) {
 			all[name] = true
 		}
 	}
 	return slices.Sorted(maps.Keys(all))
 }
 
-// unregistered reports whether a database was removed from replication. A removal is recorded both in the
+// Unregistered reports whether a database was removed from replication. A removal is recorded both in the
 // cluster state and on this node's disk. Either record suffices, because this node's view of the cluster state
-// may be stale. [Set.Reclaim] clears the local record if the database is registered again.
-func (s *Set) unregistered(name string) bool {
-	return s.Cluster.State().IsUnregistered(name) || s.Registry.Detached(name)
+// may be stale. [Set.Reclaim] clears the local record if the database is registered again. A name also counts
+// as unregistered until this node has removed the deleted database that had it.
+func (s *Set) Unregistered(name string) bool {
+	return s.Cluster.State().IsUnregistered(name) || s.Registry.Detached(name) || s.deletionPending(name)
 }
 
 // ClusterDatabases returns the names of the databases that this node replicates. A database counts if it is in
@@ -78,7 +84,7 @@ func (s *Set) ClusterDatabases() map[string]bool {
 	for _, name := range slices.Concat(s.Shared.TXLog.Databases(), s.Cluster.State().Databases) {
 		all[name] = true
 	}
-	maps.DeleteFunc(all, func(name string, _ bool) bool { return s.unregistered(name) || !s.Config.Takes(name) })
+	maps.DeleteFunc(all, func(name string, _ bool) bool { return s.Unregistered(name) || !s.Config.Takes(name) })
 	return all
 }
 
@@ -204,7 +210,9 @@ func (s *Set) Drop(d *database.Database) {
 	if err := d.Close(ctx); err != nil {
 		s.Shared.Logger.Warn("cannot close a database that is no longer replicated", "database", d.Name, "error", err)
 	}
-	if err := d.MoveUnrepairedAside(); err != nil {
+	if s.deletionPending(d.Name) {
+		s.Shared.Logger.Debug("closed a deleted database", "database", d.Name)
+	} else if err := d.MoveUnrepairedAside(); err != nil {
 		s.Shared.Logger.Warn("cannot rename an unrepaired replica", "database", d.Name, "error", err)
 	}
 	if err := s.Registry.Detach(d.Name); err != nil {

@@ -26,7 +26,7 @@ func (s *Set) CountQuarantined() error {
 		s.Shared.Logger.Warn("cannot read some quarantine entries", "error", err)
 	}
 	for name, commits := range sums {
-		if s.unregistered(name) {
+		if s.Unregistered(name) {
 			continue
 		}
 		if d, err := s.Get(name); err == nil {

@@ -42,6 +42,7 @@ type Registry struct {
 	remembered map[string]string
 	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
 	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
+	purged     map[string]Purged // The last deletion of each name that this node has carried out. Persisted. Guarded by mu.
 	// Paths by database name, from the watched directory. An entry stays after its file has disappeared. Guarded
 	// by mu.
 	found map[string]string
@@ -69,6 +70,8 @@ type registryFile struct {
 	// Names of the databases that this node has stopped replicating. lsnode leaves their files unchanged, even
 	// at startup before it knows the cluster state. Older versions ignore this field.
 	Unregistered []string `json:"unregistered,omitempty"`
+	// Purged lists the deleted databases that this node has removed.
+	Purged map[string]Purged `json:"purged,omitempty"`
 }
 
 // Open loads the registry from the data directory.
@@ -83,6 +86,7 @@ func Open(cfg config.Config) (*Registry, error) {
 		remembered:  map[string]string{},
 		added:       map[string]string{},
 		detached:    map[string]bool{},
+		purged:      map[string]Purged{},
 		found:       map[string]string{},
 		log:         cmp.Or(cfg.Logger, slog.Default()),
 	}
@@ -95,6 +99,7 @@ func Open(cfg config.Config) (*Registry, error) {
 	}
 	maps.Copy(r.remembered, stored.Paths)
 	maps.Copy(r.added, stored.Registered)
+	maps.Copy(r.purged, stored.Purged)
 	for _, name := range stored.Unregistered {
 		r.detached[name] = true
 	}
@@ -232,11 +237,11 @@ func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 
 // changeLocked applies a change and persists it. On error, it reverts the change.
 func (r *Registry) changeLocked(change func()) error {
-	placed, added, left := maps.Clone(r.remembered), maps.Clone(r.added), maps.Clone(r.detached)
+	placed, added, left, purged := maps.Clone(r.remembered), maps.Clone(r.added), maps.Clone(r.detached), maps.Clone(r.purged)
 	change()
 	err := r.storeLocked()
 	if err != nil {
-		r.remembered, r.added, r.detached = placed, added, left
+		r.remembered, r.added, r.detached, r.purged = placed, added, left, purged
 	}
 	return err
 }
@@ -244,6 +249,7 @@ func (r *Registry) changeLocked(change func()) error {
 func (r *Registry) storeLocked() error {
 	return durable.WriteJSON(r.file, registryFile{
 		Version: registryVersion, Paths: r.remembered, Registered: r.added, Unregistered: slices.Sorted(maps.Keys(r.detached)),
+		Purged: r.purged,
 	}, 0o600)
 }
 

@@ -41,8 +41,8 @@ func (d *Database) Now() time.Time {
 	return now
 }
 
-// Adopt starts replicating a database that has no log: the file's current content becomes transaction 1 in
-// the given epoch. Once that is logged, Adopt calls register to add the database to the cluster state.
+// Adopt starts replicating a database that has no log: the file's current content becomes its first
+// transaction, in the given epoch. Once that is logged, Adopt calls register to add the database to the cluster state.
 func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	register func(ctx context.Context, db string) error) (err error) {
 	if mark, err := d.Replica.Mark(); err != nil || mark > sqlitefile.MarkWAL {
@@ -58,10 +58,14 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 		return err
 	}
 	update, end := found.Update(), snapshot.Header()
+	first := walstream.TXID(1)
+	if d.FirstTXID != nil {
+		first = d.FirstTXID(d.Name)
+	}
 	h := walstream.Header{
 		Database: d.Name, Kind: walstream.KindBase, Time: d.Now(),
 		PageSize: d.File.PageSize(), PageCount: snapshot.PageCount(),
-		Post:  walstream.Position{Epoch: epoch, TXID: 1, Checksum: update.Checksum()},
+		Post:  walstream.Position{Epoch: epoch, TXID: first, Checksum: update.Checksum()},
 		Place: d.File.Place(end.Salt, end.MaxFrame, end.Cksum),
 	}
 	update.Commit(h.Post)

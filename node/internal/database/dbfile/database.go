@@ -64,6 +64,9 @@ type Shared struct {
 	Replace      bool // Rename a file that is not this cluster's replica, instead of refusing it (--replace).
 	OpenLimiter  Limiter
 	FetchLimiter Limiter // limits concurrent downloads and repairs of replicas
+	// FirstTXID returns the TXID with which a new database starts. It is above 1 if a deleted database had the
+	// name. It may be nil.
+	FirstTXID func(name string) walstream.TXID
 	// ForgetSQL makes the SQL worker close its pooled connections to the file at path. It may be nil.
 	ForgetSQL func(ctx context.Context, path string) error
 

@@ -78,7 +78,7 @@ func (f *Files) Handle() {
 // configured returns the named database if it is configured on this host and has not been unregistered, or
 // nil.
 func (f *Files) configured(name string) (*database.Database, error) {
-	if _, ok := f.Databases.Registry.Local()[name]; !ok || f.Cluster.State().IsUnregistered(name) {
+	if _, ok := f.Databases.Registry.Local()[name]; !ok || f.Databases.Unregistered(name) {
 		return nil, nil
 	}
 	return f.Databases.Get(name)
@@ -86,7 +86,7 @@ func (f *Files) configured(name string) (*database.Database, error) {
 
 // report describes this host's existing file for the requested database.
 func (f *Files) report(ctx context.Context, r request) (own report, err error) {
-	if !f.Shared.TXLog.Last(r.Database).IsZero() {
+	if last := f.Shared.TXLog.Last(r.Database); !last.IsZero() && !f.Cluster.State().Line().IsDeleted(r.Database, last) {
 		return report{Logged: true}, nil
 	}
 	d, err := f.configured(r.Database)

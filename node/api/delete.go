@@ -1,0 +1,51 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+)
+
+// Deleter is implemented by a [Backend] that can delete databases.
+type Deleter interface {
+	// Delete unregisters a database, unless it is unregistered already, and removes it from all nodes. The name can
+	// then be used for a new database. The archive keeps the deleted one for the retention period. Delete must be
+	// called on the primary. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrRefused (a member is too old, or the last
+	// commits cannot be archived), ctx.Err().
+	Delete(ctx context.Context, db string) (Deleted, error)
+}
+
+// Deleted is the result of deleting a database.
+type Deleted struct {
+	Database string `json:"database"`
+	// Incarnation is the ID by which "lsnode restore --incarnation" selects the deleted database, as 16 hex digits.
+	Incarnation string `json:"incarnation"`
+	Archived    bool   `json:"archived"` // the primary has an archive
+	// Pending names the nodes that have not removed the database yet. Each does so before it becomes ready.
+	Pending []string   `json:"pending,omitempty"`
+	Kept    []KeptFile `json:"kept,omitempty"`
+}
+
+// KeptFile is a file at a deleted database's path that was left alone because it is not the replica, for example
+// after "lsnode release".
+type KeptFile struct {
+	Node string `json:"node"`
+	Path string `json:"path"`
+}
+
+// deleteDatabase has a route of its own, because an older node would ignore a parameter of unregister.
+func (s *Server) deleteDatabase(w http.ResponseWriter, r *http.Request) {
+	s.runChange(w, r, func(ctx context.Context) (any, error) {
+		d, ok := s.cfg.Backend.(Deleter)
+		if !ok {
+			return nil, fmt.Errorf("%w: this node cannot delete databases", ErrRefused)
+		}
+		return d.Delete(ctx, r.PathValue("name"))
+	})
+}
+
+// Delete removes a database from all nodes; see [Deleter].
+func (c *Client) Delete(ctx context.Context, db string, timeout time.Duration) (Deleted, error) {
+	return postAs[Deleted](ctx, c, databasePath(db, "delete"), timeoutQuery(timeout))
+}

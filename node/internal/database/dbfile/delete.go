@@ -1,0 +1,82 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/durable"
+)
+
+// Delete removes the replica, the log and the state directory of a closed database. It can be repeated after a crash,
+// because it removes the evidence of which file is the replica last.
+//
+// It leaves a file at the path alone unless that is the replica, and then returns kept = true. The file may be a
+// new database, or a former replica that was released for use.
+func (d *Database) Delete(ctx context.Context) (kept bool, err error) {
+	if err := apply.RemovePlaceholder(d.Path); err != nil {
+		return false, err
+	}
+	replica, err := d.isReplica(ctx)
+	if err != nil {
+		return false, fmt.Errorf("identify %s: %w", d.Path, err)
+	}
+	// The main file goes last. Once it is gone, an application may create a new database, with a WAL of its own.
+	for _, suffix := range []string{"-wal", "-shm", ""} {
+		if err == nil && replica {
+			err = durable.Remove(d.Path + suffix)
+		}
+	}
+	if _, statErr := os.Lstat(d.Path); !replica && statErr == nil {
+		kept = true
+	}
+	if err == nil {
+		err = apply.RemoveLeftovers(d.Path)
+	}
+	if err == nil && !d.TXLog.Last(d.Name).IsZero() {
+		err = d.TXLog.Forget(d.Name)
+	}
+	if err == nil {
+		err = os.RemoveAll(d.Dir)
+	}
+	return kept, err
+}
+
+// isReplica reports whether the file at the path is the one that this node has replicated, and is not released.
+func (d *Database) isReplica(ctx context.Context) (bool, error) {
+	r, err := apply.Recorded(d.AppliedPath(), d.Path)
+	if err != nil || !r.Mine {
+		return false, err
+	}
+	state, err := os.Stat(d.AppliedPath())
+	if err != nil {
+		return false, err
+	}
+	ordinary, released := apply.Ordinary(ctx, d.Path, d.Embedded)
+	if !ordinary {
+		return true, ctx.Err()
+	}
+	// The file of a primary that lost power is still writable. The record identifies it by its inode, which a
+	// new file often inherits, so the file must also be older than the record.
+	born, err := birthTime(d.Path)
+	return r.Open && !released && !born.After(state.ModTime()), err
+}
+
+// birthTime returns when a file was created, or the zero time if the file system does not record that.
+func birthTime(path string) (time.Time, error) {
+	var st unix.Statx_t
+	err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME, &st)
+	if errors.Is(err, fs.ErrNotExist) {
+		return time.Time{}, err
+	}
+	if err != nil || st.Mask&unix.STATX_BTIME == 0 {
+		return time.Time{}, nil
+	}
+	return time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)), nil
+}
