@@ -58,6 +58,10 @@ func TestHeadlineNeedsEvidence(t *testing.T) {
 	}
 	shows("all 2 nodes are alive.", "ok")
 	for text, change := range map[string]func(*api.Overview){
+		"--proxy differs on n1": func(o *api.Overview) {
+			o.Status.Settings = &api.Settings{Differences: []api.SettingDifference{{Setting: "proxy", Nodes: []string{"n1"}}}}
+		},
+		"old archive objects do not expire":   func(o *api.Overview) { o.Status.Archive.Retention = &api.ArchiveRetention{Held: true} },
 		"the archive is failing":              func(o *api.Overview) { o.Status.Archive.State = api.ArchiveFailing },
 		"the state of the archive is unknown": func(o *api.Overview) { o.Status.Archive.State = api.ArchiveUnknown },
 		"the disk of /srv on n2 is full":      func(o *api.Overview) { o.Status.Disks[0].FreeBytes = 0 },
