@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -37,7 +38,8 @@ func TestMain(m *testing.M) {
 }
 
 // shortRuns is the sample of workloads and faults that .ci/run checks.
-var shortRuns = []string{"bank/kill-host", "sync/cut-primary", "databases/stop-primary", "checkpoints/full-follower", "register/several", "sql/terminate"}
+var shortRuns = []string{"bank/kill-host/three", "sync/cut-primary/three", "databases/stop-primary/three",
+	"checkpoints/full-follower/three", "register/several/three", "sql/terminate/three"}
 
 // TestChaos runs the first of shortRuns, all of them if LSNODE_CI=1, or every combination if LSNODE_LONG=1.
 func TestChaos(t *testing.T) {
@@ -114,8 +116,20 @@ func TestPlans(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(all) != len(workloads)*len(faults) || len(all) < 80 {
-		t.Errorf("%d combinations", len(all))
+	for _, f := range faults {
+		if !slices.ContainsFunc(all, func(p Plan) bool { return p.Fault == f.name }) {
+			t.Errorf("no topology has the fault %s", f.name)
+		}
+	}
+	for _, topology := range topologies {
+		for name := range strings.SplitSeq(topology.faults, ",") {
+			if !slices.ContainsFunc(faults, func(f fault) bool { return f.in(name) }) {
+				t.Errorf("topology %s lists the unknown fault %q", topology.name, name)
+			}
+		}
+	}
+	if files, err := Plans(7, 0, "bank/files/archive,witness"); err != nil || len(files) < 18 || len(files)%2 != 0 {
+		t.Errorf("file faults on two hosts: %v, %v", files, err)
 	}
 	seen := map[string]bool{}
 	for _, p := range all {

@@ -29,7 +29,7 @@ func (s *scenario) collect(ctx context.Context) error {
 		}
 		digests[name] = found
 	}
-	errs = append(errs, s.collectMirrors(ctx), s.finishStandby(ctx))
+	errs = append(errs, s.collectMirrors(ctx), s.finishStandby(ctx), s.checkUntaken(ctx))
 	s.watched.end()
 	readErrors := s.stopObservers()
 	exceptions, err := s.exceptions()
@@ -40,7 +40,10 @@ func (s *scenario) collect(ctx context.Context) error {
 	for _, name := range s.Databases {
 		errs = append(errs, s.collectCopies(ctx, name, digests[name]), s.collectRestored(ctx, name))
 		for _, n := range s.Nodes {
-			errs = append(errs, s.collectWindows(n, name, exceptions), s.collectReads(n, name, s.client(n), readErrors[n][name]))
+			errs = append(errs, s.collectWindows(n, name, exceptions))
+		}
+		for _, n := range s.holders(name) {
+			errs = append(errs, s.collectReads(n, name, s.client(n), readErrors[n][name]))
 		}
 	}
 	return errors.Join(errs...)
@@ -95,7 +98,7 @@ func (s *scenario) collectCopies(ctx context.Context, database string, digests m
 		s.file.Commit(history.Commit{Node: s.nodeOf(n.Worker).Name, Database: database, Note: n, Strange: isForeignWorker(n.Worker),
 			Sent: s.sendsSQL(n.Worker)})
 	}
-	for _, n := range s.Nodes {
+	for _, n := range s.holders(database) {
 		rows, err := oracle.Rows(ctx, n.DB(database))
 		if err != nil {
 			return err

@@ -11,17 +11,19 @@
 // If the cluster archives to an S3 server in its virtual network, an extra replica follows that archive. The
 // replica must never revert to an older state, and it must have all of the cluster's commits at the end.
 //
-// A run combines one workload with one fault. The printed seed determines when a fault strikes and which nodes
+// A run combines one workload, one fault and one topology: three hosts, two hosts with a voting archive or a
+// witness, or three hosts with read replicas. The printed seed determines when a fault strikes and which nodes
 // it affects. It does not control process scheduling, so a seed reproduces the plan but not the exact run. A
 // saved history can be checked again.
 //
 // By default this command runs every combination once:
 //
-//	go run ./testcluster/chaos/run [-seed N] [-runs N] [-only WORKLOAD/FAULT] [-seconds N] [-dir DIR] [-check DIR]
+//	go run ./testcluster/chaos/run [-seed N] [-runs N] [-only WORKLOAD/FAULT/TOPOLOGY] [-seconds N] [-dir DIR] [-check DIR]
 //
 // A run needs no operator. Nodes that exit are restarted, as a supervisor would do, and everything else must
 // recover automatically.
 //
-// To add a fault, write a function and add an entry to the faults table. The entry may request a special
+// To add a fault, write a function and add an entry to the faults table. Each topology lists the faults, or groups
+// of faults, that apply to it. The entry may request a special
 // cluster, for example with small disks, extra flags, or an external service that can be killed.
 package chaos

@@ -15,6 +15,7 @@ import (
 // fault describes one kind of failure that can be injected into a cluster.
 type fault struct {
 	name        string
+	group       string                // selects this fault together with similar ones; may be empty
 	description string                // human-readable description
 	prepare     func(*setup, Options) // adjusts the cluster's setup; nil for the default
 	inject      func(*injector) error // injects the fault and ends it; the caller waits for recovery
@@ -22,100 +23,108 @@ type fault struct {
 
 func (f fault) label() string { return f.name }
 
+// in reports whether a comma-separated list has the fault's name or group. An empty list selects all faults.
+func (f fault) in(list string) bool { return wanted(list, f.name) || wanted(list, f.group) }
+
 // faults lists all faults.
 var faults = []fault{
 	// Crashes and shutdowns.
-	{name: "kill-primary",
+	{name: "kill-primary", group: "crashes",
 		description: "lsnode on the primary's host is killed; its guard and the application live",
 		inject:      (*injector).killPrimary},
-	{name: "kill-host", description: "the primary's host dies: lsnode, guard and application",
+	{name: "kill-host", group: "crashes", description: "the primary's host dies: lsnode, guard and application",
 		inject: (*injector).killPrimaryHost},
-	{name: "kill-unguarded", description: "lsnode and its guard are killed, and the application goes on writing",
-		inject: (*injector).killUnguarded},
-	{name: "kill-guard", description: "every guard is killed, and then the primary's lsnode",
+	{name: "kill-unguarded", group: "crashes",
+		description: "lsnode and its guard are killed, and the application goes on writing",
+		inject:      (*injector).killUnguarded},
+	{name: "kill-guard", group: "crashes", description: "every guard is killed, and then the primary's lsnode",
 		inject: (*injector).killGuard},
-	{name: "kill-follower", description: "a follower is killed",
+	{name: "kill-follower", group: "crashes", description: "a follower is killed",
 		inject: (*injector).killFollower},
-	{name: "kill-majority", description: "two of three nodes are killed",
+	{name: "kill-follower-host", group: "crashes", description: "a follower's host dies: lsnode, guard and application",
+		inject: (*injector).killFollowerHost},
+	{name: "kill-majority", group: "crashes", description: "two of three nodes are killed",
 		inject: (*injector).killMajority},
-	{name: "kill-all", description: "all nodes are killed at once, or all hosts",
+	{name: "kill-all", group: "crashes", description: "all nodes are killed at once, or all hosts",
 		inject: (*injector).killAll},
-	{name: "kill-crowded", description: "the primary is killed while the cluster has many databases",
+	{name: "kill-crowded", group: "crashes", description: "the primary is killed while the cluster has many databases",
 		prepare: (*setup).withIdleDatabases, inject: (*injector).killPrimary},
-	{name: "terminate", description: "the primary is stopped in order",
+	{name: "terminate", group: "crashes", description: "the primary is stopped in order",
 		inject: (*injector).terminate},
-	{name: "terminate-several", description: "two nodes or all are stopped at the same time",
+	{name: "terminate-several", group: "crashes", description: "two nodes or all are stopped at the same time",
 		inject: (*injector).terminateSeveral},
 
 	// Stalls.
-	{name: "stop-primary",
+	{name: "stop-primary", group: "stalls",
 		description: "lsnode on the primary stands still for a while, and goes on",
 		inject:      (*injector).stopPrimary},
-	{name: "stop-application", description: "lsnode and application on the primary stand still, and go on",
+	{name: "stop-application", group: "stalls", description: "lsnode and application on the primary stand still, and go on",
 		inject: (*injector).stopApplication},
-	{name: "stop-host", description: "everything on the primary's host stands still, as in a suspended machine, and goes on",
-		inject: (*injector).stopHost},
-	{name: "stop-follower", description: "a follower stands still, and goes on",
+	{name: "stop-host", group: "stalls",
+		description: "everything on the primary's host stands still, as in a suspended machine, and goes on",
+		inject:      (*injector).stopHost},
+	{name: "stop-follower", group: "stalls", description: "a follower stands still, and goes on",
 		inject: (*injector).stopFollower},
 
 	// Network faults and outages.
-	{name: "cut-primary", description: "all packets of the primary are dropped",
+	{name: "cut-primary", group: "network", description: "all packets of the primary are dropped",
 		inject: (*injector).cutPrimary},
-	{name: "cut-follower", description: "all packets of a follower are dropped",
+	{name: "cut-follower", group: "network", description: "all packets of a follower are dropped",
 		inject: (*injector).cutFollower},
-	{name: "one-way", description: "the primary can only send, or only receive",
+	{name: "one-way", group: "network", description: "the primary can only send, or only receive",
 		inject: (*injector).oneWay},
-	{name: "unplug", description: "the primary's link goes down",
+	{name: "unplug", group: "network", description: "the primary's link goes down",
 		inject: (*injector).unplug},
-	{name: "flapping", description: "one node after the other is cut off for moments",
+	{name: "flapping", group: "network", description: "one node after the other is cut off for moments",
 		inject: (*injector).flapping},
-	{name: "lossy", description: "every link loses packets",
+	{name: "lossy", group: "network", description: "every link loses packets",
 		inject: (*injector).lossy},
-	{name: "slow", description: "every packet is late",
+	{name: "slow", group: "network", description: "every packet is late",
 		inject: (*injector).slow},
-	{name: "nats-down", description: "the NATS server that carries the commits dies",
+	{name: "nats-down", group: "network", description: "the NATS server that carries the commits dies",
 		prepare: (*setup).withNATS, inject: (*injector).natsDown},
 	{name: s3Down, description: "the archive's store dies or hangs, and perhaps a node too",
 		prepare: (*setup).withArchive, inject: (*injector).storeDown},
 
 	// Full and damaged disks.
-	{name: "full-primary", description: "the primary's disk is full for a while",
+	{name: "full-primary", group: "disks", description: "the primary's disk is full for a while",
 		prepare: (*setup).withDisks, inject: (*injector).fullPrimary},
-	{name: "full-follower", description: "a follower's disk is full for a while",
+	{name: "full-follower", group: "disks", description: "a follower's disk is full for a while",
 		prepare: (*setup).withDisks, inject: (*injector).fullFollower},
-	{name: "stray-write", description: "root removes a follower's read-only mark, and writes to the copy",
+	{name: "stray-write", group: "disks", description: "root removes a follower's read-only mark, and writes to the copy",
 		inject: (*injector).strayWrite},
-	{name: "emptied", description: "a node comes back with an empty disk",
+	{name: "emptied", group: "disks", description: "a node comes back with an empty disk",
 		inject: (*injector).wipeFollower},
-	{name: "seeding", description: "a node is killed again and again while it gets its first copy",
+	{name: "seeding", group: "disks", description: "a node is killed again and again while it gets its first copy",
 		prepare: (*setup).withBulk, inject: (*injector).killWhileSeeding},
 
 	// Removed and replaced files.
-	{name: "file-removed", description: "somebody removes a database's file",
+	{name: "file-removed", group: "files", description: "somebody removes a database's file",
 		prepare: (*setup).withSupervisor, inject: displace(fileRemoved)},
-	{name: "file-moved", description: "somebody puts another file in its place with `mv`",
+	{name: "file-moved", group: "files", description: "somebody puts another file in its place with `mv`",
 		prepare: (*setup).withSupervisor, inject: displace(fileMoved, fileMovedOver)},
-	{name: "file-copied", description: "somebody writes another file over it with `cp`",
+	{name: "file-copied", group: "files", description: "somebody writes another file over it with `cp`",
 		prepare: (*setup).withSupervisor, inject: displace(fileCopied, fileCopiedOver)},
-	{name: "file-copied-down", description: "the same while nothing runs",
+	{name: "file-copied-down", group: "files", description: "the same while nothing runs",
 		prepare: (*setup).withSupervisor, inject: displace(fileCopiedDown)},
-	{name: "wal-disagrees", description: "WAL and index disagree: the `-wal` is removed, or the file is overwritten slowly",
-		prepare: (*setup).withSupervisor, inject: displace(walRemoved, fileCopiedSlowly)},
-	{name: "file-anew", description: "the file is removed, and an application makes a new one",
+	{name: "wal-disagrees", group: "files",
+		description: "WAL and index disagree: the `-wal` is removed, or the file is overwritten slowly",
+		prepare:     (*setup).withSupervisor, inject: displace(walRemoved, fileCopiedSlowly)},
+	{name: "file-anew", group: "files", description: "the file is removed, and an application makes a new one",
 		prepare: (*setup).withSupervisor, inject: displace(fileRecreated)},
-	{name: "file-restored", description: "somebody puts an old backup in its place",
+	{name: "file-restored", group: "files", description: "somebody puts an old backup in its place",
 		prepare: (*setup).withSupervisor, inject: displace(fileRestored, fileRestoredWAL)},
-	{name: "file-gone", description: "the file is gone when a node starts",
+	{name: "file-gone", group: "files", description: "the file is gone when a node starts",
 		prepare: (*setup).withSupervisor, inject: displace(fileGone)},
-	{name: "data-gone", description: "the file is there when a node starts, and its data dir is gone",
+	{name: "data-gone", group: "files", description: "the file is there when a node starts, and its data dir is gone",
 		prepare: (*setup).withSupervisor, inject: displace(dataGone)},
 
 	// Host changes.
-	{name: "readdressed", description: "all hosts come up with one another's addresses",
+	{name: "readdressed", group: "hosts", description: "all hosts come up with one another's addresses",
 		inject: (*injector).readdress},
-	{name: "cloned", description: "a host is cloned, and the clone runs beside it",
+	{name: "cloned", group: "hosts", description: "a host is cloned, and the clone runs beside it",
 		prepare: (*setup).withSpare, inject: (*injector).clone},
-	{name: "replaced", description: "a host is lost for good, and a new one takes its name",
+	{name: "replaced", group: "hosts", description: "a host is lost for good, and a new one takes its name",
 		inject: (*injector).replaceHost},
 
 	// Combined faults.
@@ -124,40 +133,19 @@ var faults = []fault{
 		inject:      (*injector).several},
 
 	// Faults for a cluster of two hosts, in which the archive casts the third vote.
-	{name: "two-kill-primary", description: "the primary's lsnode is killed",
-		prepare: (*setup).withTwo, inject: two((*injector).killPrimary)},
-	{name: "two-kill-host", description: "the primary's host dies",
-		prepare: (*setup).withTwo, inject: two((*injector).killPrimaryHost)},
-	{name: "two-kill-follower", description: "the other host dies",
-		prepare: (*setup).withTwo, inject: two((*injector).killFollowerHost)},
-	{name: "two-kill-all", description: "both hosts die",
-		prepare: (*setup).withTwo, inject: two((*injector).killAll)},
-	{name: "two-in-turn", description: "one host dies, and once the other writes, that one too; either comes back first",
-		prepare: (*setup).withTwo, inject: two((*injector).oneAfterTheOther)},
-	{name: "two-stop-primary", description: "lsnode on the primary stands still, and goes on",
-		prepare: (*setup).withTwo, inject: two((*injector).stopPrimary)},
-	{name: "two-stop-host", description: "the primary's host stands still, and goes on",
-		prepare: (*setup).withTwo, inject: two((*injector).stopHost)},
-	{name: "two-stop-follower", description: "the other host stands still, and goes on",
-		prepare: (*setup).withTwo, inject: two((*injector).stopFollower)},
-	{name: "two-cut-primary", description: "the primary loses the other host and the store",
-		prepare: (*setup).withTwo, inject: two((*injector).cutTwo)},
-	{name: "two-apart", description: "the hosts lose each other, and perhaps the primary also loses the store",
-		prepare: (*setup).withTwo, inject: two((*injector).partitionHosts)},
-	{name: "two-store-cut", description: "one host or both lose the store, and perhaps a host dies",
-		prepare: (*setup).withTwo, inject: two((*injector).storeCut)},
-	{name: "two-store-slow", description: "the store answers slowly while a host dies or stands still",
-		prepare: (*setup).withTwo, inject: two((*injector).storeSlow)},
-	{name: "two-store-failing", description: "the store refuses requests, and loses answers to what it has done",
-		prepare: (*setup).withTwo, inject: two((*injector).storeFailing)},
-	{name: "two-store-full", description: "the store accepts nothing",
-		prepare: (*setup).withTwo, inject: two((*injector).storeFull)},
-	{name: "two-full-primary", description: "the primary's disk is full for a while",
-		prepare: (*setup).withTwoDisks, inject: two((*injector).fullPrimary)},
-	{name: "two-full-follower", description: "the other host's disk is full for a while",
-		prepare: (*setup).withTwoDisks, inject: two((*injector).fullFollower)},
-	{name: "two-replaced", description: "a host is lost for good, and a new one takes its name",
-		prepare: (*setup).withTwo, inject: two((*injector).replaceHost)},
+	{name: "in-turn", group: "vote",
+		description: "one host dies, and once the other writes, that one too; either comes back first",
+		inject:      (*injector).oneAfterTheOther},
+	{name: "apart", group: "vote", description: "the hosts lose each other, and perhaps the primary also loses the store",
+		inject: (*injector).partitionHosts},
+	{name: "store-cut", group: "vote", description: "one host or both lose the store, and perhaps a host dies",
+		inject: (*injector).storeCut},
+	{name: "store-slow", group: "vote", description: "the store answers slowly while a host dies or stands still",
+		inject: (*injector).storeSlow},
+	{name: "store-failing", group: "vote", description: "the store refuses requests, and loses answers to what it has done",
+		inject: (*injector).storeFailing},
+	{name: "store-full", group: "vote", description: "the store accepts nothing",
+		inject: (*injector).storeFull},
 }
 
 // injector holds the state of one injection of a fault.
@@ -168,6 +156,30 @@ type injector struct {
 	// openExceptions lists the periods, not yet ended, in which a fault may disturb reads on a node. The
 	// history check ignores reads in these periods. They end when the cluster has recovered.
 	openExceptions []history.Exception
+}
+
+// fork returns an injector for another goroutine.
+func (a *injector) fork(ctx context.Context) *injector {
+	return &injector{scenario: a.scenario, ctx: ctx, rng: rand.New(rand.NewPCG(a.rng.Uint64(), 3))}
+}
+
+// awaitPrimaryStatus waits until the hosts have settled and the primary's status meets the condition.
+func (a *injector) awaitPrimaryStatus(what string, cond func(testcluster.Status) bool) error {
+	for {
+		if err := a.settle(a.ctx); err != nil {
+			return err
+		}
+		n, err := a.WaitPrimary(a.ctx)
+		if err != nil {
+			return err
+		}
+		part, cancel := context.WithTimeout(a.ctx, 5*time.Second)
+		_, err = n.WaitFor(part, what, cond)
+		cancel()
+		if err == nil || a.ctx.Err() != nil {
+			return err
+		}
+	}
 }
 
 // pause sleeps for a random duration within the given bounds, or until the context is done.
@@ -236,9 +248,9 @@ func (a *injector) follower() (*testcluster.Node, error) {
 	return a.Nodes[i%len(a.Nodes)], nil
 }
 
-// otherHosts returns the numbers that identify the hosts of all nodes except n in the virtual network.
+// otherHosts returns the numbers that identify the hosts of all members except n in the virtual network.
 func (a *injector) otherHosts(n *testcluster.Node) (all []int) {
-	for _, m := range a.Nodes {
+	for _, m := range a.members() {
 		if m != n {
 			all = append(all, a.hostNumber(m))
 		}
@@ -281,7 +293,7 @@ func (a *injector) several() error {
 	processes := []func(*injector) error{(*injector).killPrimaryHost, (*injector).killFollower, (*injector).killAll, (*injector).stopFollower,
 		(*injector).killMajority, (*injector).killGuard}
 	one, other := networks[a.rng.IntN(len(networks))], processes[a.rng.IntN(len(processes))]
-	beside := &injector{scenario: a.scenario, ctx: a.ctx, rng: rand.New(rand.NewPCG(a.rng.Uint64(), 3))}
+	beside := a.fork(a.ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- one(beside) }()
 	err := other(a)

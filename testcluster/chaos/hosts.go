@@ -123,7 +123,7 @@ func (a *injector) clone() (err error) {
 // cloneNode returns a node that runs on the spare host from dir, a copy of n's files.
 func (a *injector) cloneNode(n *testcluster.Node, dir string) *testcluster.Node {
 	c := n.NodeConfig
-	host := len(a.Nodes) + 1
+	host := len(a.members()) + 1
 	c.Space, c.Listen = a.Network.Space(host), a.Network.Address(host)+":7400"
 	c.DataDir, c.LogFile = filepath.Join(dir, filepath.Base(n.DataDir)), filepath.Join(a.dir, "clone.log")
 	c.Databases = nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
 // isolatePrimary disconnects the primary by passing its host number to the callback cut. It restores the
@@ -25,8 +26,16 @@ func (a *injector) isolatePrimary(what string, cut func(host int) error) error {
 	return errors.Join(a.Network.Heal(), a.Network.Plug(a.hostNumber(old)))
 }
 
+// cutPrimary isolates the primary from all other members, and from the archive if that votes.
 func (a *injector) cutPrimary() error {
-	return a.isolatePrimary("all its packets are dropped", a.Network.Cut)
+	if a.topology.name != votingArchive {
+		return a.isolatePrimary("all its packets are dropped", a.Network.Cut)
+	}
+	defer a.setStoreFaults(s3server.Faults{})
+	return a.isolatePrimary("all its packets are dropped, and those to the store", func(host int) error {
+		a.setStoreFaults(s3server.Faults{Hang: true}, a.Nodes[host-1])
+		return a.Network.Cut(host)
+	})
 }
 
 func (a *injector) unplug() error { return a.isolatePrimary("its link is down", a.Network.Unplug) }
@@ -95,8 +104,8 @@ func (a *injector) flapping() error {
 func (a *injector) lossy() error {
 	percent := 5 + a.rng.IntN(30)
 	a.recordFault(fmt.Sprintf("%d %% of all packets are dropped", percent), nil, false)
-	for from := 1; from <= len(a.Nodes); from++ {
-		for to := 1; to <= len(a.Nodes); to++ {
+	for from := 1; from <= len(a.members()); from++ {
+		for to := 1; to <= len(a.members()); to++ {
 			if from == to {
 				continue
 			}

@@ -29,29 +29,34 @@ type Plan struct {
 	Seed     uint64
 	Workload string
 	Fault    string
+	Topology string
 }
 
-// String returns "WORKLOAD/FAULT", as accepted by the -only flag of chaos/run.
-func (p Plan) String() string { return p.Workload + "/" + p.Fault }
+// String returns "WORKLOAD/FAULT/TOPOLOGY", as accepted by the -only flag of chaos/run.
+func (p Plan) String() string { return p.Workload + "/" + p.Fault + "/" + p.Topology }
 
-// Plans returns the given number of plans in random order. Every selected combination of workload and fault
-// occurs once before any is repeated. If runs is 0, each occurs exactly once.
+// Plans returns the given number of plans in random order. Every selected combination of workload, fault and
+// topology occurs once before any is repeated. If runs is 0, each occurs exactly once.
 //
-// The last argument selects the combinations and has the form "WORKLOAD/FAULT". Each side is a
-// comma-separated list of names, or empty for all.
+// The last argument selects the combinations and has the form "WORKLOAD/FAULT/TOPOLOGY". Each part is a
+// comma-separated list of names, or empty for all. Faults can also be selected by group. A fault is combined only
+// with the topologies that it applies to.
 func Plans(seed uint64, runs int, only string) ([]Plan, error) {
-	wantWorkloads, wantFaults, _ := strings.Cut(only, "/")
+	wantWorkloads, rest, _ := strings.Cut(only, "/")
+	wantFaults, wantTopologies, _ := strings.Cut(rest, "/")
 	var all []Plan
 	for _, w := range workloads {
 		for _, f := range faults {
-			if wanted(wantWorkloads, w.name) && wanted(wantFaults, f.name) {
-				all = append(all, Plan{Workload: w.name, Fault: f.name})
+			for _, t := range topologies {
+				if wanted(wantWorkloads, w.name) && f.in(wantFaults) && wanted(wantTopologies, t.name) && f.in(t.faults) {
+					all = append(all, Plan{Workload: w.name, Fault: f.name, Topology: t.name})
+				}
 			}
 		}
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("plan runs of %q: there is no such combination; workloads are %s; faults are %s", only,
-			names(workloads), names(faults))
+		return nil, fmt.Errorf("plan runs of %q: there is no such combination; workloads are %s; faults are %s; "+
+			"topologies are %s", only, names(workloads), names(faults), names(topologies))
 	}
 	if runs == 0 {
 		runs = len(all)
@@ -70,7 +75,7 @@ func Plans(seed uint64, runs int, only string) ([]Plan, error) {
 
 // NeedsS3 reports whether any of the plans needs an S3 server.
 func NeedsS3(plans []Plan) bool {
-	return slices.ContainsFunc(plans, func(p Plan) bool { return p.Fault == s3Down || isTwo(p.Fault) })
+	return slices.ContainsFunc(plans, func(p Plan) bool { return p.Fault == s3Down || p.Topology == votingArchive })
 }
 
 func wanted(list, name string) bool {
@@ -82,7 +87,7 @@ func wanted(list, name string) bool {
 	return false
 }
 
-// named is an entry in the table of faults or workloads.
+// named is an entry in the table of faults, workloads or topologies.
 type named interface{ label() string }
 
 func names[T named](table []T) string {

@@ -44,7 +44,7 @@ func Run(ctx context.Context, o Options, p Plan) (result Result, err error) {
 		o.Span = 6 * time.Second
 	}
 	began := time.Now()
-	result = Result{Plan: p, Dir: filepath.Join(o.Dir, fmt.Sprintf("%s-%s-%x", p.Workload, p.Fault, p.Seed))}
+	result = Result{Plan: p, Dir: filepath.Join(o.Dir, fmt.Sprintf("%s-%s-%s-%x", p.Workload, p.Fault, p.Topology, p.Seed))}
 	defer func() { result.Took = time.Since(began) }()
 	s, fault, err := newScenario(o, p, result.Dir)
 	if err != nil {
@@ -93,8 +93,8 @@ func CheckAll(dir string) (results []Result, err error) {
 			return nil, err
 		}
 		results = append(results, Result{
-			Plan: Plan{Seed: h.Run.Seed, Workload: h.Run.Workload, Fault: h.Run.Fault}, Dir: filepath.Dir(path),
-			Problems: v.Problems, Figures: v.Figures,
+			Plan: Plan{Seed: h.Run.Seed, Workload: h.Run.Workload, Fault: h.Run.Fault, Topology: h.Run.Topology},
+			Dir:  filepath.Dir(path), Problems: v.Problems, Figures: v.Figures,
 		})
 	}
 	return results, nil
@@ -102,44 +102,47 @@ func CheckAll(dir string) (results []Result, err error) {
 
 // newScenario sets up the cluster and history file for a run, without starting any node.
 func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
-	work, err := find(workloads, p.Workload)
-	if err != nil {
-		return nil, fault{}, err
-	}
-	f, err := find(faults, p.Fault)
-	if err != nil {
-		return nil, f, err
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	work, workErr := find(workloads, p.Workload)
+	f, faultErr := find(faults, p.Fault)
+	t, topologyErr := find(topologies, p.Topology)
+	if err := errors.Join(workErr, faultErr, topologyErr, os.MkdirAll(dir, 0o755)); err != nil {
 		return nil, f, err
 	}
 	up := &setup{dir: dir, Options: testcluster.Options{Binary: o.Binary, Dir: dir, Apps: o.Apps, Namespace: true,
-		Databases: work.databases}}
-	if f.prepare != nil {
-		f.prepare(up, o)
+		Size: t.hosts + len(t.extras), Databases: work.databases}}
+	for _, prepare := range []func(*setup, Options){t.prepare, f.prepare} {
+		if prepare != nil {
+			prepare(up, o)
+		}
+		if up.err != nil {
+			return nil, f, up.err
+		}
 	}
-	if up.err != nil {
-		return nil, f, up.err
-	}
-	up.Args = append(up.Args, "--changes", work.databases[0])
-	if work.sendsSQL() {
-		up.Args = append(up.Args, "--extension")
-	}
-	s := &scenario{opts: o, plan: p, dir: dir, work: work, store: up.store, writerFlags: up.writerFlags}
+	work.databases = up.Databases // the topology may have added one
+	s := &scenario{opts: o, plan: p, dir: dir, work: work, topology: t, store: up.store, writerFlags: up.writerFlags}
 	run := history.Run{
-		Seed: p.Seed, Workload: p.Workload, Fault: p.Fault, Databases: work.databases, Archived: up.store != nil,
-		Crowded: o.RateDivisor > 1, Began: time.Now(),
+		Seed: p.Seed, Workload: p.Workload, Fault: p.Fault, Topology: p.Topology, Databases: work.databases,
+		Replicas: map[string]int{}, Archived: up.store != nil, Crowded: o.RateDivisor > 1, Began: time.Now(),
 	}
 	up.Databases = slices.Concat(work.databases, up.idle)
+	var err error
 	if s.Cluster, err = testcluster.New(up.Options); err != nil {
 		return nil, f, err
 	}
 	// Some faults add idle databases to the cluster. Leave them out of s.Databases, so that the test neither
 	// writes to them nor checks them.
 	s.Databases = work.databases
+	if err := s.separateExtras(); err != nil {
+		return nil, f, errors.Join(err, s.close())
+	}
+	for _, name := range s.Databases {
+		run.Replicas[name] = len(s.holders(name)) - len(s.Nodes)
+	}
 	for _, n := range s.Nodes {
 		run.Nodes = append(run.Nodes, n.Name)
+		n.Args = append(n.Args, "--changes", work.databases[0])
 		if work.sendsSQL() {
+			n.Args = append(n.Args, "--extension")
 			n.HTTP = "0.0.0.0:7480" // listen on all interfaces, because writers on other hosts send SQL to this node
 		}
 	}
@@ -198,7 +201,10 @@ func (s *scenario) run(ctx context.Context, f fault) error {
 	if err := s.configurePeers(); err != nil {
 		return err
 	}
-	s.watched = startWatch(ctx, s.Cluster, s.file)
+	if err := s.startExtras(up); err != nil {
+		return fmt.Errorf("start: %w", err)
+	}
+	s.watched = startWatch(ctx, s.members(), s.file)
 	defer s.watched.end()
 	if err := s.startLoad(up); err != nil {
 		return fmt.Errorf("start load: %w", err)
@@ -217,7 +223,7 @@ func (s *scenario) run(ctx context.Context, f fault) error {
 	return s.collect(ctx)
 }
 
-// configurePeers gives every node the cluster token and the addresses of all other nodes, so that any node,
+// configurePeers gives every node the cluster token and the addresses of all other hosts, so that any node,
 // including the first, can rejoin after losing its disk.
 func (s *scenario) configurePeers() error {
 	token, err := os.ReadFile(filepath.Join(s.Nodes[0].DataDir, "cluster.token"))
@@ -227,7 +233,7 @@ func (s *scenario) configurePeers() error {
 	if err := os.WriteFile(s.tokenFile(), token, 0o600); err != nil {
 		return fmt.Errorf("keep token: %w", err)
 	}
-	for _, n := range s.Nodes {
+	for _, n := range s.members() {
 		n.TokenFile, n.Peers = s.tokenFile(), nil
 		for _, m := range s.Nodes {
 			if m != n {
@@ -239,12 +245,22 @@ func (s *scenario) configurePeers() error {
 }
 
 // injectOnce injects the fault once, then waits until the cluster has recovered and an application commits.
-func (s *scenario) injectOnce(ctx context.Context, f fault, rng *rand.Rand) error {
+func (s *scenario) injectOnce(ctx context.Context, f fault, rng *rand.Rand) (err error) {
 	part, cancel := context.WithTimeout(ctx, faultTimeout)
 	defer cancel()
 	a := &injector{scenario: s, ctx: part, rng: rng}
 	if err := a.pause(0, 300*time.Millisecond); err != nil {
 		return err
+	}
+	if s.topology.ready != nil {
+		if err := s.topology.ready(a); err != nil {
+			return fmt.Errorf("before the fault: %w", err)
+		}
+	}
+	if s.topology.beside != nil {
+		beside, ended := a.fork(part), make(chan error, 1)
+		go func() { ended <- s.topology.beside(beside) }()
+		defer func() { err = errors.Join(err, <-ended) }()
 	}
 	if err := f.inject(a); err != nil {
 		return fmt.Errorf("fault %s: %w", f.name, err)

@@ -24,6 +24,8 @@ type scenario struct {
 	plan     Plan
 	dir      string // directory for this run's files
 	work     workload
+	topology topology
+	extras   []*testcluster.Node // the topology's extras; the cluster's Nodes are only its hosts
 	file     *history.File
 	hosts    map[*testcluster.Node]*host
 	services []*testcluster.Service
@@ -73,14 +75,7 @@ func (s *scenario) nodeOf(worker int64) *testcluster.Node { return s.Nodes[worke
 // hostNumber returns the number of a node's host in the network.
 func (s *scenario) hostNumber(n *testcluster.Node) int { return s.index(n) + 1 }
 
-func (s *scenario) index(n *testcluster.Node) int {
-	for i, m := range s.Nodes {
-		if m == n {
-			return i
-		}
-	}
-	return -1
-}
+func (s *scenario) index(n *testcluster.Node) int { return slices.Index(s.members(), n) }
 
 // sendsSQL reports whether the writer with the given ID sends its SQL to the cluster instead of writing to
 // the local file.
@@ -130,7 +125,13 @@ func (s *scenario) startLoad(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, n := range s.Nodes {
+	for _, n := range s.extras {
+		s.hosts[n] = &host{readers: map[string]*app.Child{}}
+		if err := s.startReaders(n); err != nil {
+			return err
+		}
+	}
+	for _, n := range s.members() {
 		for name, reader := range s.hosts[n].readers {
 			if _, err := reader.WaitFor(ctx, "the first read of "+name,
 				func(r app.Report) bool { return r.Count > 0 }); err != nil {
@@ -197,6 +198,9 @@ func (s *scenario) startProbers(n *testcluster.Node) error {
 // startReaders starts a node's readers. If a replica does not exist yet, its reader waits for it.
 func (s *scenario) startReaders(n *testcluster.Node) error {
 	for _, name := range s.Databases {
+		if !s.stores(n, name) {
+			continue
+		}
 		c, err := s.Apps.Start("reader", "--db", n.DB(name), "--looks", s.observationsPath("looks", name, n), "--forward=false",
 			"--reopen", "--client", s.client(n), "--rate", s.rate(75/len(s.Databases)), "--fresh", "50")
 		if err != nil {
@@ -238,8 +242,8 @@ func (s *scenario) startBaseline() (err error) {
 // directly to the local file. A commit by that application therefore shows that the node accepts writes.
 func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 	all := map[*testcluster.Node]*app.Child{}
-	for n, h := range s.hosts {
-		all[n] = h.writers[0]
+	for _, n := range s.Nodes {
+		all[n] = s.hosts[n].writers[0]
 	}
 	return all
 }
@@ -409,6 +413,7 @@ func (s *scenario) close() error {
 		s.baselineWriter.Kill()
 	}
 	s.killStandby()
+	s.Nodes, s.extras = s.members(), nil
 	err := s.Cluster.Close()
 	if s.store != nil {
 		for _, p := range s.store.proxies {

@@ -143,15 +143,16 @@ func (s *scenario) awaitArchived(ctx context.Context, database string) error {
 // It starts over if the replicas' checksum changed during the restore. That can happen without application
 // writes, because a new primary changes SQLite's schema cookie in the first page after a failover.
 func (s *scenario) compareAndRestore(ctx context.Context, database string) (map[*testcluster.Node]app.Digest, error) {
+	holders := &testcluster.Cluster{Options: s.Options, Nodes: s.holders(database)}
 	for {
-		found, err := s.CompareDatabase(ctx, database)
+		found, err := holders.CompareDatabase(ctx, database)
 		if err != nil || s.store == nil {
 			return found, err
 		}
 		if err := s.restore(ctx, database); err != nil {
 			return found, err
 		}
-		again, err := s.CompareDatabase(ctx, database)
+		again, err := holders.CompareDatabase(ctx, database)
 		if err != nil || again[s.Nodes[0]].Checksum == found[s.Nodes[0]].Checksum {
 			return found, err
 		}

@@ -1,11 +1,9 @@
 package chaos
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
@@ -14,14 +12,10 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// twoPrefix starts the name of each fault that needs a cluster of two hosts, in which the archive casts the
-// third vote.
-const twoPrefix = "two-"
-
-// withTwo sets up a cluster of two hosts, in which the archive casts the third vote. Each host reaches the
+// withVotingArchive makes the archive cast the third vote in a cluster of two hosts. Each host reaches the
 // archive's S3 server through its own proxy. The server listens on the test machine's loopback interface, where
 // the proxies can reach it.
-func (u *setup) withTwo(o Options) {
+func (u *setup) withVotingArchive(o Options) {
 	free, err := ports.Free(1)
 	if err != nil {
 		u.err = err
@@ -29,19 +23,11 @@ func (u *setup) withTwo(o Options) {
 	}
 	dir := filepath.Join(u.dir, "store")
 	u.err = s3server.MakeBucket(dir)
-	u.Size = 2
 	u.store = &store{address: fmt.Sprintf("127.0.0.1:%d", free[0]), onLoopback: true}
 	u.services = append(u.services, testcluster.Service{Name: "S3 server",
 		Argv: s3server.Argv(o.S3, u.store.address, dir)})
 	u.Args = append(u.Args, "--archive-votes")
 	u.Env = append(u.Env, s3server.Env()...)
-}
-
-// withTwoDisks sets up a cluster of two hosts, in which the archive casts the third vote. Each host gets a
-// small disk that a fault can fill.
-func (u *setup) withTwoDisks(o Options) {
-	u.withTwo(o)
-	u.withDisks(o)
 }
 
 // startProxies gives each node its own proxy to the S3 server, so that a fault can disrupt one node's access to
@@ -75,43 +61,14 @@ func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node)
 	}
 }
 
-// This function adapts a fault injector to a two-host cluster, in which the archive is the third voter. Before
-// injecting the fault, the returned function waits until both hosts are up and the archive can vote.
+// awaitArchiveVote waits until both hosts are up and the archive can vote.
 //
 // Just after a host returns, the primary may still need the archive's vote. In half of the calls, the function
 // also waits until that vote is no longer needed.
-func two(inject func(*injector) error) func(*injector) error {
-	return func(a *injector) error {
-		rest := a.rng.IntN(2) == 0
-		for {
-			n, err := a.WaitPrimary(a.ctx)
-			if err != nil {
-				return err
-			}
-			if err := a.WaitSettled(a.ctx); err != nil {
-				return err
-			}
-			part, cancel := context.WithTimeout(a.ctx, 5*time.Second)
-			_, err = n.WaitFor(part, "an archive that votes", func(s testcluster.Status) bool {
-				return s.Archive.Vote.State == "ready" && s.Archive.Vote.MayFail == 1 || !rest && s.Archive.Vote.State == "needed"
-			})
-			cancel()
-			if err == nil {
-				return inject(a)
-			}
-			if a.ctx.Err() != nil {
-				return err
-			}
-		}
-	}
-}
-
-// cutTwo isolates the primary of a two-host cluster from both the other host and the archive's S3 server.
-func (a *injector) cutTwo() error {
-	defer a.setStoreFaults(s3server.Faults{})
-	return a.isolatePrimary("all its packets are dropped, and those to the store", func(host int) error {
-		a.setStoreFaults(s3server.Faults{Hang: true}, a.Nodes[host-1])
-		return a.Network.Cut(host)
+func (a *injector) awaitArchiveVote() error {
+	rest := a.rng.IntN(2) == 0
+	return a.awaitPrimaryStatus("an archive that votes", func(s testcluster.Status) bool {
+		return s.Archive.Vote.State == "ready" && s.Archive.Vote.MayFail == 1 || !rest && s.Archive.Vote.State == "needed"
 	})
 }
 
@@ -242,6 +199,3 @@ func (a *injector) oneAfterTheOther() error {
 	}
 	return a.startHost(a.ctx, a.Nodes[1-a.index(back)])
 }
-
-// isTwo reports whether a fault needs the two-host cluster.
-func isTwo(fault string) bool { return strings.HasPrefix(fault, twoPrefix) }

@@ -20,10 +20,10 @@ type watch struct {
 	wg   sync.WaitGroup
 }
 
-func startWatch(ctx context.Context, c *testcluster.Cluster, file *history.File) *watch {
+func startWatch(ctx context.Context, nodes []*testcluster.Node, file *history.File) *watch {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &watch{stop: cancel}
-	for _, n := range c.Nodes {
+	for _, n := range nodes {
 		seen := &nodeObserver{node: n, file: file, epochs: map[string]uint64{}, quarantined: map[string]int64{}}
 		w.wg.Go(func() {
 			for ctx.Err() == nil {

@@ -41,7 +41,8 @@ const (
 //   - All replicas of a database are identical, and match the restore from the archive if there is one.
 //   - No two nodes accepted writes to a database at the same time.
 //   - Readers never failed, and never waited much longer than readers of a plain SQLite database.
-//   - Readers saw older data reappear only at an epoch change or after commits were quarantined.
+//   - Readers saw older data reappear only at an epoch change, after commits were quarantined, or once for each
+//     rollback. Commits that a rollback removed are exempt from the first two rules.
 //   - The cluster recovered automatically.
 //
 // An [Exception] in the history exempts a node from some of these checks for a period.
@@ -106,8 +107,8 @@ func (c *checker) checkCopies(database string) {
 			kept = append(kept, f)
 		}
 	}
-	if len(live) != len(c.Run.Nodes) {
-		c.reportf("%s: %d copies were read, there are %d nodes", database, len(live), len(c.Run.Nodes))
+	if want := len(c.Run.Nodes) + c.Run.Replicas[database]; len(live) != want {
+		c.reportf("%s: %d copies were read, there are %d nodes", database, len(live), want)
 	}
 	if c.Run.Archived && len(restored) == 0 {
 		c.reportf("%s: it was not restored from the archive", database)
@@ -136,7 +137,10 @@ func (c *checker) checkCopies(database string) {
 		c.checkForeignCommits(f, recorded)
 	}
 	if len(live) > 0 {
-		c.checkQuarantineCounts(kept, live[0].keys())
+		// Rows are no measure of commits in a database that was vacuumed or rolled back.
+		if !slices.ContainsFunc(c.Rewrites, func(x Rewrite) bool { return x.Database == database }) {
+			c.checkQuarantineCounts(kept, live[0].keys())
+		}
 		c.checkDeposedWrites(live[0], recorded)
 	}
 }
@@ -166,12 +170,12 @@ func (c *checker) checkContent(f Copy, recorded map[oracle.Key]Commit) {
 //   - The test made the commit in a separate file and then swapped that file in for the database. SQLite may
 //     have applied the old database's WAL to the file and destroyed the commit.
 //
-// No case excuses a commit that lsnode had confirmed to be on disk on a quorum.
+// No case excuses a commit that lsnode had confirmed to be on disk on a quorum. Only a rollback does.
 func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
 	held := f.keys()
 	var synced, silent []oracle.Key
 	for k, commit := range recorded {
-		if held[k] || !commit.Note.Committed {
+		if held[k] || !commit.Note.Committed || c.rolledBack(commit) {
 			continue
 		}
 		if commit.Note.Synced != 0 {
@@ -189,6 +193,23 @@ func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantine
 		c.reportf("%s: %s%s lacks %d commits that are in no quarantine: %v", f.Database, f.Node, describeOrigin(f), len(silent),
 			firstFew(silent))
 	}
+}
+
+// rolledBack reports whether a rollback that the test ran may have removed the commit.
+func (h *History) rolledBack(commit Commit) bool {
+	return slices.ContainsFunc(h.Rewrites, func(x Rewrite) bool {
+		return x.Rollbacks > 0 && x.Database == commit.Database && x.From <= commit.Note.Done && commit.Note.Intended <= x.Until
+	})
+}
+
+// rollbacksBefore returns how many rollbacks of a database may have taken effect by the given time.
+func (h *History) rollbacksBefore(database string, at int64) (n int) {
+	for _, x := range h.Rewrites {
+		if x.Database == database && x.From <= at {
+			n += x.Rollbacks
+		}
+	}
+	return n
 }
 
 // The displaced method reports whether a commit's loss is excused because the test removed or replaced the
@@ -283,7 +304,7 @@ func (c *checker) checkReads(r Reads) {
 	if c.Run.Crowded {
 		most = maxCrowdedGap
 	}
-	epochs := c.epochsOf(r.Node, r.Database)
+	epochs, rollbacks := c.epochsOf(r.Node, r.Database), 0
 	for i := 1; i < len(r.Looks); i++ {
 		before, now := r.Looks[i-1], r.Looks[i]
 		if c.readsExcepted(r, before[0], now[0]) {
@@ -295,7 +316,10 @@ func (c *checker) checkReads(r Reads) {
 		switch {
 		case now[1] < 0:
 			c.reportf("%s found no file at %d", who, now[0])
-		case now[1] < before[1] && !epochs.consumeChange(before[0], now[0]):
+		case now[1] >= before[1] || epochs.consumeChange(before[0], now[0]):
+		case rollbacks < c.rollbacksBefore(r.Database, now[0]):
+			rollbacks++
+		default:
 			c.reportf("%s saw %d and then %d in one epoch, at %d", who, before[1], now[1], now[0])
 		}
 	}

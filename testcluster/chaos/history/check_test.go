@@ -273,3 +273,19 @@ func TestSetRows(t *testing.T) {
 		t.Errorf("got %+v, want %+v", c, want)
 	}
 }
+
+func TestRollbackExcusesOnlyItsOwnPeriod(t *testing.T) {
+	h := validHistory()
+	h.Commits = append(h.Commits, synced(committed("n2", 3, 1, 5*second)))
+	h.Reads = append(h.Reads, Reads{Node: "r1", Database: "app", Client: "go", Looks: observations(6*second, 9, 8)})
+	h.Rewrites = []Rewrite{{Database: "app", From: 4 * second, Until: 6 * second, Rollbacks: 1}}
+	if problems := Check(h); len(problems) > 0 {
+		t.Errorf("after a rollback: %q", problems)
+	}
+	h.Commits = append(h.Commits, synced(committed("n2", 3, 2, 7*second)))
+	h.Reads[len(h.Reads)-1].Looks = observations(6*second, 9, 8, 7)
+	problems := strings.Join(Check(h), "\n")
+	if !strings.Contains(problems, "lacks 1 commits of which a sync") || !strings.Contains(problems, "saw 8 and then 7") {
+		t.Errorf("with a later loss and a second step back: %s", problems)
+	}
+}

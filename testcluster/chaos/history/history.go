@@ -19,8 +19,11 @@ type Run struct {
 	Seed      uint64   `json:"seed"`
 	Workload  string   `json:"workload"`
 	Fault     string   `json:"fault"`
+	Topology  string   `json:"topology,omitempty"`
 	Nodes     []string `json:"nodes"`
 	Databases []string `json:"databases"`
+	// Replicas holds the number of read replicas of each database. They are not in Nodes.
+	Replicas map[string]int `json:"replicas,omitempty"`
 	// Archived is true if the run has an archive, from which the databases are restored at the end.
 	Archived bool `json:"archived,omitempty"`
 	// Crowded is true if other programs may have kept the machine busy. The checker then allows readers to
@@ -66,6 +69,16 @@ type Displacement struct {
 	// unless SQLite may have applied the old WAL to the replacement, which can destroy commits. The test's
 	// commits to the replacement may be lost from that time on.
 	Mixed int64 `json:"mixed,omitempty"`
+}
+
+// Rewrite records a VACUUM or a rollback, which are commits that add no row.
+type Rewrite struct {
+	Database string `json:"database"`
+	From     int64  `json:"from"`
+	Until    int64  `json:"until"`
+	// Rollbacks is the number of attempts to return the database to its state at the time From, or 0 for a VACUUM.
+	// A rollback may remove any commit that was made in the period, and each lets readers go back once.
+	Rollbacks int `json:"rollbacks,omitempty"`
 }
 
 // An Epoch value records one of two events that allow a node's replica to go back to older data:
@@ -166,6 +179,7 @@ type History struct {
 	Faults        []Fault
 	Exceptions    []Exception
 	Displacements []Displacement
+	Rewrites      []Rewrite
 	Epochs        []Epoch
 	Promotions    []Promotion
 	Restarts      []Restart
@@ -190,6 +204,7 @@ type line struct {
 	Fault        *Fault        `json:"fault,omitempty"`
 	Exception    *Exception    `json:"exception,omitempty"`
 	Displacement *Displacement `json:"displacement,omitempty"`
+	Rewrite      *Rewrite      `json:"rewrite,omitempty"`
 	Epoch        *Epoch        `json:"epoch,omitempty"`
 	Promotion    *Promotion    `json:"promotion,omitempty"`
 	Restart      *Restart      `json:"restart,omitempty"`
@@ -235,6 +250,9 @@ func (f *File) Exception(x Exception) { f.add(line{Exception: &x}) }
 
 // Displacement records that a database file was missing or replaced.
 func (f *File) Displacement(x Displacement) { f.add(line{Displacement: &x}) }
+
+// Rewrite records a VACUUM or a rollback.
+func (f *File) Rewrite(x Rewrite) { f.add(line{Rewrite: &x}) }
 
 // Epoch records that a replica changed epoch or quarantined commits.
 func (f *File) Epoch(x Epoch) { f.add(line{Epoch: &x}) }
@@ -308,6 +326,7 @@ func (h *History) addLine(l line) {
 	h.Faults = appendIfSet(h.Faults, l.Fault)
 	h.Exceptions = appendIfSet(h.Exceptions, l.Exception)
 	h.Displacements = appendIfSet(h.Displacements, l.Displacement)
+	h.Rewrites = appendIfSet(h.Rewrites, l.Rewrite)
 	h.Epochs = appendIfSet(h.Epochs, l.Epoch)
 	h.Promotions = appendIfSet(h.Promotions, l.Promotion)
 	h.Restarts = appendIfSet(h.Restarts, l.Restart)

@@ -85,7 +85,7 @@ func (f *Figures) countCommits(h *History) {
 		case c.Note.Aborted:
 		case !c.Note.Committed:
 			f.Doubtful++
-		case held[c.Database][c.Note.Key]:
+		case held[c.Database][c.Note.Key], h.rolledBack(c):
 			f.Commits++
 		default:
 			f.Commits++

@@ -1,6 +1,6 @@
 // Command run executes chaos runs and prints a summary. See package chaos.
 //
-//	go run ./testcluster/chaos/run [-seed N] [-runs N] [-only WORKLOAD/FAULT] [-seconds N] [-dir DIR] [-check DIR]
+//	go run ./testcluster/chaos/run [-seed N] [-runs N] [-only WORKLOAD/FAULT/TOPOLOGY] [-seconds N] [-dir DIR] [-check DIR]
 //
 // It exits with status 1 if any run finds a violation. Executing runs requires root, because they create
 // network namespaces and small disks.
@@ -48,7 +48,7 @@ func main() {
 func run(ctx context.Context) error {
 	seed := flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of all that is random")
 	runs := flag.Int("runs", 0, "how many; 0: each combination once")
-	only := flag.String("only", "", "WORKLOAD/FAULT, either of them several with commas between, or empty for all")
+	only := flag.String("only", "", "WORKLOAD/FAULT/TOPOLOGY, each a comma-separated list, or empty for all")
 	seconds := flag.Float64("seconds", 6, "how long faults are made in one run")
 	dir := flag.String("dir", "", "where files and histories go; default a new directory")
 	keep := flag.Bool("keep", false, "keep all files of all runs")
