@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -26,10 +25,6 @@ type renewResponse struct {
 	// requested duration or refuse.
 	Lease time.Duration `json:"lease"`
 }
-
-// errReplica is returned instead of sending a lease renewal to a non-voting read replica, whose response
-// would not count toward a quorum.
-var errReplica = errors.New("a read replica does not grant leases")
 
 // openVoter loads from disk what this node must remember in order to grant leases safely after a restart. It
 // also creates the controller that adapts the lease duration to the network.
@@ -54,23 +49,18 @@ func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 	return k
 }
 
-// The renew method returns a function that asks a given node to renew this primary's lease. Read replicas can
-// be numerous, so for them the function fails without sending a request. A node counts as a read replica only
-// if both its own configuration and Raft say that it does not vote.
+// The renew method returns a function that asks a given node to renew this primary's lease.
 func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
 		// Cap the request at the maximum lease duration that this node has saved on disk. After a restart, the
 		// node waits only that long before it helps elect a new primary. A longer lease could still be valid by
 		// then.
 		length = c.voter.Limit(length)
-		switch {
-		case node == c.Self():
+		if node == c.Self() {
 			if !c.voter.Renew(epoch, length) {
 				return 0, promise.ErrPromised
 			}
 			return length, nil
-		case c.State().Nodes[node].Nonvoter && !c.IsVoter(node):
-			return 0, errReplica
 		}
 		var response renewResponse
 		err := c.Call(ctx, node, methodRenew, renewRequest{Epoch: epoch, Lease: length, Shorter: true}, &response)

@@ -155,6 +155,7 @@ type peerTransport struct {
 	// anyResponse is notified when another host responds to a vote request or to an AppendEntries request that
 	// is not pipelined, such as a heartbeat.
 	anyResponse notify.Notifier
+	returned    notify.Notifier // notified when a node has contacted the leader; see [Consensus.Returned]
 	heartbeats  heartbeatRouter // routes incoming heartbeats
 	// archive handles the RPCs addressed to the archive voter (an object store that casts the third vote).
 	archive *archiveVoter
@@ -204,6 +205,7 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 		t.recordResponse(id)
 	case heartbeat:
 		t.missNotifier(id).Notify()
+		t.pauseForDeadNonvoter(id)
 	default:
 		t.wait(id)
 	}

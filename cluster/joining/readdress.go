@@ -49,6 +49,7 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (announceRe
 	if err := j.updateRaftAddress(ctx, r.Node); err != nil {
 		return announceResponse{}, err
 	}
+	j.member.Raft.Returned()
 	response := announceResponse{Progress: member.Progress{Epoch: current.Epoch, Primary: current.Primary.Epoch}}
 	if err := j.checkInbound(ctx, r.Node); errors.Is(err, member.ErrNoInbound) {
 		response.NoInbound = err.Error()

@@ -55,8 +55,9 @@ type Voters struct {
 	logger  *slog.Logger
 
 	// termCtx is canceled when this primary must stop changing the membership. [Voters.Within] sets it.
-	termCtx context.Context
-	mu      sync.Mutex // held during a membership change
+	termCtx  context.Context
+	mu       sync.Mutex // held during a membership change
+	renewing []string   // the nodes that the Keeper asks to renew the lease; guarded by mu
 	// The leaving flag suspends most automatic voter changes while this node hands over the primary role. Such
 	// a change could make the successor a non-voter. For example, two voters are normally reduced to one,
 	// because two tolerate no failure.
@@ -318,6 +319,12 @@ func (vs *Voters) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		if vs.mu.TryLock() { // otherwise the change in progress refreshes the list
+			if !slices.Equal(vs.renewing, vs.grantors()) { // a member has restarted with or without --nonvoter
+				vs.refresh()
+			}
+			vs.mu.Unlock()
+		}
 		if err := vs.adjust(ctx); err != nil && ctx.Err() == nil {
 			vs.logger.Warn("change voters", "error", err)
 		}
@@ -482,15 +489,20 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 // refresh updates the list of nodes that the primary asks to renew its lease, from the newest Raft
 // configuration.
 func (vs *Voters) refresh() {
-	var all []string
+	vs.renewing = vs.grantors()
+	vs.keeper.SetMembers(vs.Counting, vs.renewing)
+}
+
+// grantors returns the nodes that vote or may come to vote. The archive can also be a Raft voter, but
+// [ArchiveSession] handles its renewals.
+func (vs *Voters) grantors() (all []string) {
+	nodes := vs.member.State().Nodes
 	for _, m := range vs.member.Raft.Configuration() {
-		// Request lease renewals only from real nodes. The archive can also be a Raft voter, but
-		// [ArchiveSession] handles its renewals.
-		if !archivevoter.Is(m.ID) {
+		if !archivevoter.Is(m.ID) && (m.Voter || !nodes[m.ID].Nonvoter) {
 			all = append(all, m.ID)
 		}
 	}
-	vs.keeper.SetMembers(vs.Counting, all)
+	return all
 }
 
 // The Counting method returns the voters that count toward lease and commit quorums. The list reflects Raft

@@ -33,3 +33,28 @@ func (c *Consensus) Forget(former func(nodeID string) bool) {
 	// Raft's transport keeps idle connections forever, and can only close those to all nodes together.
 	t.CloseStreams()
 }
+
+// deadNonvoterPause is both the silence after which a non-voter counts as dead, and the pause between heartbeats to
+// it from then on.
+const deadNonvoterPause = 5 * time.Second
+
+// pauseForDeadNonvoter runs after a failed heartbeat. Dead read replicas can be numerous, and each heartbeat to one
+// costs a connection attempt.
+func (t *peerTransport) pauseForDeadNonvoter(id raft.ServerID) {
+	returned := t.returned.Next()
+	if m, ok := t.member(id); !ok || m.Voter || t.silence(id) < deadNonvoterPause {
+		return
+	}
+	t.mu.Lock()
+	leading := t.leading
+	t.mu.Unlock()
+	select {
+	case <-time.After(deadNonvoterPause):
+	case <-returned:
+	case <-leading.Done():
+	}
+}
+
+// Returned tells the leader that a node has contacted it, and so may be back. The leader then retries the dead
+// non-voters without delay.
+func (c *Consensus) Returned() { c.transport.returned.Notify() }
