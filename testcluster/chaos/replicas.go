@@ -97,7 +97,7 @@ func (a *injector) rollBack(database string) error {
 	x := history.Rewrite{Database: database}
 	err := a.onPrimary("sync of "+database+" for a rollback", func(n *testcluster.Node) error {
 		x.From = app.Clock()
-		out, err := n.Run(a.ctx, "sync", "--json", "--timeout", "3s", database)
+		out, err := n.Run(a.ctx, "sync", "--json", "--timeout", "10s", database)
 		return errors.Join(err, json.Unmarshal([]byte(out), &synced))
 	})
 	if err != nil {

@@ -52,6 +52,7 @@ func run(ctx context.Context) error {
 	seconds := flag.Float64("seconds", 6, "how long faults are made in one run")
 	dir := flag.String("dir", "", "where files and histories go; default a new directory")
 	keep := flag.Bool("keep", false, "keep all files of all runs")
+	divisor := flag.Int("divisor", 1, "divide the applications' rates by this, and let reads stall longer; for a busy machine")
 	check := flag.String("check", "", "make no run: check all histories below this directory again")
 	flag.Parse()
 	if *check != "" {
@@ -61,7 +62,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	o := chaos.Options{Dir: *dir, Span: time.Duration(*seconds * float64(time.Second)), Keep: *keep}
+	o := chaos.Options{Dir: *dir, Span: time.Duration(*seconds * float64(time.Second)), Keep: *keep, RateDivisor: *divisor}
 	if err := prepare(ctx, &o, plans); err != nil {
 		return err
 	}
