@@ -103,6 +103,9 @@ func (m *Member) FeatureLevel(id string) feature.Level {
 	}
 	m.features.mu.Lock()
 	defer m.features.mu.Unlock()
+	if m.State().Nodes[id].Ephemeral { // older binaries cannot be ephemeral
+		return max(m.features.table[id].Level, feature.Reported)
+	}
 	return m.features.table[id].Level
 }
 

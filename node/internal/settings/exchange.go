@@ -72,7 +72,8 @@ func (e *Exchange) reportsLocked() map[string]received {
 	return e.reports
 }
 
-// Members returns the cluster's members, sorted by name. Only the primary knows the other members' reports.
+// Members returns the cluster's members, sorted by name. Only the primary knows the other members' reports. An
+// ephemeral replica counts only while its report is current, so that nothing waits for one.
 func (e *Exchange) Members() (all []Member) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -85,7 +86,9 @@ func (e *Exchange) Members() (all []Member) {
 		} else if r, ok := reports[n.ID]; ok {
 			m.Report, m.Current = &r.report, time.Since(r.at) < TTL
 		}
-		all = append(all, m)
+		if m.Current || !n.Ephemeral {
+			all = append(all, m)
+		}
 	}
 	return all
 }
