@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
@@ -91,30 +90,39 @@ func (a *injector) vacuum(database string) error {
 	})
 }
 
-// rollBack runs "lsnode rollback" to a commit that is a moment old.
+// rollBack runs "lsnode rollback" to a restore point that is a moment old.
 func (a *injector) rollBack(database string) error {
-	var synced struct{ TXID string }
-	x := history.Rewrite{Database: database}
-	err := a.onPrimary("sync of "+database+" for a rollback", func(n *testcluster.Node) error {
-		x.From = app.Clock()
-		out, err := n.Run(a.ctx, "sync", "--json", "--timeout", "10s", database)
-		return errors.Join(err, json.Unmarshal([]byte(out), &synced))
-	})
-	if err != nil {
-		return err
-	}
-	txid, err := strconv.ParseUint(synced.TXID, 16, 64)
-	if err := errors.Join(err, a.pause(50*time.Millisecond, 300*time.Millisecond)); err != nil {
-		return err
-	}
-	err = a.onPrimary("rollback of "+database, func(n *testcluster.Node) error {
-		x.Rollbacks++ // an attempt that fails may still have taken effect
-		_, err := n.Run(a.ctx, "rollback", "--yes", "--timeout", "20s", "--txid", fmt.Sprint(txid), database)
+	var x history.Rewrite
+	err := a.onPrimary("rollback of "+database, func(n *testcluster.Node) error {
+		from := app.Clock()
+		txid, err := a.restorePoint(n, database)
+		if err := errors.Join(err, a.pause(50*time.Millisecond, 300*time.Millisecond)); err != nil {
+			return err
+		}
+		if x.Rollbacks++; x.From == 0 { // an attempt that fails may still have taken effect
+			x.From = from
+		}
+		_, err = n.Run(a.ctx, "rollback", "--yes", "--timeout", "20s", "--txid", txid, database)
 		return err
 	})
-	x.Until = app.Clock()
+	x.Database, x.Until = database, app.Clock()
 	a.file.Rewrite(x)
 	return err
+}
+
+// restorePoint returns a TXID that the archive can restore exactly, and that covers all commits before the call.
+func (a *injector) restorePoint(primary *testcluster.Node, database string) (string, error) {
+	var synced struct{ TXID string }
+	out, err := primary.Run(a.ctx, "sync", "--archived", "--json", "--timeout", "10s", database)
+	if err := errors.Join(err, json.Unmarshal([]byte(out), &synced)); err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(a.ctx, 5*time.Second)
+	defer cancel()
+	st, err := primary.WaitFor(ctx, "the archived commit", func(st testcluster.Status) bool {
+		return st.Archived(database).TXID >= synced.TXID
+	})
+	return st.Archived(database).TXID, err
 }
 
 // checkUntaken returns an error if a --take replica has a database that it should have left out.
