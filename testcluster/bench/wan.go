@@ -149,7 +149,7 @@ func (b *bench) wanBytes(ctx context.Context) error {
 		{"update", "update of one column", 100, nil},
 		{"queue", "job queue", 100, nil},
 		{"fts", "FTS5 insert", 100, nil},
-		{"insert50", "50 inserts", 20, nil},
+		{"insert50", "50 inserts", 5, nil},
 	}
 	fill := []string{"insert", "queue", "fts"}
 	if !hasFTS5() {
