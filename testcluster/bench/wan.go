@@ -59,11 +59,11 @@ func (v version) aims(aims ...aim) []aim {
 	return aims
 }
 
-// wanFillMB is the amount of row data that each workload's table starts with, unless -mb is lower. With its
-// indexes, the table of events is then about 17 times as large as SQLite's page cache.
+// wanFillMB is the amount of row data that each workload's table starts with, unless -mb is lower. That is ten
+// times SQLite's page cache, even without the indexes.
 const wanFillMB = 20
 
-// withReplicas starts a primary and read replicas, each on its own host, and calls measure. The database
+// withReplicas starts a primary on one host and read replicas on a second, and calls measure. The database
 // starts with rows for the given workloads.
 func (b *bench) withReplicas(ctx context.Context, v version, replicas int, fill []string,
 	measure func(*testcluster.Cluster) error) (err error) {
@@ -79,6 +79,12 @@ func (b *bench) withReplicas(ctx context.Context, v version, replicas int, fill 
 			err = os.RemoveAll(c.Dir)
 		}
 	}()
+	// With a host for each of 40 replicas, their gossip would overflow the default size of the kernel's ARP
+	// table, which all network namespaces share.
+	for i, n := range c.Nodes[1:] {
+		n.Space, n.HTTP = c.Network.Space(2), fmt.Sprint("127.0.0.1:", 7480+i)
+		n.Listen = fmt.Sprint(c.Network.Address(2), ":", 7400+i)
+	}
 	for _, workload := range fill {
 		size := min(b.SizeMB, wanFillMB) * mega
 		if _, err := b.runApp("workload", "--db", firstDB(c), "--mode", workload, "--grow-to", fmt.Sprint(size)); err != nil {
@@ -189,8 +195,8 @@ func hasFTS5() bool {
 // sustained.
 const sustainedLag = 250 * time.Millisecond
 
-// wanLink raises the rate of inserts until a replica on a 10 Mbit/s link falls behind, and reports the last rate
-// that it sustained.
+// wanLink raises the rate of inserts until a replica on a 10 Mbit/s link falls behind, and reports the highest
+// rate that it sustained.
 func (b *bench) wanLink(ctx context.Context) error {
 	for _, v := range b.versions() {
 		err := b.withReplicas(ctx, v, 1, []string{"insert"}, func(c *testcluster.Cluster) error {
@@ -209,8 +215,10 @@ func (b *bench) wanLink(ctx context.Context) error {
 	return nil
 }
 
-// highestRate returns the highest rate of inserts that the writer achieved and the replica sustained.
+// highestRate returns the highest rate of inserts that the writer achieved and the replica sustained. It stops
+// after two failures in a row, because one stall of the machine can spoil a step.
 func (b *bench) highestRate(ctx context.Context, c *testcluster.Cluster) (best float64, err error) {
+	failures := 0
 	for _, rate := range []int{50, 100, 200, 400, 800, 1600, 2400, 3200, 4000, 5000, 6000, 8000} {
 		r, err := b.commit(c, "insert", rate)
 		if err != nil {
@@ -225,10 +233,11 @@ func (b *bench) highestRate(ctx context.Context, c *testcluster.Cluster) (best f
 		cancel()
 		lag := time.Duration(app.Clock() - r.Last)
 		logf("wan: %.0f of %d commits/s; waited %v for the replica", achieved, rate, lag.Round(time.Millisecond))
-		if err != nil || lag > sustainedLag {
+		if err == nil && lag <= sustainedLag {
+			best, failures = max(best, achieved), 0
+		} else if failures++; failures == 2 || err != nil {
 			break
 		}
-		best = max(best, achieved)
 	}
 	return best, ctx.Err()
 }
