@@ -64,7 +64,11 @@ func installedStacks(t *testing.T, all ...stack) (found []stack) {
 	for _, s := range all {
 		t.Run(s.name+" is installed", func(t *testing.T) {
 			if output, err := exec.Command(s.check[0], s.check[1:]...).CombinedOutput(); err != nil {
-				testenv.Missing(t, testenv.Stacks, "%s: %v: %s", s.check[0], err, output)
+				need := testenv.Stacks
+				if s.check[0] == "node" {
+					need = testenv.Node
+				}
+				testenv.Missing(t, need, "%s: %v: %s", s.check[0], err, output)
 			}
 			found = append(found, s)
 		})

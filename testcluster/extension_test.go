@@ -400,6 +400,7 @@ func TestExtensionConnections(t *testing.T) {
 // TestExtensionPath checks that SQLite can load the extension from the path that "lsnode extension" chooses
 // by default.
 func TestExtensionPath(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
 	if testing.Short() {
 		t.Skip("builds lsnode")
 	}

@@ -25,6 +25,7 @@ type Need string
 const (
 	Tools  Need = "tools"  // programs, libraries and build tags
 	Stacks Need = "stacks" // languages and frameworks of docs/applications.md, and memory checkers
+	Node   Need = "node"   // Node.js with its SQLite driver, which cannot be installed beside every Node.js
 	Root   Need = "root"   // root, with the right to mount and to create network namespaces
 	Loop   Need = "loop"   // loop devices
 	UserNS Need = "userns" // user namespaces with overlay mounts
