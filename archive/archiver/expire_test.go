@@ -216,3 +216,31 @@ func TestHoldKeepsEarlierEpochsRestorable(t *testing.T) {
 		}
 	})
 }
+
+// A search that finds no recent snapshot schedules the next one by the detail period, which may be far longer than
+// the retention.
+func TestNewSnapshotSchedulesExpiryOfItsPredecessors(t *testing.T) {
+	inWorld(t, func(w *world) {
+		p := expiryPolicy(time.Minute)
+		p.Detail = []time.Duration{24 * time.Hour}
+		w.newTerm(p)
+		w.run(15*time.Minute, 30*time.Second)
+		if w.eventCount(KindDelete) == 0 {
+			w.t.Errorf("nothing has expired:\n%s", w.keys())
+		}
+	})
+}
+
+// A job that keeps failing must not starve the jobs of lower priority in its lane.
+func TestFailingJobBacksOffAlone(t *testing.T) {
+	now := time.Now()
+	s := newPlanner(expiryPolicy(time.Hour), Report{}, now)
+	s.due[0], s.sweepAt = now, now
+	s.failed(laneMaintenance, jobCompact, errTest, now)
+	if j, _ := s.next(laneMaintenance, now); j != jobSweep {
+		t.Errorf("job %d is due, want the search for expired objects", j)
+	}
+	if s.succeeded(laneMaintenance, jobSweep, now); !errors.Is(s.err(), errTest) {
+		t.Errorf("another job's success cleared the failure: %v", s.err())
+	}
+}

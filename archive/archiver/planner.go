@@ -389,6 +389,7 @@ func (s *planner) madeSnapshot(pos walstream.Position, now time.Time) {
 	if s.sweepAt.IsZero() {
 		s.sweepAt = now.Add(s.policy.SweepEvery())
 	}
+	s.sweepBy(now.Add(s.policy.Retention)) // when the objects before this snapshot expire
 }
 
 // The report method returns the state that a later primary needs in order to take over this database's archive.
