@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/iotest"
 
@@ -18,9 +19,12 @@ type cannedSQL struct {
 	sqlNode
 	response string
 	url      string
+	mu       sync.Mutex // orders Do before the end of send, even if the server aborts the response
 }
 
 func (n *cannedSQL) Do(_ context.Context, q SQLRequest) (SQLAnswer, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	n.lastRequest = &q
 	return SQLAnswer{Rows: io.NopCloser(iotest.DataErrReader(strings.NewReader(n.response)))}, nil
 }
@@ -55,6 +59,8 @@ func (n *cannedSQL) send(t *testing.T, method, path, body string, header ...stri
 		r.Header.Set(header[i], header[i+1])
 	}
 	resp, err := http.DefaultTransport.RoundTrip(r)
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if err != nil {
 		return cannedReply{}
 	}
