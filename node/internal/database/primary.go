@@ -358,7 +358,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	if err != nil {
 		return nil, err
 	}
-	if lifted && !written {
+	// Lifting the fence can restart the WAL. Unexplained pages rule out the full comparison that would follow.
+	if lifted && (!written || d.Unexplained()) {
 		last.Place = place
 	}
 	c, err := d.Resume(ctx, options, last)

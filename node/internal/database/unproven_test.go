@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/database/release"
 	"github.com/lsnode/lsnode/walstream"
@@ -100,6 +101,10 @@ func TestUnexplainedPagesAreNotReplicated(t *testing.T) {
 		start := s.d.TXLog.Last("app")
 		if s.electAlone() || !s.d.Unexplained() {
 			t.Fatal("the pages are not unexplained")
+		}
+		// An election can take long enough for this. Lifting the fence then changes the WAL's salts.
+		if !becomesSole && !testenv.Quick() {
+			s.until("the idle replica empties its WAL", func() bool { return s.d.Replica.Stats().Frames == 0 })
 		}
 		var sole, asked atomic.Bool
 		stop = s.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: sole.Load,
