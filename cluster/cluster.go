@@ -56,6 +56,9 @@ type Cluster struct {
 	// The awaited field is non-nil while this node's election is waiting for a response from the previous
 	// primary, which may have newer commits. Guarded by mu.
 	awaited *lastPrimaryWait
+	// removalAt is when this node, as a Raft leader that is not primary, last received a request to remove a member.
+	// Guarded by mu.
+	removalAt time.Time
 	// epochFloor is the epoch that this node's next attempt to become primary must exceed. It rises when a
 	// voter rejects an attempt because the voter has already seen a higher epoch. Guarded by mu.
 	epochFloor uint64

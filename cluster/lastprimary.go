@@ -39,10 +39,19 @@ func (c *Cluster) Awaits() string {
 func (c *Cluster) stopAwaiting(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.removalAt = time.Now()
 	if a := c.awaited; a != nil && a.node == node {
 		c.logger.Warn("continuing without the last primary because it is being removed", "node", c.NameOf(node))
 		a.cancel()
 	}
+}
+
+// RemovalPending reports whether an operator is trying to remove a member while this node campaigns. Only a primary
+// can remove a member, so [Data.Advance] must then not wait for dead members to return.
+func (c *Cluster) RemovalPending() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.removalAt.IsZero() && time.Since(c.removalAt) < c.Patience()
 }
 
 func (c *Cluster) setAwaited(a *lastPrimaryWait) {

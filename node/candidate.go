@@ -96,8 +96,9 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	}
 	// A database counts as lost if this node's file is unusable and no reachable node has a replica. If all
 	// databases are lost and a node is down, fail the promotion, because that node may have the data. If only
-	// some are lost, continue so that the rest stay available.
-	if lost > 0 && lost == len(starts) && !n.others.AllAlive() {
+	// some are lost, continue so that the rest stay available. Also continue if the operator is removing a node,
+	// which requires a primary.
+	if lost > 0 && lost == len(starts) && !n.others.AllAlive() && !n.cluster.RemovalPending() {
 		return nil, database.ErrLost
 	}
 	return starts, n.shared.TXLog.Sync(ctx)
@@ -120,10 +121,12 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	}
 	// The database file may hold commits that are missing from the transaction log, with no proof that they
 	// follow on from it. Keep such commits only as a last resort: this node's log must be up to date, and no
-	// other reachable node may have a replica.
+	// other reachable node may have a replica. A voting archive that has the target position counts as a replica.
 	var noOtherReplica func(context.Context) bool
 	if haveTarget {
-		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
+		noOtherReplica = func(ctx context.Context) bool {
+			return !slices.ContainsFunc(target.From, archivevoter.Is) && !n.others.AnyHasReplica(ctx, d.Name)
+		}
 	}
 	repair, err := d.SettleCandidate(ctx, line, catalog.FenceWait, noOtherReplica)
 	if errors.Is(err, dbfile.ErrAbsent) && soleVoter {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -100,6 +101,28 @@ func TestFileMatrix(t *testing.T) {
 			newMatrixRun(t, cell).run()
 		})
 	}
+}
+
+// TestVotingArchiveRepairsUnexplainedPage checks that a host whose file changed during a crash confirms syncs
+// again with the voting archive alone.
+func TestVotingArchiveRepairsUnexplainedPage(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "waits for an election after a crash")
+	m := newMatrixRun(t, matrixCell{topology: withArchive})
+	m.prepare()
+	m.startCluster()
+	m.target = m.awaitWriter()
+	m.otherHosts()[0].Crash()
+	m.commitAndSync()
+	m.target.Crash()
+	if !m.tryCommit(m.target, m.updateColdRows(1)) {
+		t.Fatal("the crash has fenced the file")
+	}
+	m.startIfStopped(m.target)
+	m.commitAndSync()
+	m.startIfStopped(m.hosts...)
+	m.awaitConverged()
+	m.checkNothingDropped()
 }
 
 // cellLimits lists the invariants that docs/guarantees.md waives for a cell.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -85,4 +86,36 @@ func TestTwoHostsAndWitness(t *testing.T) {
 	if has := w.items(w.pathOf(old, testcluster.DatabaseName)); has != synced+1 {
 		t.Errorf("%d items were committed, and %s has %d once that is synced", synced+1, old.Name, has)
 	}
+}
+
+// TestRemoveHostThatHasTheLastReplica checks that a dead host can be removed although the other host has lost its
+// replica of the only database, and therefore does not become primary on its own.
+func TestRemoveHostThatHasTheLastReplica(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "waits for an election after a crash")
+	w := newWorld(t, time.Minute, testcluster.Options{Args: calm})
+	first, second, witness := w.Nodes[0], w.Nodes[1], w.Nodes[2]
+	witness.Databases, witness.Args = nil, append(witness.Args, "--witness")
+	w.must(first.Start())
+	_, err := first.WaitFor(w.ctx, "a primary", testcluster.IsPrimary)
+	w.must(err)
+	w.must(w.StartNode(second))
+	w.must(w.StartNode(witness))
+	_, err = first.WaitFor(w.ctx, "three voters", func(s testcluster.Status) bool { return s.Voters() == 3 })
+	w.must(err)
+
+	path := w.pathOf(first, testcluster.DatabaseName)
+	second.Crash()
+	first.Crash()
+	for _, suffix := range []string{"", "-wal", "-shm"} {
+		w.must(os.RemoveAll(path + suffix))
+	}
+	w.must(w.StartNode(first))
+	w.waitUntil("the promotion fails", func() bool {
+		return strings.Contains(first.LogTail(1<<20), "advance databases: no node that answers has a copy")
+	})
+	_, err = first.Run(w.ctx, "remove", "--force", second.Name)
+	w.must(err)
+	_, err = first.Run(w.ctx, "unregister", testcluster.DatabaseName)
+	w.must(err)
 }

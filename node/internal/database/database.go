@@ -43,6 +43,6 @@ var ErrNoSource = errors.New("no other reachable node has the database")
 // ErrLost indicates that the cluster has replicated a database before, but no reachable node can supply a
 // replica of it now.
 var ErrLost = errors.New("no node that answers has a copy of it; start a node that has a replica; " +
-	"if none is left, run lsnode unregister, " +
+	"if none is left, remove the lost hosts (lsnode remove), run lsnode unregister, " +
 	"put a backup at the database's path on the primary " +
 	"(lsnode restore creates one from an archive), and run lsnode register")
