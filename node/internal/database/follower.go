@@ -167,6 +167,10 @@ func (f *Follower) runOnce(ctx context.Context) error {
 		repair, err = f.Database.Settle(ctx, f.Upstream.timeline())
 	}
 	release()
+	if repair {
+		// Settle has compared the file itself, and may have removed a stray WAL. An earlier report can miss pages.
+		found = nil
+	}
 	if forceRepair {
 		// A caller has requested a repair, so run one even if no damage was found. Overwriting the file loses
 		// nothing, because any unreplicated commits were quarantined above. If the file is unusable, rename it

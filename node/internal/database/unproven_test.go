@@ -11,10 +11,14 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/internal/testenv"
+}
+
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/database/release"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/pull"
 )
 
 // withColdPages creates a database whose table "cold" has one row per page, and adopts it. No log has those pages.
@@ -272,4 +276,26 @@ func TestOtherFencedFileIsQuarantined(t *testing.T) {
 	}
 	_, saved := s.quarantineEntry()
 	dbtest.WantRows(t, saved, "1 2 3")
+}
+
+// A damage report from before a replica was found overwritten does not limit the pages that are repaired.
+func TestOutdatedDamageReport(t *testing.T) {
+	t.Parallel()
+	primary, s, _ := withColdPages(t)
+	s.close()
+	other := filepath.Join(s.dir, "other.db")
+	dbtest.CreateTable(t, other)
+	dbtest.Run(t, "cp", other, s.path)
+	s.open()
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Dial: func(string) pull.Dialer { return primary.dial() },
+		Sources: func() []string { return nil }})
+	repaired := f.RequestPageRepair(&dbfile.Report{Damaged: map[uint32]string{2: "page checksum mismatch"}})
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() { defer close(done); f.Run(ctx) }()
+	dbtest.Within(t, repaired, "the repair")
+	cancel()
+	<-done
+	dbtest.WantRows(t, s.path, "1")
+	dbtest.WantOutput(t, dbtest.SQLite(t, s.path, "SELECT count(*) FROM cold"), "12")
 }
