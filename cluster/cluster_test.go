@@ -19,7 +19,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/logtest"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestMain runs four tests in parallel regardless of the CPU count, because they mostly wait.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // AddDatabase registers a database for replication, and returns once Raft has committed the change. Pass epoch

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // downgrade makes a running non-voter behave like a released binary of the given level, until its next start. The

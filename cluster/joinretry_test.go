@@ -3,7 +3,7 @@ package cluster_test
 import (
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A node that joins through a follower while the leader is dead retries until there is a new leader.

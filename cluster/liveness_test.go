@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/gossip"
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A member that gossip cannot reach counts as alive for as long as it responds over TCP.

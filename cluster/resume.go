@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // methodResume is an RPC method that does nothing. Older binaries call it to check for support of the

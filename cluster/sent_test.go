@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // TestNoteSentAfterUpgrade checks that the progress of change data capture is stored in Raft only once every

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/program"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // runTool runs a command and returns its stdout. It fails the test if the command fails.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // stubCommands holds shell stubs for the commands that hosts.sh needs but a test cannot provide: the

@@ -13,9 +13,9 @@ import (
 
 	_ "github.com/mattn/go-sqlite3" // the same SQLite library that the node uses
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A program that embeds a node must call node.Guard first in main. In a test binary, TestMain takes the

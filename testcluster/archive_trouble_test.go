@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/s3server"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestArchiveServerInTrouble injects errors and delays into S3 requests. Commits must continue and reach

@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/oracle"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // archived is a test cluster with an archive. It keeps a copy of the cluster token outside the data

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // notes is a file to which applications and hooks under test append lines about what they do.

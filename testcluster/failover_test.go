@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // takeover waits for the first commit on a node other than the old primary. It returns that node and the

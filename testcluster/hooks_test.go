@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // addHooks configures promote, demote and primary-change hooks on every node. Each hook appends a line that

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestJoinUnderLoad checks that nodes that join while several writers are active end up with every commit.

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // activity describes an operation during which TestKilledAnywhere repeatedly kills a node.

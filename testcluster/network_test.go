@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestNetwork checks the simulated network faults that the partition tests rely on. It also checks that Close

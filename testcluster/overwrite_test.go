@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestFileWrittenOverWhileAllAreStopped stops all nodes and overwrites the last primary's database file with a

@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/oracle"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // powerCluster is a cluster whose hosts can lose power. It tracks which commits must survive.

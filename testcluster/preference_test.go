@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestPreferences checks that, among up-to-date nodes, the one with the highest --priority takes over, and

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/ports"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // webCluster is a cluster with a web application on every node, each behind that node's lsnode proxy.

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/oracle"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestRecoverLostMajority checks "lsnode recover" after two of three nodes fail. The survivor must serve alone

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/oracle"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // rollbackResponse is the JSON response to a rollback request.

@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/ports"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // snippet is a configuration from docs/load-balancers.md that a test adapts to the local machine.

@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // sql runs statements with "lsnode sql" on n and returns the CSV output.

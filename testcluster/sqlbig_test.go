@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // residentPeak returns the peak resident memory of a process in MB, or 0 if the process has exited.

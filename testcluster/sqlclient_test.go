@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // roundRobinProxy starts a proxy that sends each request to the next node, and returns its URL.

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store/azure/azuretest"
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/s3server"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // twoHosts is a test cluster of two hosts, in which the archive casts the third vote in elections. It records

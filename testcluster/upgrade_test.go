@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // The two version strings have the same length, so that the newer binary can be created by replacing the

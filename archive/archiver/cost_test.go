@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestRequestCosts measures the requests for one database with the default policy, in virtual time, and scales them

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/internal/pacing"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // A setting is a member's response to a poll. It describes the member's --timing flag, which controls the lease

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // The Greet method asks the other members at startup whether another process is already running with this

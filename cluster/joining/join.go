@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/discover"
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // joinAdviceAfter is how long Join retries before it logs advice about unreachable peers. Nodes that start

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 )
 
 // methodPropose is the RPC method that submits a command to the Raft leader. A node that is not the leader

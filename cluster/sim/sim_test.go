@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // long reports whether LSNODE_LONG=1 enables the long tests.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/feature"
+	"github.com/lsnode/lsnode/cluster/feature"
 )
 
 // A deletion takes all positions of the database off the timeline, and none of the next database with its name,

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/feature"
+	"github.com/lsnode/lsnode/cluster/feature"
 )
 
 // Version is the lowest format version of the Raft snapshot. An older binary silently drops fields that it does

@@ -18,7 +18,7 @@ const module = "github.com/lsnode/lsnode/"
 // all import. Listing a package also allows its subpackages. To allow the package alone, append the word
 // "itself", as in "walstream itself".
 var clusterBase = []string{
-	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/gossip", "cluster/identity", "cluster/internal",
+	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/feature", "cluster/gossip", "cluster/identity", "cluster/internal",
 	"cluster/lease", "cluster/majority", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify", "walstream/rawio",
 }
 
@@ -36,7 +36,6 @@ var allowed = []struct {
 	part string
 	may  []string
 }{
-	{"internal", nil},
 	{"cmd/lsnode", []string{"node/cli", "testcluster/demo"}},
 	{"node/cli", []string{"node", "archive", "walstream"}},
 	// Package dbfile manages local database files and makes no RPCs, so it may import only two subpackages of
@@ -129,10 +128,7 @@ func importViolation(dir, path string) string {
 		}
 	}
 	target, ours := strings.CutPrefix(path, module)
-	if !ours || target == "internal/testenv" && strings.HasSuffix(dir, "test") { // test fixtures such as dbtest
-		return ""
-	}
-	if within(target, "internal") { // pure packages that every layer may use
+	if !ours || target == "testcluster/testenv" && strings.HasSuffix(dir, "test") { // test fixtures such as dbtest
 		return ""
 	}
 	if target == "node/internal/sql/engine" && dir != "node/cli" && dir != "node" {

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // host is a sandbox for running the manual's commands. Their absolute paths are mapped into dir.

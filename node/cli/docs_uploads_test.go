@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // fakeSSH is a replacement for ssh that runs the command locally, with one directory per host.

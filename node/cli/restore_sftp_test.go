@@ -9,8 +9,8 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/store/open"
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/sshserver"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // An archive written over SFTP can be restored over SFTP, and directly from the server's directory.

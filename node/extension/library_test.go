@@ -14,10 +14,10 @@ import (
 
 	"github.com/mattn/go-sqlite3"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/extension/native"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // scriptedNode is a fake node that can lose and regain the primary role, even during a request.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/superfly/ltx"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/oracle"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestMain(m *testing.M) {

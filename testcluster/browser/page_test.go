@@ -14,9 +14,9 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestMain(m *testing.M) {

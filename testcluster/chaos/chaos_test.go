@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/s3server"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // natsEnv is the environment variable that makes the test binary serve NATS at the address in its first

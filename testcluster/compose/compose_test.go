@@ -15,8 +15,8 @@ import (
 
 	_ "github.com/mattn/go-sqlite3" // driver for reading the restored database and the primary's
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // waitTimeout is the timeout for each wait. It is generous, to allow for a busy machine.

@@ -18,9 +18,9 @@ import (
 
 	_ "github.com/mattn/go-sqlite3" // the SQLite driver with which the test writes to the databases
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 var seedFlag = flag.Uint64("seed", 0, "seed of TestMirrorsMatchDatabase; default: random")

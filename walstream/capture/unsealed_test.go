@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/sshserver"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // storeWithHeldClaim simulates another writer that has uploaded new content for key and still holds the lock on

@@ -16,7 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/dir"
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // content returns n bytes of a pattern with a long period.

@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sftp"
 	"github.com/lsnode/lsnode/archive/store/storetest"
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/sshserver"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestConformance(t *testing.T) {

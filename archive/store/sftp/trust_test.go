@@ -12,8 +12,8 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sftp"
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/testcluster/sshserver"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // wantErrorContains fails the test unless the message of err contains all the words.

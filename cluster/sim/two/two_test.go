@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // schedules returns how many seeds to simulate. That is the given number with LSNODE_CI=1, a tenth of it by

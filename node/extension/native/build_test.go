@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // This package's sqlite.h copies constants and function table offsets from SQLite's headers. The copies must

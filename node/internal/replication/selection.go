@@ -3,8 +3,8 @@ package replication
 import (
 	"slices"
 
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 

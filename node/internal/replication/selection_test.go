@@ -3,8 +3,8 @@ package replication
 import (
 	"testing"
 
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/feature"
 )
 
 func TestDeltasOnAnExternalServer(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // After the node dies, its guard process prevents both open and new connections from committing, even if the

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // search is the number of seeds to try when looking for a simulation that violates an invariant.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // threeWayDiff builds two databases from the same initial SQL, applies different changes to each, and compares

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/testenv"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // sqlite runs sql in the sqlite3 shell and returns its output.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestDropTable(t *testing.T) {

@@ -18,11 +18,11 @@ import (
 	"time"
 	"unicode/utf16"
 
-	"github.com/lsnode/lsnode/internal/testenv"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/sql/engine"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // testNode serves one database with the real SQL engine.
