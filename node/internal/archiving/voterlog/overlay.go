@@ -37,14 +37,22 @@ type segment struct {
 	file *ltxfile.File // the content, in temporary storage that lives as long as the Overlay
 }
 
-// addTail reads the archive voter's commits from the source argument, starting after the given position. It
-// writes them to temporary files in the archive's segment format. A zero position means that the archive lacks
+// addTail reads the archive voter's commits from the source argument, starting after the archive's end. It
+// writes them to temporary files in the archive's segment format. A nil end means that the archive lacks
 // the database, so the first segment is a snapshot.
 //
 // A restore can stop only at the end of a segment. addTail ends a segment after each batch of commits that the
 // primary wrote to the voter.
-func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
+func (s *Overlay) addTail(ctx context.Context, source *Source, end *restore.Point, dir string) (err error) {
+	var at walstream.Position
+	if end != nil {
+		at = end.Position
+	}
 	manifest, err := s.manifest(ctx, source, at, dir)
+	// The manifest of the epoch in which a name was reused may have the page size of the deleted database.
+	if err == nil && end != nil && manifest.Epoch == end.Plan.Incarnation().After.Epoch {
+		manifest.PageSize, err = s.pageSize(ctx, end.Plan.Steps[0].Key())
+	}
 	if err != nil {
 		return err
 	}
@@ -92,6 +100,20 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Posi
 	return nil
 }
 
+// pageSize reads the page size from the header of an archived segment or snapshot.
+func (s *Overlay) pageSize(ctx context.Context, key string) (uint32, error) {
+	body, _, err := s.Store.Get(ctx, key, 0, ltxfile.HeaderSize)
+	if err != nil {
+		return 0, err
+	}
+	head, err := io.ReadAll(body)
+	if err = errors.Join(err, body.Close()); err != nil {
+		return 0, err
+	}
+	h, err := ltxfile.ParseHeader(head)
+	return h.PageSize, err
+}
+
 // addSegment builds a segment from the pages collected in c.
 func (s *Overlay) addSegment(ctx context.Context, c *ltxfile.Collector, manifest layout.Epoch, from, to walstream.Position,
 	at time.Time) error {
@@ -120,7 +142,7 @@ func (s *Overlay) put(o store.Object, f *ltxfile.File) {
 // directory's metadata. Normally it chooses the directory of the database's newest epoch.
 //
 // The "at" argument is the last archived position. If it is zero, the archive lacks the database, and the
-// method simulates a directory.
+// method simulates a directory if there is none.
 func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Position,
 	dir string) (m layout.Epoch, err error) {
 	if !at.IsZero() {
@@ -150,6 +172,10 @@ func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Pos
 		}
 		m.PageSize, m.Created = r.PageSize, r.Time
 		break
+	}
+	// A deleted database of the same name may still need its own manifest in that directory.
+	if _, err := restore.NewSource(s.Store, m.Database).FileName(ctx, m.Epoch); !errors.Is(err, restore.ErrMissing) {
+		return m, err
 	}
 	text, err := m.Encode()
 	if err != nil {

@@ -74,8 +74,15 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 	var from walstream.Position
 	switch {
 	case err == nil:
-		from = point.Position
-	case !errors.Is(err, restore.ErrNoDatabase):
+		// Commits past the end of a deleted database belong to the next one of that name, which is not archived yet.
+		if until := point.Plan.Incarnation().Until; until.IsZero() || held.end().Compare(until) <= 0 {
+			from = point.Position
+		} else {
+			point = nil
+		}
+	case errors.Is(err, restore.ErrNoDatabase):
+		point = nil
+	default:
 		return st, nil // the restore itself will run into this error and report it
 	}
 	if held.end().Compare(from) <= 0 {
@@ -89,7 +96,7 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 		return st, nil
 	}
 	s := &Overlay{Store: st}
-	if err := s.addTail(ctx, source, from, r.Dir); errors.Is(err, errDiscontinuous) {
+	if err := s.addTail(ctx, source, point, r.Dir); errors.Is(err, errDiscontinuous) {
 		r.Warn(fmt.Errorf("%s is restored without the archive voter's commits up to commit %d: %w", db, held.TXID,
 			err))
 		return st, nil

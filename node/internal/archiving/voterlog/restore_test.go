@@ -3,6 +3,7 @@ package voterlog
 import (
 	"bytes"
 	"context"
+	"errors"
 	"iter"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sealed"
@@ -242,4 +244,43 @@ func TestEmptyNewestDirectory(t *testing.T) {
 	l.commit(5)
 	l.archive = emptyDirStore{l.archive}
 	l.checkRestore(5, restore.Target{})
+}
+
+// mark records changes of the database's registration at the given TXID in the archive.
+func (l *lonePrimary) mark(at walstream.TXID, kinds ...layout.MarkKind) {
+	l.t.Helper()
+	for i, kind := range kinds {
+		mark := layout.Mark{Seq: uint32(i + 1), Kind: kind, At: walstream.Position{Epoch: 1, TXID: at}}
+		if err := l.archive.Put(l.t.Context(), mark.Key("app"), store.Bytes([]byte("\n")), nil); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
+// The manifest of an epoch in which a name was reused has the page size of the deleted database.
+func TestTailOfReusedNameWithAnotherPageSize(t *testing.T) {
+	l := newLonePrimary(t, nil)
+	l.world.Run("snapshot 3")
+	l.mark(2, layout.Deleted, layout.Registered)
+	f, err := restore.NewSource(l.archive, "app").Folder(t.Context(), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Manifest.PageSize = 4096
+	text, err := f.Manifest.Encode()
+	key := f.Folder.Manifest()
+	if err := errors.Join(err, l.archive.Delete(t.Context(), key), l.archive.Put(t.Context(), key, store.Bytes(text), nil)); err != nil {
+		t.Fatal(err)
+	}
+	l.commit(5)
+	l.checkRestore(5, restore.Target{After: walstream.Position{Epoch: 1, TXID: 2}})
+}
+
+// Only the voter has the new database of a reused name. It is restored, and the deleted one stays restorable.
+func TestTailOfUnarchivedReuse(t *testing.T) {
+	l := newLonePrimaryFrom(t, nil, 4)
+	l.mark(3, layout.Deleted)
+	l.commit(6)
+	l.checkRestore(6, restore.Target{After: walstream.Position{Epoch: 1, TXID: 3}})
+	l.checkRestore(3, restore.Target{Incarnation: 1})
 }
