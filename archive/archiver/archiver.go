@@ -38,6 +38,8 @@ type Archiver struct {
 	// zero. Guarded by mu.
 	pauses int
 	newest string // see [Archiver.Newest]; guarded by mu
+	// shortened is when the retention was last shortened or a hold was last lifted. Guarded by mu.
+	shortened time.Time
 }
 
 // Database holds the archiver's state for one database.

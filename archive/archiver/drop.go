@@ -50,11 +50,17 @@ func (a *Archiver) dueDrops() map[string]*marked {
 	defer a.mu.Unlock()
 	due := map[string]*marked{}
 	for name, m := range a.marks {
-		if a.cfg.Hold != HoldAll && !m.deleted.IsZero() && time.Since(m.deleted) >= a.cfg.Policy.Retention+a.cfg.Policy.Grace {
+		if a.mayDropLocked() && !m.deleted.IsZero() && time.Since(m.deleted) >= a.cfg.Policy.Retention+a.cfg.Policy.Grace {
 			due[name] = m
 		}
 	}
 	return due
+}
+
+// mayDropLocked reports whether the current retention and hold have been in force for the grace period, within which
+// an operator can correct a mistake.
+func (a *Archiver) mayDropLocked() bool {
+	return a.cfg.Hold != HoldAll && time.Since(a.shortened) >= a.cfg.Policy.Grace
 }
 
 // drop removes the incarnations of a name whose deletion is older than the retention by the store's clock. It selects
@@ -75,10 +81,13 @@ func (a *Archiver) drop(ctx context.Context, name string) (held bool, err error)
 	}
 	want := a.cfg.Registry.Registration(name)
 	a.mu.Lock()
-	policy, hold := a.cfg.Policy, a.cfg.Hold
+	policy, hold, may := a.cfg.Policy, a.cfg.Hold, a.mayDropLocked()
 	a.mu.Unlock()
+	if !may {
+		return false, nil
+	}
 	end := expiredUntil(marks, want, now.Add(-policy.Retention-policy.Grace))
-	if !end.IsZero() && (hold == HoldAll || len(epochs) > 0 && epochs[0] < hold) {
+	if !end.IsZero() && len(epochs) > 0 && epochs[0] < hold {
 		return true, nil
 	}
 	deleted := 0

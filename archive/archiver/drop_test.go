@@ -232,3 +232,35 @@ func TestUnregisteredMarks(t *testing.T) {
 		wantMark(layout.Registered)
 	})
 }
+
+// A retention that is shortened by mistake, or a hold that is lifted, can be corrected within the grace period.
+func TestDropWaitsForGraceAfterShortening(t *testing.T) {
+	short := tenantPolicy()
+	short.Retention = 2 * time.Hour
+	shorten := func(w *tenant) {
+		if err := w.archiver.SetPolicy(short); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	for name, change := range map[string]func(*tenant){
+		"shortened": shorten,
+		"hold lifted": func(w *tenant) {
+			w.archiver.SetHold(HoldAll)
+			shorten(w)
+			time.Sleep(time.Hour)
+			w.archiver.SetHold(0)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inTenant(t, func(w *tenant) {
+				last := w.delete()
+				time.Sleep(10 * time.Hour)
+				change(w)
+				time.Sleep(short.Grace - time.Second)
+				w.wantRestored(restore.Target{}, last)
+				time.Sleep(2 * dropInterval)
+				w.wantFailure(restore.Target{}, restore.ErrNoDatabase)
+			})
+		})
+	}
+}

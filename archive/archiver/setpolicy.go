@@ -30,6 +30,9 @@ func (a *Archiver) SetPolicy(p Policy) error {
 		return nil
 	}
 	retentionChanged := p.Retention != a.cfg.Policy.Retention || !slices.Equal(p.Detail, a.cfg.Policy.Detail)
+	if p.Retention < a.cfg.Policy.Retention {
+		a.shortened = time.Now()
+	}
 	a.cfg.Policy = p
 	a.replanLocked(retentionChanged)
 	return nil
@@ -42,6 +45,9 @@ const HoldAll = ^walstream.Epoch(0)
 func (a *Archiver) SetHold(epoch walstream.Epoch) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if epoch < a.cfg.Hold {
+		a.shortened = time.Now()
+	}
 	if epoch != a.cfg.Hold {
 		a.cfg.Hold = epoch
 		a.replanLocked(true)
