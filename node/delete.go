@@ -61,14 +61,17 @@ func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err erro
 			return api.Deleted{}, err
 		}
 	}
+	// A concurrent request may have deleted this database already, and its name may be in use again.
+	previous := s.Deleted[name].TXID
+	if previous != n.cluster.State().Deleted[name].TXID {
+		return api.Deleted{}, api.ErrUnknownDatabase
+	}
 	if err := n.unregister(ctx, name); err != nil {
 		return api.Deleted{}, err
 	}
-	previous := n.cluster.State().Deleted[name].TXID
 	c := state.DeleteDatabase{Name: name,
 		End: walstream.Position{Epoch: r.Epoch, TXID: max(n.shared.TXLog.Last(name).TXID, previous+1)}}
-	// A concurrent request may have deleted this database already, and its name may be in use again.
-	if previous != s.Deleted[name].TXID {
+	if previous != n.cluster.State().Deleted[name].TXID {
 		return api.Deleted{}, api.ErrUnknownDatabase
 	}
 	if err := n.cluster.Propose(ctx, state.Command{DeleteDatabase: &c}); err != nil {
@@ -83,8 +86,17 @@ func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err erro
 
 // archiveLastCommits uploads the commits of a database that is about to be deleted, so that it can be undeleted.
 func (n *Node) archiveLastCommits(ctx context.Context, r *role.Session, name string) error {
+	if r.Archiver == nil {
+		for _, m := range n.settings.Members() {
+			if m.Report != nil && m.Report.Archives {
+				return fmt.Errorf("%w: %s has an archive, but the primary has no --archive, so nothing was deleted; "+
+					"to delete the database without archiving its last commits, unregister it first", api.ErrRefused, m.Name)
+			}
+		}
+		return nil
+	}
 	d := n.databases.Known(name)
-	if d == nil || r.Archiver == nil {
+	if d == nil {
 		return nil
 	}
 	// If the file is unusable, the log still has the commits that can be archived.
@@ -156,10 +168,10 @@ func (n *Node) handleDeletions() {
 	}))
 }
 
-// learnDeletions sets n.knowsDeletions once this node's cluster state has every deletion that the primary's has. A
+// learnDeletions sets n.caughtUp once this node's cluster state has every deletion that the primary's has. A
 // node that was down can know the primary before it has caught up with Raft.
 func (n *Node) learnDeletions(ctx context.Context, primary string) {
-	for wait := backoff.MinDelay; !n.knowsDeletions.Load() && ctx.Err() == nil; {
+	for wait := backoff.MinDelay; n.caughtUp.Load() == nil && ctx.Err() == nil; {
 		var count uint64
 		call, cancel := context.WithTimeout(ctx, purgeTimeout)
 		err := n.cluster.Call(call, primary, methodDeletions, member.Empty{}, &count)
@@ -168,19 +180,26 @@ func (n *Node) learnDeletions(ctx context.Context, primary string) {
 		}
 		cancel()
 		if err == nil || rpc.Code(err) == rpc.CodeUnknownMethod { // an older primary deletes nothing
-			n.knowsDeletions.Store(true)
+			n.caughtUp.CompareAndSwap(nil, n.cluster.State())
 			return
 		}
 		wait = backoff.Wait(ctx, wait)
 	}
 }
 
-// checkDeletions returns an error while this node may still have the files of a deleted database.
+// checkDeletions returns an error while this node may still have the files of a database that was deleted before
+// the node started, or whose name is in use again. Other deletions do not count, because every node would otherwise
+// become unready at the same moment.
 func (n *Node) checkDeletions() error {
-	if pending := n.databases.PendingDeletions(); len(pending) > 0 {
+	caughtUp := n.caughtUp.Load()
+	pending := slices.DeleteFunc(n.databases.PendingDeletions(), func(name string) bool {
+		return caughtUp != nil && caughtUp.Deleted[name].Compare(n.registry.Purged(name).End) <= 0 &&
+			!n.cluster.State().IsRegistered(name)
+	})
+	if len(pending) > 0 {
 		return fmt.Errorf("deleted databases are not removed from this host yet: %s", strings.Join(pending, ", "))
 	}
-	if !n.knowsDeletions.Load() && !n.cfg.Witness && n.roles.Primary() != "" {
+	if caughtUp == nil && !n.cfg.Witness && n.roles.Primary() != "" {
 		return errors.New("the cluster state is not up to date yet")
 	}
 	return nil

@@ -224,3 +224,41 @@ func TestRecoveryLeavesOutRemovedDatabases(t *testing.T) {
 	}
 	h.create("deleted", 4096, 3)
 }
+
+// Deleting one database does not take a running node out of service for the others.
+func TestDeleteKeepsNodeReady(t *testing.T) {
+	h := newTenantHost(t, t.TempDir(), "n1").start()
+	h.create("stays", 4096, 1)
+	h.create("gone", 4096, 1)
+	h.awaitReady()
+	n := h.node.Load()
+	remove, during := n.databases.RemoveChangeLog, make(chan error, 1)
+	n.databases.RemoveChangeLog = func(name string) error {
+		during <- n.Ready()
+		return remove(name)
+	}
+	_, err := n.Delete(t.Context(), "gone")
+	dbtest.Must(t, err)
+	if err := <-during; err != nil {
+		t.Errorf("not ready during the removal: %v", err)
+	}
+}
+
+// A primary that lacks the other members' archive cannot archive the last commits, so it refuses to delete.
+func TestDeleteRefusesWithoutTheClustersArchive(t *testing.T) {
+	dir := t.TempDir()
+	primary, follower := newTenantHost(t, dir, "n1"), newTenantHost(t, dir, "n2")
+	primary.cfg.Archive = ""
+	dbtest.SQLite(t, primary.path("tenant"), "PRAGMA journal_mode=wal; CREATE TABLE t(a); INSERT INTO t VALUES(1)")
+	primary.start().awaitRows("tenant", "1")
+	follower.cfg.Token, follower.cfg.Peers = primary.token(), []string{primary.peer()}
+	follower.start()
+	n := primary.node.Load()
+	primary.waitFor("the follower's settings", func() bool {
+		s := n.settings.Status()
+		return s != nil && len(s.Differences) > 0
+	})
+	if _, err := n.Delete(t.Context(), "tenant"); !errors.Is(err, api.ErrRefused) {
+		t.Errorf("delete: %v", err)
+	}
+}

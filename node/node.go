@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/app"
 	"github.com/lsnode/lsnode/node/internal/app/hook"
 	"github.com/lsnode/lsnode/node/internal/archiving"
@@ -69,6 +70,6 @@ type Node struct {
 	initial  *initial.Files
 	vote     *voter.Archive // lets the archive act as the third voter of a two-host cluster
 
-	// knowsDeletions is set once the cluster state has all deletions from before this node started.
-	knowsDeletions atomic.Bool
+	// caughtUp is the first cluster state known to have all deletions from before this node started, or nil.
+	caughtUp atomic.Pointer[state.State]
 }

@@ -48,7 +48,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	}
 	defer func() { err = errors.Join(err, done()) }()
 	n.metrics.CountRoleChange(cluster.RolePrimary)
-	n.knowsDeletions.Store(true)
+	n.caughtUp.CompareAndSwap(nil, n.cluster.State())
 	defer n.roles.SetLease(&r.Lease)()
 	first := role.NewFirstWrite()
 	current := &role.Session{First: first, Session: &database.Session{
