@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
@@ -252,11 +253,18 @@ var (
 func (n *Node) Follow(ctx context.Context, t cluster.FollowerTerm) error {
 	maxprocs.Boost() // Raise GOMAXPROCS, because all databases start at the same time.
 	if t.Primary != "" && t.Primary != n.cluster.Self() {
-		var learning sync.WaitGroup
-		defer learning.Wait()
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		learning.Go(func() { n.learnDeletions(ctx, t.Primary) })
+		learning, cancel := context.WithCancel(ctx)
+		learned := make(chan struct{})
+		defer func() { cancel(); <-learned }()
+		go func() {
+			defer close(learned)
+			n.learnDeletions(learning, t.Primary)
+		}()
+		// Following a database that was deleted meanwhile would replace a file at its path that has to stay.
+		select {
+		case <-learned:
+		case <-time.After(purgeTimeout):
+		}
 	}
 	return n.follower.Follow(ctx, t, n.verifier.ExamineWritten)
 }

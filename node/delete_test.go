@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/quarantine"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
 )
 
 // tenantHost is a node that replicates a directory of databases, records their changes and archives them.
@@ -99,7 +100,7 @@ func (h *tenantHost) quarantine(name string) string {
 func TestDeleteAndReuse(t *testing.T) {
 	dir := t.TempDir()
 	primary, follower, away := newTenantHost(t, dir, "n1").start(), newTenantHost(t, dir, "n2"), newTenantHost(t, dir, "n3")
-	names := []string{"gone", "reused", "replaced"}
+	names := []string{"gone", "reused", "replaced", "released"}
 	for _, name := range names {
 		primary.create(name, 4096, 1)
 	}
@@ -117,6 +118,9 @@ func TestDeleteAndReuse(t *testing.T) {
 	dbtest.Must(t, os.Rename(away.path("replaced"), filepath.Join(dir, "moved.db")))
 	dbtest.Must(t, errors.Join(os.RemoveAll(away.path("replaced")+"-wal"), os.RemoveAll(away.path("replaced")+"-shm")))
 	dbtest.SQLite(t, away.path("replaced"), "PRAGMA journal_mode=wal; CREATE TABLE t(a); INSERT INTO t VALUES(7)")
+	dbtest.Must(t, apply.Release(t.Context(), away.path("released")))
+	dbtest.SQLite(t, away.path("released"), "INSERT INTO t VALUES(8)")
+	_, marked := apply.Ordinary(t.Context(), away.path("released"), false) // needs extended attributes
 
 	ctx, n := t.Context(), primary.node.Load()
 	dbtest.SQLite(t, primary.path("reused"), "INSERT INTO t VALUES(2)")
@@ -155,6 +159,10 @@ func TestDeleteAndReuse(t *testing.T) {
 	}
 	away.awaitRows("reused", "3")
 	dbtest.WantRows(t, away.path("replaced"), "7")
+	if marked {
+		dbtest.SQLite(t, away.path("released"), "INSERT INTO t VALUES(9)")
+		dbtest.WantRows(t, away.path("released"), "1 8 9")
+	}
 
 	// A crash just before the deletion is recorded as done repeats it, with the new database in place.
 	newEntry := follower.quarantine("reused")

@@ -49,6 +49,7 @@ func (d *Database) Delete(ctx context.Context) (kept bool, err error) {
 }
 
 // isReplica reports whether the file at the path is the one that this node has replicated, and is not released.
+// It makes a released file writable again if this node has fenced it since, unless the node is embedded.
 func (d *Database) isReplica(ctx context.Context) (bool, error) {
 	r, err := apply.Recorded(d.AppliedPath(), d.Path)
 	if err != nil || !r.Mine {
@@ -59,6 +60,13 @@ func (d *Database) isReplica(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	ordinary, released := apply.Ordinary(ctx, d.Path, d.Embedded)
+	// A node that starts without knowing of the deletion fences a released file like any of its replicas.
+	if !ordinary && released && r.Open {
+		if d.Embedded { // Release would drop the locks of the application's connections in this process.
+			return false, nil
+		}
+		return false, apply.Release(ctx, d.Path)
+	}
 	if !ordinary {
 		return true, ctx.Err()
 	}
