@@ -164,7 +164,11 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	release := f.Database.OpenLimiter.AcquireBriefly(ctx)
 	repair, err := f.Database.Settle(ctx, f.Upstream.timeline())
 	if errors.Is(err, dbfile.ErrForeign) && f.recognise(ctx) {
-		repair, err = f.Database.Settle(ctx, f.Upstream.timeline())
+		// Only the database's checksum has identified the file, and equal changes to two pages cancel out in it. So
+		// compare the pages. Forgetting the position makes a later attempt do so too, if this one is interrupted.
+		if _, err = f.Database.Settle(ctx, f.Upstream.timeline()); err == nil {
+			repair, err = true, f.Database.Replica.Forget(ctx)
+		}
 	}
 	release()
 	if repair {

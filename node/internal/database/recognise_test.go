@@ -49,3 +49,25 @@ func TestOldCopyIsRecognised(t *testing.T) {
 	})
 	dbtest.WantRows(t, copied.path, "1 2 3 7")
 }
+
+// The same change at the same offset of two pages leaves the database's checksum unchanged. A file that lacks such a
+// commit must still receive it.
+func TestRecognisedFileIsComparedByPage(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	app.Run("BEGIN; CREATE TABLE a(v); CREATE TABLE b(v); INSERT INTO a VALUES(2); INSERT INTO b VALUES(2); COMMIT;")
+	before := primary.reach(5)
+	s.follow(primary, 1, timelineOf(), before)
+	s.wipeDataDir()
+	app.Run("BEGIN; UPDATE a SET v = 3; UPDATE b SET v = 3; COMMIT;")
+	if after := primary.reach(6); after.Checksum != before.Checksum {
+		t.Fatalf("the changes do not cancel out: %s, then %s", before, after)
+	}
+	s.following(primary, 1, timelineOf(), func(*Follower) {
+		s.until("stream", func() bool { return s.status().State == api.StateStreaming })
+	})
+	if got := dbtest.SQLite(t, s.path, "SELECT a.v || b.v FROM a, b"); got != "33" {
+		t.Errorf("the replica has the values %q, want 33", got)
+	}
+}
