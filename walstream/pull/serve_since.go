@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
 // since handles a request for the log records after a position. If q.follow is set, it keeps sending newly
@@ -82,6 +83,10 @@ func (f *feed) sendRecords(ctx context.Context) (done bool, err error) {
 		rec, err := walstream.DecodeRecord(b)
 		if err != nil {
 			return false, fmt.Errorf("read log of %s: %w", f.q.database, err)
+		}
+		if rec.Place == MergedPlace() {
+			return false, fmt.Errorf("read log of %s: the commits after %v are merged: %w", f.q.database, rec.Pre,
+				txlog.ErrTruncated)
 		}
 		if err := f.l.send(frameRecord, b); err != nil {
 			return false, err

@@ -190,6 +190,8 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	case err == nil && repair:
 		f.Database.Progress.SetState(api.StateRepairing, nil)
 		err = f.Database.repair(ctx, f.Upstream.Epoch, f.Upstream.Dial(f.Upstream.Primary), f.Upstream.timeline(), found)
+	case err == nil:
+		err = f.Database.finishMerge(ctx)
 	}
 	if err != nil {
 		return err

@@ -160,18 +160,28 @@ func (f *Follower) fetchMerged(ctx context.Context, node string, spool *pull.Spo
 	case !f.Upstream.timeline().OnLine(d.Name, txn.Post):
 		return nil, fmt.Errorf("%w: it is at %s", errOffTimeline, txn.Post)
 	}
-	txn.Pre = after
+	txn.Pre, txn.Place = after, pull.MergedPlace()
 	return txn, nil
 }
 
-// applyMerged logs and applies a merged transaction like any other, so that a crash needs no special recovery. It
-// then restarts the log after that transaction, because nodes that pull from this log may need each commit.
+// applyMerged logs and applies a merged transaction like any other, so that the log recovers it after a crash.
 func (d *Database) applyMerged(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn) error {
 	if err := d.receive(ctx, authority, txn, nil); err != nil {
 		return err
 	}
+	return d.finishMerge(ctx)
+}
+
+// finishMerge restarts the log if it ends with a merged transaction, because readers of the log may need each commit.
+// The replica must be at the end of the log. A crash or a failover can interrupt a merge before this step, so a
+// follower also calls finishMerge before it appends to the log.
+func (d *Database) finishMerge(ctx context.Context) error {
+	last, _ := d.TXLog.LastHeader(d.Name)
+	if last.Place != pull.MergedPlace() {
+		return nil
+	}
 	if err := d.Replica.Sync(ctx); err != nil {
 		return err
 	}
-	return d.rebaseLog(ctx, txn)
+	return d.rebaseLog(ctx, &walstream.Txn{Header: last})
 }

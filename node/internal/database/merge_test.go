@@ -2,6 +2,7 @@ package database
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/stream"
+	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
 // Each test database has hotRows rows of hotBytes random bytes.
@@ -169,7 +171,8 @@ func TestMergeResumesAfterAFailover(t *testing.T) {
 	p.converge(hotSize * 3 / 2)
 }
 
-// A crash after a merged transaction was logged is recovered from the log.
+// A crash after a merged transaction was logged is recovered from the log. No other node can pull that transaction,
+// because it may need each commit.
 func TestCrashDuringAMerge(t *testing.T) {
 	t.Parallel()
 	p := newHotPair(t)
@@ -181,8 +184,17 @@ func TestCrashDuringAMerge(t *testing.T) {
 	dbtest.Must(t, p.s.d.TXLog.Append(txn, nil))
 	dbtest.Must(t, spool.Close())
 	p.s.crash()
+	client := pull.NewClient(pull.ClientConfig{Dial: p.s.dial()})
+	for _, err := range client.Since(t.Context(), pull.Since{Database: "app", After: txn.Pre}) {
+		if !errors.Is(err, txlog.ErrTruncated) {
+			t.Errorf("pull the merged transaction: got error %v, want %v", err, txlog.ErrTruncated)
+		}
+	}
 	p.run(p.follower(true))
 	p.converge(hotSize * 3 / 2)
+	if first := p.s.d.TXLog.First("app"); first != txn.Post {
+		t.Errorf("the log starts at %s, want %s, after the merged transaction", first, txn.Post)
+	}
 }
 
 // A read replica whose live stream falls behind leaves the stream, fetches the newest pages and subscribes again.
