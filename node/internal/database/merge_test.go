@@ -166,7 +166,10 @@ func TestMergeResumesAfterAFailover(t *testing.T) {
 	p.onRead = nil
 	start := p.primary.d.TXLog.Last("app")
 	p.primary.lead(2)
-	p.primary.until("epoch", func() bool { return p.primary.d.TXLog.Last("app").Epoch == 2 })
+	p.primary.until("a snapshot in the new epoch", func() bool {
+		s, err := p.primary.d.Snapshot(t.Context())
+		return err == nil && s.Close() == nil && s.Position.Epoch == 2
+	})
 	p.run(p.follower(true, start))
 	p.converge(hotSize * 3 / 2)
 }

@@ -266,7 +266,11 @@ func TestOtherFencedFileIsQuarantined(t *testing.T) {
 	s.close()
 	other.close()
 	for _, suffix := range []string{"", "-wal", "-shm"} {
-		dbtest.Must(t, os.Rename(other.path+suffix, s.path+suffix))
+		dbtest.Must(t, os.RemoveAll(s.path+suffix))
+		// Closing a replica can remove its WAL.
+		if err := os.Rename(other.path+suffix, s.path+suffix); suffix == "" || !os.IsNotExist(err) {
+			dbtest.Must(t, err)
+		}
 	}
 	s.open()
 	if repair, err := s.settle(timelineOf(), false); err != nil || !repair {
