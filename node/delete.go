@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
+	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
@@ -79,9 +80,19 @@ func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err erro
 	}
 	n.log.Warn("deleted a database", "database", name, "incarnation", uint64(previous+1), "last_txid", uint64(c.End.TXID))
 	result := n.awaitPurges(ctx, c)
-	result.Incarnation, result.Archived = (previous + 1).String(), n.cfg.Archive != ""
 	n.markInArchive(ctx, r, name)
+	result.Incarnation = (previous + 1).String()
+	result.Archived = r.Archiver != nil && (s.IsRegistered(name) || n.inArchive(ctx, name, previous+1))
 	return result, nil
+}
+
+// inArchive reports whether an incarnation was found in the archive. A database that was unregistered before its
+// deletion may never have been uploaded.
+func (n *Node) inArchive(ctx context.Context, name string, incarnation walstream.TXID) bool {
+	ctx, cancel := context.WithTimeout(ctx, markTimeout)
+	defer cancel()
+	_, err := n.archives.FindIn(ctx, n.archives.RestoreSources(), name, restore.Target{Incarnation: incarnation}, markTimeout/2)
+	return err == nil
 }
 
 // archiveLastCommits uploads the commits of a database that is about to be deleted, so that it can be undeleted.

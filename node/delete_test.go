@@ -270,3 +270,20 @@ func TestDeleteRefusesWithoutTheClustersArchive(t *testing.T) {
 		t.Errorf("delete: %v", err)
 	}
 }
+
+// The result of deleting an unregistered database reports whether the archive has that database.
+func TestDeleteReportsWhetherArchived(t *testing.T) {
+	dir := t.TempDir()
+	h := newTenantHost(t, dir, "n1").start()
+	for name, archived := range map[string]bool{"present": true, "absent": false} {
+		h.create(name, 4096, 1)
+		ctx, n := t.Context(), h.node.Load()
+		dbtest.Must(t, n.Unregister(ctx, name))
+		if !archived {
+			dbtest.Must(t, os.RemoveAll(filepath.Join(dir, "archive", name)))
+		}
+		if done, err := n.Delete(ctx, name); err != nil || done.Archived != archived {
+			t.Errorf("delete %s: %+v, %v", name, done, err)
+		}
+	}
+}

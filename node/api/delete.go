@@ -21,7 +21,7 @@ type Deleted struct {
 	Database string `json:"database"`
 	// Incarnation is the ID by which "lsnode restore --incarnation" selects the deleted database, as 16 hex digits.
 	Incarnation string `json:"incarnation"`
-	Archived    bool   `json:"archived"` // the primary has an archive
+	Archived    bool   `json:"archived"` // the archive is known to have the database
 	// Pending names the nodes that have not removed the database yet. Each does so before it becomes ready.
 	Pending []string   `json:"pending,omitempty"`
 	Kept    []KeptFile `json:"kept,omitempty"`

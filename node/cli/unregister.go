@@ -81,6 +81,8 @@ func (c *unregisterCmd) delete(a *app) error {
 		if id, err := walstream.ParseTXID(done.Incarnation); err == nil && done.Archived {
 			a.messagef("The archive keeps it for the retention period. Until then, this command gets it back:\n"+
 				"  lsnode restore %s --incarnation %d -o FILE\n", c.DB, id)
+		} else {
+			a.messagef("No archive is known to have it.\n")
 		}
 		return nil
 	})
