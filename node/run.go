@@ -284,7 +284,8 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 // registerHandlers registers the handlers for replication, verification and archive requests from other
 // nodes.
 func (n *Node) registerHandlers() error {
-	pulls, err := pull.NewServer(pull.ServerConfig{Log: n.shared.TXLog, Snapshot: n.pullSnapshot, Logger: n.log})
+	pulls, err := replication.NewPullService(pull.ServerConfig{Log: n.shared.TXLog, Snapshot: n.pullSnapshot, Logger: n.log},
+		n.cluster.State)
 	if err != nil {
 		return err
 	}
@@ -304,7 +305,7 @@ func (n *Node) registerHandlers() error {
 	n.cluster.Server.Handle(archiving.MethodVerdict, n.archives.HandleVerdict)
 	n.cluster.Server.Handle(settings.Method, n.settings.Handle)
 	n.cluster.Handle(role.ProtocolPull, func(conn net.Conn, from string) {
-		if err := pulls.Serve(context.Background(), conn); err != nil {
+		if err := pulls.Serve(context.Background(), conn, from); err != nil {
 			n.log.Debug("cannot serve a pull", "node", from, "error", err)
 		}
 	})
