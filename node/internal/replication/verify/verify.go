@@ -188,7 +188,8 @@ func verifyMembers(ctx context.Context, members []state.Node, responsive func(id
 		})
 	}
 	permanent.Wait()
-	defer time.AfterFunc(time.Since(began)+ephemeralGrace, cancel).Stop()
+	grace := time.AfterFunc(time.Since(began)+ephemeralGrace, cancel)
+	defer grace.Stop()
 	ephemeral.Wait()
 	slices.SortFunc(nodes, func(a, b api.VerifiedNode) int { return cmp.Compare(a.Node, b.Node) })
 	slices.Sort(skipped)
