@@ -30,9 +30,8 @@ func (w *world) roundRobinProxy() string {
 }
 
 // TestLibSQLClients runs the libSQL Go client's own tests, and an ORM on top of it, with consecutive
-// requests going to different nodes.
+// requests going to different nodes. It does not run in parallel, because the client's tests have fixed deadlines.
 func TestLibSQLClients(t *testing.T) {
-	t.Parallel()
 	testenv.Extended(t, "compiles or starts other programs")
 	w := newWorld(t, 5*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	dir, err := filepath.Abs("../tools/libsql")
