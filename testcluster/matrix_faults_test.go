@@ -22,7 +22,9 @@ var fileFaults = []fileFault{
 		db := openSQLite(path)
 		m.t.Cleanup(func() { db.Close() })
 		m.must(second(readRows(db)))
-		m.tryCommit(m.target, m.insertRow())
+		if m.tryCommit(m.target, m.insertRow()) && m.fenced() {
+			m.t.Error("a fenced file has accepted a commit")
+		}
 		m.tryCommit(m.target, m.updateColdRows(1))
 	}},
 	{"checkpointed-update", false, func(m *matrixRun, _ string) { m.tryCommit(m.target, m.updateColdRows(1)) }},

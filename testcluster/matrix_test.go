@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -53,7 +54,15 @@ func (c matrixCell) String() string {
 	return fmt.Sprintf("%s.%s.%s.%s.%s", c.topology, role, others, c.when, c.fault.name)
 }
 
-// matrixCells enumerates all cells. A single voter has neither followers nor other hosts.
+// fenced reports whether the target's file must reject commits at the time of the fault. A follower whose
+// primary is down may have taken over.
+func (c matrixCell) fenced() bool {
+	stopped := c.when == afterStop || c.when == afterKill
+	return c.topology != singleVoter && c.when != afterRelease && (stopped || c.onFollower && !c.othersDown)
+}
+
+// matrixCells enumerates all cells. A single voter has neither followers nor other hosts, and a fenced file has
+// no commits to checkpoint.
 func matrixCells() (cells []matrixCell) {
 	for _, topology := range []topology{singleVoter, withWitness, withArchive, threeHosts} {
 		for _, onFollower := range []bool{false, true} {
@@ -63,7 +72,10 @@ func matrixCells() (cells []matrixCell) {
 				}
 				for _, when := range []moment{whileRunning, afterStop, afterKill, afterCrash, afterRelease} {
 					for _, fault := range fileFaults {
-						cells = append(cells, matrixCell{topology, onFollower, othersDown, when, fault})
+						cell := matrixCell{topology, onFollower, othersDown, when, fault}
+						if !cell.fenced() || !strings.HasPrefix(fault.name, "checkpointed") {
+							cells = append(cells, cell)
+						}
 					}
 				}
 			}
