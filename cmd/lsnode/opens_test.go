@@ -15,13 +15,13 @@ import (
 // it opens, creates or releases a database file, or writes to one without SQLite.
 //
 // Within a node, the main caller is package dbfile, which tracks whether a file is a replica, may be written,
-// or has been quarantined. Package database creates replicas, and archive/livecopy maintains replicas outside
-// any node. The packages under walstream implement these functions and are exempt.
+// or has been quarantined. Package database creates replicas, release makes them writable, and archive/livecopy
+// maintains replicas outside any node. The packages under walstream implement these functions and are exempt.
 var allowedCallers = map[string][]string{
 	// The "archiving" package may call sqlitedb.Open too. Before it bootstraps a cluster from a file, it must
 	// check that the file is not another cluster's replica.
-	"sqlitedb.Open":               {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"},
-	"sqlitefile.NewWriter":        {"node/internal/database/dbfile"},
+	"sqlitedb.Open":               {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving", "node/internal/database/release"},
+	"sqlitefile.NewWriter":        {"node/internal/database/dbfile", "node/internal/database/release"},
 	"apply.Open":                  {"node/internal/database/dbfile", "archive/livecopy"},
 	"apply.Create":                {"node/internal/database"},
 	"apply.CreateWith":            {"node/internal/database", "archive/livecopy"},
@@ -30,7 +30,7 @@ var allowedCallers = map[string][]string{
 	// A node creates empty placeholder files at the paths of its future replicas. Package catalog calls this
 	// function to remove them if the node fails to join a cluster.
 	"apply.RemovePlaceholder": {"node/internal/database/dbfile", "node/internal/database/catalog"},
-	"apply.Release":           {"node/cli", "archive/livecopy"},
+	"apply.Release":           {"node/internal/database/release", "archive/livecopy"},
 }
 
 // forbiddenCalls returns the names of the functions that a Go source file uses in violation of the

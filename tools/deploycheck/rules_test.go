@@ -45,12 +45,14 @@ func healthy() series {
 		set("lsnode_disk_free_bytes", `,path="/var/lib/lsnode"`, "1000000x120")
 		set("lsnode_disk_size_bytes", `,path="/var/lib/lsnode"`, "2000000x120")
 		set("lsnode_archive_state", `,state="failing"`, "0x120")
+		set("lsnode_archive_state", `,state="unknown"`, "0x120")
+		set("lsnode_setting_differs", `,node="n2",setting="archive"`, "0x120")
 		set("lsnode_database_state", db+`,state="primary"`, primary)
 		set("lsnode_database_state", db+`,state="streaming"`, streaming)
 		for _, name := range []string{
 			"lsnode_database_error", "lsnode_lag_seconds", "lsnode_quarantine_commits", "lsnode_unrepaired_pages", "lsnode_damaged_pages_total",
 			"lsnode_checksum_mismatches_total", "lsnode_archive_backlog_seconds", "lsnode_wal_kept_seconds", "lsnode_wal_bytes",
-			"lsnode_archive_proven_timestamp_seconds", "lsnode_archive_tested_timestamp_seconds",
+			"lsnode_archive_proven_timestamp_seconds", "lsnode_archive_tested_timestamp_seconds", "lsnode_archive_expiry_blocked",
 		} {
 			set(name, db, "0x120")
 		}
@@ -136,7 +138,10 @@ func TestAlerts(t *testing.T) {
 		"LsnodeDamage":                     {series{`lsnode_damaged_pages_total{instance="n1"`: "0x30 1x90"}, nil},
 		"LsnodeChecksumMismatch":           {series{`lsnode_checksum_mismatches_total{instance="n1"`: "0x30 1x90"}, nil},
 		"LsnodeNoGuard":                    {series{`lsnode_guard_alive{instance="n3"`: "0x120"}, nil},
-		"LsnodeArchiveFailing":             {series{`lsnode_archive_state{instance="n1"`: "1x120"}, nil},
+		"LsnodeArchiveFailing":             {series{`lsnode_archive_state{instance="n1",job="lsnode",state="failing"`: "1x120"}, nil},
+		"LsnodeArchiveUnknown":             {series{`lsnode_archive_state{instance="n2",job="lsnode",state="unknown"`: "1x120"}, nil},
+		"LsnodeArchiveNotExpiring":         {series{`lsnode_archive_expiry_blocked{instance="n1"`: "1x120"}, nil},
+		"LsnodeSettingDiffers":             {series{`lsnode_setting_differs{instance="n1"`: "1x120"}, nil},
 		// The test clock starts at 0, so a timestamp from days ago is negative.
 		"LsnodeArchiveUnproven":    {series{`lsnode_archive_proven_timestamp_seconds{instance="n1"`: "-200000x120"}, nil},
 		"LsnodeArchiveUntested":    {series{`lsnode_archive_tested_timestamp_seconds{instance="n1"`: "-1300000x120"}, nil},
