@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -61,13 +62,24 @@ func (s *senders) newSender(epoch uint64) *sink.Sender {
 	for _, r := range receivers {
 		n.receivers = append(n.receivers, r.Name)
 		if now != nil && now.IsNewSink(r.Name) {
-			for _, db := range now.Databases {
+			for _, db := range s.existing(now) {
 				startAtEnd[sink.Pair{Receiver: r.Name, Database: db}] = true
 			}
 		}
 	}
 	return sink.New(sink.Config{Receivers: receivers, Node: n, Logger: s.feeds.Shared.Logger, Epoch: epoch,
 		StartAtEnd: startAtEnd})
+}
+
+// existing returns the databases that predate a sink which is new in this term. They include the files that this
+// primary is about to adopt, so that the result does not depend on whether it has adopted them yet.
+func (s *senders) existing(now *state.State) []string {
+	missing := s.feeds.Databases.Missing()
+	local := slices.DeleteFunc(s.feeds.Databases.Names(), func(db string) bool {
+		_, found := slices.BinarySearch(missing, db)
+		return found
+	})
+	return append(local, now.Databases...)
 }
 
 // Send delivers changes to the sinks whenever this node is primary, until ctx is canceled.
