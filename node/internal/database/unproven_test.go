@@ -301,3 +301,20 @@ func TestOutdatedDamageReport(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1")
 	dbtest.WantOutput(t, dbtest.SQLite(t, s.path, "SELECT count(*) FROM cold"), "12")
 }
+
+// A node fences its files long before it settles them if there is no primary. A file that was copied over the
+// replica meanwhile must be recorded as such, and not be mixed with the replica's WAL.
+func TestOverwrittenReplicaIsNoticedWhenFenced(t *testing.T) {
+	t.Parallel()
+	primary, s, _, _ := followed(t)
+	dbtest.SQLite(t, primary.path, "INSERT INTO t VALUES(4)")
+	s.follow(primary, 1, timelineOf(), primary.flush())
+	s.close()
+	other := filepath.Join(s.dir, "other.db")
+	dbtest.SQLite(t, other, "PRAGMA journal_mode=WAL; CREATE TABLE u(a); CREATE TABLE t(a); INSERT INTO t VALUES(7)")
+	dbtest.Run(t, "cp", other, s.path)
+	s.open()
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	s.wantRecord("open")
+	dbtest.WantRows(t, s.path, "7")
+}

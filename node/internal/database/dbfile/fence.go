@@ -143,7 +143,12 @@ func (d *Database) openAndFence(ctx context.Context) error {
 		return err
 	}
 	mark, err := d.readMark(ctx)
-	if err == nil && mark <= sqlitefile.MarkWAL && !d.Replica.Record().Open && logged {
+	fenced := false
+	if err == nil {
+		fenced, err = d.markCounts(mark)
+	}
+	// This cannot wait for Settle: once the node has the write lock, it checkpoints a stray WAL into the file.
+	if err == nil && !fenced && !d.Replica.Record().Open && logged {
 		err = d.markDirty(ctx)
 	}
 	if err != nil {
@@ -155,6 +160,15 @@ func (d *Database) openAndFence(ctx context.Context) error {
 		return d.openAndFence(ctx)
 	}
 	return d.fenceOpenFile(ctx)
+}
+
+// markCounts reports whether the given fence mark, as SQLite reads it, shows that the file is fenced.
+//
+// An overwritten file can look read-only, because SQLite may still find the old header in the WAL. So if the
+// state record describes the file as unmodified, the mark must also be in the main file.
+func (d *Database) markCounts(mark byte) (bool, error) {
+	inFile, err := sqlitefile.FileMark(d.File.Files())
+	return mark > sqlitefile.MarkWAL && (d.Replica.Record().Open || inFile > sqlitefile.MarkWAL), err
 }
 
 // fenceWithin makes the open database read-only, and waits at most the given limit for an application's write

@@ -14,7 +14,6 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
-	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // samplePages is roughly how many pages to verify against their stored checksums in a spot check. A spot check
@@ -106,9 +105,6 @@ func (d *Database) matchesRecord() bool {
 
 // observeFile fills in s with this node's metadata about the open database file, and with whether the file is
 // read-only. For a read-only file, it goes on to inspect the content.
-//
-// An overwritten file can look read-only, because SQLite may still find the old header in the WAL. So if the
-// metadata describes the file as unmodified, the read-only flag must also be in the main file.
 func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observation) error {
 	record := d.Replica.Record()
 	s.MatchesRecord, s.MaybeDirty, s.Tampered = record.Mine, record.Open, record.Odd
@@ -117,11 +113,9 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 		s.Needs = reconcile.NeedsOpen // Opening recovers the wal-index, or locks clients out.
 		return nil
 	}
-	mainFileMark, err := sqlitefile.FileMark(d.File.Files())
-	if err != nil {
+	if s.Fenced, err = d.markCounts(mark); err != nil {
 		return err
 	}
-	s.Fenced = mark > sqlitefile.MarkWAL && (s.MaybeDirty || mainFileMark > sqlitefile.MarkWAL)
 	switch {
 	case !s.Fenced: // Applications can still write to the file, so its content is not inspected.
 		return nil
