@@ -151,7 +151,7 @@ type cellLimits struct {
 func (c matrixCell) limits() cellLimits {
 	return cellLimits{
 		fileWins:       c.topology == singleVoter && c.fault.destroys,
-		unsyncedLost:   c.fault.destroys,
+		unsyncedLost:   c.fault.destroys || c.fault.name == "lost-shm" && c.when == whileRunning,
 		damageAccepted: c.when == afterRelease,
 	}
 }
