@@ -201,10 +201,10 @@ func TestBackupIntoDatabase(t *testing.T) {
 		}
 	}
 	backup()
-	waited := false
-	node.onNextConfirm(func() error { waited = true; return nil })
+	var waited atomic.Bool
+	node.onNextConfirm(func() error { waited.Store(true); return nil })
 	run(t, db, "SELECT 1 WHERE 0")
-	if !waited {
+	if !waited.Load() {
 		t.Error("the next statement doesn't wait for the backup")
 	}
 	backup()
@@ -319,11 +319,11 @@ func TestNewDatabase(t *testing.T) {
 			}
 			db := connect(t, path)
 			run(t, db, "PRAGMA page_size = 8192", "PRAGMA auto_vacuum = 2", "PRAGMA encoding = 'UTF-16le'")
-			var waited bool
-			node.onNextConfirm(func() error { waited = true; return nil })
+			var waited atomic.Bool
+			node.onNextConfirm(func() error { waited.Store(true); return nil })
 			run(t, db, tt.first...)
-			if want := tt.want == "wal"; waited != want {
-				t.Errorf("the first commit was waited for: %v", waited)
+			if want := tt.want == "wal"; waited.Load() != want {
+				t.Errorf("the first commit was waited for: %v", waited.Load())
 			}
 			for pragma, want := range map[string]string{
 				"journal_mode": tt.want, "page_size": "8192", "auto_vacuum": "2", "encoding": "UTF-16le", "integrity_check": "ok",
