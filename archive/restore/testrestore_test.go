@@ -54,7 +54,7 @@ func TestTestWhileDeleted(t *testing.T) {
 		gone := w.Key(1, layout.LevelRaw, 6, 7)
 		first := true
 		source := restore.NewSource(&getHookStore{st, func(key string) {
-			if !first || key != gone {
+			if key != gone || !first { // Other keys are fetched concurrently.
 				return
 			}
 			first = false
