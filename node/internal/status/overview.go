@@ -170,7 +170,8 @@ func (o *Overviews) RefreshRestorable(ctx context.Context) error {
 		o.restorable = now
 		o.mu.Unlock()
 		again := restorableTTL
-		if slices.ContainsFunc(now, func(r api.Restorable) bool { return r.To.IsZero() }) {
+		// A node that has just joined may not know the databases yet.
+		if len(now) == 0 || slices.ContainsFunc(now, func(r api.Restorable) bool { return r.To.IsZero() }) {
 			again = restorableRetry
 		}
 		if !backoff.Sleep(ctx, again) {
