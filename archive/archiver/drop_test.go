@@ -62,12 +62,15 @@ func inTenant(t *testing.T, test func(w *tenant)) {
 	})
 }
 
-// write commits and archives n transactions, one per second.
+// write commits n transactions, one per second, and archives each in a segment of its own.
 func (w *tenant) write(n int) {
 	w.t.Helper()
-	w.run(time.Duration(n)*time.Second, time.Second)
-	if err := w.archiver.Flush(w.t.Context(), testDB); err != nil {
-		w.t.Fatal(err)
+	for range n {
+		w.commit()
+		if err := w.archiver.Flush(w.t.Context(), testDB); err != nil {
+			w.t.Fatal(err)
+		}
+		time.Sleep(time.Second)
 	}
 }
 

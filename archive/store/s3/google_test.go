@@ -34,6 +34,7 @@ type cloudObject struct {
 	content    []byte
 	generation string
 	meta       http.Header
+	modified   time.Time
 }
 
 func (c *cloudStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -68,7 +69,7 @@ func (c *cloudStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		maps.Copy(w.Header(), o.meta)
 		w.Header().Set("X-Goog-Generation", o.generation)
 		w.Header().Set("Etag", `"of the content"`)
-		http.ServeContent(w, r, "", time.Now(), bytes.NewReader(o.content))
+		http.ServeContent(w, r, "", o.modified, bytes.NewReader(o.content))
 	}
 }
 
@@ -93,7 +94,7 @@ func (c *cloudStorage) put(w http.ResponseWriter, r *http.Request, key string, b
 		w.WriteHeader(http.StatusPreconditionFailed)
 	default:
 		c.generation++
-		o := cloudObject{content: body, generation: strconv.Itoa(1000 + c.generation), meta: meta}
+		o := cloudObject{content: body, generation: strconv.Itoa(1000 + c.generation), meta: meta, modified: time.Now()}
 		c.objects[key] = o
 		w.Header().Set("X-Goog-Generation", o.generation)
 	}
