@@ -8,6 +8,7 @@
 //
 //	sqlitefile  SQLite's file formats, locks and wal-index
 //	sqlitedb    the open files and connections of a database
+//	sqltext     tokenizes, classifies and quotes SQL
 //	pagesum     the table of page checksums
 //	capture     reads the primary's WAL as transactions
 //	txlog       the transaction log on every node

@@ -59,6 +59,7 @@ var allowed = []struct {
 	{"archive", []string{"archive", "walstream"}},
 	{"walstream/rawio", nil},
 	{"walstream/sqlitefile", nil},
+	{"walstream/sqltext", nil},
 	{"walstream/txlog/format", []string{"walstream itself"}},
 	{"walstream/txlog/index", []string{"walstream itself", "walstream/txlog/format"}},
 	{"walstream", []string{"walstream"}},

@@ -8,10 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // rawPipeline is a pipeline whose requests are not decoded.
@@ -19,9 +19,6 @@ type rawPipeline struct {
 	Baton    string            `json:"baton"`
 	Requests []json.RawMessage `json:"requests"`
 }
-
-// endsTransaction matches the usual spellings of a statement that ends a transaction.
-var endsTransaction = regexp.MustCompile(`(?i)^\s*(COMMIT|END|ROLLBACK)(\s+TRANSACTION)?[\s;]*$`)
 
 // splitAfterTransaction splits a list of SQL requests after the first standalone COMMIT or ROLLBACK. It returns
 // false if there is none, or if nothing follows it.
@@ -39,7 +36,7 @@ func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 		if json.Unmarshal(all[i], &r) != nil || r.Type == "close" {
 			break
 		}
-		if r.Type == "execute" && r.Stmt != nil && r.Stmt.SQL != nil && endsTransaction.MatchString(*r.Stmt.SQL) {
+		if r.Type == "execute" && r.Stmt != nil && r.Stmt.SQL != nil && sqltext.Classify(*r.Stmt.SQL).Ends() {
 			first.Requests, second.Requests = all[:i+1], all[i+1:]
 			return first, second, true
 		}

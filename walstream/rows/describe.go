@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/mattn/go-sqlite3"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // describeTable asks SQLite for the table that a CREATE TABLE statement defines, in a database with the
@@ -20,7 +22,7 @@ import (
 func describeTable(name, sql string, root uint32, text encoding) (*Table, error) {
 	// Accept only CREATE TABLE. For CREATE VIRTUAL TABLE, SQLite would run the module's code to list the
 	// columns.
-	if all, err := tokens(sql); err != nil || len(all) < 2 || !all[0].is("create") || !all[1].is("table") {
+	if all, err := tokens(sql); err != nil || len(all) < 2 || !all[0].Is("CREATE") || !all[1].Is("TABLE") {
 		return nil, fmt.Errorf("%w: table %q is defined by %.80q", ErrCorrupt, name, sql)
 	}
 	db, err := openScratch(text)
@@ -107,7 +109,7 @@ func fromDriver(v driver.Value) Value {
 // pragma runs a PRAGMA about a table. It avoids the table-valued functions, such as pragma_table_xinfo,
 // because a table of that name would hide them.
 func (db scratch) pragma(name, table string) ([][]Value, error) {
-	return db.query("PRAGMA main." + name + "('" + strings.ReplaceAll(table, "'", "''") + "')")
+	return db.query("PRAGMA main." + name + "(" + sqltext.QuoteString(table) + ")")
 }
 
 // describe fills in t's columns, primary key, record layout and defaults. It loads t's CREATE TABLE statement
@@ -217,7 +219,7 @@ func (db scratch) readDefaults(t *Table, defaults []string) error {
 		// SQLite reports DEFAULT (1+2) as 1+2, so restore the parentheses. Put a newline before the closing
 		// one, in case the expression ends in a "--" comment. Leave a single word or string alone: DEFAULT abc
 		// is valid, but DEFAULT (abc) is not.
-		if all, _ := tokens(expression); len(all) != 1 || !all[0].name() {
+		if all, _ := tokens(expression); len(all) != 1 || !all[0].IsName() {
 			expression = "(" + expression + "\n)"
 		}
 		c := &t.Columns[i]

@@ -86,7 +86,7 @@ func optionOmits(module string, options map[string]string, suffix string) bool {
 // name=value, all in lower case. The module is empty if the statement cannot be parsed.
 func parseVirtualTable(sql string) (module string, options map[string]string) {
 	all, _ := tokens(sql)
-	for len(all) > 0 && !all[0].is("using") {
+	for len(all) > 0 && !all[0].Is("USING") {
 		all = all[1:]
 	}
 	if len(all) < 2 {
@@ -95,14 +95,14 @@ func parseVirtualTable(sql string) (module string, options map[string]string) {
 	options = map[string]string{}
 	arguments, _, _ := inner(all[2:])
 	for _, argument := range split(arguments) {
-		if len(argument) < 2 || argument[1].kind != '=' {
+		if len(argument) < 2 || argument[1].Text != "=" {
 			continue
 		}
 		value := ""
 		if len(argument) > 2 {
-			value = argument[2].text
+			value = argument[2].Value()
 		}
-		options[Fold(argument[0].text)] = Fold(value)
+		options[Fold(argument[0].Value())] = Fold(value)
 	}
-	return Fold(all[1].text), options
+	return Fold(all[1].Value()), options
 }

@@ -3,6 +3,8 @@ package rows
 import (
 	"fmt"
 	"strings"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // Table describes a table, as defined by its CREATE TABLE statement.
@@ -71,14 +73,7 @@ func (t *Table) affinity(typ string) byte {
 }
 
 // Fold converts the ASCII letters of s to lower case, which is how SQLite compares identifiers.
-func Fold(s string) string {
-	return strings.Map(func(r rune) rune {
-		if 'A' <= r && r <= 'Z' {
-			return r + 'a' - 'A'
-		}
-		return r
-	}, s)
-}
+func Fold(s string) string { return sqltext.Fold(s) }
 
 func (t *Table) columnIndex(name string) int {
 	for i, c := range t.Columns {

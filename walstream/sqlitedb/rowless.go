@@ -6,6 +6,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // migrationTables lists tables that frameworks and migration tools fill on an application's first start. Their
@@ -41,7 +43,7 @@ func (c *Conn) Rowless() (bool, error) {
 		if name == "" || slices.Contains(migrationTables, name) {
 			continue
 		}
-		_, err := c.Row(`SELECT 1 FROM "` + strings.ReplaceAll(name, `"`, `""`) + `" LIMIT 1`)
+		_, err := c.Row("SELECT 1 FROM " + sqltext.QuoteName(name) + " LIMIT 1")
 		if errors.Is(err, io.EOF) {
 			continue
 		}

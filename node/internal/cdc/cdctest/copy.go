@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // Copy is a test consumer that applies change events to its own database.
@@ -54,8 +55,6 @@ func (c *Copy) exec(q string, args ...any) {
 	}
 }
 
-func quoted(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
-
 // Apply applies one change event to the consumer's database.
 func (c *Copy) Apply(id, kind string, data []byte) {
 	c.T.Helper()
@@ -82,14 +81,14 @@ func (c *Copy) Apply(id, kind string, data []byte) {
 		}
 		dbtest.Must(c.T, rows.Err())
 		for _, name := range names {
-			c.exec("DROP TABLE " + quoted(name))
+			c.exec("DROP TABLE " + sqltext.QuoteName(name))
 		}
 	case "schema":
 		c.schema(d)
 	case "renumbered":
-		c.exec("CREATE TEMP TABLE kept AS SELECT * FROM " + quoted(d.Source.Table) + " ORDER BY rowid")
-		c.exec("DELETE FROM " + quoted(d.Source.Table))
-		c.exec("INSERT INTO " + quoted(d.Source.Table) + " SELECT * FROM kept ORDER BY rowid")
+		c.exec("CREATE TEMP TABLE kept AS SELECT * FROM " + sqltext.QuoteName(d.Source.Table) + " ORDER BY rowid")
+		c.exec("DELETE FROM " + sqltext.QuoteName(d.Source.Table))
+		c.exec("INSERT INTO " + sqltext.QuoteName(d.Source.Table) + " SELECT * FROM kept ORDER BY rowid")
 		c.exec("DROP TABLE kept")
 	case "change":
 		c.change(d)
@@ -101,22 +100,22 @@ func (c *Copy) schema(d eventData) {
 	change := d.TableChanges[0]
 	switch change.Type {
 	case "DROP":
-		c.exec("DROP TABLE " + quoted(change.ID))
+		c.exec("DROP TABLE " + sqltext.QuoteName(change.ID))
 	case "CREATE":
 		// While a change stream sends a database's existing rows, it may repeat a table's CREATE event. Drop
 		// the table first, so that creating it again succeeds.
-		c.exec("DROP TABLE IF EXISTS " + quoted(change.ID))
+		c.exec("DROP TABLE IF EXISTS " + sqltext.QuoteName(change.ID))
 		c.exec(d.DDL)
 	case "ALTER":
-		c.exec("ALTER TABLE " + quoted(change.From.ID) + " RENAME TO was")
+		c.exec("ALTER TABLE " + sqltext.QuoteName(change.From.ID) + " RENAME TO was")
 		c.exec(d.DDL)
 		var to, from []string
 		for i, was := range change.From.Columns {
 			if was != nil {
-				to, from = append(to, quoted(change.Table.Columns[i].Name)), append(from, quoted(*was))
+				to, from = append(to, sqltext.QuoteName(change.Table.Columns[i].Name)), append(from, sqltext.QuoteName(*was))
 			}
 		}
-		c.exec(fmt.Sprintf("INSERT INTO %s(rowid,%s) SELECT rowid,%s FROM was", quoted(change.ID), strings.Join(to, ","),
+		c.exec(fmt.Sprintf("INSERT INTO %s(rowid,%s) SELECT rowid,%s FROM was", sqltext.QuoteName(change.ID), strings.Join(to, ","),
 			strings.Join(from, ",")))
 		c.exec("DROP TABLE was")
 	}
@@ -145,9 +144,9 @@ func (c *Copy) change(d eventData) {
 	var where []string
 	var args []any
 	for name, v := range d.Key {
-		where, args = append(where, quoted(name)+" IS ?"), append(args, value(name, v))
+		where, args = append(where, sqltext.QuoteName(name)+" IS ?"), append(args, value(name, v))
 	}
-	c.exec("DELETE FROM "+quoted(d.Source.Table)+" WHERE "+strings.Join(where, " AND "), args...)
+	c.exec("DELETE FROM "+sqltext.QuoteName(d.Source.Table)+" WHERE "+strings.Join(where, " AND "), args...)
 	if d.After == nil {
 		return
 	}
@@ -157,9 +156,9 @@ func (c *Copy) change(d eventData) {
 		names, marks, args = append(names, "rowid"), append(marks, "?"), append(args, value("", id))
 	}
 	for name, v := range d.After {
-		names, marks, args = append(names, quoted(name)), append(marks, "?"), append(args, value(name, v))
+		names, marks, args = append(names, sqltext.QuoteName(name)), append(marks, "?"), append(args, value(name, v))
 	}
-	c.exec(fmt.Sprintf("INSERT OR REPLACE INTO %s(%s) VALUES(%s)", quoted(d.Source.Table), strings.Join(names, ","),
+	c.exec(fmt.Sprintf("INSERT OR REPLACE INTO %s(%s) VALUES(%s)", sqltext.QuoteName(d.Source.Table), strings.Join(names, ","),
 		strings.Join(marks, ",")), args...)
 }
 
@@ -182,9 +181,9 @@ func Dump(t *testing.T, conn *sql.Conn) string {
 	for _, table := range all("SELECT name FROM sqlite_schema WHERE type='table' AND name NOT LIKE 'sqlite_%' ORDER BY name") {
 		var columns []string
 		for _, name := range all("SELECT name FROM pragma_table_info('" + table + "')") {
-			columns = append(columns, "quote("+quoted(name)+")")
+			columns = append(columns, "quote("+sqltext.QuoteName(name)+")")
 		}
-		lines := all("SELECT " + strings.Join(columns, "||','||") + " FROM " + quoted(table) + " ORDER BY 1")
+		lines := all("SELECT " + strings.Join(columns, "||','||") + " FROM " + sqltext.QuoteName(table) + " ORDER BY 1")
 		fmt.Fprintf(&b, "%s\n%s\n", table, strings.Join(lines, "\n"))
 	}
 	return b.String()

@@ -9,16 +9,15 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
-)
 
-// identifier quotes name as an SQL identifier.
-func identifier(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+	"github.com/lsnode/lsnode/walstream/sqltext"
+)
 
 // quoted quotes each name as an SQL identifier.
 func quoted(names []string) []string {
 	all := make([]string, len(names))
 	for i, name := range names {
-		all[i] = identifier(name)
+		all[i] = sqltext.QuoteName(name)
 	}
 	return all
 }
@@ -68,7 +67,7 @@ func text(s string) string {
 	var plain strings.Builder
 	flush := func() {
 		if plain.Len() > 0 {
-			parts = append(parts, "'"+strings.ReplaceAll(plain.String(), "'", "''")+"'")
+			parts = append(parts, sqltext.QuoteString(plain.String()))
 			plain.Reset()
 		}
 	}
@@ -106,42 +105,6 @@ func roundTrips(value any) bool {
 	v, ok := value.(float64)
 	mantissa, _, _ := strings.Cut(strconv.FormatFloat(math.Abs(v), 'e', -1, 64), "e")
 	return !ok || len(mantissa) <= len("1.23456789012345")
-}
-
-// folded converts ASCII letters to lower case, matching how SQLite compares names.
-func folded(name string) string {
-	return strings.Map(func(r rune) rune {
-		if 'A' <= r && r <= 'Z' {
-			return r + 'a' - 'A'
-		}
-		return r
-	}, name)
-}
-
-// closeTrailingComment terminates a comment or quote that is still open at the end of sql, so that it does
-// not swallow the next statement.
-func closeTrailingComment(sql string) string {
-	for i := 0; i < len(sql); i++ {
-		end := ""
-		switch c := sql[i]; {
-		case c == '\'' || c == '"' || c == '`':
-			end = string(c)
-		case c == '[':
-			end = "]"
-		case strings.HasPrefix(sql[i:], "--"):
-			end = "\n"
-		case strings.HasPrefix(sql[i:], "/*"):
-			end, i = "*/", i+1
-		default:
-			continue
-		}
-		length := strings.Index(sql[i+1:], end)
-		if length < 0 {
-			return sql + end
-		}
-		i += length + len(end)
-	}
-	return sql
 }
 
 // same reports whether two values have the same storage class and content.

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // Out is a buffered writer for SQL. Write errors are sticky and are returned by [Out.Flush].
@@ -38,7 +40,7 @@ func (o Out) Comment(format string, args ...any) {
 
 // statement writes an SQL statement without escaping it. The statement must not contain terminal control
 // characters; see safeToPrint.
-func (o Out) statement(sql string) { _, _ = o.w.WriteString(closeTrailingComment(sql) + ";\n") }
+func (o Out) statement(sql string) { _, _ = o.w.WriteString(sqltext.Terminate(sql) + "\n") }
 
 // safeToPrint reports whether a statement is valid UTF-8 without terminal control characters, apart from tabs
 // and line breaks. The literals that this package generates are always safe, but names and schema definitions

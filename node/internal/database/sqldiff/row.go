@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // decide handles one row that was changed in the quarantined copy. It generates a statement that reapplies the
@@ -77,7 +79,7 @@ func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 		t.stats.LeftOut++
 		return
 	}
-	table := identifier(t.stats.Name)
+	table := sqltext.QuoteName(t.stats.Name)
 	switch {
 	case t.dropped && kept != nil:
 		t.note("table %s no longer exists; in quarantine: %s;", table, t.insert(key, kept))
@@ -114,14 +116,14 @@ func (t *tableDiff) row(key []any) reference {
 	if len(key) != 1 || t.implicitRowid {
 		return reference{}
 	}
-	return reference{folded(t.stats.Name), literal(key[0])}
+	return reference{sqltext.Fold(t.stats.Name), literal(key[0])}
 }
 
 // parents returns the rows that the given row references through foreign keys. It considers only single-column
 // foreign keys that refer to a primary key.
 func (t *tableDiff) parents(row []any) (all []reference) {
 	for i, c := range t.columns {
-		if parent := t.foreignKeys[folded(c)]; parent != "" && row != nil && row[i] != nil {
+		if parent := t.foreignKeys[sqltext.Fold(c)]; parent != "" && row != nil && row[i] != nil {
 			all = append(all, reference{parent, literal(row[i])})
 		}
 	}
@@ -133,8 +135,8 @@ func (t *tableDiff) parents(row []any) (all []reference) {
 func (t *tableDiff) assignments(a, b []any) (ofA, ofB []string) {
 	for i, c := range t.columns {
 		if !same(a[i], b[i]) {
-			ofA = append(ofA, identifier(c)+" = "+literal(a[i]))
-			ofB = append(ofB, identifier(c)+" = "+literal(b[i]))
+			ofA = append(ofA, sqltext.QuoteName(c)+" = "+literal(a[i]))
+			ofB = append(ofB, sqltext.QuoteName(c)+" = "+literal(b[i]))
 		}
 	}
 	return ofA, ofB
@@ -142,12 +144,12 @@ func (t *tableDiff) assignments(a, b []any) (ofA, ofB []string) {
 
 func (t *tableDiff) update(key, kept, was []any) string {
 	set, _ := t.assignments(kept, was)
-	return fmt.Sprintf("UPDATE%s %s SET %s WHERE %s", t.orAbort, identifier(t.stats.Name), strings.Join(set, ", "),
+	return fmt.Sprintf("UPDATE%s %s SET %s WHERE %s", t.orAbort, sqltext.QuoteName(t.stats.Name), strings.Join(set, ", "),
 		t.where(key, t.unchangedConditions(was, func(i int) bool { return !same(kept[i], was[i]) })...))
 }
 
 func (t *tableDiff) delete(key, was []any) string {
-	return fmt.Sprintf("DELETE FROM %s WHERE %s", identifier(t.stats.Name),
+	return fmt.Sprintf("DELETE FROM %s WHERE %s", sqltext.QuoteName(t.stats.Name),
 		t.where(key, t.unchangedConditions(was, func(int) bool { return true })...))
 }
 
@@ -163,7 +165,7 @@ func (t *tableDiff) insert(key, row []any) string {
 	for i, v := range values {
 		texts[i] = literal(v)
 	}
-	return fmt.Sprintf("INSERT%s INTO %s(%s) VALUES(%s)", t.orAbort, identifier(t.stats.Name), strings.Join(columns, ", "),
+	return fmt.Sprintf("INSERT%s INTO %s(%s) VALUES(%s)", t.orAbort, sqltext.QuoteName(t.stats.Name), strings.Join(columns, ", "),
 		strings.Join(texts, ", "))
 }
 
@@ -183,9 +185,9 @@ func (t *tableDiff) where(key []any, more ...string) string {
 // change of case in a NOCASE column.
 func (t *tableDiff) unchangedConditions(was []any, matters func(i int) bool) (tests []string) {
 	for i, c := range t.columns {
-		inKey := slices.ContainsFunc(t.key, func(k string) bool { return folded(k) == folded(identifier(c)) })
+		inKey := slices.ContainsFunc(t.key, func(k string) bool { return sqltext.Fold(k) == sqltext.Fold(sqltext.QuoteName(c)) })
 		if matters(i) && !inKey && roundTrips(was[i]) {
-			tests = append(tests, identifier(c)+" IS "+literal(was[i]))
+			tests = append(tests, sqltext.QuoteName(c)+" IS "+literal(was[i]))
 		}
 	}
 	return tests

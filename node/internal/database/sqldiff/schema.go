@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/walstream/rows"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // object is a row of sqlite_schema that has an SQL definition.
@@ -13,7 +14,7 @@ type object struct{ kind, name, table, sql string }
 
 // find returns the object with the given kind and name, ignoring the name's case.
 func find(all []object, kind, name string) (object, bool) {
-	i := slices.IndexFunc(all, func(o object) bool { return o.kind == kind && folded(o.name) == folded(name) })
+	i := slices.IndexFunc(all, func(o object) bool { return o.kind == kind && sqltext.Fold(o.name) == sqltext.Fold(name) })
 	if i < 0 {
 		return object{}, false
 	}
@@ -50,16 +51,16 @@ func (c *comparison) compareSchemas() {
 		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now:
 			continue
 		case there:
-			c.note("%s %s is different now:\n%s", o.kind, identifier(o.name), now.sql)
+			c.note("%s %s is different now:\n%s", o.kind, sqltext.QuoteName(o.name), now.sql)
 			c.note("in quarantine:\n%s", o.sql)
 		case was:
-			c.note("%s %s no longer exists; in quarantine it was changed:\n%s", o.kind, identifier(o.name), o.sql)
+			c.note("%s %s no longer exists; in quarantine it was changed:\n%s", o.kind, sqltext.QuoteName(o.name), o.sql)
 		default:
 			after := createOthers
 			if o.kind == "table" {
 				after = createTables
 			}
-			c.steps = append(c.steps, &step{phase: after, about: "only in quarantine: " + o.kind + " " + identifier(o.name),
+			c.steps = append(c.steps, &step{phase: after, about: "only in quarantine: " + o.kind + " " + sqltext.QuoteName(o.name),
 				sql: o.sql})
 		}
 		c.schema++
@@ -70,7 +71,7 @@ func (c *comparison) compareSchemas() {
 		}
 		if now, there := find(c.now.schema, o.kind, o.name); there {
 			c.schema++
-			c.note("only now, and not in quarantine: %s %s\n%s", o.kind, identifier(o.name), now.sql)
+			c.note("only now, and not in quarantine: %s %s\n%s", o.kind, sqltext.QuoteName(o.name), now.sql)
 		}
 	}
 }
@@ -81,7 +82,7 @@ func (c *comparison) tableNames() (names []string) {
 	for _, o := range c.kept.schema {
 		switch {
 		case o.virtual():
-			c.note("the rows of virtual table %s are not compared; inspect them in an export", identifier(o.name))
+			c.note("the rows of virtual table %s are not compared; inspect them in an export", sqltext.QuoteName(o.name))
 		case o.kind == "table":
 			names = append(names, o.name)
 		}
@@ -99,14 +100,14 @@ func (c *comparison) selectSuspendedTriggers() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {
 		if o.virtual() {
-			virtual = append(virtual, regexp.MustCompile(`(^|\W)`+regexp.QuoteMeta(folded(o.name))+`(\W|$)`))
+			virtual = append(virtual, regexp.MustCompile(`(^|\W)`+regexp.QuoteMeta(sqltext.Fold(o.name))+`(\W|$)`))
 		}
 	}
 	for _, o := range c.now.schema {
 		written := slices.ContainsFunc(c.steps, func(s *step) bool {
-			return s.stats != nil && folded(s.stats.Name) == folded(o.table)
+			return s.stats != nil && sqltext.Fold(s.stats.Name) == sqltext.Fold(o.table)
 		})
-		keeps := slices.ContainsFunc(virtual, func(name *regexp.Regexp) bool { return name.MatchString(folded(o.sql)) })
+		keeps := slices.ContainsFunc(virtual, func(name *regexp.Regexp) bool { return name.MatchString(sqltext.Fold(o.sql)) })
 		if o.kind == "trigger" && written && !keeps && safeToPrint(o.sql) {
 			c.suspendedTriggers = append(c.suspendedTriggers, o)
 		}

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // side is one of the compared databases, held open in a read transaction.
@@ -97,7 +99,7 @@ func (s *side) table(ctx context.Context, name string) (t table, err error) {
 	var column string
 	var pk, hidden int
 	err = s.scan(ctx, "columns", []any{&column, &pk, &hidden}, func() {
-		taken = append(taken, folded(column))
+		taken = append(taken, sqltext.Fold(column))
 		if hidden == 0 {
 			t.columns = append(t.columns, column)
 		}
@@ -112,7 +114,7 @@ func (s *side) table(ctx context.Context, name string) (t table, err error) {
 		t.primary = append(t.primary, at[i])
 	}
 	for _, alias := range []string{"rowid", "_rowid_", "oid"} {
-		if !slices.Contains(taken, alias) && s.prepares(ctx, fmt.Sprintf("SELECT %s FROM %s", alias, identifier(name))) {
+		if !slices.Contains(taken, alias) && s.prepares(ctx, fmt.Sprintf("SELECT %s FROM %s", alias, sqltext.QuoteName(name))) {
 			t.rowid = alias
 			break
 		}
@@ -134,7 +136,7 @@ func (s *side) foreignKeys(ctx context.Context, name string) (map[string]string,
 			WHERE p.pk = 1 AND p.name = f."to" COLLATE NOCASE))`
 	links := map[string]string{}
 	var column, parent string
-	onRow := func() { links[folded(column)] = folded(parent) }
+	onRow := func() { links[sqltext.Fold(column)] = sqltext.Fold(parent) }
 	return links, s.scan(ctx, "foreign keys", []any{&column, &parent}, onRow, query, name)
 }
 
@@ -148,9 +150,9 @@ func (s *side) prepares(ctx context.Context, query string) bool {
 func (s *side) hasNull(ctx context.Context, t table) (found bool, err error) {
 	var tests []string
 	for _, c := range t.primary {
-		tests = append(tests, identifier(c)+" IS NULL")
+		tests = append(tests, sqltext.QuoteName(c)+" IS NULL")
 	}
-	query := fmt.Sprintf("SELECT EXISTS(SELECT 1 FROM %s WHERE %s)", identifier(t.name), strings.Join(tests, " OR "))
+	query := fmt.Sprintf("SELECT EXISTS(SELECT 1 FROM %s WHERE %s)", sqltext.QuoteName(t.name), strings.Join(tests, " OR "))
 	err = s.conn.QueryRowContext(ctx, query).Scan(&found)
 	return found, err
 }
@@ -160,9 +162,9 @@ func (s *side) hasNull(ctx context.Context, t table) (found bool, err error) {
 func selection(t table, columns []string) string {
 	values := make([]string, len(columns))
 	for i, c := range columns {
-		values[i] = "+" + identifier(c)
+		values[i] = "+" + sqltext.QuoteName(c)
 	}
-	return fmt.Sprintf("SELECT %s FROM %s", strings.Join(values, ", "), identifier(t.name))
+	return fmt.Sprintf("SELECT %s FROM %s", strings.Join(values, ", "), sqltext.QuoteName(t.name))
 }
 
 // scanRow reads the values of a row.

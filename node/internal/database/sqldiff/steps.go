@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/mattn/go-sqlite3"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // Phases in which the generated SQL statements run. Deletes precede updates and inserts in order to free
@@ -98,7 +100,7 @@ func (t *trial) run(ctx context.Context) error {
 		if o.kind != "trigger" {
 			continue
 		}
-		if _, err := t.conn.ExecContext(ctx, "DROP TRIGGER "+identifier(o.name)); err != nil {
+		if _, err := t.conn.ExecContext(ctx, "DROP TRIGGER "+sqltext.QuoteName(o.name)); err != nil {
 			return err
 		}
 	}
@@ -130,7 +132,7 @@ func (t *trial) orphans(ctx context.Context) (n int64) {
 
 // mayHaveForeignKeys reports whether any definition in the current schema contains "references".
 func (c *comparison) mayHaveForeignKeys() bool {
-	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(folded(o.sql), "references") })
+	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(sqltext.Fold(o.sql), "references") })
 }
 
 // runPhase runs SQL statements whose order may change, and returns the successful ones in execution order.
@@ -242,7 +244,7 @@ func (c *comparison) write() (Report, error) {
 		c.out.Comment("%s", note)
 	}
 	for _, f := range c.tables {
-		name := identifier(f.Name)
+		name := sqltext.QuoteName(f.Name)
 		if f.Err != nil {
 			c.out.Comment("table %s could not be compared completely: %v", name, f.Err)
 		}
@@ -262,7 +264,7 @@ func (c *comparison) write() (Report, error) {
 	}
 	c.out.statement("BEGIN IMMEDIATE")
 	for _, o := range c.suspendedTriggers {
-		c.out.statement("DROP TRIGGER " + identifier(o.name))
+		c.out.statement("DROP TRIGGER " + sqltext.QuoteName(o.name))
 	}
 	for _, s := range c.steps {
 		if s.about != "" {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // tableDiff compares the rows of one table.
@@ -60,7 +62,7 @@ func (t *tableDiff) run(ctx context.Context) error {
 	if !there {
 		target, _ = find(t.kept.schema, "table", t.stats.Name)
 	}
-	if strings.Contains(folded(target.sql), "conflict") {
+	if strings.Contains(sqltext.Fold(target.sql), "conflict") {
 		t.orAbort = " OR ABORT"
 	}
 	_, was := find(t.branch.schema, "table", t.stats.Name)
@@ -111,7 +113,7 @@ func (t *tableDiff) match(ctx context.Context, all []sideTable) error {
 		return errNoKey
 	}
 	if len(t.columns) < longest {
-		t.note("table %s: compared by the columns of both, %s", identifier(t.stats.Name), identifiers(t.columns))
+		t.note("table %s: compared by the columns of both, %s", sqltext.QuoteName(t.stats.Name), identifiers(t.columns))
 	}
 	t.allColumns = len(t.columns) == len(last.columns)
 	return t.chooseKey(ctx, all)
@@ -120,7 +122,7 @@ func (t *tableDiff) match(ctx context.Context, all []sideTable) error {
 // common returns the columns that are in both a and b, in the order of a.
 func common(a, b []string) (both []string) {
 	for _, c := range a {
-		if slices.ContainsFunc(b, func(d string) bool { return folded(c) == folded(d) }) {
+		if slices.ContainsFunc(b, func(d string) bool { return sqltext.Fold(c) == sqltext.Fold(d) }) {
 			both = append(both, c)
 		}
 	}
@@ -135,7 +137,7 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	for _, of := range all {
 		rowids = rowids && of.rowid != "" && of.rowid == all[0].rowid
 		useful = useful && slices.EqualFunc(of.primary, all[0].primary,
-			func(a, b string) bool { return folded(a) == folded(b) })
+			func(a, b string) bool { return sqltext.Fold(a) == sqltext.Fold(b) })
 	}
 	for _, of := range all {
 		if !useful || !rowids || of.alias {
@@ -227,10 +229,10 @@ type walker struct {
 func (t *tableDiff) walk(ctx context.Context, of sideTable) (*walker, error) {
 	values := []string{of.rowid}
 	for _, c := range t.columns {
-		values = append(values, "+"+identifier(c))
+		values = append(values, "+"+sqltext.QuoteName(c))
 	}
 	rows, err := of.conn.QueryContext(ctx, fmt.Sprintf("SELECT %s FROM %s ORDER BY %s",
-		strings.Join(values, ", "), identifier(of.name), of.rowid))
+		strings.Join(values, ", "), sqltext.QuoteName(of.name), of.rowid))
 	if err != nil {
 		return nil, err
 	}

@@ -20,9 +20,10 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // Query runs one SQL statement and calls the row callback for each result row, until the callback returns an
@@ -91,7 +92,7 @@ func (d *dumper) database() error {
 	}
 	// Write the indexes, views and triggers after the rows, so that loading the rows fires no triggers.
 	for _, o := range others {
-		d.printf("%s\n", terminate(o.sql))
+		d.printf("%s\n", sqltext.Terminate(o.sql))
 	}
 	if err := d.internalTables(tables); err != nil {
 		return err
@@ -126,7 +127,7 @@ func (d *dumper) tables(tables []object) error {
 			d.printf("INSERT INTO sqlite_master(type,name,tbl_name,rootpage,sql) VALUES('table',%[1]s,%[1]s,0,%[2]s);\n",
 				appendText(nil, t.name), appendText(nil, t.sql))
 		default:
-			d.printf("%s\n", terminate(t.sql))
+			d.printf("%s\n", sqltext.Terminate(t.sql))
 			if err := d.rows(t.name); err != nil {
 				return err
 			}
@@ -138,17 +139,21 @@ func (d *dumper) tables(tables []object) error {
 	return nil
 }
 
-// autoincrement matches the AUTOINCREMENT keyword. Remove quoted text and comments from the SQL before
-// matching.
-var autoincrement = regexp.MustCompile(`(?i)\bAUTOINCREMENT\b`)
+// hasAutoincrement reports whether o is a table with an AUTOINCREMENT column.
+func (o object) hasAutoincrement() bool {
+	for t := range sqltext.Tokens(o.sql) {
+		if t.Is("AUTOINCREMENT") {
+			return !o.virtual
+		}
+	}
+	return false
+}
 
 // internalTables writes the AUTOINCREMENT counters and the query planner's statistics in sqlite_stat1.
 func (d *dumper) internalTables(tables []object) error {
 	// SQLite keeps the sqlite_sequence table after the last AUTOINCREMENT table is dropped. Loading the dump
 	// creates sqlite_sequence only if an AUTOINCREMENT table remains, so write its rows only in that case.
-	if slices.ContainsFunc(tables, func(t object) bool {
-		return !t.virtual && autoincrement.MatchString(quotedOrComment.ReplaceAllString(t.sql, " "))
-	}) {
+	if slices.ContainsFunc(tables, object.hasAutoincrement) {
 		// Inserting the tables' rows has already set AUTOINCREMENT counters. Replace them with the original
 		// ones.
 		d.printf("DELETE FROM sqlite_sequence;\n")
@@ -170,9 +175,9 @@ func (d *dumper) rows(table string) error {
 		return fmt.Errorf("read columns of table %s: %w", table, err)
 	}
 	list := strings.Join(columns, ",")
-	insert := "INSERT INTO " + quoteName(table) + "(" + list + ") VALUES("
+	insert := "INSERT INTO " + sqltext.QuoteName(table) + "(" + list + ") VALUES("
 	var line []byte
-	err = d.query("SELECT "+list+" FROM main."+quoteName(table)+" NOT INDEXED", func(values []any) error {
+	err = d.query("SELECT "+list+" FROM main."+sqltext.QuoteName(table)+" NOT INDEXED", func(values []any) error {
 		line = append(line[:0], insert...)
 		for i, v := range values {
 			if i > 0 {
@@ -201,7 +206,7 @@ const maxColumns = 2000
 //   - The list already has maxColumns entries.
 func (d *dumper) storedColumns(table string) ([]string, error) {
 	const nameField, keyField, hiddenField = 1, 5, 6 // column indexes in the result of PRAGMA table_xinfo
-	info, err := d.all("PRAGMA main.table_xinfo(" + quoteName(table) + ")")
+	info, err := d.all("PRAGMA main.table_xinfo(" + sqltext.QuoteName(table) + ")")
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +222,7 @@ func (d *dumper) storedColumns(table string) ([]string, error) {
 		rowid = slices.DeleteFunc(rowid, func(alias string) bool { return strings.EqualFold(alias, name) })
 		hasKey = hasKey || column[keyField] != int64(0)
 		if column[hiddenField] == int64(0) {
-			columns = append(columns, quoteName(name))
+			columns = append(columns, sqltext.QuoteName(name))
 		}
 	}
 	separate := true
@@ -235,13 +240,13 @@ func (d *dumper) storedColumns(table string) ([]string, error) {
 // hasSeparateRowid reports whether a table with a primary key has a rowid that differs from the key.
 func (d *dumper) hasSeparateRowid(table string) (bool, error) {
 	// Given the name of a table, index_info returns rows only if the table is WITHOUT ROWID.
-	key, err := d.all("PRAGMA main.index_info(" + quoteName(table) + ")")
+	key, err := d.all("PRAGMA main.index_info(" + sqltext.QuoteName(table) + ")")
 	if err != nil || len(key) > 0 {
 		return false, err
 	}
 	// A primary key has an index unless it is an alias for the rowid.
 	const originField = 3 // column index in the result of PRAGMA index_list
-	indexes, err := d.all("PRAGMA main.index_list(" + quoteName(table) + ")")
+	indexes, err := d.all("PRAGMA main.index_list(" + sqltext.QuoteName(table) + ")")
 	return slices.ContainsFunc(indexes, func(index []any) bool { return text(index[originField]) == "pk" }), err
 }
 

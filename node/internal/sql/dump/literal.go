@@ -4,34 +4,12 @@ import (
 	"bytes"
 	"encoding/hex"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
-
-// quotedOrComment matches a string, a quoted name or a comment in SQL. The end of the text also ends a
-// comment.
-var quotedOrComment = regexp.MustCompile(`(?s)'[^']*'|"[^"]*"|` + "`[^`]*`" + `|\[[^\]]*\]|--[^\n]*|/\*.*?(\*/|$)`)
-
-// terminate appends a semicolon to a definition from sqlite_schema. SQLite stores the trailing comment of
-// an index or view, and that comment must be closed first.
-func terminate(sql string) string {
-	matches := quotedOrComment.FindAllStringIndex(sql, -1)
-	if len(matches) == 0 || matches[len(matches)-1][1] < len(sql) {
-		return sql + ";"
-	}
-	last := sql[matches[len(matches)-1][0]:]
-	switch {
-	case strings.HasPrefix(last, "--"):
-		return sql + "\n;"
-	case strings.HasPrefix(last, "/*") && !strings.HasSuffix(last[2:], "*/"):
-		return sql + "*/;"
-	}
-	return sql + ";"
-}
-
-func quoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
 // appendValue appends a single-line SQL expression whose value is exactly v.
 func appendValue(to []byte, v any) []byte {
@@ -80,7 +58,7 @@ func appendText(to []byte, s string) []byte {
 	if !utf8.ValidString(s) || strings.Contains(s, "\x00") || hasBreak && strings.Contains(s, `\`) {
 		return append(appendValue(append(to, "CAST("...), []byte(s)), " AS TEXT)"...)
 	}
-	literal := "'" + strings.ReplaceAll(s, "'", "''") + "'"
+	literal := sqltext.QuoteString(s)
 	if strings.Contains(s, "\n") {
 		literal = "replace(" + strings.ReplaceAll(literal, "\n", `\n`) + `,'\n',char(10))`
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // batch runs the steps of b in order, skipping those whose condition is false. A step's error is recorded in
@@ -121,15 +122,13 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 
 // runNext runs the first statement in text and returns the remaining text.
 func (r *request) runNext(text script, want bool) (_ *hrana.StmtResult, rest script, err error) {
-	if kindOf(string(text)) == kindTransaction {
-		if c, after := controlOf(string(text[:len(text)-1])); c != notControl {
-			end := len(text) - 1 - len(after)
-			sql := string(text[:end])
-			result, err := r.execute(&hrana.Stmt{SQL: &sql})
-			return result, text[end:], err
-		}
+	kind := sqltext.Classify(text.sql())
+	if kind.Begins() || kind.Ends() {
+		sql, after := sqltext.Cut(text.sql())
+		result, err := r.execute(&hrana.Stmt{SQL: &sql})
+		return result, text[len(text.sql())-len(after):], err
 	}
-	if err := r.beforeStatement(string(text)); err != nil {
+	if err := r.beforeStatement(kind); err != nil {
 		return nil, text, err
 	}
 	s, rest, err := r.conn.prepare(text)

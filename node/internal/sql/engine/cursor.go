@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // Cursor provides the output for a streamed response, such as a database dump or the rows of a query.
@@ -121,7 +122,7 @@ func (r *request) canStream(p *hrana.Pipeline) bool {
 	}
 	for _, step := range p.Requests[0].Batch.Steps {
 		sql, err := r.text(step.Stmt.SQL, step.Stmt.SQLID)
-		if err != nil || kindOf(sql) != kindQuery || r.connect(false) != nil {
+		if err != nil || sqltext.Classify(sql) != sqltext.Query || r.connect(false) != nil {
 			return false
 		}
 		s, err := r.conn.prepareCached(sql)

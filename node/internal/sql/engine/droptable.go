@@ -3,7 +3,8 @@ package engine
 import (
 	"errors"
 	"fmt"
-	"strings"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // guardDrop calls the run callback, which executes s, and protects other tables from a DROP TABLE. If the drop
@@ -58,7 +59,7 @@ func dropAlone(s *stmt, run func() error) error {
 	if err := c.exec("ROLLBACK TO lsnode_drop"); err != nil {
 		return err
 	}
-	rows, err := c.queryInt("SELECT count(*) FROM " + quote(s.dropped, `"`))
+	rows, err := c.queryInt("SELECT count(*) FROM " + sqltext.QuoteName(s.dropped))
 	if err != nil {
 		return err
 	}
@@ -86,7 +87,7 @@ func dropAlone(s *stmt, run func() error) error {
 // false if another table has a row that refers to this table through a foreign key with an action, such as
 // CASCADE. To be safe, it also returns false if the table has triggers or the connection has temporary objects.
 func isolated(c *conn, table string) (bool, error) {
-	name := quote(table, "'") + " COLLATE NOCASE"
+	name := sqltext.QuoteString(table) + " COLLATE NOCASE"
 	triggers, err := c.queryInt("SELECT count(*) FROM main.sqlite_schema WHERE type = 'trigger' AND tbl_name = " + name)
 	if err != nil || triggers > 0 || c.hasTemp() {
 		return false, err
@@ -112,6 +113,3 @@ func isolated(c *conn, table string) (bool, error) {
 	}
 	return true, nil
 }
-
-// quote encloses text in the given quotation mark, as SQL requires.
-func quote(text, mark string) string { return mark + strings.ReplaceAll(text, mark, mark+mark) + mark }

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // output says how much of a statement's result the response includes.
@@ -25,22 +26,21 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := notControl
-	if kindOf(sql) == kindTransaction {
-		var rest string
-		if c, rest = controlOf(sql); c != notControl && skipSeparators(rest) != "" {
+	kind := sqltext.Classify(sql)
+	if kind.Begins() || kind.Ends() {
+		if _, rest := sqltext.Cut(sql); !sqltext.IsEmpty(rest) {
 			return nil, errManyStatements
 		}
 	}
-	if r.endsLostTransaction(c) {
+	if r.endsLostTransaction(kind) {
 		result := &hrana.StmtResult{Cols: []hrana.Col{}, Rows: [][]hrana.Value{}}
 		r.cursor.begin(result.Cols)
 		return result, nil
 	}
-	if c == beginReadonly {
+	if kind == sqltext.BeginReadOnly {
 		sql, r.readOnlyTxn = "BEGIN", r.readOnlyTxn || r.isAutocommit()
 	}
-	if err := r.beforeStatement(sql); err != nil {
+	if err := r.beforeStatement(kind); err != nil {
 		r.readOnlyTxn = r.readOnlyTxn && (r.inTransaction() || r.lost != nil)
 		return nil, err
 	}
@@ -71,34 +71,34 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 //
 // Either lsnode or SQLite can abort a transaction. After an abort by SQLite, the client may skip ROLLBACK, so
 // BEGIN also clears r.lost.
-func (r *request) endsLostTransaction(c control) bool {
+func (r *request) endsLostTransaction(kind sqltext.Kind) bool {
 	switch {
 	case r.lost == nil:
 		return false
 	// The client normally ends an aborted transaction with ROLLBACK. If the transaction was read-only, accept
 	// COMMIT too: there were no writes to lose, so reporting success is accurate.
-	case c == rollback, c == commit && r.readOnlyTxn:
+	case kind == sqltext.Rollback, kind == sqltext.Commit && r.readOnlyTxn:
 		r.lost, r.rolledBack, r.readOnlyTxn = nil, false, false
 		return true
-	case r.rolledBack && (c == beginDeferred || c == beginWrite || c == beginReadonly):
+	case r.rolledBack && kind.Begins():
 		r.lost, r.rolledBack, r.readOnlyTxn = nil, false, false
 	}
 	return false
 }
 
-// beforeStatement gets an SQLite connection for the first statement in sql. If the statement's keywords show
+// beforeStatement gets an SQLite connection for a statement of the given kind. If the kind shows
 // that it writes, beforeStatement first waits for the client's turn to write. Waiting comes first so that
 // queued writers need not hold connections.
-func (r *request) beforeStatement(sql string) error {
+func (r *request) beforeStatement(kind sqltext.Kind) error {
 	r.waited = 0
 	r.yieldTurn()
 	if r.ctx.Err() != nil {
 		return errInterrupted
 	}
-	if r.lost != nil && (!r.rolledBack || kindOf(sql) != kindQuery) {
+	if r.lost != nil && (!r.rolledBack || kind != sqltext.Query) {
 		return r.lost
 	}
-	if startsWithWrite(sql) {
+	if kind.Writes() {
 		if err := r.beforeWrite(); err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func (r *request) beforeWrite() error {
 // open transaction applies, or else the limit for a single statement.
 func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, error) {
 	c, open, write := r.conn, r.inTransaction(), !s.readonly && !s.explain
-	if r.oldTxn && s.kind != kindTransaction {
+	if r.oldTxn && !s.kind.ControlsTransaction() {
 		// This statement runs in a transaction that an earlier request started on this node. The request can no
 		// longer be repeated on another node, which would see different data.
 		r.cannotMove = true
@@ -156,7 +156,7 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 		s.reset()
 	}
 	r.commits += c.takeCommits()
-	if write && (s.kind == kindChange || s.kind == kindQuery) {
+	if write && s.kind == sqltext.Change {
 		c.ownChanges()
 	}
 	// Release the statement before handleFailure, which may give the connection to another client.

@@ -126,18 +126,6 @@ func TestBuildHint(t *testing.T) {
 	}
 }
 
-func TestControlOf(t *testing.T) {
-	for sql, want := range map[string]control{
-		"begin": beginDeferred, "; -- x\n BEGIN /* y */ IMMEDIATE TRANSACTION; SELECT 1": beginWrite, "BEGIN TRANSACTION READONLY": beginReadonly,
-		"END TRANSACTION;": commit, "rollback -- all": rollback, "ROLLBACK TO s": notControl, "ROLLBACK TRANSACTION TO SAVEPOINT s": notControl,
-		"COMMIT1": notControl, "-- ROLLBACK": notControl, "": notControl,
-	} {
-		if got, _ := controlOf(sql); got != want {
-			t.Errorf("%q: %d, want %d", sql, got, want)
-		}
-	}
-}
-
 // A script may end with white space, a comment or semicolons.
 func TestScriptEndings(t *testing.T) {
 	c := newClient(t)

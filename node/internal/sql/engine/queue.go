@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // writeQueue orders the writers of one database. They take turns in order of arrival, so they do not compete by
@@ -27,10 +28,11 @@ func (r *request) startsAsWriter(p *hrana.Pipeline) bool {
 		return false
 	}
 	for sql := range statements(p) {
-		if startsWithWrite(sql) {
+		kind := sqltext.Classify(sql)
+		if kind.Writes() {
 			return true
 		}
-		if kindOf(sql) == kindQuery {
+		if kind == sqltext.Query {
 			break
 		}
 	}

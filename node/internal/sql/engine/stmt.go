@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // SQLite's datatype codes.
@@ -24,7 +25,7 @@ const (
 type stmt struct {
 	c          *conn
 	s          *C.sqlite3_stmt
-	kind       kind
+	kind       sqltext.Kind
 	readonly   bool // running the statement does not write to the database
 	explain    bool
 	paramCount int
@@ -50,8 +51,11 @@ func newScript(sql string) (script, error) {
 	return script(sql + "\x00"), nil
 }
 
+// sql returns the text without the terminator.
+func (t script) sql() string { return string(t[:len(t)-1]) }
+
 // done reports whether the script contains no more statements.
-func (t script) done() bool { return len(skipSeparators(string(t[:len(t)-1]))) == 0 }
+func (t script) done() bool { return sqltext.IsEmpty(t.sql()) }
 
 // prepare compiles the first statement of text and returns the remaining text. It fails if there is no
 // statement.
@@ -71,7 +75,7 @@ func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
 	if err != nil {
 		return nil, text, err
 	}
-	s := &stmt{c: c, s: handle, kind: kindOf(string(text)), readonly: C.sqlite3_stmt_readonly(handle) != 0,
+	s := &stmt{c: c, s: handle, kind: sqltext.Classify(text.sql()), readonly: C.sqlite3_stmt_readonly(handle) != 0,
 		explain: C.sqlite3_stmt_isexplain(handle) != 0, paramCount: int(C.sqlite3_bind_parameter_count(handle)),
 		dropped: C.GoString(c.c.dropped), alsoWrites: C.GoString(c.c.also_writes)}
 	s.readCols()
@@ -117,13 +121,13 @@ func (c *conn) prepareCached(sql string) (*stmt, error) {
 	if s := c.cache[sql]; s != nil {
 		// This statement may start a transaction, and checkSchema does nothing inside a transaction. So reload
 		// a changed schema now.
-		if s.kind == kindTransaction {
+		if s.kind.ControlsTransaction() {
 			c.checkSchema()
 		}
 		return s, nil
 	}
 	s, err := c.prepareSingle(sql)
-	if err != nil || !s.kind.cacheable() || len(sql) > maxCachedText {
+	if err != nil || !cacheable(s.kind) || len(sql) > maxCachedText {
 		return s, err
 	}
 	if len(c.cache) >= maxCached {
@@ -135,6 +139,12 @@ func (c *conn) prepareCached(sql string) (*stmt, error) {
 	s.key = strings.Clone(sql) // Copy sql, because it may point into a large request body.
 	c.cache[s.key] = s
 	return s, nil
+}
+
+// cacheable reports whether prepared statements of a kind may be cached. Schema changes are not worth reusing. A
+// PRAGMA is unsafe to reuse, because SQLite may apply it while preparing it instead of while running it.
+func cacheable(k sqltext.Kind) bool {
+	return k == sqltext.Query || k == sqltext.Change || k.ControlsTransaction()
 }
 
 // release finalizes s unless it is cached.

@@ -76,7 +76,7 @@ func TestSummaryMatchesHrana(t *testing.T) {
 
 func TestSummaryRecognizesWrites(t *testing.T) {
 	for sql, want := range map[string]bool{
-		`insert into t values(1)`: true, `\n/* x */ -- y\n UPDATE t SET a=1`: true, `BEGIN IMMEDIATE`: true,
+		`insert into t values(1)`: true, `\n/* x */ -- y\n UPDATE t SET a=1`: true, `BEGIN IMMEDIATE`: true, `ANALYZE`: true,
 		`WITH c AS (SELECT 1) DELETE FROM t`: true, `with c as (select 1) replace into t select * from c`: true,
 		`SELECT 'INSERT'`: false, `BEGIN READONLY`: false, `EXPLAIN DELETE FROM t`: false, `-- DROP`: false, ``: false,
 		`WITH \"update\" AS (SELECT replace('into', :delete, [into])) SELECT last_update`: false,

@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"strconv"
+	"unsafe"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // Summary holds the properties of a pipeline (a client's list of SQL requests) that a node needs to route it.
@@ -60,7 +63,8 @@ func (s *Summary) addField(name, value []byte, depth int) {
 		index, _ := strconv.ParseUint(string(unquote(value)), 10, 64)
 		s.Seen = max(s.Seen, index)
 	case !s.Writes && bytes.EqualFold(name, []byte("sql")):
-		s.Writes = looksLikeWrite(unquote(value))
+		sql := unquote(value)
+		s.Writes = sqltext.Classify(unsafe.String(unsafe.SliceData(sql), len(sql))).Writes() // avoids copying a large statement
 	}
 }
 

@@ -1,10 +1,10 @@
 package shell
 
 import (
-	"regexp"
 	"slices"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // batch is a list of statements that is sent in one request.
@@ -20,8 +20,6 @@ func (b batch) has(kinds ...kind) bool {
 func (b batch) onlyQueries() bool {
 	return !slices.ContainsFunc(b, func(st statement) bool { return st.kind != kindQuery })
 }
-
-var deferredBegin = regexp.MustCompile(`(?i)^BEGIN(\s+DEFERRED)?(\s+TRANSACTION)?\s*;$`)
 
 // The split function divides statements into batches, one per request. The open parameter is true if a
 // transaction is already open.
@@ -43,7 +41,7 @@ func split(statements []statement, open bool) (batches []batch) {
 			}
 		}
 		writes := unit.has(kindWrite)
-		if closed && !open && !writes && deferredBegin.MatchString(unit[0].text) {
+		if closed && !open && !writes && sqltext.Classify(unit[0].text) == sqltext.Begin {
 			unit[0].readOnly = true
 		}
 		for i := range unit {

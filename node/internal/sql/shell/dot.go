@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 const help = `End each SQL statement with a semicolon. A statement may span several lines.
@@ -53,7 +54,7 @@ func tableMatches(pattern string) string {
 	if n := len(pattern); n >= 2 && pattern[0] == pattern[n-1] && (pattern[0] == '"' || pattern[0] == '\'') {
 		pattern = pattern[1 : n-1]
 	}
-	literal := "lower('" + strings.ReplaceAll(pattern, "'", "''") + "')"
+	literal := "lower(" + sqltext.QuoteString(pattern) + ")"
 	switch {
 	case pattern == "":
 		return "1"
@@ -98,14 +99,7 @@ func (r *run) schema(ctx context.Context, pattern string) error {
 		case strings.HasPrefix(sql, "CREATE VIEW "), strings.HasPrefix(sql, "CREATE VIRTUAL TABLE "):
 			sql += r.columnComment(ctx, textAt(row, 1))
 		}
-		// End the statement with a semicolon. If the stored SQL ends inside a comment, a bare semicolon would
-		// become part of that comment. Try each way of closing a comment until the statement is complete.
-		for _, end := range []string{";", "\n;", "*/;"} {
-			if isComplete(sql + end) {
-				sql += end
-				break
-			}
-		}
+		sql = sqltext.Terminate(sql)
 		if r.cfg.Terminal {
 			sql = printableLines(sql)
 		}
@@ -117,7 +111,7 @@ func (r *run) schema(ctx context.Context, pattern string) error {
 // columnComment returns the SQL comment in which sqlite3's .schema lists the columns of a view or virtual
 // table. It returns "" if the columns cannot be determined or a name contains "*/".
 func (r *run) columnComment(ctx context.Context, table string) string {
-	info, err := r.query(ctx, "PRAGMA table_info('"+strings.ReplaceAll(table, "'", "''")+"')")
+	info, err := r.query(ctx, "PRAGMA table_info("+sqltext.QuoteString(table)+")")
 	if err != nil || len(info.Rows) == 0 {
 		return ""
 	}
@@ -148,7 +142,7 @@ func quoteName(name string) string {
 	if plainName.MatchString(name) && !slices.Contains(keywords, strings.ToUpper(name)) {
 		return name
 	}
-	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
+	return sqltext.QuoteName(name)
 }
 
 // keywords lists SQLite's keywords.

@@ -1,20 +1,21 @@
 package shell
 
 import (
-	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // maxStatement is the size limit of one statement. It equals the node's limit for a request, and stops an
 // unclosed quote from pulling the whole script into memory.
 const maxStatement = 16 << 20
 
-// kind classifies a statement by its keywords.
+// kind says how the shell batches a statement.
 type kind int
 
 const (
@@ -47,67 +48,37 @@ type statement struct {
 	readOnly bool
 }
 
-// state is the scanner's position in the grammar that sqlite3_complete uses. A semicolon ends a statement,
-// except in CREATE TRIGGER, which ends only at "; END ;".
-type state int
-
-const (
-	atStart state = iota
-	inStatement
-	afterExplain
-	// afterCreate means that the scanner has read CREATE or CREATE TEMP, so TRIGGER may follow.
-	afterCreate
-	inTrigger
-	afterTriggerSemicolon
-	afterTriggerEnd
-)
-
-// next returns the state after a token, which is ";", an upper-case word, or "" for anything else.
-func (s state) next(token string) state {
-	switch s {
-	case inTrigger, afterTriggerSemicolon, afterTriggerEnd:
-		switch {
-		case token == ";" && s == afterTriggerEnd:
-			return atStart
-		case token == ";":
-			return afterTriggerSemicolon
-		case token == "END" && s == afterTriggerSemicolon:
-			return afterTriggerEnd
-		}
-		return inTrigger
+// classify returns the kind of an SQL statement.
+func classify(sql string) kind {
+	switch k := sqltext.Classify(sql); {
+	case k == sqltext.Query:
+		return kindQuery
+	case k == sqltext.Explain:
+		return kindOther
+	case k.Begins(), k == sqltext.Savepoint:
+		return kindBegin
+	case k == sqltext.Commit:
+		return kindCommit
+	case k == sqltext.Rollback:
+		return kindRollback
+	case k.ControlsTransaction():
+		return kindRelease
 	}
-	switch token {
-	case ";":
-		return atStart
-	case "EXPLAIN":
-		if s == atStart {
-			return afterExplain
-		}
-	case "CREATE":
-		if s == atStart || s == afterExplain {
-			return afterCreate
-		}
-	case "TEMP", "TEMPORARY":
-		if s == afterCreate {
-			return afterCreate
-		}
-	case "TRIGGER":
-		if s == afterCreate {
-			return inTrigger
-		}
-	case "END":
-	default:
-		if s == afterExplain { // as in EXPLAIN QUERY PLAN
-			return afterExplain
-		}
+	// Other pragmas count as writes, because a read-only transaction rejects some that change no rows, such as
+	// journal_mode.
+	if name, _ := sqltext.ParsePragma(sql); name == "foreign_keys" {
+		return kindOther
 	}
-	return inStatement
+	return kindWrite
 }
 
-// scanner splits a script into SQL statements and dot commands. It ends an SQL statement at the same place as
-// sqlite3_complete does. Unlike that function, it reads each byte once and needs no cgo.
+// scanner splits a script into SQL statements and dot commands, reading it incrementally.
 type scanner struct {
-	in    *bufio.Reader
+	in     io.Reader
+	unread string // input that was read but not yet scanned
+	buf    []byte // scratch space for reading
+	inErr  error  // the error that follows unread; io.EOF at the end of the input
+
 	line  int   // current line, from 1
 	count int   // statements returned so far
 	err   error // the error that ended scanning; io.EOF at the end of the input
@@ -117,7 +88,7 @@ type scanner struct {
 	text []byte // the current statement so far
 }
 
-func newScanner(r io.Reader) *scanner { return &scanner{in: bufio.NewReader(r), line: 1} }
+func newScanner(r io.Reader) *scanner { return &scanner{in: r, line: 1} }
 
 // scan returns the next statement, or io.EOF at the end of the input. The last statement needs no semicolon.
 //
@@ -125,81 +96,113 @@ func newScanner(r io.Reader) *scanner { return &scanner{in: bufio.NewReader(r), 
 // run.
 func (s *scanner) scan() (statement, error) {
 	st := statement{number: s.count + 1}
-	s.text = s.text[:0]
-	for at := atStart; ; {
-		if at == atStart {
-			s.skip("\ufeff") // concatenated files have a byte order mark in the middle
+	var splitter sqltext.Splitter
+	for {
+		atStart := splitter.Between()
+		if atStart {
 			s.text, st.line = s.text[:0], s.line
 		}
-		start := len(s.text)
-		c, ok := s.read()
-		token := ""
+		t := s.next(sqltext.Scan)
 		switch {
-		case !ok && at == atStart && errors.Is(s.err, io.EOF):
+		case t.Type == sqltext.End && atStart && errors.Is(s.err, io.EOF):
 			return st, io.EOF
-		case !ok:
+		case t.Type == sqltext.End:
 			s.unfinished = true
 			return s.finish(st)
-		case c == ' ' || c == '\t' || c == '\n' || c == '\r' || c == '\f':
-			continue
-		case c == '-' && s.skip("-"), c == '/' && s.skip("*"):
-			s.comment(start)
-			continue
-		case c == '.' && at == atStart:
-			s.readThrough('\n')
+		case atStart && t.Text[0] == '.':
+			s.next(restOfLine)
 			st.kind = kindDot
 			return s.finish(st)
-		case c == ';' && at == atStart:
-			continue
-		case c == ';':
-			token = ";"
-		case c == '\'' || c == '"' || c == '`':
-			s.readThrough(c)
-		case c == '[':
-			s.readThrough(']')
-		case isWordByte(c):
-			token = s.word(start)
 		}
-		st.kind = classify(st.kind, s.text, at == atStart, token)
-		if at = at.next(token); at == atStart {
+		if splitter.Add(t); splitter.Between() && !atStart {
 			return s.finish(st)
 		}
 	}
 }
 
-// classify decides whether an SQL statement is a query, a write, a COMMIT and so on. It is called for each
-// token, and refines its previous result.
-func classify(k kind, text []byte, first bool, token string) kind {
-	startsWith := func(word string) bool {
-		return len(text) > len(word) && bytes.EqualFold(text[:len(word)], []byte(word))
+// restOfLine returns the text through the first line feed as one token.
+func restOfLine(text string) sqltext.Token {
+	if n := strings.IndexByte(text, '\n'); n >= 0 {
+		text = text[:n+1]
+	}
+	return sqltext.Token{Text: text, Type: sqltext.Symbol}
+}
+
+// next appends the next token, as found by the scan function, to the statement and returns it. If there is none,
+// next sets s.err and returns a token of the type End.
+func (s *scanner) next(scan func(string) sqltext.Token) sqltext.Token {
+	if s.err != nil {
+		return sqltext.Token{}
+	}
+	t := scan(s.unread)
+	// A token that reaches the end of the available input may continue, unless it ends a statement or a line.
+	cutShort := func() bool {
+		return len(t.Text) == len(s.unread) && (t.Open || t.Type != sqltext.Symbol ||
+			t.Text != ";" && !strings.HasSuffix(t.Text, "\n"))
+	}
+	for cutShort() && s.inErr == nil && len(s.text)+len(t.Text) <= maxStatement {
+		s.fill()
+		t = scan(s.unread)
 	}
 	switch {
-	case first:
-		return firstWords[token]
-	case k == kindQuery && (token == "INTO" || token == "UPDATE" || token == "DELETE") && startsWith("WITH"):
-		return kindWrite
-	case k == kindRollback && token == "TO":
-		// ROLLBACK TO does not end the transaction, so it must not count as a rollback. Treat it like RELEASE,
-		// which can also leave the transaction open.
-		return kindRelease
-	case token == "FOREIGN_KEYS" && startsWith("PRAGMA"):
-		return kindOther
+	case len(s.text)+len(t.Text) > maxStatement:
+		s.err = fmt.Errorf("the statement is longer than %d MiB; check for an unclosed quote, or split it", maxStatement>>20)
+	case t.Text == "", cutShort() && !errors.Is(s.inErr, io.EOF):
+		s.err = s.inErr
 	}
-	return k
+	s.unread = s.unread[len(t.Text):]
+	s.line += strings.Count(t.Text, "\n")
+	if t.Type == sqltext.Comment {
+		s.addComment(t)
+	} else {
+		s.text = append(s.text, t.Text...)
+	}
+	if s.err != nil {
+		return sqltext.Token{}
+	}
+	return t
 }
 
-// firstWords maps a statement's first keyword to its kind. Other keywords map to the zero value, kindWrite.
-var firstWords = map[string]kind{
-	"SELECT": kindQuery, "VALUES": kindQuery, "EXPLAIN": kindOther, "WITH": kindQuery,
-	"BEGIN": kindBegin, "SAVEPOINT": kindBegin, "COMMIT": kindCommit, "END": kindCommit,
-	"ROLLBACK": kindRollback, "RELEASE": kindRelease,
+// fill reads more input. Within a long token it doubles the available input, so that the repeated scans of that
+// token take linear time.
+func (s *scanner) fill() {
+	const chunk = 4 << 10
+	size, atLeast := chunk, 1
+	if len(s.unread) > chunk {
+		size, atLeast = len(s.unread), len(s.unread)
+	}
+	s.buf = slices.Grow(s.buf[:0], size)
+	for len(s.buf) < atLeast && s.inErr == nil {
+		var n int
+		n, s.inErr = s.in.Read(s.buf[len(s.buf):size])
+		s.buf = s.buf[:len(s.buf)+n]
+	}
+	s.unread += string(s.buf)
 }
 
-// finish returns st with the scanned text filled in. It fails if scanning has failed. It also fails if the text
+// addComment appends a comment to the statement. A comment is not a value, so invalid UTF-8 in it is replaced
+// instead of rejected.
+func (s *scanner) addComment(t sqltext.Token) {
+	s.text = append(s.text, strings.ToValidUTF8(t.Text, "\ufffd")...)
+	switch {
+	case !t.Open || s.err != nil:
+	case t.Text[0] == '/':
+		s.unfinished = true
+	// Only LF ends a "--" comment. In a script with CR line endings, the comment therefore extends to the end of
+	// the file, and SQLite would silently skip the statements after it. Reject such a script.
+	case strings.Contains(strings.TrimSpace(t.Text), "\r"):
+		s.err = errors.New("the script has CR line endings, which do not end a comment; convert them to LF")
+	}
+}
+
+// finish returns st with its text and kind filled in. It fails if scanning has failed. It also fails if the text
 // is not valid UTF-8, because JSON encoding would silently alter such text.
 func (s *scanner) finish(st statement) (statement, error) {
 	s.count++
 	st.text = strings.TrimRight(string(s.text), " \t\r\n")
+	if st.kind != kindDot {
+		st.kind = classify(st.text)
+	}
 	if s.err != nil && !errors.Is(s.err, io.EOF) {
 		return st, s.err
 	}
@@ -213,102 +216,6 @@ func (s *scanner) finish(st statement) (statement, error) {
 	return st, fmt.Errorf("byte 0x%02X on line %d is not valid UTF-8; convert the script, for example with "+
 		"\"iconv -f WINDOWS-1252 -t UTF-8\", or write the value as CAST(x'…' AS TEXT)",
 		rest[0], st.line+strings.Count(st.text[:len(st.text)-len(rest)], "\n"))
-}
-
-// read appends the next byte to the statement and returns it. It returns false once s.err is set.
-func (s *scanner) read() (c byte, ok bool) {
-	if s.err == nil && len(s.text) >= maxStatement {
-		s.err = fmt.Errorf("the statement is longer than %d MiB; check for an unclosed quote, or split it", maxStatement>>20)
-	}
-	if s.err != nil {
-		return 0, false
-	}
-	if c, s.err = s.in.ReadByte(); s.err != nil {
-		return 0, false
-	}
-	if c == '\n' {
-		s.line++
-	}
-	s.text = append(s.text, c)
-	return c, true
-}
-
-// peek returns the next byte without consuming it, or 0 if there is none.
-func (s *scanner) peek() byte {
-	if s.err != nil {
-		return 0
-	}
-	next, err := s.in.Peek(1)
-	if s.err = err; err != nil {
-		return 0
-	}
-	return next[0]
-}
-
-// skip reads prefix if the input continues with it.
-func (s *scanner) skip(prefix string) bool {
-	if s.peek() != prefix[0] {
-		return false
-	}
-	next, err := s.in.Peek(len(prefix))
-	if err != nil && !errors.Is(err, io.EOF) {
-		s.err = err
-	}
-	if string(next) != prefix {
-		return false
-	}
-	for range len(prefix) {
-		s.read()
-	}
-	return true
-}
-
-// readThrough reads up to and including the given byte. It returns false if the input ends or fails first.
-func (s *scanner) readThrough(end byte) bool {
-	for {
-		if c, ok := s.read(); !ok || c == end {
-			return ok
-		}
-	}
-}
-
-// word reads the rest of the word that starts at s.text[start], and returns it in upper case. It returns ""
-// instead if the word is not ASCII, starts with a digit or $, or is longer than any keyword that the scanner
-// looks for.
-func (s *scanner) word(start int) string {
-	ascii := s.text[start] < utf8.RuneSelf
-	for isWordByte(s.peek()) {
-		c, _ := s.read()
-		ascii = ascii && c < utf8.RuneSelf
-	}
-	if word := s.text[start:]; ascii && word[0] > '9' && len(word) <= len("FOREIGN_KEYS") {
-		return strings.ToUpper(string(word))
-	}
-	return ""
-}
-
-func isWordByte(c byte) bool {
-	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '_' || c == '$' || c >= utf8.RuneSelf
-}
-
-// comment reads the rest of the comment that starts at s.text[start]. A comment is not a value, so invalid
-// UTF-8 in it is replaced instead of rejected.
-func (s *scanner) comment(start int) {
-	if s.text[start] == '-' {
-		s.readThrough('\n')
-		// Only LF ends a "--" comment. In a script with CR line endings, the comment therefore extends to the
-		// end of the file, and SQLite would silently skip the statements after it. Reject such a script.
-		if errors.Is(s.err, io.EOF) && bytes.ContainsRune(bytes.TrimSpace(s.text[start:]), '\r') {
-			s.err = errors.New("the script has CR line endings, which do not end a comment; convert them to LF")
-		}
-	} else {
-		for s.readThrough('*') && !s.skip("/") {
-		}
-		s.unfinished = s.unfinished || s.err != nil
-	}
-	if !utf8.Valid(s.text[start:]) {
-		s.text = append(s.text[:start], bytes.ToValidUTF8(s.text[start:], []byte("\ufffd"))...)
-	}
 }
 
 // isComplete reports whether text ends outside any statement and block comment. It also returns true if

@@ -4,18 +4,17 @@ import (
 	"errors"
 	"io"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/lsnode/lsnode/node/internal/sql/shell/sqlitecomplete"
+	"testing/iotest"
 )
 
+// scanAll reads the script byte by byte, so that every token spans several reads.
 func scanAll(t *testing.T, script string) (all []statement) {
 	t.Helper()
-	for s := newScanner(strings.NewReader(script)); ; {
+	for s := newScanner(iotest.OneByteReader(strings.NewReader(script))); ; {
 		st, err := s.scan()
 		if errors.Is(err, io.EOF) {
 			return all
@@ -27,20 +26,13 @@ func scanAll(t *testing.T, script string) (all []statement) {
 	}
 }
 
-// The scanner and sqlite3_complete agree on every prefix of random token sequences.
-func TestScannerMatchesSQLite(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
-	tokens := []string{";", ";", "; end", " ", "\n", "\t", "create ", "CREATE TRIGGER ", "temp ", "Temporary ", "trigger", "END", "explain ",
-		"x", "1", "é", "$", "'", "';'", `"`, "`", "[", "]", "-", "--", "-- ;\n", "/", "*", "/*", "*/", "/* ; */"}
-	for range 5000 {
-		text := ";" // sqlite3_complete wants at least one semicolon
-		for range 14 {
-			text += tokens[random.IntN(len(tokens))]
-			if got, want := isComplete(text+"\n"), sqlitecomplete.Complete(text+"\n"); got != want {
-				t.Fatalf("isComplete(%q) = %v, want %v", text, got, want)
-			}
+func TestIsComplete(t *testing.T) {
+	for text, want := range map[string]bool{
+		"": true, "SELECT 1; -- x": true, ".tables": true, "CREATE TRIGGER t BEGIN SELECT 1; END;\n": true,
+		"SELECT 1": false, "SELECT ';": false, "SELECT 1; /* x": false, "CREATE TRIGGER t BEGIN SELECT 1;": false,
+	} {
+		if got := isComplete(text); got != want {
+			t.Errorf("isComplete(%q) = %v", text, got)
 		}
 	}
 }
