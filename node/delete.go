@@ -80,7 +80,10 @@ func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err erro
 	}
 	n.log.Warn("deleted a database", "database", name, "incarnation", uint64(previous+1), "last_txid", uint64(c.End.TXID))
 	result := n.awaitPurges(ctx, c)
-	n.markInArchive(ctx, r, name)
+	if err := n.markInArchive(ctx, r, name); err != nil {
+		result.Warning = fmt.Sprintf("the archive has not recorded the deletion yet, so a disaster recovery could restore "+
+			"the database; the primary keeps trying: %v", err)
+	}
 	result.Incarnation = (previous + 1).String()
 	result.Archived = r.Archiver != nil && (s.IsRegistered(name) || n.inArchive(ctx, name, previous+1))
 	return result, nil
@@ -120,20 +123,21 @@ func (n *Node) archiveLastCommits(ctx context.Context, r *role.Session, name str
 }
 
 // markInArchive gives the archive a moment to record the registration of a name, in case the node stops next.
-func (n *Node) markInArchive(ctx context.Context, r *role.Session, name string) {
+// After a failure, the archiver retries and reports the error in the status.
+func (n *Node) markInArchive(ctx context.Context, r *role.Session, name string) error {
 	if r.Archiver == nil {
-		return
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, markTimeout)
 	defer cancel()
-	_ = r.Archiver.Mark(ctx, name) // the archiver retries and reports a failure
+	return r.Archiver.Mark(ctx, name)
 }
 
-// awaitPurges waits for the live members to remove a deleted database, and reports where files remain.
+// awaitPurges waits for the live permanent members to remove a deleted database, and reports where files remain.
 func (n *Node) awaitPurges(ctx context.Context, c state.DeleteDatabase) api.Deleted {
 	others, cancel := context.WithTimeout(ctx, purgeTimeout)
 	defer cancel()
-	members := slices.DeleteFunc(n.cluster.State().Members(), func(m state.Node) bool { return m.Witness })
+	members := slices.DeleteFunc(n.cluster.State().Permanent(), func(m state.Node) bool { return m.Witness })
 	purged := make([]catalog.Purged, len(members))
 	var all sync.WaitGroup
 	for i, m := range members {

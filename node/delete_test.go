@@ -287,3 +287,36 @@ func TestDeleteReportsWhetherArchived(t *testing.T) {
 		}
 	}
 }
+
+func TestDeleteWarnsIfTheArchiveLacksTheDeletion(t *testing.T) {
+	dir := t.TempDir()
+	h := newTenantHost(t, dir, "n1").start()
+	h.create("gone", 4096, 1)
+	ctx, n := t.Context(), h.node.Load()
+	dbtest.Must(t, n.Unregister(ctx, "gone"))
+	dbtest.Must(t, os.Rename(filepath.Join(dir, "archive"), filepath.Join(dir, "unmounted")))
+	if done, err := n.Delete(ctx, "gone"); err != nil || done.Warning == "" {
+		t.Errorf("delete: %+v, %v", done, err)
+	}
+}
+
+func TestDeleteDoesNotAwaitEphemeralReplicas(t *testing.T) {
+	dir := t.TempDir()
+	primary, replica := newTenantHost(t, dir, "n1").start(), newTenantHost(t, dir, "n2")
+	primary.create("gone", 4096, 1)
+	replica.cfg.Ephemeral, replica.cfg.Nonvoter = true, true
+	replica.cfg.Token, replica.cfg.Peers = primary.token(), []string{primary.peer()}
+	replica.start().awaitRows("gone", "1")
+	databases, resume := replica.node.Load().databases, make(chan struct{})
+	remove := databases.RemoveChangeLog
+	databases.RemoveChangeLog = func(name string) error {
+		<-resume
+		return remove(name)
+	}
+	done, err := primary.node.Load().Delete(t.Context(), "gone")
+	close(resume)
+	if err != nil || len(done.Pending) > 0 || done.Warning != "" {
+		t.Errorf("delete: %+v, %v", done, err)
+	}
+	replica.waitFor("the removal", func() bool { return len(replica.traces("gone")) == 0 })
+}

@@ -93,7 +93,7 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 		}()
 	}
 	if err = n.awaitCaptured(ctx, r, name, path); err == nil && wasUnregistered {
-		n.markInArchive(ctx, r, name)
+		_ = n.markInArchive(ctx, r, name)
 	}
 	return err
 }
@@ -152,7 +152,7 @@ func (n *Node) Unregister(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("unregister %s: %w", name, err)
 	}
-	n.markInArchive(ctx, r, name)
+	_ = n.markInArchive(ctx, r, name)
 	return nil
 }
 

@@ -23,8 +23,11 @@ type Deleted struct {
 	Incarnation string `json:"incarnation"`
 	Archived    bool   `json:"archived"` // the archive is known to have the database
 	// Pending names the nodes that have not removed the database yet. Each does so before it becomes ready.
+	// Ephemeral replicas are not awaited, and never listed.
 	Pending []string   `json:"pending,omitempty"`
 	Kept    []KeptFile `json:"kept,omitempty"`
+	// Warning is set if the archive has not recorded the deletion yet.
+	Warning string `json:"warning,omitempty"`
 }
 
 // KeptFile is a file at a deleted database's path that was left alone because it is not the replica, for example

@@ -75,6 +75,9 @@ func (c *unregisterCmd) delete(a *app) error {
 		if len(done.Pending) > 0 {
 			a.messagef("Not removed yet from %s. A node removes it before it becomes ready.\n", strings.Join(done.Pending, ", "))
 		}
+		if done.Warning != "" {
+			a.messagef("Warning: %s.\n", printable(done.Warning))
+		}
 		for _, f := range done.Kept {
 			a.messagef("%s on %s is not the replica and was left alone; remove it yourself.\n", printable(f.Path), f.Node)
 		}
