@@ -75,6 +75,16 @@ func (c *Cluster) BeginTask(ctx context.Context, t state.Task) error {
 	return c.Propose(ctx, state.Command{BeginTask: &state.BeginTask{Task: t}})
 }
 
+// RepeatTask is like [Cluster.BeginTask] for a task that has already succeeded. It fails if a member is known to be
+// too old for that.
+func (c *Cluster) RepeatTask(ctx context.Context, t state.Task) error {
+	if err := c.AllSupport(ctx, feature.Reported); errors.Is(err, ErrInvalid) {
+		return fmt.Errorf("repeat task %s: %w", t.ID, err)
+	}
+	t.Node, t.Began = c.Self(), time.Now().UTC()
+	return c.Propose(ctx, state.Command{BeginTask: &state.BeginTask{Task: t, Again: true}})
+}
+
 // EndTask records the end of an attempt at a task, which is a command that runs once per cluster. The change is
 // committed on return.
 func (c *Cluster) EndTask(ctx context.Context, e state.EndTask) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/app"
 	"github.com/lsnode/lsnode/node/internal/app/hook"
+	"github.com/lsnode/lsnode/node/internal/app/once"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/archiving/voter"
 	"github.com/lsnode/lsnode/node/internal/cdc"
@@ -50,6 +51,8 @@ type Node struct {
 	// may ask after an upgrade, when its host may be the only one with a new database migration. Migrations run
 	// only on the primary.
 	reclaimed     atomic.Bool
+	tasks         *once.Local   // set when the node starts serving
+	replayed      atomic.Bool   // Raft has applied the commands from before this node started
 	promoteFailed chan struct{} // signaled when the promote hook has failed
 
 	stream   *replication.Link

@@ -40,6 +40,9 @@ func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep)
 		if step.Step == api.OnceRun {
 			migrating()
 		}
+		if step.Warning != "" {
+			n.app.Warn(step.Warning)
+		}
 		return report(step)
 	})
 }
@@ -52,6 +55,22 @@ func (n *Node) EndOnce(ctx context.Context, e api.OnceEnd) (map[string]string, e
 
 // State returns the cluster's state.
 func (h onceHost) State() *state.State { return h.cluster.State() }
+
+// Current reports whether State has caught up with the cluster since this node started.
+func (h onceHost) Current() bool {
+	if !h.replayed.Load() {
+		if _, current := h.cluster.Current(); h.roles.Session() != nil || current && h.cluster.Raft.CaughtUp() {
+			h.replayed.Store(true)
+		}
+	}
+	return h.replayed.Load()
+}
+
+// Local returns this node's own record of the tasks.
+func (h onceHost) Local() *once.Local { return h.tasks }
+
+// Deployed returns the cluster's state at the last "lsnode restart-app" on this node as primary, or nil.
+func (h onceHost) Deployed() *state.State { return h.app.Deployed() }
 
 // Changed returns a channel that is closed at the next change in the cluster.
 func (h onceHost) Changed() <-chan struct{} { return h.cluster.Changed() }
@@ -122,12 +141,33 @@ func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
 }
 
 // Wait blocks until the local replica has reached pos. It returns immediately if this node is a witness or is
-// configured not to store the database.
+// configured not to store the database, or if the database is no longer replicated.
 func (h onceHost) Wait(ctx context.Context, db string, pos walstream.Position) error {
 	if h.cfg.Witness || !h.cfg.Takes(db) {
 		return nil
 	}
-	return h.Node.Wait(ctx, db, pos)
+	// Node.Wait would reject a position that is older than the cluster's timeline, as after a disaster recovery.
+	// The task's record tells whether its commits were lost.
+	for {
+		s, changed := h.cluster.State(), h.cluster.Changed()
+		if h.databases.Unregistered(db) || s.Line().IsDeleted(db, pos) {
+			return nil
+		}
+		var advanced <-chan struct{}
+		if d := h.databases.Known(db); d != nil {
+			var visible walstream.Position
+			if visible, advanced = d.Progress.Position(); visible.Compare(pos) >= 0 {
+				return nil
+			}
+		}
+		select {
+		case <-advanced:
+		case <-changed:
+		case <-time.After(time.Second): // nothing signals that the database has become known
+		case <-ctx.Done():
+			return fmt.Errorf("wait for %s of %s: %w", pos, db, ctx.Err())
+		}
+	}
 }
 
 // CatchUp blocks until the local replicas have reached the positions that the primary reports now.
@@ -163,8 +203,14 @@ func (h onceHost) Archive(ctx context.Context, db string) (archived bool, err er
 	return true, h.Archived(ctx, db)
 }
 
+// ArchiveTasks waits until the archive, if there is one, has the current record of the tasks.
+func (h onceHost) ArchiveTasks(ctx context.Context) error { return h.archives.FlushTasks(ctx) }
+
 // BeginTask records in the cluster state that an attempt to run a run-once command has started.
-func (h onceHost) BeginTask(ctx context.Context, t state.Task) error {
+func (h onceHost) BeginTask(ctx context.Context, t state.Task, again bool) error {
+	if again {
+		return toAPIError(h.cluster.RepeatTask(ctx, t))
+	}
 	return toAPIError(h.cluster.BeginTask(ctx, t))
 }
 

@@ -110,6 +110,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		group.Go(func() error { return n.archives.MaintainRetention(ctx, current) })
 		group.Go(func() error { return current.Archiver.Run(ctx) })
 		group.Go(func() error { return n.archives.MaintainOwnerRecords(ctx) })
+		group.Go(func() error { return n.archives.MaintainTaskRecords(ctx, current) })
 	}
 	group.Go(func() error { return n.watchGuard(ctx, r.Epoch) })
 	group.Go(func() error { return n.watchDisks(ctx, r.Abandon) })

@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/extension"
 	"github.com/lsnode/lsnode/node/internal/app"
+	"github.com/lsnode/lsnode/node/internal/app/once"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/archiving/voter"
 	"github.com/lsnode/lsnode/node/internal/cdc"
@@ -325,6 +326,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		return errors.Join(err, listener.Close())
 	}
 	n.deployer.Handle()
+	n.tasks = once.OpenLocal(n.cfg.DataDir, n.cluster.ID(), n.log)
 	server := api.New(api.Config{Backend: n, Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
 		Changes: n, Page: web.Handler(), Logger: n.log,
 		Access: &n.http.Access, SQL: n.sql, CORSOrigins: n.cfg.HTTPCORSOrigins, TLS: secure, DialPrimary: n.dialPrimary})
@@ -356,6 +358,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	group.Go(func() error { return n.disks.Run(runCtx) })
 	group.Go(func() error { return n.archives.WatchPrimary(runCtx) })
 	group.Go(func() error { return n.settings.Run(runCtx) })
+	group.Go(func() error { n.tasks.Follow(runCtx, onceHost{n}); return nil })
 	group.Go(func() error {
 		n.archives.ObserveDirectories(runCtx)
 		return nil

@@ -3,6 +3,7 @@
 //
 //	cluster.json                                       the owning cluster
 //	lsnode-retention.json                              the retention in force
+//	lsnode-tasks.json.gz                               the commands that "lsnode once" has run
 //	DATABASE/EPOCH16/epoch.json                        the epoch's manifest; see Epoch
 //	DATABASE/EPOCH16/0000/MIN16-MAX16.ltx              raw segments (in a directory: ltx/0/)
 //	DATABASE/EPOCH16/0001/… 0003/…                     compacted: 30 s, 5 min, 1 h

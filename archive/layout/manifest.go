@@ -33,6 +33,9 @@ const ClusterKey = "cluster.json"
 // because older primaries drop the fields that they do not know when they rewrite that object.
 const RetentionKey = "lsnode-retention.json"
 
+// TasksKey is the key of the object that records which commands of "lsnode once" have run.
+const TasksKey = "lsnode-tasks.json.gz"
+
 // Epoch is epoch.json, the manifest of an epoch's folder. It is written before the folder's first segment,
 // and its content never changes.
 type Epoch struct {

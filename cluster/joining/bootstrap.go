@@ -27,6 +27,8 @@ type Origin struct {
 	Unregistered []string
 	// Deleted is the original cluster's State.Deleted.
 	Deleted map[string]state.Position
+	// Tasks tells which run-once tasks the databases contain.
+	Tasks state.TaskHistory
 }
 
 // Bootstrap creates a new cluster with this node as its only member. The cluster's state is on disk when
@@ -79,6 +81,9 @@ func (j *Joining) commitOrigin(ctx context.Context, from Origin) error {
 	for _, name := range from.Unregistered {
 		commands = append(commands, state.Command{AddDatabase: &state.AddDatabase{Name: name}},
 			state.Command{RemoveDatabase: &state.RemoveDatabase{Name: name}})
+	}
+	if len(from.Tasks.Tasks) > 0 {
+		commands = append(commands, state.Command{RestoreTasks: &from.Tasks})
 	}
 	for _, c := range commands {
 		if _, err := j.member.Apply(ctx, c); err != nil {

@@ -66,7 +66,7 @@ func (m *Member) propose(ctx context.Context, command state.Command) (proposeRes
 		command.Opened == nil && command.Quarantined == nil && command.SetPause == nil && command.SetArchiveVote == nil &&
 		command.BeginRotation == nil && command.ConfirmRotation == nil && command.LeaveBehind == nil &&
 		command.CancelRotation == nil &&
-		command.BeginTask == nil && command.EndTask == nil && command.Sent == nil {
+		command.BeginTask == nil && command.EndTask == nil && command.Rollback == nil && command.Sent == nil {
 		return proposeResponse{},
 			fmt.Errorf("propose command to %s: %w: nodes may not propose this command, "+
 				"or the leader's lsnode is too old for it; upgrade the leader first",

@@ -70,6 +70,10 @@ type Command struct {
 	BeginTask *BeginTask `json:"beginTask,omitempty"`
 	EndTask   *EndTask   `json:"endTask,omitempty"`
 
+	Rollback *Rollback `json:"rollback,omitempty"`
+	// RestoreTasks is applied when a cluster is restored from an archive. Older binaries exit on reading it.
+	RestoreTasks *TaskHistory `json:"restoreTasks,omitempty"`
+
 	SetArchiveVote *SetArchiveVote `json:"setArchiveVote,omitempty"`
 	MakeVoter      *MakeVoter      `json:"makeVoter,omitempty"`
 
@@ -261,6 +265,10 @@ func (s *State) apply(c Command) error {
 		return s.beginTask(*c.BeginTask)
 	case c.EndTask != nil:
 		return s.endTask(*c.EndTask)
+	case c.Rollback != nil:
+		return s.recordRollback(*c.Rollback)
+	case c.RestoreTasks != nil:
+		return s.restoreTasks(*c.RestoreTasks)
 	case c.SetArchiveVote != nil:
 		return s.setArchiveVote(*c.SetArchiveVote)
 	case c.MakeVoter != nil:
@@ -385,6 +393,7 @@ func (s *State) removeDatabase(c RemoveDatabase) error {
 	slices.Sort(s.Unregistered)
 	delete(s.Archive, c.Name)
 	s.deleteCursors(c.Name)
+	s.untrackDatabase(c.Name)
 	return nil
 }
 
@@ -421,6 +430,9 @@ func (s *State) promote(c Promote) error {
 		s.FirstEpoch = min(s.FirstEpoch, c.FirstEpoch)
 	}
 	s.History = trimHistory(append(s.History, Term{Epoch: c.Epoch, Node: c.Node, Start: start}))
+	if s.Recovered > s.Primary.Epoch { // only a recovery can discard commits that a quorum had
+		s.truncateTasks(start)
+	}
 	s.recordFailover(c, s.Primary)
 	s.Primary = Primary{Node: c.Node, Epoch: c.Epoch, Since: c.At}
 	s.Candidate = ""

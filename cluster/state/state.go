@@ -84,6 +84,13 @@ type State struct {
 	// Tasks holds the latest attempt of each run-once command, in order of start. To stay within [MaxTasks],
 	// the oldest tasks are dropped unless they are still running.
 	Tasks []Task `json:"tasks,omitempty"`
+	// Rollbacks lists the rollbacks that affect tasks, oldest first. Rewinds grows with each of them, and with each
+	// recovery that discards a task's commits.
+	Rollbacks []Rollback `json:"rollbacks,omitempty"`
+	Rewinds   uint64     `json:"rewinds,omitempty"`
+	// ExtendedTasks is set once a rollback was recorded or the tasks were restored from the archive. An older binary
+	// would then misjudge which tasks have run.
+	ExtendedTasks bool `json:"extendedTasks,omitempty"`
 
 	// Sent records how far row changes have been delivered to each sink (consumer). It maps a [SentKey] to the
 	// ID of the last change that the sink accepted.
@@ -170,7 +177,7 @@ func (s *State) IsUnregistered(db string) bool {
 // snapshot.
 func (s *State) FeatureLevel() feature.Level {
 	switch {
-	case len(s.Deleted) > 0:
+	case s.ExtendedTasks, len(s.Deleted) > 0:
 		return feature.Reported
 	case len(s.TimingChanges) > 0:
 		return feature.Timing

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // ErrTaskBusy means that a run-once task, such as a schema migration, cannot start. The task is already
@@ -55,6 +57,21 @@ type Task struct {
 	// the Contents field holds a single checksum of all those databases at the task's start, so that changes
 	// can be detected. For other tasks, the field is empty.
 	Contents string `json:"contents,omitempty"`
+
+	// Older binaries drop the remaining fields. The task then stays done, unless its bookmarks show that a rollback
+	// has undone it.
+
+	// From maps each database to its last TXID before an unfinished attempt, or before the first of several that
+	// have left changes. Read it with [Task.Start].
+	From map[string]walstream.TXID `json:"from,omitzero"`
+	// Changes maps each database that the task has changed to the commits of its successful attempts; see
+	// [State.Effect].
+	Changes map[string][]Span `json:"changes,omitzero"`
+	Rewinds uint64            `json:"rewinds,omitempty"` // State.Rewinds when the attempt began
+	Dir     string            `json:"dir,omitempty"`     // working directory of the attempt
+	Dirs    []string          `json:"dirs,omitempty"`    // the most recent directories in which the task has succeeded
+	// InDoubt means that a disaster recovery could not tell how the attempt ended, or whether it was the last one.
+	InDoubt bool `json:"inDoubt,omitempty"`
 }
 
 // BeginTask is the Raft command that starts an attempt at a run-once task, such as a schema migration.
@@ -63,6 +80,8 @@ type Task struct {
 // Older binaries exit on reading this command, so it is not proposed if a reachable member is too old.
 type BeginTask struct {
 	Task Task `json:"task"`
+	// Again allows repeating a task that has succeeded. Older binaries ignore it, and reject the command.
+	Again bool `json:"again,omitempty"`
 }
 
 // EndTask is the Raft command that records the outcome of a run-once task, such as a schema migration. Only the
@@ -77,6 +96,8 @@ type EndTask struct {
 	Status  int               `json:"status,omitempty"`
 	At      time.Time         `json:"at"`
 	After   map[string]string `json:"after,omitempty"`
+	// To maps the databases to their last TXIDs after a success. Unlike After, it has no limit.
+	To map[string]walstream.TXID `json:"to,omitempty"`
 }
 
 // Task returns the newest attempt at a task, and whether there was one.
@@ -120,7 +141,7 @@ func (s *State) TaskRival(id string, databases map[string]string) (Task, bool) {
 func (s *State) beginTask(c BeginTask) error {
 	t := c.Task
 	if t.ID == "" || len(t.ID) > maxTaskText || len(t.Command) > maxTaskText || len(t.Digest) > maxTaskText ||
-		len(t.Contents) > maxTaskText || len(t.Before) > MaxTaskDatabases {
+		len(t.Contents) > maxTaskText || len(t.Dir) > maxTaskText || len(t.Before) > MaxTaskDatabases {
 		return fmt.Errorf("start task %.64q: %w: it needs an ID, text fields within the length limit, and at most %d databases",
 			t.ID, ErrInvalid,
 			MaxTaskDatabases)
@@ -129,16 +150,18 @@ func (s *State) beginTask(c BeginTask) error {
 		return fmt.Errorf("start task %s in epoch %d: %w: the current epoch is %d", t.ID, t.Epoch, ErrStaleEpoch, s.Primary.Epoch)
 	}
 	old, _ := s.Task(t.ID)
-	if old.End == TaskDone || s.TaskRuns(old) || t.Attempt != old.Attempt+1 {
+	if old.End == TaskDone && !c.Again || s.TaskRuns(old) || t.Attempt != old.Attempt+1 {
 		return fmt.Errorf("start attempt %d of task %s: %w", t.Attempt, t.ID, ErrTaskBusy)
 	}
 	if rival, ok := s.TaskRival(t.ID, t.Before); ok {
 		return fmt.Errorf("start task %s: %w: %s", t.ID, ErrTaskBusy, rival.ID)
 	}
 	t.Name, t.End, t.Ended, t.Status, t.After = s.Nodes[t.Node].Name, "", time.Time{}, 0, nil
+	t.Changes, t.Dirs, t.Rewinds, t.InDoubt = old.spans(), old.Dirs, s.Rewinds, false
 	s.Tasks = slices.DeleteFunc(slices.Clone(s.Tasks), func(o Task) bool { return o.ID == t.ID })
 	s.Tasks = append(s.Tasks, t)
 	s.trimTasks()
+	s.trimSpans()
 	return nil
 }
 
@@ -168,7 +191,13 @@ func (s *State) endTask(c EndTask) error {
 		if len(c.After) > MaxTaskDatabases {
 			return fmt.Errorf("finish task %s: %w: it has %d databases", t.ID, ErrInvalid, len(c.After))
 		}
-		t.After = c.After
+		if c.To == nil { // an older binary proposed the command
+			c.To = txidsOf(c.After)
+		}
+		t.After, t.Changes, t.From = c.After, s.changesAfter(t, c.To), nil
+		if t.Dir != "" && !slices.Contains(t.Dirs, t.Dir) {
+			t.Dirs = append(slices.Clone(t.Dirs[max(0, len(t.Dirs)+1-maxTaskDirs):]), t.Dir)
+		}
 	case TaskFailed:
 		t.Status = c.Status
 	case TaskCutOff:

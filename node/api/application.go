@@ -33,6 +33,8 @@ type Application struct {
 	Since    time.Time        `json:"since,omitzero"`     // time of the last start or exit
 	Failures int              `json:"failures,omitempty"` // number of consecutive runs that have failed
 	Error    string           `json:"error,omitempty"`    // the last failure, or why the health check fails
+	// Warning is set if "lsnode once" may have skipped migrations when this process started.
+	Warning string `json:"warning,omitempty"`
 }
 
 // RestartApp is a request to restart the application.

@@ -25,6 +25,12 @@ type Once struct {
 	// Retry runs the command again even if an earlier, unsuccessful attempt changed the databases.
 	Retry     bool
 	UnderExec bool // the caller is part of the application that the node runs with --exec
+	// EveryDeploy runs a successful command again after a change of Dir, and after "lsnode restart-app".
+	EveryDeploy bool
+	Dir         string // the caller's working directory, without symbolic links; empty if unknown
+	// Checksum means that ID is a checksum of the command and of Files files, rather than chosen by the user.
+	Checksum bool
+	Files    int
 }
 
 // Values of OnceStep.Step: the node's instructions to a client that has asked to run a command.
@@ -56,6 +62,10 @@ type OnceStep struct {
 	// to this time undoes the command. The field is set instead of Points when there are too many databases to
 	// give each its own rollback point.
 	Since time.Time `json:"since,omitzero"`
+	// Warning is set with OnceRun or OnceDone if the release's checksum may miss new migrations.
+	Warning string `json:"warning,omitempty"`
+	// EveryDeploy confirms with OnceDone that the node applied [Once.EveryDeploy]. Earlier versions ignore it.
+	EveryDeploy bool `json:"everyDeploy,omitempty"`
 }
 
 // OnceEnd reports the result of a command that runs once per cluster, such as a migration.
@@ -101,7 +111,11 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	runner, ok := s.cfg.Backend.(OnceRunner)
 	query := r.URL.Query()
 	req := Once{ID: query.Get("id"), Command: query.Get("command"), Digest: query.Get("digest"), Databases: query["db"],
-		Retry: query.Get("retry") == "true", UnderExec: query.Get("exec") == "true"}
+		Retry: query.Get("retry") == "true", UnderExec: query.Get("exec") == "true",
+		EveryDeploy: query.Get("every_deploy") == "true", Dir: query.Get("dir")}
+	if files, err := strconv.Atoi(query.Get("files")); err == nil {
+		req.Checksum, req.Files = true, files
+	}
 	if !ok || req.ID == "" || req.Digest == "" {
 		writeError(w, http.StatusBadRequest, "once: specify the release with ?id= and its command with ?command= and ?digest=")
 		return
@@ -205,6 +219,15 @@ func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) 
 		"retry": {strconv.FormatBool(req.Retry)}}
 	if req.UnderExec {
 		query.Set("exec", "true")
+	}
+	if req.EveryDeploy {
+		query.Set("every_deploy", "true")
+	}
+	if req.Dir != "" {
+		query.Set("dir", req.Dir)
+	}
+	if req.Checksum {
+		query.Set("files", strconv.Itoa(req.Files))
 	}
 	resp, err := c.open(ctx, request{method: http.MethodPost, path: "/v1/once", query: query})
 	if err != nil {

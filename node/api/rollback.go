@@ -82,6 +82,23 @@ type RolledBack struct {
 	Warning string `json:"warning,omitempty"`
 	// Exact confirms that the node enforced [Point.Exact]. Earlier versions ignore that option.
 	Exact bool `json:"exact,omitempty"`
+	// Undone is set if the rollback removes changes that commands of "lsnode once" have made.
+	Undone *Undone `json:"undone,omitempty"`
+}
+
+// Undone describes the effect of a rollback on the commands of "lsnode once".
+type Undone struct {
+	Tasks []UndoneTask `json:"tasks"` // oldest first
+	// Unrecorded is the reason why the commands still count as done, or is empty.
+	Unrecorded string `json:"unrecorded,omitempty"`
+}
+
+// UndoneTask is a command of "lsnode once", such as a migration, that a rollback undoes.
+type UndoneTask struct {
+	ID      string    `json:"id"`
+	Command string    `json:"command"`
+	Began   time.Time `json:"began"`            // start of its last run
+	Partly  bool      `json:"partly,omitempty"` // some of its changes remain, in this database or another
 }
 
 func (s *Server) rollback(w http.ResponseWriter, r *http.Request) {

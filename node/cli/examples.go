@@ -69,10 +69,10 @@ var examples = map[string][]example{
 		{"lsnode wait app BOOKMARK --timeout 10s", "wait until local reads see that commit"},
 	},
 	"once": {
-		{"lsnode once -- bin/rails db:migrate",
+		{"lsnode once --every-deploy -- bin/rails db:migrate",
 			"run in every host's start script, before the application"},
-		{"lsnode once --db app --id v1.2.3 --retry -- python manage.py migrate",
-			"run once for release v1.2.3, retrying if it failed or was interrupted"},
+		{"lsnode once --db app --id prices-in-cents -- python convert_prices.py",
+			"run a script that must not be repeated"},
 	},
 	"switchover": {
 		{"lsnode switchover", "promote the best candidate"},

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -23,12 +24,13 @@ import (
 
 type onceCmd struct {
 	localFlags
-	DB      []string      `name:"db" help:"Database that the command changes; repeatable. Default: all." placeholder:"NAME" sep:"none"`
-	ID      string        `name:"id" help:"Release identifier, such as a version; the command runs once per release. Default: a checksum of the command, the files that it names, and the migrations under the working directory." placeholder:"RELEASE"`
-	Files   []string      `help:"Additional files and directories to include in that checksum." placeholder:"PATH" sep:"none"`
-	Retry   bool          `help:"Run the command again if it failed or was interrupted. Use it for commands that can resume, as most migration tools can."`
-	Timeout time.Duration `help:"How long to wait for the node, for a primary, and for the host that runs the command. The command itself has no time limit." default:"15m"`
-	Command []string      `arg:"" help:"The command and its arguments, after --."`
+	DB          []string      `name:"db" help:"Database that the command changes; repeatable. Default: all." placeholder:"NAME" sep:"none"`
+	ID          string        `name:"id" help:"Release identifier, such as a version; the command runs once per release. Default: a checksum of the command, the files that it names, and the migrations under the working directory." placeholder:"RELEASE"`
+	Files       []string      `help:"Additional files and directories to include in that checksum." placeholder:"PATH" sep:"none"`
+	Retry       bool          `help:"Run the command again if it failed or was interrupted. Use it for commands that can resume, as most migration tools can."`
+	EveryDeploy bool          `help:"Also run the command again after each change of working directory and each restart-app. Use it for tools that track their own migrations, such as Django and Rails. Implies --retry."`
+	Timeout     time.Duration `help:"How long to wait for the node, for a primary, and for the host that runs the command. The command itself has no time limit." default:"15m"`
+	Command     []string      `arg:"" help:"The command and its arguments, after --."`
 }
 
 const (
@@ -79,7 +81,7 @@ func (c *onceCmd) Run(a *app) error {
 // Unless --id is given, the ID is a checksum. It covers the command line, any files named in it or by --files,
 // and the migration directories.
 func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
-	req := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry}
+	req := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry || c.EveryDeploy, EveryDeploy: c.EveryDeploy}
 	req.UnderExec = a.settings.env(once.EnvApplication) != ""
 	req.Command = strings.ToValidUTF8(strings.Join(c.Command, " "), "?")
 	if len(req.Command) > maxCommandText {
@@ -94,11 +96,16 @@ func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 		}
 		req.Databases = append(req.Databases, db.Name)
 	}
-	if req.ID != "" {
-		return req, nil
-	}
 	dir, err := os.Getwd()
-	if err != nil {
+	if err == nil {
+		req.Dir, err = filepath.EvalSymlinks(dir)
+	}
+	switch {
+	case err != nil && c.EveryDeploy:
+		return req, fmt.Errorf("find the working directory for --every-deploy: %w", err)
+	case req.ID != "":
+		return req, nil
+	case err != nil:
 		return req, fmt.Errorf("identify the release: %w; pass --id", err)
 	}
 	release, err := once.ReleaseOf(dir, c.Command, c.Files)
@@ -106,11 +113,11 @@ func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 		return req, err
 	}
 	a.messagef("lsnode: release %s, computed from the command and %d files; override it with --id\n", release.ID, release.Files)
-	if name := printable(release.Unhashed); name != "" {
+	if name := printable(release.Unhashed); name != "" && !c.EveryDeploy {
 		a.messagef("lsnode: warning: the release ID does not cover %s, so a new version of that file will not run; "+
 			"add --files %s when you next change it\n", name, name)
 	}
-	req.ID = release.ID
+	req.ID, req.Checksum, req.Files = release.ID, true, release.Files
 	return req, nil
 }
 
@@ -150,6 +157,9 @@ func (o *onceRun) attempt(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, hangUp)
 	var running *command
 	err = client.Once(requestCtx, o.req, func(step api.OnceStep) error {
+		if step.Warning != "" {
+			o.app.messagef("lsnode: warning: %s\n", printable(step.Warning))
+		}
 		switch step.Step {
 		case api.OnceWaiting:
 			o.reportWaiting(step.Text)
@@ -166,6 +176,9 @@ func (o *onceRun) attempt(ctx context.Context) error {
 		case api.OnceStop:
 			o.app.messagef("lsnode: stopping the command: %s\n", step.Text)
 		case api.OnceDone:
+			if o.req.EveryDeploy && !step.EveryDeploy {
+				return errors.New("the node's version does not support --every-deploy; restart it with this version")
+			}
 			o.app.messagef("lsnode: %s\n", printable(step.Text))
 		case api.OnceFailed:
 			if back := o.rollbackHint(step); back != "" {

@@ -110,4 +110,7 @@ func writeApplication(b *strings.Builder, p palette, app *api.Application) {
 		fmt.Fprintf(b, ": %s", printable(app.Error))
 	}
 	b.WriteByte('\n')
+	if app.Warning != "" {
+		fmt.Fprintf(b, "warning: %s\n", printable(app.Warning))
+	}
 }

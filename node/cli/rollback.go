@@ -67,6 +67,7 @@ func (c *rollbackCmd) Run(a *app) error {
 		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %d pages. To undo this, "+
 			"roll back to commit %s.\n",
 			c.DB, decimal(back.To), localTime(back.Time), decimal(back.TXID), back.Pages, decimal(back.From))
+		reportUndone(a, back.Undone)
 		_, err := fmt.Fprintln(a.out, back.Bookmark)
 		return err
 	})
@@ -76,6 +77,33 @@ func (c *rollbackCmd) Run(a *app) error {
 func warnIfInexact(a *app, r api.RolledBack) {
 	if r.Warning != "" {
 		a.messagef("warning: %s\n", printable(r.Warning))
+	}
+}
+
+// reportUndone names the migrations that a rollback undoes, and tells what "lsnode once" does about them.
+func reportUndone(a *app, r *api.Undone) {
+	if r == nil {
+		return
+	}
+	partly := false
+	for _, t := range r.Tasks {
+		verb := "undoes"
+		if t.Partly {
+			verb, partly = "partly undoes", true
+		}
+		a.messagef("The rollback %s the migration %q (release %s, run at %s).\n", verb, t.Command, printable(t.ID),
+			t.Began.Local().Format(time.DateTime))
+	}
+	switch {
+	case r.Unrecorded != "":
+		a.messagef("warning: lsnode once will not notice this rollback, so repeat a migration with another --id: %s\n",
+			printableLines(r.Unrecorded))
+	case partly:
+		a.messagef("Without --retry, lsnode once fails for a partly undone migration, until all databases that it " +
+			"changed are rolled back to before it.\n")
+	default:
+		a.messagef("lsnode once runs an undone migration again when its release next starts on the primary. " +
+			"Run lsnode restart-app, or deploy another release if the migration was wrong.\n")
 	}
 }
 
@@ -95,6 +123,7 @@ func (c *rollbackCmd) confirm(a *app, preview api.RolledBack) (api.Point, error)
 		"in one new transaction on all nodes. Applications keep running.\n"+
 		"The undone commits stay in the archive, where lsnode restore or another rollback can recover them.\n",
 		c.DB, uint64(from), uint64(to), localTime(preview.Time), pluralize(int(from-to), "commit"))
+	reportUndone(a, preview.Undone)
 	return api.Point{TXID: to}, a.confirm(fmt.Sprintf("Roll %s back to commit %d?", c.DB, uint64(to)))
 }
 

@@ -123,6 +123,9 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 			summary += fmt.Sprintf("; the proxy on %s is waiting for your application to listen on %s", route.Listen, route.Target)
 		}
 	}
+	if app := st.Application; app != nil && app.Warning != "" {
+		summary += "\nwarning: " + printable(app.Warning)
+	}
 	return summary, nil
 }
 

@@ -164,7 +164,7 @@ func (a *Supervisor) Status() *api.Application {
 	}
 	s, _ := a.child.State()
 	h := *a.health.Load()
-	status := &api.Application{PID: s.PID, Since: s.Since, Failures: s.Failures, Error: s.Failure}
+	status := &api.Application{PID: s.PID, Since: s.Since, Failures: s.Failures, Error: s.Failure, Warning: a.warning(s.Run)}
 	switch {
 	case a.restarting.Load():
 		status.State = api.ApplicationRestarting

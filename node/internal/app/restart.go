@@ -115,6 +115,7 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	defer resume()
 	a.settings.Store(&cfg)
 	a.deployEpoch.Store(a.epoch())
+	a.noteDeploy()
 	if !a.child.Restart(program) {
 		return rollout.Result{Skipped: "the application is not running there; its next start uses the new settings"}
 	}

@@ -41,6 +41,7 @@ type Supervisor struct {
 	onceBegun, onceEnded atomic.Int64
 	// migrations is the number of the application's "lsnode once" calls whose command is running on this host.
 	migrations atomic.Int64
+	notes      onceNotes
 }
 
 const (

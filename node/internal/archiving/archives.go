@@ -27,6 +27,7 @@ type Archives struct {
 	settings     *settings.Exchange
 	destinations []*destination
 	testRestores *TestRestoreRunner
+	tasks        taskWriter
 	// proofErr is the error from the last attempt to update the archive's owner record for a new cluster token,
 	// during a token rotation. It is nil if that attempt did not fail.
 	proofErr  atomic.Pointer[string]

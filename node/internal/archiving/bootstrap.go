@@ -117,7 +117,7 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		}
 	}
 	return cluster.Origin{ID: id, Epoch: known, Databases: r.names(), Files: r.files(), Unregistered: r.unregistered,
-		Deleted: r.deleted}, nil
+		Deleted: r.deleted, Tasks: r.taskHistory()}, nil
 }
 
 // token returns the cluster token for a bootstrap. It prefers the configured token, then one that an earlier

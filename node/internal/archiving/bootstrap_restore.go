@@ -27,6 +27,7 @@ type bootstrapRestore struct {
 	archived     []string                      // all names in the archive
 	unregistered []string                      // databases that were unregistered or are skipped
 	deleted      map[string]walstream.Position // as in the cluster state
+	tasks        taskRecord                    // zero if the archive has none
 }
 
 // plannedRestore describes the restore of one database.
@@ -79,7 +80,14 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 			errs = append(errs, fmt.Errorf("restore database %s: %w", name, err))
 		}
 	}
-	return errors.Join(errs...)
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	if err := r.readTasks(ctx); err != nil {
+		return err
+	}
+	r.epoch = max(r.epoch, walstream.Epoch(r.tasks.Epoch))
+	return nil
 }
 
 // fileName returns the file name that the database had on the node that archived it, or "" if no

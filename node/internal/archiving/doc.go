@@ -2,7 +2,7 @@
 //
 //   - [Archives] opens the destinations. On every node, it finds restore points and reports the archive's
 //     status. On the primary, it also creates the archivers, and records in each destination that this cluster
-//     owns it and how long it retains history (package retention).
+//     owns it and how long it retains history (package retention), and which commands "lsnode once" has run.
 //   - [Bootstrap] starts a one-node cluster, either empty or restored from the archive. If the archive comes
 //     from an earlier cluster, that cluster must be down. The flag --adopt-archive skips this check.
 //   - [Rollbacks] restores an earlier state of a database from the archive and writes it over the current state

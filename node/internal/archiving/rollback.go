@@ -58,6 +58,9 @@ type rollback struct {
 	// failures holds the error of each archive destination that could not be searched for the restore point.
 	failures []error
 
+	// mayHaveCommitted is set unless a failure of run is known to have left the database unchanged.
+	mayHaveCommitted bool
+
 	archives *Archives
 }
 
@@ -82,8 +85,10 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 		return result, fmt.Errorf("%w: the database is at commit %d, and the selected restore point, commit %d, is not earlier",
 			api.ErrRefused, uint64(now.TXID), uint64(r.point.Position.TXID))
 	}
+	record := newRollbackRecord(b.archives, name, now.TXID, r.point.Position.TXID)
 	if preview {
-		return result, nil
+		_, obstacle := record.needed(ctx)
+		return withTasks(result, b.Cluster.State(), r.point.Position.TXID, obstacle), nil
 	}
 	if !r.d.RollbackMu.TryLock() {
 		return result, fmt.Errorf("%w: another rollback of this database is in progress", api.ErrRefused)
@@ -92,7 +97,14 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.term.Ctx, cancel)()
+	tasks := b.Cluster.State()
+	if err := record.begin(ctx); err != nil {
+		return result, errors.Join(err, record.cancel(ctx))
+	}
 	before, pages, err := r.run(ctx)
+	if err != nil && !r.mayHaveCommitted {
+		err = errors.Join(err, record.cancel(ctx))
+	}
 	if err != nil {
 		return result, err
 	}
@@ -105,7 +117,11 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 		return result, fmt.Errorf("applied on this node, but not confirmed by a majority: %w", err)
 	}
 	result.Bookmark = synced.Bookmark
-	return result, nil
+	obstacle, err := record.confirm(ctx, before.TXID+1, r.point.Position.TXID)
+	if err != nil {
+		return result, fmt.Errorf("the database was rolled back, but: %w; repeat the rollback", err)
+	}
+	return withTasks(result, tasks, r.point.Position.TXID, obstacle), nil
 }
 
 // describe returns the response to the rollback request, without the fields that are known only after the
@@ -238,7 +254,7 @@ func (r *rollback) run(ctx context.Context) (before walstream.Position, pages in
 			defer cancel()
 			before = at
 			err := r.term.Archiver.PinRestorePoint(hold, r.d.Name, at.TXID)
-			timedOut = err != nil && hold.Err() != nil && ctx.Err() == nil
+			timedOut, r.mayHaveCommitted = err != nil && hold.Err() != nil && ctx.Err() == nil, err == nil
 			return err
 		}, r.term.Valid)
 		switch {
@@ -248,6 +264,7 @@ func (r *rollback) run(ctx context.Context) (before walstream.Position, pages in
 			r.awaitArchived(ctx, before)
 			return before, pages, nil
 		case !timedOut:
+			r.mayHaveCommitted = r.mayHaveCommitted && !errors.Is(err, api.ErrRefused) && !errors.Is(err, context.Cause(ctx))
 			return before, 0, err
 		case try == rollbackAttempts:
 			return before, 0,

@@ -19,6 +19,11 @@ type view struct {
 	writable bool   // True if this node is primary and its databases are writable.
 	primary  string // name of the primary; "" if unknown
 	self     string // name of this node
+	// mayLead is true if this node is primary, or if it is too early to tell whether it will be.
+	mayLead  bool
+	stale    bool         // The state may be outdated, because this node has not reached a quorum since it started.
+	use      use          // this host's earlier requests for the task
+	deployed *state.State // see Host.Deployed
 }
 
 // action is the next step for a request.
@@ -35,42 +40,58 @@ const (
 	fail
 )
 
+const noPrimary = "the cluster has no primary; a majority of the voters must be running"
+
 // decide returns the next action and a human-readable reason for it.
 func decide(v view) (action, string) {
+	do, why := decideOnState(v)
+	if v.stale && (do != done || v.mayLead) {
+		return wait, noPrimary
+	}
+	return do, why
+}
+
+// decideOnState is like decide, but assumes that the state is current.
+func decideOnState(v view) (action, string) {
 	t, tried := v.state.Task(v.req.ID)
 	if tried && t.Digest != v.req.Digest {
 		return fail, fmt.Sprintf("release %s is already used for another command, %q on %s; pass a different --id", t.ID,
 			t.Command, t.Name)
 	}
+	do, why := begin, ""
 	switch {
 	case t.End == state.TaskDone:
-		return done, fmt.Sprintf("already run on %s (%s)", t.Name, formatTime(t.Ended))
+		if do, why = decideAfterSuccess(v, t); do != begin {
+			return do, why
+		}
 	case v.state.TaskRuns(t):
 		return wait, fmt.Sprintf("running on %s since %s", t.Name, formatTime(t.Began))
+	case !tried:
+	case failedElsewhere(v, t):
+		return done, "already run for this directory"
+	case t.InDoubt && !v.req.Retry:
+		return fail, fmt.Sprintf("%q began on %s (%s), but the archive from which the cluster was recovered does not "+
+			"show that it finished", t.Command, t.Name, formatTime(t.Began))
 	case t.End == state.TaskFailed && t.Attempt > v.seen, t.End != "" && !v.writable && !v.req.Retry:
 		return fail, describeFailure(t)
-	case v.writable:
-		return decideOnPrimary(v, t, tried)
-	case v.primary == "":
-		return wait, "the cluster has no primary; a majority of the voters must be running"
+	case !v.req.Retry:
+		do, why = beginIfUnchanged, describeFailure(t)
 	}
-	return wait,
-		fmt.Sprintf("the command runs on the primary, %s, when lsnode once is called there; "+
-			"to run it here instead, run lsnode switchover --to %s",
-			v.primary, v.self)
-}
-
-// "lsnode once" runs a command, such as a migration, once per cluster. decideOnPrimary decides whether the
-// primary should start that command, retry it, or wait for another command to finish. The caller has checked
-// that the command is neither running nor already successful.
-func decideOnPrimary(v view, t state.Task, tried bool) (action, string) {
-	if rival, ok := v.state.TaskRival(v.req.ID, nameSet(v.req.Databases)); ok {
-		return wait, fmt.Sprintf("%s is running %q first (started %s)", rival.Name, rival.Command, formatTime(rival.Began))
+	if v.writable {
+		if rival, ok := v.state.TaskRival(v.req.ID, nameSet(v.req.Databases)); ok {
+			return wait, fmt.Sprintf("%s is running %q first (started %s)", rival.Name, rival.Command, formatTime(rival.Began))
+		}
+		return do, why
 	}
-	if tried && !v.req.Retry {
-		return beginIfUnchanged, describeFailure(t)
+	if v.primary == "" {
+		return wait, noPrimary
 	}
-	return begin, ""
+	where := fmt.Sprintf("the command runs on the primary, %s, when lsnode once is called there; "+
+		"to run it here instead, run lsnode switchover --to %s", v.primary, v.self)
+	if t.End == state.TaskDone {
+		where = why + "; " + where
+	}
+	return wait, where
 }
 
 // describeFailure describes an attempt to run a command that failed or was interrupted.

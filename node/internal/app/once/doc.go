@@ -17,6 +17,12 @@
 // before it. Otherwise the command may have been applied in part, and only its author knows whether it is safe
 // to repeat. The requests on all hosts then fail and report the point to roll back to.
 //
+// Whether a task has run is a fact about the databases' history. Its record therefore holds the commits that it
+// produced, and rollbacks and recoveries are recorded too; see [state.State.Effect]. A successful task runs again
+// only if all of its changes were undone, or for a new deploy if the request has --every-deploy. If only some were
+// undone, or the record is inconclusive, requests without --retry fail. Each node ([Local]) and the archive store a
+// copy of the records, for a restart without a quorum and for a disaster recovery.
+//
 // Only the primary's host can run a migration. If that host restarts for an upgrade, another node becomes
 // primary. The new primary may still have the old release, which lacks the migration. The upgraded node may
 // therefore take the role back when its application (--exec) calls "lsnode once". See mayReclaim for the

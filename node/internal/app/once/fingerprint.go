@@ -48,6 +48,11 @@ func contentOf(bookmark string) walstream.Checksum {
 	return pos.Checksum
 }
 
+// txidsOf returns the TXID of each bookmark, or zero for a database that does not exist.
+func txidsOf(bookmarks map[string]string) map[string]walstream.TXID {
+	return state.Task{Before: bookmarks}.Start()
+}
+
 // equal reports whether both fingerprints describe the same content.
 func (m fingerprint) equal(now fingerprint) bool {
 	return m.checksum == now.checksum && maps.EqualFunc(m.bookmarks, now.bookmarks,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
@@ -22,11 +23,20 @@ const (
 	archiveTimeout = 15 * time.Second
 	// endTimeout limits how long recording an interrupted command in the cluster state may take.
 	endTimeout = 5 * time.Second
+	// electionWait is how long a request waits for a primary before it relies on this node's own knowledge.
+	electionWait = 5 * time.Second
+	// maxDir is the length above which a working directory is replaced by its checksum.
+	maxDir = 512
 )
 
 // Host is the node that received a "lsnode once" request. It must be safe for concurrent use.
 type Host interface {
 	State() *state.State
+	// Current reports whether State has caught up with the cluster since this node started.
+	Current() bool
+	Local() *Local
+	// Deployed returns the state at the last "lsnode restart-app" that found this node primary, or nil.
+	Deployed() *state.State
 	// Changed returns a channel that is closed at the next change in the cluster. Call it before reading the
 	// state, so that no change is missed.
 	Changed() <-chan struct{}
@@ -42,13 +52,16 @@ type Host interface {
 	SyncBookmark(ctx context.Context, db string) (bookmark string, err error)
 	// Archive waits until the database's commits are archived. It returns false if there is no archive.
 	Archive(ctx context.Context, db string) (archived bool, err error)
-	// Wait blocks until the commit at pos is visible to local readers.
+	// ArchiveTasks waits until the archive, if there is one, has the current record of the tasks.
+	ArchiveTasks(ctx context.Context) error
+	// Wait blocks until local readers see the position pos or a later one.
 	Wait(ctx context.Context, db string, pos walstream.Position) error
 	// CatchUp blocks until local readers see everything that the primary had at the time of the call. An error
 	// may be transient.
 	CatchUp(ctx context.Context) error
-	// BeginTask and EndTask record in the cluster state the start and end of an attempt to run a command.
-	BeginTask(ctx context.Context, t state.Task) error
+	// BeginTask and EndTask record in the cluster state the start and end of an attempt to run a command. The
+	// again argument allows repeating a command that has succeeded.
+	BeginTask(ctx context.Context, t state.Task, again bool) error
 	EndTask(ctx context.Context, e state.EndTask) error
 }
 
@@ -60,30 +73,26 @@ type Host interface {
 // A failure of the command is not an error of Run. An error means that the call itself could not be served. If
 // the cluster refuses the call, the error wraps [api.ErrRefused].
 func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
-	first, _ := h.State().Task(req.ID)
-	seen, last := first.Attempt, ""
-	if h.State().TaskRuns(first) {
-		// The variable "seen" counts the finished attempts to run the user's command. The latest attempt is
-		// still running, so do not count it. If that attempt fails, Run then reports the failure instead of
-		// retrying.
-		seen--
+	if req.Dir = strings.ToValidUTF8(req.Dir, "?"); len(req.Dir) > maxDir {
+		req.Dir = Digest([]string{req.Dir})
 	}
+	req.Retry = req.Retry || req.EveryDeploy
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var reclaim reclaimWatch
+	v, arrived, last := view{req: req, stale: true}, time.Now(), ""
 	for {
 		changed := h.Changed()
-		epoch, over, open := h.Term()
-		self, primary := h.Names()
-		do, why := decide(view{state: h.State(), req: req, seen: seen, writable: open, primary: primary, self: self})
+		epoch, over := v.observe(h, time.Since(arrived))
+		do, why := decide(v)
 		switch do {
 		case done:
-			return awaitReplicas(ctx, h, req, report, why)
+			return awaitReplicas(ctx, h, v, report, why)
 		case fail:
 			return report(failedStep(h, req, why))
 		case begin, beginIfUnchanged:
 			r := attempt{h: h, req: req, report: report, epoch: epoch, termDone: over}
-			begun, err := r.try(ctx, do == beginIfUnchanged, why)
+			begun, err := r.try(ctx, v, do == beginIfUnchanged, why)
 			if begun || err != nil {
 				return err
 			}
@@ -108,53 +117,59 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	}
 }
 
+// observe updates the view for a request that has waited for the given time. It returns the results of Host.Term.
+func (v *view) observe(h Host, waited time.Duration) (epoch uint64, over <-chan struct{}) {
+	epoch, over, v.writable = h.Term()
+	wasStale := v.stale
+	v.stale = !h.Current()
+	v.state, v.use, v.deployed = h.State(), h.Local().use(v.req.ID), h.Deployed()
+	if v.self, v.primary = h.Names(); v.stale {
+		v.state, v.primary = h.Local().history(v.state), ""
+	} else if first, _ := v.state.Task(v.req.ID); wasStale {
+		// A running attempt does not count as seen. If it fails, the request reports that instead of retrying.
+		if v.seen = first.Attempt; v.state.TaskRuns(first) {
+			v.seen--
+		}
+	}
+	v.mayLead = v.writable || v.primary == v.self || v.primary == "" && waited < electionWait
+	return epoch, over
+}
+
 // awaitReplicas is called after a run-once command, such as a migration, has succeeded on the primary. It waits
-// until this node's replicas have the command's changes, and then reports success to the client. It reports a
-// failure if the cluster has lost those changes.
-func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error, why string) error {
-	t, _ := h.State().Task(req.ID)
-	// Wait until this node has the changes that the task t made. t.After normally lists the positions to wait
-	// for. It is empty if the task has more than state.MaxTaskDatabases databases, so catch up with the primary
-	// instead.
+// until this node's replicas have the command's changes, and then reports success to the client.
+func awaitReplicas(ctx context.Context, h Host, v view, report func(api.OnceStep) error, why string) error {
+	t, _ := v.state.Task(v.req.ID)
+	positions := t.Positions()
+	// t.After is empty if the task has more than state.MaxTaskDatabases databases, so catch up with the primary.
+	// Without a primary, the task's own changes must do, if they are known or have been here before.
 	for len(t.After) == 0 {
 		err := h.CatchUp(ctx)
-		if err == nil {
+		if _, primary := h.Names(); err == nil || (primary == "" || !h.Current()) && (len(positions) > 0 || len(v.use.Dirs) > 0) {
 			break
 		}
 		if !backoff.Sleep(ctx, pollInterval) {
 			return err
 		}
 	}
-	for db, bookmark := range t.After {
-		pos, err := walstream.ParseBookmark(bookmark)
-		if err != nil {
-			return fmt.Errorf("read the result of task %s: %w", t.ID, err)
-		}
-		for {
-			err := h.Wait(ctx, db, pos)
-			if errors.Is(err, api.ErrLineLost) {
-				return report(api.OnceStep{Step: api.OnceFailed,
-					Text: why + ", but its changes to " + db + " were lost when the cluster was recovered; " +
-						"to run it again, pass a different --id"})
-			}
-			if err == nil {
-				break
-			}
-			// Retry after a pause, because this node may not know the database yet.
-			if !backoff.Sleep(ctx, pollInterval) {
-				return err
-			}
+	for db, pos := range positions {
+		if err := h.Wait(ctx, db, pos); err != nil {
+			return err
 		}
 	}
-	return report(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After})
+	h.Local().update(h, t.ID, v.req.Dir)
+	return report(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After, Warning: warning(v, t),
+		EveryDeploy: v.req.EveryDeploy})
 }
 
 // failedStep returns the message that tells an "lsnode once" client that its command, such as a migration,
 // failed. The message includes a restore point from before the command, so that the user can undo partial
 // changes.
 func failedStep(h Host, req api.Once, why string) api.OnceStep {
-	t, _ := h.State().Task(req.ID)
-	return withRollbackPoint(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
+	step := api.OnceStep{Step: api.OnceFailed, Text: why}
+	if t, _ := h.State().Task(req.ID); t.End != state.TaskDone || t.Digest == req.Digest && !t.InDoubt {
+		return withRollbackPoint(step, t)
+	}
+	return step
 }
 
 // withRollbackPoint adds to a client message the point to which the user can roll back to undo a task, such as
@@ -188,14 +203,15 @@ type attempt struct {
 // An earlier run of the command may have been applied in part, which makes repeating it unsafe. With
 // onlyIfUnchanged, the method therefore checks whether the databases have changed since that run began. If so,
 // it reports a failure to the client and returns true.
-func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (begun bool, err error) {
+func (r *attempt) try(ctx context.Context, v view, onlyIfUnchanged bool, why string) (begun bool, err error) {
 	bookmarks, err := r.bookmarks(ctx, r.req.Databases)
 	if err != nil {
 		return false, permanentError(ctx, err)
 	}
 	before := fingerprintOf(bookmarks)
-	old, _ := r.h.State().Task(r.req.ID)
-	if onlyIfUnchanged && !fingerprintBefore(old).equal(before) {
+	old, _ := v.state.Task(r.req.ID)
+	unchanged := fingerprintBefore(old).equal(before)
+	if onlyIfUnchanged && !unchanged {
 		// An earlier run of the user's command, such as a migration, may have been applied in part, so
 		// repeating it is unsafe. Record in the cluster state that the earlier run has ended, so that other
 		// hosts stop waiting for it.
@@ -206,14 +222,32 @@ func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (be
 	}
 	note, archived := r.archiveBefore(ctx, bookmarks)
 	task := state.Task{ID: r.req.ID, Command: r.req.Command, Digest: r.req.Digest, Attempt: old.Attempt + 1,
-		Epoch: r.epoch, Before: before.bookmarks, Contents: before.checksum}
-	switch err := r.h.BeginTask(ctx, task); {
+		Epoch: r.epoch, Before: before.bookmarks, Contents: before.checksum, From: txidsOf(bookmarks), Dir: r.req.Dir}
+	if old.End != state.TaskDone && !unchanged { // the changes of an unsuccessful attempt belong to the task too
+		for db, from := range old.Start() {
+			if now, ok := task.From[db]; ok {
+				task.From[db] = min(from, now)
+			}
+		}
+	}
+	switch err := r.h.BeginTask(ctx, task, old.End == state.TaskDone); {
 	case errors.Is(err, state.ErrTaskBusy), errors.Is(err, state.ErrStaleEpoch):
 		return false, nil
 	case err != nil:
 		return false, err
 	}
-	step := api.OnceStep{Step: api.OnceRun, Attempt: task.Attempt, Text: note}
+	var notes []string
+	if old.End == state.TaskDone {
+		notes = append(notes, "running it again: "+why)
+	}
+	if note != "" {
+		notes = append(notes, note)
+	}
+	// The archive must learn of the attempt before it gets the attempt's commits. An outage does not block a deploy.
+	if err := r.h.ArchiveTasks(ctx); err != nil {
+		notes = append(notes, "until the archive has the record of this run, a disaster recovery may repeat it: "+err.Error())
+	}
+	step := api.OnceStep{Step: api.OnceRun, Attempt: task.Attempt, Text: strings.Join(notes, "; "), Warning: warning(v, task)}
 	if archived {
 		begun, _ := r.h.State().Task(task.ID)
 		step = withRollbackPoint(step, begun)
@@ -334,10 +368,14 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 						e.ID, api.ErrRefused, db)
 			}
 		}
-		end.End, end.After = state.TaskDone, fingerprintOf(after).bookmarks
+		end.End, end.After, end.To = state.TaskDone, fingerprintOf(after).bookmarks, txidsOf(after)
 	}
 	if err := h.EndTask(ctx, end); err != nil {
 		return nil, fmt.Errorf("finish task %s: %w", e.ID, err)
 	}
+	if end.End == state.TaskDone {
+		h.Local().update(h, t.ID, t.Dir)
+	}
+	_ = h.ArchiveTasks(ctx) // the node logs a failure and retries; until then, the archive shows the task as begun
 	return end.After, nil
 }

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +29,11 @@ type fakeCluster struct {
 	old     bool // If true, BeginTask fails as if a cluster member were too old to support "lsnode once".
 
 	caughtUp int // number of CatchUp calls; guarded by mu
+
+	dir      string // holds the nodes' data directories
+	locals   map[string]*Local
+	deployed *state.State
+	isolated string // the node that has restarted without a quorum, and so has no state
 }
 
 // node is one Host of a fakeCluster.
@@ -35,7 +43,8 @@ type node struct {
 }
 
 func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
-	w := &fakeCluster{state: state.New(), changed: make(chan struct{}), over: make(chan struct{}), content: map[string]walstream.TXID{}}
+	w := &fakeCluster{state: state.New(), changed: make(chan struct{}), over: make(chan struct{}), content: map[string]walstream.TXID{},
+		dir: t.TempDir(), locals: map[string]*Local{}}
 	w.must(t, state.Command{Init: &state.Init{ClusterID: "c"}})
 	for _, n := range nodes {
 		w.must(t, state.Command{PutNode: &state.Node{ID: n, Name: n, Address: n}})
@@ -94,6 +103,38 @@ func (w *fakeCluster) Changed() <-chan struct{} {
 	return w.changed
 }
 
+func (n node) State() *state.State {
+	if !n.Current() {
+		return state.New()
+	}
+	return n.fakeCluster.State()
+}
+
+func (n node) Current() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.isolated != n.name
+}
+
+func (n node) Local() *Local {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.locals[n.name] == nil {
+		dir := filepath.Join(n.dir, n.name)
+		_ = os.Mkdir(dir, 0o700) // it exists after a restart
+		n.locals[n.name] = OpenLocal(dir, "c", slog.New(slog.DiscardHandler))
+	}
+	return n.locals[n.name]
+}
+
+func (w *fakeCluster) Deployed() *state.State {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.deployed
+}
+
+func (w *fakeCluster) ArchiveTasks(context.Context) error { return nil }
+
 func (n node) Names() (self, primary string) { return n.name, n.State().Primary.Node }
 
 func (n node) Term() (uint64, <-chan struct{}, bool) {
@@ -133,12 +174,12 @@ func (w *fakeCluster) CatchUp(context.Context) error {
 func (w *fakeCluster) EndTask(_ context.Context, e state.EndTask) error {
 	return w.apply(state.Command{EndTask: &e})
 }
-func (n node) BeginTask(_ context.Context, t state.Task) error {
+func (n node) BeginTask(_ context.Context, t state.Task, again bool) error {
 	if n.old {
 		return fmt.Errorf("%w: a node is too old", api.ErrRefused)
 	}
 	t.Node, t.Began = n.name, time.Now()
-	return n.apply(state.Command{BeginTask: &state.BeginTask{Task: t}})
+	return n.apply(state.Command{BeginTask: &state.BeginTask{Task: t, Again: again}})
 }
 
 // call is one invocation of "lsnode once" on a host.

@@ -51,7 +51,8 @@ type Reclaimer interface {
 //   - This node handed the role directly to the current primary.
 //   - The cluster has not started any "lsnode once" command since that handover.
 func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) bool {
-	_, tried := s.Task(req.ID)
+	t, tried := s.Task(req.ID)
+	tried = tried && t.End != state.TaskDone // a request waits for a successful task only if that must run again
 	begunSince := slices.ContainsFunc(s.Tasks, func(t state.Task) bool { return t.Epoch >= successor })
 	return req.UnderExec && successor != 0 && s.Primary.Epoch == successor && eligible && s.Paused == nil && !tried &&
 		!begunSince

@@ -1,0 +1,44 @@
+package app
+
+import (
+	"sync/atomic"
+
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// onceNotes is the information that passes between the application's restarts and its "lsnode once" calls.
+type onceNotes struct {
+	deployed atomic.Pointer[state.State] // see [Supervisor.Deployed]
+	warning  atomic.Pointer[onceWarning]
+}
+
+// onceWarning is a warning from "lsnode once" to the application process with the start number run.
+type onceWarning struct {
+	run  uint64
+	text string
+}
+
+// noteDeploy records that "lsnode restart-app" is about to restart the application.
+func (a *Supervisor) noteDeploy() {
+	if a.epoch() != 0 {
+		a.notes.deployed.Store(a.Cluster.State())
+	}
+}
+
+// Deployed returns the cluster's state at the last "lsnode restart-app" that found this node primary, or nil. A task
+// with --every-deploy is due if it has not been attempted since.
+func (a *Supervisor) Deployed() *state.State { return a.notes.deployed.Load() }
+
+// Warn adds a warning from "lsnode once" to the application's status, until the application restarts.
+func (a *Supervisor) Warn(text string) {
+	s, _ := a.child.State()
+	a.notes.warning.Store(&onceWarning{s.Run, text})
+}
+
+// warning returns the warning for the application process with the given start number, or "".
+func (a *Supervisor) warning(run uint64) string {
+	if w := a.notes.warning.Load(); w != nil && w.run == run {
+		return w.text
+	}
+	return ""
+}

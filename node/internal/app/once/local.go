@@ -1,0 +1,125 @@
+package once
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/walstream/durable"
+)
+
+const (
+	localVersion = 1
+	maxLocalDirs = 8
+)
+
+// Local is a node's own record of the tasks, the file tasks.json. Raft replays its log only under a leader, so a
+// node that restarts without a quorum learns from this file which tasks are done. Losing the file only makes a
+// request wait for the cluster. Local is safe for concurrent use.
+type Local struct {
+	path   string
+	logger *slog.Logger
+
+	mu      sync.Mutex
+	file    localFile
+	unsaved bool
+}
+
+type localFile struct {
+	Version int               `json:"version"`
+	Cluster string            `json:"cluster"`
+	History state.TaskHistory `json:"history"`
+	Uses    map[string]use    `json:"uses,omitempty"` // by task ID
+}
+
+// use records the working directories in which a task was reported as done on this host. Hosts may keep a release
+// at different paths, so only this record shows that a host's directory has changed.
+type use struct {
+	Dirs    []string `json:"dirs"`    // the first directory, followed by the most recent others
+	Attempt uint64   `json:"attempt"` // the task's attempt when the last of them was added
+}
+
+// OpenLocal reads the record in dataDir. It ignores a record that is damaged or belongs to another cluster.
+func OpenLocal(dataDir, cluster string, logger *slog.Logger) *Local {
+	l := &Local{path: filepath.Join(dataDir, "tasks.json"), logger: logger}
+	err := durable.ReadJSON(l.path, localVersion, &l.file)
+	if err != nil {
+		logger.Warn("ignoring this node's record of lsnode once", "error", err)
+	}
+	if err != nil || l.file.Cluster != cluster {
+		l.file = localFile{Version: localVersion, Cluster: cluster}
+	}
+	return l
+}
+
+// Follow keeps the record up to date until ctx is done.
+func (l *Local) Follow(ctx context.Context, h Host) {
+	for {
+		changed := h.Changed()
+		if h.Current() {
+			l.update(h, "", "")
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// history returns the stored tasks, or fallback if there are none.
+func (l *Local) history(fallback *state.State) *state.State {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.file.History.Tasks) == 0 {
+		return fallback
+	}
+	return l.file.History.State()
+}
+
+func (l *Local) use(id string) use {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.file.Uses[id]
+}
+
+// update stores the host's tasks, if its state is current. Unless dir is empty, it also records that task id is done
+// for a caller in that directory.
+func (l *Local) update(h Host, id, dir string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f, changed := &l.file, false
+	if h.Current() {
+		history := h.State().TaskHistory()
+		changed = len(history.Tasks) > 0 && !history.Equal(f.History)
+		f.History = history
+	}
+	s := f.History.State()
+	if t, ok := s.Task(id); ok && dir != "" && !slices.Contains(f.Uses[id].Dirs, dir) {
+		dirs := append(slices.Clone(f.Uses[id].Dirs), dir)
+		if len(dirs) > maxLocalDirs {
+			dirs = slices.Delete(dirs, 1, 2)
+		}
+		if f.Uses == nil {
+			f.Uses = map[string]use{}
+		}
+		f.Uses[id], changed = use{Dirs: dirs, Attempt: t.Attempt}, true
+	}
+	if !changed && (!l.unsaved || id == "") { // after a failure, each request retries the write
+		return
+	}
+	maps.DeleteFunc(f.Uses, func(id string, _ use) bool { _, known := s.Task(id); return !known })
+	text, err := json.Marshal(f)
+	if err == nil {
+		err = durable.WriteFile(l.path, text, 0o600)
+	}
+	if l.unsaved = err != nil; l.unsaved {
+		l.logger.Warn("cannot store this node's record of lsnode once; after a restart, it will wait for a majority",
+			"error", err)
+	}
+}

@@ -1,0 +1,106 @@
+package once
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// maxNamed is the number of databases that a message lists by name.
+const maxNamed = 5
+
+// decideAfterSuccess decides on a request whose task has succeeded. It returns done, fail, or begin with the reason
+// why the command must run again.
+func decideAfterSuccess(v view, t state.Task) (action, string) {
+	ran := fmt.Sprintf("%q ran on %s (%s)", t.Command, t.Name, formatTime(t.Ended))
+	switch effect, lacking := v.state.Effect(t); {
+	case effect == state.EffectApplied:
+	case effect == state.EffectUndone && !t.InDoubt:
+		return begin, ran + ", but a rollback or recovery has undone it"
+	case v.req.Retry:
+		return begin, ran + ", but a rollback or recovery has undone some of its changes"
+	case effect == state.EffectUndone:
+		return fail, ran + " and was undone, but the archive does not show whether it ran again before the recovery; " +
+			"check the databases, and pass --retry to run it again"
+	default:
+		return fail, fmt.Sprintf("%s, but after a rollback or recovery it may be applied only in part: %s may lack changes; "+
+			"undo the rollback, undo the command completely, or pass --retry", ran, nameSome(lacking))
+	}
+	if v.req.EveryDeploy {
+		if why := newDeploy(v, t); why != "" {
+			return begin, why
+		}
+	}
+	return done, fmt.Sprintf("already run on %s (%s)", t.Name, formatTime(t.Ended))
+}
+
+// newDeploy returns the reason why an applied task must run again for a request with --every-deploy, or "".
+//
+// The primary decides what counts as a deploy. A follower waits only if its own directory is new and the command has
+// not run since it last moved, because nothing else makes the primary's host call "lsnode once" again.
+func newDeploy(v view, t state.Task) string {
+	const moved = "the working directory has changed"
+	if !v.mayLead {
+		if v.inNewDir(t) && !slices.Contains(v.use.Dirs, v.req.Dir) && t.Attempt <= v.use.Attempt {
+			return moved
+		}
+		return ""
+	}
+	latest := t // of all releases that use this command
+	for _, other := range v.state.Tasks {
+		if other.Digest == t.Digest {
+			latest = other
+		}
+	}
+	switch {
+	case t.Dir != v.req.Dir || latest.Dir != v.req.Dir:
+		return moved
+	case t.Rewinds != v.state.Rewinds:
+		return "a database was rolled back"
+	case v.deployed != nil:
+		if then, _ := v.deployed.Task(t.ID); then.Attempt == t.Attempt {
+			return "the application was restarted with restart-app"
+		}
+	}
+	return ""
+}
+
+// inNewDir reports whether the caller has moved to a working directory in which the task has never succeeded.
+func (v view) inNewDir(t state.Task) bool {
+	return v.req.Dir != "" && len(v.use.Dirs) > 0 && v.use.Dirs[0] != v.req.Dir && !slices.Contains(t.Dirs, v.req.Dir)
+}
+
+// failedElsewhere reports whether the task's last attempt belongs to another deploy than the caller's, for which the
+// task has succeeded. A failed deploy must not keep the followers from restarting the previous release.
+func failedElsewhere(v view, t state.Task) bool {
+	if !v.req.EveryDeploy || v.mayLead || t.Dir == v.req.Dir ||
+		!slices.Contains(t.Dirs, v.req.Dir) && !slices.Contains(v.use.Dirs, v.req.Dir) {
+		return false
+	}
+	effect, _ := v.state.Effect(t)
+	return effect == state.EffectApplied
+}
+
+// warning returns advice if the checksum that identifies the release may miss new migrations, and otherwise "".
+func warning(v view, t state.Task) string {
+	const advice = "; if the command tracks its own migrations, pass --every-deploy to lsnode once"
+	switch {
+	case !v.req.Checksum || v.req.EveryDeploy:
+	case v.req.Files == 0:
+		return fmt.Sprintf("the release checksum of %q covers no file, so it will not run for later releases%s; "+
+			"otherwise pass --files or --id", v.req.Command, advice)
+	case t.End == state.TaskDone && v.inNewDir(t):
+		return fmt.Sprintf("%q was skipped, because the release checksum is unchanged in the new directory %s, "+
+			"but migrations from a dependency or an unusual directory are not part of it%s", v.req.Command, v.req.Dir, advice)
+	}
+	return ""
+}
+
+func nameSome(databases []string) string {
+	if len(databases) <= maxNamed {
+		return strings.Join(databases, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(databases[:maxNamed], ", "), len(databases)-maxNamed)
+}
