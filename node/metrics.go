@@ -16,6 +16,7 @@ import (
 func (n *Node) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Sources{
 		Version:   n.cfg.Version,
+		Summary:   n.cfg.MetricsSummary,
 		Status:    func() api.Status { return n.Status(context.Background()) },
 		Lease:     func() float64 { return leaseRemaining(n.roles.Lease(), n.cluster.SoleVoter) },
 		Followers: n.followerPositions,

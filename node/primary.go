@@ -127,6 +127,9 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 // node's file with the other nodes' files. If another node has the file that the cluster should use,
 // compareFiles tries to hand the primary role to that node and returns a [*dbfile.Undecided].
 func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
+	if err := n.databases.CheckNameSupported(ctx, d.Name); err != nil {
+		return err
+	}
 	holder, err := n.initial.Compare(ctx, d)
 	if err != nil || holder.ID == "" {
 		return err

@@ -65,6 +65,7 @@ type nodeFlags struct {
 	Timing                  enumValue       `help:"Lease and election timeouts; auto adapts to stalls and latency: ${enum}." enum:"auto,lan,wan" default:"auto" group:"Cluster membership and failover:"`
 	LogBytes                int64           `help:"Disk limit for the commit log. A node that falls further behind catches up by comparing pages." type:"size" placeholder:"SIZE" default:"1GB" group:"Databases:"`
 	AuditInterval           time.Duration   `help:"How often every page's checksum is verified on disk; 0 disables it." default:"24h" group:"Databases:"`
+	MetricsSummary          bool            `help:"In /metrics, export totals and name only the databases that have problems." group:"Databases:"`
 	Exec                    string          `help:"Run this shell command as the application. If it exits, the node exits with the same status, unless --exec-supervise is set." placeholder:"CMD" group:"Running the application:"`
 	ExecSupervise           bool            `name:"exec-supervise" help:"Restart the application with back-off when it exits. A primary hands over if its application keeps failing." group:"Running the application:"`
 	ExecDir                 string          `name:"exec-dir" help:"Working directory of the application. Default: lsnode's." placeholder:"DIR" group:"Running the application:"`
@@ -115,7 +116,7 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		NATS: f.NATS, NATSCredentials: f.NATSCredentials, NATSNkey: f.NATSNkey, NATSCA: f.NATSCA,
 		Token: token, Nonvoter: f.Nonvoter, Ephemeral: f.Ephemeral,
 		NoPromote: f.NoPromote, Priority: f.Priority, Timing: string(f.Timing),
-		LogBytes: f.LogBytes,
+		LogBytes: f.LogBytes, MetricsSummary: f.MetricsSummary,
 		FileMode: os.FileMode(f.FileMode), FileGroup: f.FileGroup,
 		Exec: f.Exec, ExecOn: string(f.ExecOn), ExecRestart: string(f.ExecRestart), Extension: f.Extension,
 		ExecSupervise: f.ExecSupervise, ExecDir: f.ExecDir, ExecEnvFile: f.ExecEnvFile, ExecHealth: f.ExecHealth,

@@ -193,6 +193,9 @@ type Config struct {
 	// Take is a list of name patterns that limits which databases a read replica receives. In a pattern, *
 	// matches any text. The default is all databases.
 	Take []string
+	// MetricsSummary exports totals instead of each database's metrics, and names only the databases that have
+	// problems. Default false.
+	MetricsSummary bool
 
 	// Embedded indicates that the application runs in this process and opens its databases through the same
 	// SQLite library. node.Start sets it. Default false.
@@ -407,11 +410,8 @@ func (c Config) CopyPlace(name, file string) string {
 	if !fits || FileName(name, file) != file {
 		extension = ".db"
 	}
-	if c.DBDir != "" && c.DBDirNested {
-		return filepath.Join(c.DBDir, tenantPath(name)+extension)
-	}
 	if c.DBDir != "" {
-		return filepath.Join(c.DBDir, name+extension)
+		return filepath.Join(c.DBDir, c.tenantPath(name)+extension)
 	}
 	return filepath.Join(c.DataDir, "db", name+extension)
 }

@@ -9,23 +9,23 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
+	"github.com/lsnode/lsnode/node/internal/dbname"
 	"github.com/lsnode/lsnode/walstream"
 )
 
 const (
 	// FolderMark replaces "/" in the name of a database in a subdirectory: TENANT/app.db is named TENANT--app.
 	// A name cannot contain "/" because it appears in URLs, archive paths and file names.
-	FolderMark = "--"
+	FolderMark = dbname.Separator
 	// MaxNesting limits how deep subdirectories are scanned for databases.
-	MaxNesting = 8
+	MaxNesting = dbname.MaxNesting
 )
 
-// UnfitPart returns why a directory or file name cannot be used in a database name, or "" if it can.
+// UnfitPart returns why the hyphens in a directory or file name would make a database name ambiguous, or "".
 //
-// A database in a subdirectory is named after its path, with "--" in place of "/": acme/app.db becomes
-// acme--app. A path element that contains "--", or starts or ends with "-", would make that name ambiguous.
+// Deprecated: Such names are escaped, and no longer rejected.
 func UnfitPart(name string) string {
-	if strings.Contains(name, FolderMark) || strings.HasPrefix(name, "-") || strings.HasSuffix(name, "-") {
+	if dbname.Ambiguous(name) {
 		return fmt.Sprintf("%q contains %q, which separates directories in database names, or starts or ends with -; rename it",
 			name,
 			FolderMark)
@@ -33,22 +33,13 @@ func UnfitPart(name string) string {
 	return ""
 }
 
-// tenantPath converts a database name such as acme--app to the path acme/app, relative to the database
-// directory and without an extension. If the name does not split into acceptable path elements, as with
-// "a---b", it is returned unchanged.
-func tenantPath(name string) string {
-	parts := strings.Split(name, FolderMark)
-	if !scanned(parts) {
-		return name
+// tenantPath converts a database name such as acme--app to the path acme/app, relative to DBDir and without an
+// extension. If the scan of DBDir gives no such path that name, as with "a---b", the name is returned unchanged.
+func (c Config) tenantPath(name string) string {
+	if elements := dbname.Decode(name); len(elements) == 1 || len(elements) > 1 && c.DBDirNested {
+		return filepath.Join(elements...)
 	}
-	return filepath.Join(parts...)
-}
-
-// scanned reports whether a scan of DBDir's subdirectories accepts a file. The parts are the elements of the
-// file's path relative to DBDir, without the extension.
-func scanned(parts []string) bool {
-	unfit := func(part string) bool { return part == "" || strings.HasPrefix(part, ".") || UnfitPart(part) != "" }
-	return !slices.ContainsFunc(parts, unfit) && len(parts) <= MaxNesting+1
+	return name
 }
 
 // DatabaseFile reports whether a file in Config.DBDir counts as a database, judging by its name.
@@ -56,8 +47,8 @@ func DatabaseFile(name string) bool {
 	return slices.Contains([]string{".db", ".sqlite", ".sqlite3"}, filepath.Ext(name)) && !strings.HasPrefix(name, ".")
 }
 
-// watchedName returns the database name that a file gets from its location in DBDir. It returns "" if the file
-// is not named like a database, is outside DBDir, or is in a subdirectory where the scan skips it.
+// watchedName returns the database name that a file gets from its location in DBDir. It returns "" if the scan
+// skips the file. It also returns "" if the name would be escaped, because a configured name then takes precedence.
 func (c Config) watchedName(file string) string {
 	if c.DBDir == "" || !DatabaseFile(filepath.Base(file)) {
 		return ""
@@ -67,10 +58,11 @@ func (c Config) watchedName(file string) string {
 		return ""
 	}
 	parts := strings.Split(strings.TrimSuffix(inside, filepath.Ext(inside)), string(filepath.Separator))
-	if len(parts) > 1 && (!c.DBDirNested || !scanned(parts)) {
+	name, escaped, err := dbname.Encode(parts)
+	if err != nil || escaped || len(parts) > 1 && !c.DBDirNested {
 		return ""
 	}
-	return strings.Join(parts, FolderMark)
+	return name
 }
 
 // Takes reports whether the patterns in Config.Take select the named database for replication to this node.

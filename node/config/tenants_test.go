@@ -14,6 +14,7 @@ func TestTenantPaths(t *testing.T) {
 	for name, want := range map[string]string{
 		"app": "/srv/app.db", "t1--app": "/srv/t1/app.db", "t2--sub--more": "/srv/t2/sub/more.db", "t1.eu--app": "/srv/t1.eu/app.db",
 		"..--..--etc--x": "/srv/..--..--etc--x.db", "--app": "/srv/--app.db", "a--": "/srv/a--.db", "a---b": "/srv/a---b.db", ".ssh--x": "/srv/.ssh--x.db",
+		"kim_40x.org---app": "/srv/kim@x.org/app.db", "kim_40x.org-": "/srv/kim@x.org.db", "_2e_2e---x": "/srv/_2e_2e---x.db",
 	} {
 		if got := cfg.CopyPath(name); got != want {
 			t.Errorf("%s goes to %s, want %s", name, got, want)
@@ -45,7 +46,7 @@ func TestTake(t *testing.T) {
 func TestWatchedName(t *testing.T) {
 	cfg := Config{DBDir: "/srv", DBDirNested: true}
 	for file, want := range map[string]string{
-		"/srv/a--b.db": "a--b", "/srv/a/app.db": "a--app", "/srv/.a/app.db": "", "/srv/a-/app.db": "", "/srv/a/b--c.db": "",
+		"/srv/a--b.db": "a--b", "/srv/a/app.db": "a--app", "/srv/.a/app.db": "", "/srv/a-/app.db": "", "/srv/a/b--c.db": "", "/srv/a@b/app.db": "",
 		"/srv/" + strings.Repeat("a/", MaxNesting) + "app.db":   strings.Repeat("a--", MaxNesting) + "app",
 		"/srv/" + strings.Repeat("a/", MaxNesting+1) + "app.db": "",
 	} {

@@ -64,7 +64,7 @@ type Database struct {
 // databaseMetrics maps each exported field of [Database] to its metric family. The type of the field,
 // *Counter, *Gauge or *Histogram, determines the type of the metric.
 var databaseMetrics = []struct {
-	desc  *prometheus.Desc
+	family
 	field func(*Database) any
 }{
 	{databaseDesc("captured_commits_total", "Application commits read from the WAL."),
@@ -145,9 +145,14 @@ var databaseMetrics = []struct {
 		func(db *Database) any { return &db.SyncTime }},
 }
 
-// databaseDesc describes a metric family that has one series per database.
-func databaseDesc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc("lsnode_"+name, help, []string{"database"}, nil)
+// family is a metric family that has one series per database.
+type family struct {
+	name string
+	desc *prometheus.Desc
+}
+
+func databaseDesc(name, help string) family {
+	return family{name, prometheus.NewDesc("lsnode_"+name, help, []string{"database"}, nil)}
 }
 
 // databaseCollector collects the metrics of all databases. It builds the Prometheus values at each scrape
@@ -155,10 +160,12 @@ func databaseDesc(name, help string) *prometheus.Desc {
 type databaseCollector struct {
 	mu  sync.Mutex
 	all map[string]*Database // guarded by mu
+	// forgotten accumulates the counts of removed databases, so that the totals never decrease. Guarded by mu.
+	forgotten Database
 }
 
 func newDatabaseCollector() *databaseCollector {
-	return &databaseCollector{all: map[string]*Database{}}
+	return &databaseCollector{all: map[string]*Database{}, forgotten: Database{began: time.Now()}}
 }
 
 func (d *databaseCollector) get(name string) *Database {
@@ -175,35 +182,70 @@ func (d *databaseCollector) get(name string) *Database {
 func (d *databaseCollector) forget(name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if db := d.all[name]; db != nil {
+		d.forgotten.addCounts(db)
+	}
 	delete(d.all, name)
 }
 
-// Describe implements [prometheus.Collector].
-func (d *databaseCollector) Describe(ch chan<- *prometheus.Desc) {
+// addCounts adds the counters and histograms of other to db.
+func (db *Database) addCounts(other *Database) {
 	for _, m := range databaseMetrics {
-		ch <- m.desc
-	}
-}
-
-// Collect implements [prometheus.Collector].
-func (d *databaseCollector) Collect(ch chan<- prometheus.Metric) {
-	d.mu.Lock()
-	all := maps.Clone(d.all)
-	d.mu.Unlock()
-	for name, db := range all {
-		for _, m := range databaseMetrics {
-			switch field := m.field(db).(type) {
-			case *Counter:
-				ch <- prometheus.MustNewConstMetricWithCreatedTimestamp(m.desc, prometheus.CounterValue, field.Value(),
-					db.began, name)
-			case *Gauge:
-				ch <- prometheus.MustNewConstMetric(m.desc, prometheus.GaugeValue, field.Value(), name)
-			case *Histogram:
-				count, sum, cumulative := field.Values()
-				ch <- prometheus.MustNewConstHistogramWithCreatedTimestamp(m.desc, count, sum, cumulative, db.began, name)
-			}
+		switch field := m.field(db).(type) {
+		case *Counter:
+			field.Add(m.field(other).(*Counter).Value())
+		case *Histogram:
+			field.merge(m.field(other).(*Histogram))
 		}
 	}
 }
 
-var _ prometheus.Collector = (*databaseCollector)(nil)
+// describe returns the descriptors of all families, and the summary rules of the gauges among them.
+func (d *databaseCollector) describe() (all []*prometheus.Desc, rules map[*prometheus.Desc]summaryRule) {
+	rules = map[*prometheus.Desc]summaryRule{}
+	for _, m := range databaseMetrics {
+		all = append(all, m.desc)
+		if _, ok := m.field(new(Database)).(*Gauge); ok {
+			rules[m.desc] = summaryRules[m.name]
+		}
+	}
+	return all, rules
+}
+
+// collect passes each database's gauges to set, and sends its counters and histograms to ch. If totals is true, it
+// sends only their sums.
+func (d *databaseCollector) collect(ch chan<- prometheus.Metric, set gauges, totals bool) {
+	d.mu.Lock()
+	all := maps.Clone(d.all)
+	total := &Database{began: d.forgotten.began}
+	total.addCounts(&d.forgotten)
+	d.mu.Unlock()
+	for name, db := range all {
+		for _, m := range databaseMetrics {
+			if gauge, ok := m.field(db).(*Gauge); ok {
+				set(m.desc, gauge.Value(), name)
+			}
+		}
+		if totals {
+			total.addCounts(db)
+		} else {
+			db.collectCounts(ch, name)
+		}
+	}
+	if totals {
+		total.collectCounts(ch, totalLabel)
+	}
+}
+
+func (db *Database) collectCounts(ch chan<- prometheus.Metric, name string) {
+	for _, m := range databaseMetrics {
+		switch field := m.field(db).(type) {
+		case *Counter:
+			ch <- prometheus.MustNewConstMetricWithCreatedTimestamp(m.desc, prometheus.CounterValue, field.Value(),
+				db.began, name)
+		case *Histogram:
+			count, sum, cumulative := field.Values()
+			ch <- prometheus.MustNewConstHistogramWithCreatedTimestamp(m.desc, count, sum, cumulative, db.began, name)
+		}
+	}
+}

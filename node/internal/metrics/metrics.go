@@ -46,6 +46,8 @@ type Sources struct {
 	Followers func() []Follower
 	// LogBytes returns the size of the node's transaction log on disk. Required.
 	LogBytes func() int64
+	// Summary selects totals in place of each database's series, except for databases that have problems.
+	Summary bool
 }
 
 // Follower is one follower's durable position in one database.
@@ -87,7 +89,7 @@ func New(sources Sources) *Metrics {
 			"Time left on this node's write lease; 0 if it is not primary, +Inf if no other node can become primary.",
 			sources.Lease),
 		gauge("log_bytes", "Size of the node's log on disk.", func() float64 { return float64(sources.LogBytes()) }))
-	m.registry.MustRegister(m.databases, logSync, m.GuardFences, newStatusCollector(sources),
+	m.registry.MustRegister(logSync, m.GuardFences, newStatusCollector(sources, m.databases),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

@@ -3,6 +3,7 @@ package metrics
 import (
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,12 +27,16 @@ var (
 		api.ArchiveUnknown}
 )
 
-// statusCollector derives gauges from the node's status and its followers' positions at each scrape.
+// statusCollector derives gauges from the node's status and its followers' positions at each scrape. It
+// also exports the databases' own metrics, because a summary needs all gauges of a database together.
 type statusCollector struct {
 	version   string
 	status    func() api.Status
 	followers func() []Follower
-	all       []*prometheus.Desc // Every metric descriptor of this collector; Describe sends them.
+	databases *databaseCollector
+	summary   bool
+	rules     map[*prometheus.Desc]summaryRule // has an entry for each per-database gauge
+	all       []*prometheus.Desc               // Every metric descriptor of this collector; Describe sends them.
 
 	paused, rotating, timing, timingLease                *prometheus.Desc
 	info, role, epoch, hasPrimary, nodes                 *prometheus.Desc
@@ -48,15 +53,19 @@ type statusCollector struct {
 	changesTXID, changesBytes, changesSent, changesWait  *prometheus.Desc
 }
 
-func newStatusCollector(sources Sources) *statusCollector {
-	var all []*prometheus.Desc
+func newStatusCollector(sources Sources, databases *databaseCollector) *statusCollector {
+	all, rules := databases.describe()
 	d := func(name, help string, labels ...string) *prometheus.Desc {
 		desc := prometheus.NewDesc("lsnode_"+name, help, labels, nil)
 		all = append(all, desc)
+		if len(labels) > 0 && labels[0] == "database" {
+			rules[desc] = summaryRules[name]
+		}
 		return desc
 	}
 	c := &statusCollector{
 		version: sources.Version, status: sources.Status, followers: sources.Followers,
+		databases: databases, summary: sources.Summary, rules: rules,
 		info:       d("info", "Always 1; the labels identify this node.", "cluster", "node", "id", "version"),
 		role:       d("role", "1 for this node's current role, 0 for the others.", "role"),
 		epoch:      d("epoch", "Highest epoch known to this node; each election increments it."),
@@ -171,6 +180,12 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	set := func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
+	if c.summary {
+		s := &summary{rules: c.rules, emit: set}
+		defer s.flush()
+		set = s.set
+	}
+	c.databases.collect(ch, set, c.summary)
 	set(c.info, 1, st.Cluster, st.Node, st.ID, c.version)
 	for _, role := range roles {
 		set(c.role, boolToFloat(st.Role == role), string(role))
@@ -217,6 +232,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	seen := map[string]bool{} // Emit each database name only once, because duplicate labels would fail the whole scrape.
 	for _, db := range st.Databases {
+		db.Name = strings.ToValidUTF8(db.Name, "?") // a rejected file can have any name
 		if !seen[db.Name] {
 			seen[db.Name] = true
 			c.collectDatabase(db, set)

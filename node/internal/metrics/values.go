@@ -69,6 +69,25 @@ func (h *Histogram) Observe(v float64) {
 	h.seen.counts[i]++
 }
 
+// merge adds the observations of other.
+func (h *Histogram) merge(other *Histogram) {
+	var add observations
+	other.mu.Lock()
+	if other.seen != nil {
+		add = *other.seen
+	}
+	other.mu.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.seen == nil {
+		h.seen = new(observations)
+	}
+	h.seen.sum += add.sum
+	for i, count := range add.counts {
+		h.seen.counts[i] += count
+	}
+}
+
 // Values returns the number of observations, their sum, and the cumulative count for each bucket's upper
 // bound.
 func (h *Histogram) Values() (count uint64, sum float64, cumulative map[float64]uint64) {

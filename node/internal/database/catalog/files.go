@@ -3,10 +3,13 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"path/filepath"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/dbname"
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
@@ -20,6 +23,20 @@ func (s *Set) FileName(name string) string {
 // ArchivedName returns the file name to use when the database is restored from the archive.
 func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
+}
+
+// CheckNameSupported returns an error if a new database has an escaped name that some member cannot decode. That member
+// would create its replica at a path where its application does not look for it.
+func (s *Set) CheckNameSupported(ctx context.Context, name string) error {
+	path, _ := s.Registry.Lookup(name)
+	if !dbname.Escaped(name) || filepath.Base(path) == s.FileName(name) || s.Registry.Explicit(name) ||
+		s.Cluster.State().IsRegistered(name) {
+		return nil
+	}
+	if err := s.Cluster.AllSupport(ctx, feature.Reported); err != nil {
+		return fmt.Errorf("replicate %s under an escaped name: %w", path, err)
+	}
+	return nil
 }
 
 // NameFiles adds missing database file names, such as app.sqlite, to the cluster state. Older lsnode versions

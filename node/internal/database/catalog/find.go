@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/dbname"
 )
 
 // foundFile is a file in the watched directory that may be a database.
@@ -18,6 +19,7 @@ type foundFile struct {
 	path    string
 	relPath string // path relative to the watched directory
 	link    bool
+	escaped bool // the name contains escapes; see package dbname
 }
 
 // findDatabases lists the possible databases in dir and, if nested is true, in its subdirectories. It also
@@ -37,9 +39,9 @@ func findDatabases(dir string,
 			inside := append(slices.Clone(folder), e.Name())
 			if name, ok := databaseFile(e); ok {
 				f := foundFile{path: filepath.Join(here, e.Name()), relPath: path.Join(inside...), link: e.Type() == fs.ModeSymlink}
-				f.name = strings.Join(append(slices.Clone(folder), name), config.FolderMark)
-				if why := config.UnfitPart(name); len(folder) > 0 && why != "" {
-					refused[f.relPath] = fmt.Sprintf("cannot replicate %s: %s", f.path, why)
+				var err error
+				if f.name, f.escaped, err = dbname.Encode(append(slices.Clone(folder), name)); err != nil {
+					refused[f.relPath] = fmt.Sprintf("cannot replicate %s: %v", f.path, err)
 					continue
 				}
 				files = append(files, f)
@@ -79,7 +81,7 @@ func skipReason(e fs.DirEntry, depth int) string {
 	case depth > config.MaxNesting:
 		return fmt.Sprintf("it is more than %d directories deep", config.MaxNesting)
 	}
-	return config.UnfitPart(e.Name())
+	return ""
 }
 
 // databaseFile reports whether a directory entry looks like a database file, and returns its name without

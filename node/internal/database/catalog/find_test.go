@@ -2,6 +2,8 @@ package catalog
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +15,7 @@ import (
 
 func TestNestedDirectory(t *testing.T) {
 	dir := t.TempDir()
-	for _, name := range []string{"top.db", "a--b.db", "t1/app.db", "t2/app.sqlite", "t2/sub/more.db", "t--3/app.db", "-t4/app.db", "t5/x--y.db", ".hidden/app.db", "t6/two words.db"} {
+	for _, name := range []string{"top.db", "a--b.db", "t1/app.db", "t2/app.sqlite", "t2/sub/more.db", "t--3/app.db", "-t4/app.db", "t5/x--y.db", ".hidden/app.db", "t6/two words.db", "t7/a\nb.db", "t8/" + strings.Repeat("x", 61) + ".db"} {
 		dbtest.Must(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
 		touch(t, filepath.Join(dir, name))
 	}
@@ -26,7 +28,8 @@ func TestNestedDirectory(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: dir, DBDirNested: true}
 	r := registryAt(t, cfg)
 	mustScan(t, r)
-	want := map[string]string{"top": "top.db", "a--b": "a--b.db", "t1--app": "t1/app.db", "t2--app": "t2/app.sqlite", "t2--sub--more": "t2/sub/more.db"}
+	want := map[string]string{"top": "top.db", "a--b": "a--b.db", "t1--app": "t1/app.db", "t2--app": "t2/app.sqlite", "t2--sub--more": "t2/sub/more.db",
+		"t-_2d3---app": "t--3/app.db", "_2dt4---app": "-t4/app.db", "t5--x-_2dy-": "t5/x--y.db", "t6--two_20words-": "t6/two words.db"}
 	got := r.Local()
 	for name, file := range want {
 		if got[name] != filepath.Join(dir, file) {
@@ -34,18 +37,50 @@ func TestNestedDirectory(t *testing.T) {
 		}
 	}
 	refused := r.Refusals()
-	for what, why := range map[string]string{"t--3": "rename it", "-t4": "rename it", "t5/x--y.db": "rename it", "t6/two words.db": "invalid database name", "linked": "symbolic link"} {
+	for what, why := range map[string]string{"t7/a\nb.db": "unprintable", "t8/" + strings.Repeat("x", 61) + ".db": "longer than 64", "linked": "symbolic link"} {
 		if !strings.Contains(refused[what], why) {
 			t.Errorf("%s: refused with %q", what, refused[what])
 		}
 	}
-	if len(got) != len(want) || len(refused) != 5 {
+	if len(got) != len(want) || len(refused) != 3 {
 		t.Errorf("took %v, refused %v", got, refused)
 	}
-	dbtest.Must(t, os.Rename(filepath.Join(dir, "t--3"), filepath.Join(dir, "t3")))
+	dbtest.Must(t, os.Rename(filepath.Join(dir, "t7/a\nb.db"), filepath.Join(dir, "t7/ab.db")))
 	mustScan(t, r)
-	if why, still := r.Refusals()["t--3"]; still || r.Local()["t3--app"] == "" {
-		t.Errorf("a folder that was renamed is refused still: %s", why)
+	if why, still := r.Refusals()["t7/a\nb.db"]; still || r.Local()["t7--ab"] == "" {
+		t.Errorf("a file that was renamed is still rejected: %s", why)
+	}
+}
+
+// A file that the operator has named keeps that name, and is not replicated again under an escaped one.
+func TestChosenNameWinsOverEscapedName(t *testing.T) {
+	dir := t.TempDir()
+	at := func(file string) string { return filepath.Join(dir, file) }
+	for _, file := range []string{"a@x.db", "b@x.db", "c@x.db", "d@x.db", "d_40x-.db"} {
+		touch(t, at(file))
+	}
+	cfg := config.Config{DataDir: t.TempDir(), DBDir: dir, Databases: []config.Database{{Name: "a", Path: at("a@x.db")}}}
+	r := registryAt(t, cfg)
+	dbtest.Must(t, errors.Join(r.Register("b", at("b@x.db")), r.Register("c", at("c@x.db")), r.Forget("c")))
+	r = registryAt(t, cfg)
+	mustScan(t, r)
+	if want := map[string]string{"a": at("a@x.db"), "b": at("b@x.db"), "d_40x-": at("d_40x-.db")}; !maps.Equal(r.Local(), want) {
+		t.Errorf("found %v, want %v", r.Local(), want)
+	}
+	if refused := r.Refusals(); len(refused) != 1 || !strings.Contains(refused["d_40x-"], "d@x.db") {
+		t.Errorf("rejected %v, want only d@x.db", refused)
+	}
+}
+
+// A version without escaped names puts the replica at the top level, where the application does not find it.
+func TestUndecodedReplicaIsMisnamed(t *testing.T) {
+	dir, name := t.TempDir(), "kim_40x.org---app"
+	touch(t, filepath.Join(dir, name+".db"))
+	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir, DBDirNested: true})
+	r.File = func(name string) string { return name + ".db" }
+	mustScan(t, r)
+	if at, want, ok := r.Misnamed(name); !ok || want != filepath.Join(dir, "kim@x.org", "app.db") {
+		t.Errorf("the replica is at %s and belongs at %s; misnamed: %v", at, want, ok)
 	}
 }
 

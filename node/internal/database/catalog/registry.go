@@ -13,6 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/dbname"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/notify"
@@ -221,7 +222,8 @@ func (r *Registry) AssignPath(name, file string) (string, error) {
 }
 
 // Misnamed reports whether a replica has the wrong file name, such as app.db where the cluster uses app.sqlite.
-// Older lsnode versions created such replicas. It also returns the current path and the correct one.
+// Older lsnode versions created such replicas, and they do not decode an escaped name either. Misnamed also returns
+// the current path and the correct one.
 //
 // A path that the operator configured or registered always counts as correct.
 func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
@@ -232,7 +234,10 @@ func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	want = r.replicaPath(name, file)
 	_, flag := r.flags[name]
 	_, added := r.added[name]
-	return at, want, file != "" && known && !flag && !added && at != want && filepath.Dir(at) == filepath.Dir(want)
+	if file == "" || !known || flag || added || at == want {
+		return at, want, false
+	}
+	return at, want, filepath.Dir(at) == filepath.Dir(want) || at == filepath.Join(r.watched, file) && dbname.Escaped(name)
 }
 
 // changeLocked applies a change and persists it. On error, it reverts the change.
@@ -361,7 +366,7 @@ func (r *Registry) Scan() error {
 	for _, f := range files {
 		if r.addFoundLocked(f) {
 			fresh = true
-			if filepath.Ext(f.path) != ".db" || r.remembered[f.name] != "" {
+			if filepath.Ext(f.path) != ".db" || f.escaped || r.remembered[f.name] != "" {
 				r.remembered[f.name] = f.path
 			}
 		}
@@ -389,13 +394,36 @@ func (r *Registry) ScannedDirs() []string {
 }
 
 // rankLocked returns a sort key for choosing among files that map to the same database name, such as app.db and
-// app.sqlite. The key is 0 if this node has already used f for that database, so that f wins. Otherwise it is
-// 1.
+// app.sqlite. The lowest key wins: first a file that this node has already used for that database, then one
+// whose name needs no escaping.
 func (r *Registry) rankLocked(f foundFile) int {
-	if r.remembered[f.name] == f.path {
+	switch {
+	case r.remembered[f.name] == f.path:
 		return 0
+	case !f.escaped:
+		return 1
 	}
-	return 1
+	return 2
+}
+
+// namedOtherwiseLocked reports whether f is or was the file of a database with a different name.
+func (r *Registry) namedOtherwiseLocked(f foundFile) bool {
+	for _, known := range []map[string]string{r.flags, r.added} {
+		for name, path := range known {
+			if name != f.name && (path == f.path || config.FileIdentity(path) == config.FileIdentity(f.path)) {
+				return true
+			}
+		}
+	}
+	if r.remembered[f.name] == f.path {
+		return false
+	}
+	for _, path := range r.remembered {
+		if path == f.path {
+			return true
+		}
+	}
+	return false
 }
 
 // addFoundLocked adds a file from the watched directory, or records why it is rejected. It reports whether
@@ -420,10 +448,9 @@ func (r *Registry) addFoundLocked(f foundFile) bool {
 		r.refused[f.name] = fmt.Sprintf("%s and %s would both be named %q; rename one", have, f.path, f.name)
 	case taken:
 		delete(r.gone, f.name)
-	case !walstream.ValidName(f.name):
-		r.refused[f.relPath] = fmt.Sprintf("cannot replicate %s: invalid database name %q; use at most 64 letters, digits, "+
-			"dots, hyphens and underscores",
-			f.path, f.name)
+	// Versions without escaped names replicate such a file only under a name that the operator chooses. That
+	// name stays in force, even after the database is unregistered.
+	case f.escaped && r.namedOtherwiseLocked(f):
 	case named && flag != f.path && config.FileIdentity(flag) != config.FileIdentity(f.path):
 		r.refused[f.name] = fmt.Sprintf("%s and %s would both be named %q; rename one", flag, f.path, f.name)
 	default:
@@ -438,6 +465,13 @@ func (r *Registry) Found(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.found[name] != ""
+}
+
+// Explicit reports whether the operator has configured or registered a database individually on this node.
+func (r *Registry) Explicit(name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.flags[name] != "" || r.added[name] != ""
 }
 
 func exists(path string) bool {

@@ -8,10 +8,11 @@ import (
 
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // A scan skips symbolic links, which could lead out of the watched directory, as well as directories and
-// invalid names.
+// names that cannot be escaped.
 func TestWatchedDirectoryIsNotLeft(t *testing.T) {
 	dir := t.TempDir()
 	watched := filepath.Join(dir, "watched")
@@ -29,10 +30,12 @@ func TestWatchedDirectoryIsNotLeft(t *testing.T) {
 	}
 	r := registryAt(t, config.Config{DataDir: dir, DBDir: watched})
 	dbtest.Must(t, r.Scan())
-	if got := r.Local(); len(got) != 1 || got["good"] != filepath.Join(watched, "good.db") {
-		t.Errorf("taken are %q", got)
+	for name, path := range r.Local() {
+		if st, err := os.Lstat(path); err != nil || !st.Mode().IsRegular() || !walstream.ValidName(name) || r.replicaPath(name, "") != path {
+			t.Errorf("database %q is at %q (%v), and its replicas at %q", name, path, err, r.replicaPath(name, ""))
+		}
 	}
-	if got := r.Refusals(); len(got) < 10 {
-		t.Errorf("of the others only these are told of: %q", got)
+	if got := r.Refusals(); len(got) != 7 || r.Local()["good"] == "" {
+		t.Errorf("found %q, rejected %q", r.Local(), got)
 	}
 }

@@ -156,11 +156,11 @@ func TestRefusalsAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	dir := t.TempDir()
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	path := filepath.Join(dir, "Bücher 2024.db")
+	path := filepath.Join(dir, "Bücher\t2024.db")
 	touch(t, path)
 	mustScan(t, r)
 	mustScan(t, r)
-	if got := strings.Count(log.String(), "Bücher 2024.db"); got != 1 {
+	if got := strings.Count(log.String(), "2024.db"); got != 1 {
 		t.Errorf("said %d times: %s", got, log.String())
 	}
 	dbtest.Must(t, os.Rename(path, filepath.Join(dir, "books.db")))
@@ -173,7 +173,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 func TestBadNames(t *testing.T) {
 	dir := t.TempDir()
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir})
-	names := []string{"two words.db", strings.Repeat("x", 65) + ".db", "ä.sqlite"}
+	names := []string{"two\nlines.db", strings.Repeat("x", 65) + ".db", strings.Repeat("ä", 11) + ".sqlite"}
 	for _, name := range names {
 		touch(t, filepath.Join(dir, name))
 	}
