@@ -68,35 +68,8 @@ func (n *Node) Status(context.Context) api.Status {
 
 // Ready implements [api.Backend].
 func (n *Node) Ready() error {
-	var (
-		errs       []error
-		notCreated []string
-	)
-	if err := n.disks.Err(); err != nil {
-		errs = append(errs, err)
-	}
-	if err := n.checkDeletions(); err != nil {
-		errs = append(errs, err)
-	}
-	now := time.Now()
-	for _, name := range slices.Sorted(maps.Keys(n.requiredDatabases())) {
-		d := n.databases.Known(name)
-		if d == nil {
-			errs = append(errs, fmt.Errorf("%s is not open yet", name))
-			continue
-		}
-		if u := d.Progress.Undecided(); u != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", d.Name, u))
-			continue
-		}
-		if n.notCreated(d) {
-			notCreated = append(notCreated, d.Name)
-			continue
-		}
-		if s := d.Progress.Status(d.Name, d.Path, now); !s.State.Served() {
-			errs = append(errs, fmt.Errorf("%s is %s", d.Name, s.State))
-		}
-	}
+	notCreated, err := n.checkDatabases()
+	errs := slices.DeleteFunc([]error{n.disks.Err(), n.checkDeletions(), err}, func(err error) bool { return err == nil })
 	if len(errs) == 0 && n.roles.Primary() == "" {
 		errs = append(errs, errors.New("no primary is reachable"))
 	}
@@ -111,6 +84,47 @@ func (n *Node) Ready() error {
 		return errors.Join(append(errs, errors.New(message))...)
 	}
 	return &api.Error{Code: http.StatusServiceUnavailable, Message: message, Unmade: notCreated}
+}
+
+// checkDatabases returns the databases that keep this node from being ready: the names of those that no application
+// has created yet, and an error for the others. Tenants count together, by the rule of [status.TenantReadiness].
+func (n *Node) checkDatabases() (notCreated []string, err error) {
+	var (
+		errs                       []error
+		tenants                    []status.Tenant
+		emptyTenants               []string
+		explicitServed, anyCreated bool
+	)
+	now := time.Now()
+	for _, name := range slices.Sorted(maps.Keys(n.requiredDatabases())) {
+		isTenant := n.cfg.DBDir != "" && !n.registry.Explicit(name)
+		var one status.Tenant
+		if d := n.databases.Known(name); d == nil {
+			one.Err = fmt.Errorf("%s is not open yet", name)
+		} else if u := d.Progress.Undecided(); u != nil {
+			one.Err, one.Failed, isTenant = fmt.Errorf("%s: %w", name, u), true, isTenant && !u.Blocking
+		} else if n.notCreated(d) {
+			if isTenant {
+				emptyTenants = append(emptyTenants, name)
+			} else {
+				notCreated = append(notCreated, name)
+			}
+			continue
+		} else if s := d.Progress.Status(name, d.Path, now); !s.State.Served() {
+			one.Err, one.Failed = fmt.Errorf("%s is %s", name, s.State), s.Error != ""
+		}
+		anyCreated = true
+		if isTenant {
+			one.New = one.Err != nil && n.shared.TXLog.Last(name).IsZero()
+			tenants = append(tenants, one)
+		} else {
+			errs, explicitServed = append(errs, one.Err), explicitServed || one.Err == nil
+		}
+	}
+	if !anyCreated {
+		notCreated = slices.Sorted(slices.Values(append(notCreated, emptyTenants...)))
+	}
+	return notCreated, errors.Join(append(errs, n.tenantReadiness.Check(tenants, explicitServed))...)
 }
 
 // notCreated reports whether, as far as this node knows, no application has created the database yet. A

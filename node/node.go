@@ -73,6 +73,8 @@ type Node struct {
 	initial  *initial.Files
 	vote     *voter.Archive // lets the archive act as the third voter of a two-host cluster
 
+	tenantReadiness status.TenantReadiness
+
 	// caughtUp is the first cluster state known to have all deletions from before this node started, or nil.
 	caughtUp atomic.Pointer[state.State]
 }

@@ -81,3 +81,41 @@ func TestOpenFilesAtRest(t *testing.T) {
 		return open == 3*len(names) && len(openFilesUnder(t, filepath.Join(cfg.DataDir, "state"))) == 0
 	})
 }
+
+// Tenants with escaped names have the same path on a follower. A corrupt or empty tenant leaves both nodes ready.
+func TestTenantsAreIndependent(t *testing.T) {
+	dir := t.TempDir()
+	primary, follower := newTenantHost(t, dir, "n1"), newTenantHost(t, dir, "n2")
+	tenants := map[string]string{"kim_40example.com---app": "kim@example.com/app", "xn-_2dp1ai---a_3fb_25_23-": "xn--p1ai/a?b%#",
+		"broken--app": "broken/app"}
+	for _, file := range tenants {
+		dbtest.Must(t, os.Mkdir(filepath.Dir(primary.path(file)), 0o755))
+		dbtest.SQLite(t, primary.path(file), "PRAGMA journal_mode=wal; CREATE TABLE t(a); INSERT INTO t VALUES(1)")
+	}
+	dbtest.Must(t, os.WriteFile(primary.path("garbage"), []byte(strings.Repeat("not a database", 1000)), 0o644))
+	dbtest.Must(t, os.WriteFile(primary.path("empty"), nil, 0o644))
+	primary.cfg.DBDirNested, follower.cfg.DBDirNested = true, true
+	primary.start().waitFor("the tenants", func() bool {
+		return primary.state("broken--app") == api.StatePrimary && primary.state("garbage") == api.StateRefused
+	})
+	primary.awaitReady()
+
+	// Now a registered database breaks too, before any other node has it.
+	primary.stop()
+	dbtest.Must(t, os.WriteFile(primary.path("broken/app"), []byte(strings.Repeat("not a database", 1000)), 0o644))
+	for _, suffix := range []string{"-wal", "-shm"} {
+		dbtest.Must(t, os.RemoveAll(primary.path("broken/app")+suffix))
+	}
+	dbtest.Must(t, os.RemoveAll(filepath.Join(dir, "archive", "broken--app")))
+	primary.start().waitFor("the rejection", func() bool { return primary.state("broken--app") == api.StateRefused })
+	primary.awaitReady()
+	follower.cfg.Nonvoter, follower.cfg.Token, follower.cfg.Peers = true, primary.token(), []string{primary.peer()}
+	follower.start()
+	delete(tenants, "broken--app")
+	for name, file := range tenants {
+		follower.waitFor(name, func() bool {
+			return follower.state(name).Served() && dbtest.TrySQLite(follower.path(file), "SELECT * FROM t") == "1"
+		})
+	}
+	follower.awaitReady()
+}
