@@ -23,6 +23,7 @@ func (h host) mapPaths(text string) string {
 	return strings.NewReplacer(
 		"/var/lib/lsnode", filepath.Join(h.dir, "data"),
 		"/srv/app", filepath.Join(h.dir, "srv"),
+		"/srv/tenants", filepath.Join(h.dir, "tenants"),
 		"/mnt/backup", filepath.Join(h.dir, "backup"),
 	).Replace(text)
 }
