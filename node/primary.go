@@ -260,7 +260,7 @@ func (n *Node) flushTables(ctx context.Context) {
 // Handover implements [cluster.Data]. It blocks writers on all databases, sends the remaining commits,
 // waits until the target node has them on disk, and then makes the databases read-only.
 func (n *Node) Handover(ctx context.Context, target string) (err error) {
-	resumeProxies := n.proxies.Halt(ctx)
+	resumeProxies := n.proxies.Halt(ctx, n.drainTimeout())
 	n.app.Halt(ctx)
 	defer func() {
 		if err != nil {

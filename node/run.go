@@ -383,7 +383,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		began := time.Now()
 		n.stopStarted.Store(&began)
 		if n.cfg.Exec != "" {
-			n.proxies.StopWrites(runCtx)
+			n.proxies.StopWrites(runCtx, n.drainTimeout())
 		}
 		_ = stopApp() // The error is not lost: serve calls stopApp again at its end and returns the result.
 		handoverErr <- n.handOverBeforeStop()

@@ -60,6 +60,16 @@ func (n *Node) fenceTimeout() time.Duration {
 	return min(max(shutdownBudget-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
 }
 
+// drainTimeout returns how long to wait for write requests that the proxies have passed to the application. The
+// result is smaller in a shutdown, to leave part of stepDownBudget for the handover.
+func (n *Node) drainTimeout() time.Duration {
+	timeout := n.cfg.ProxyRules.SettleTimeout()
+	if n.stopStarted.Load() == nil {
+		return timeout
+	}
+	return min(timeout, max(n.handoverTimeLeft()-3*time.Second, time.Second))
+}
+
 // handOverBeforeStop tries to make another node primary before this primary stops. It returns an error if some
 // commits may not have reached a quorum or the archive.
 //

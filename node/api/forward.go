@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -55,6 +56,7 @@ func (s *Server) forwardToPrimary(h http.HandlerFunc) http.HandlerFunc {
 			// request and so repeat the operation.
 			Transport: &http.Transport{DisableKeepAlives: true,
 				DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }},
+			ErrorLog: slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 			Rewrite: func(r *httputil.ProxyRequest) {
 				r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Header = "http", "primary", http.Header{}
 			},

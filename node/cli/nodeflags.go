@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -84,12 +85,13 @@ type nodeFlags struct {
 	HookTimeout             time.Duration   `help:"Kill a hook after this time." default:"30s" group:"Hooks:"`
 	HookFailure             enumValue       `help:"If --on-promote fails, ignore it or hand over to another node: ${enum}." enum:"ignore,stepdown" default:"ignore" group:"Hooks:"`
 	Proxy                   []string        `help:"Proxy LISTEN to the local application at TARGET: writes go to the primary, and reads stay local with read-your-writes consistency. Repeatable; use the same order on every node." placeholder:"LISTEN=TARGET" sep:"none" group:"Application proxy:"`
-	ProxyAlwaysPrimary      []string        `help:"Send all requests for these paths to the primary; * is a wildcard." placeholder:"PATTERN" group:"Application proxy:"`
+	ProxyAlwaysPrimary      []string        `help:"Treat all requests for these paths as writes, and send them to the primary; * is a wildcard." placeholder:"PATTERN" group:"Application proxy:"`
 	ProxyPassthrough        []string        `help:"Serve all requests for these paths locally, without waiting for replication." placeholder:"PATTERN" group:"Application proxy:"`
 	ProxyDB                 []string        `name:"proxy-db" help:"Databases that the proxied applications use. Default: all." placeholder:"NAME" group:"Application proxy:"`
 	ProxyWait               time.Duration   `help:"How long a read waits for the local replica before going to the primary." default:"250ms" group:"Application proxy:"`
 	ProxyHold               time.Duration   `help:"How long a request waits while there is no primary." default:"10s" group:"Application proxy:"`
 	ProxySync               bool            `help:"Respond to a write only when a majority has its commits on disk, so that it survives failover." group:"Application proxy:"`
+	ProxyTrusted            []string        `help:"Accept X-Forwarded-Host and Forwarded headers only from these networks. Default: loopback and private addresses." placeholder:"CIDR" group:"Application proxy:"`
 	FileMode                fileMode        `help:"Permissions of replicas and their -wal and -shm files. Readers need write access to the -shm file." placeholder:"MODE" default:"0644" group:"Databases:"`
 	FileGroup               string          `help:"Group name or ID of replica files." placeholder:"GROUP" group:"Databases:"`
 }
@@ -164,6 +166,13 @@ func (f *nodeFlags) configureProxies(cfg *node.Config) error {
 	cfg.ProxyDatabases = f.ProxyDB
 	cfg.ProxyRules = proxy.Rules{AlwaysPrimary: f.ProxyAlwaysPrimary, Passthrough: f.ProxyPassthrough, Wait: f.ProxyWait,
 		Hold: f.ProxyHold, Sync: f.ProxySync}
+	for _, s := range f.ProxyTrusted {
+		network, err := netip.ParsePrefix(s)
+		if err != nil {
+			return usagef("--proxy-trusted %q: expected a network, such as 10.0.0.0/8 or 192.0.2.7/32", s)
+		}
+		cfg.ProxyRules.Trusted = append(cfg.ProxyRules.Trusted, network)
+	}
 	for _, d := range []*time.Duration{&cfg.ProxyRules.Wait, &cfg.ProxyRules.Hold} {
 		if *d <= 0 {
 			*d = -1 // In the configuration, -1 means "do not wait"; zero would select the default duration.

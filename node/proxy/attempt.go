@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httputil"
 	"slices"
@@ -54,6 +55,19 @@ type attempt struct {
 	settled atomic.Bool
 	// counted is true while the attempt is counted in Proxy.requests, the requests that Drain waits for.
 	counted bool
+	// writing is true while the attempt is counted in Proxy.writes, the requests that Settle waits for.
+	writing bool
+	// once is true if the request must not be resent after the server may have received it.
+	once   bool
+	cancel context.CancelCauseFunc
+}
+
+// endWrite removes the attempt from the requests that [Proxy.Settle] waits for.
+func (a *attempt) endWrite() {
+	if a.writing {
+		a.writing = false
+		a.delivery.p.writes.leave()
+	}
 }
 
 // uncount removes the attempt from the requests that [Proxy.Drain] waits for.
@@ -75,11 +89,12 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 	if node == "" && !t.p.requests.tryEnter() {
 		return errDrained
 	}
-	a := &attempt{delivery: t, onHeader: func() {}, counted: node == ""}
+	a := &attempt{delivery: t, onHeader: func() {}, counted: node == "", once: t.class.mayWrite() || !safe(r.Method)}
 	defer a.uncount()
-	if t.class == write && t.writable != 0 && node == "" {
+	if t.class.mayWrite() && t.writable != 0 && node == "" {
 		t.p.writes.enter()
-		defer t.p.writes.leave()
+		a.writing = true
+		defer a.endWrite()
 		// A switchover waits for the writes that are registered as in flight. A switchover that started just
 		// before this write was registered would not wait for it. So check again that this node still accepts
 		// writes.
@@ -89,6 +104,7 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
+	a.cancel = cancel
 	ctx = context.WithValue(ctx, attemptKey{}, a)
 	defer time.AfterFunc(time.Until(sendBy), func() {
 		if !a.sent.Load() {
@@ -125,7 +141,7 @@ func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCa
 	watcher := time.AfterFunc(watchDelay, func() {
 		for {
 			view := t.p.cfg.Cluster.View()
-			if view.Primary != node && view.Primary != "" && (t.class != write || !t.p.cfg.Cluster.Alive(node)) {
+			if view.hasReplaced(node) && (!t.class.mayWrite() || !t.p.cfg.Cluster.Alive(node)) {
 				if a.settled.CompareAndSwap(false, true) {
 					cancel(errPrimaryChanged)
 				}
@@ -157,6 +173,7 @@ const watchDelay = 10 * time.Millisecond
 func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httputil.ProxyRequest)) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Transport: transport, BufferPool: copyBuffers{},
+		ErrorLog: slog.NewLogLogger(p.cfg.Logger.Handler(), slog.LevelWarn),
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.Host = hostOf(r.In)
 			// Remove the Expect header, so that the client receives only one "100 Continue". This server sends
@@ -180,17 +197,41 @@ func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httpu
 		ModifyResponse: func(resp *http.Response) error {
 			a := attemptOf(resp.Request.Context())
 			a.onHeader()
-			if endless(resp) {
-				a.uncount()
-			}
-			if err := a.delivery.processResponse(resp); err != nil {
-				return err
-			}
-			a.delivery.prepareWriter(resp)
-			return nil
+			return a.respond(resp)
 		},
 		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) { attemptOf(r.Context()).err = err },
 	}
+}
+
+// respond prepares resp to be passed on. If it returns an error, the response is discarded.
+func (a *attempt) respond(resp *http.Response) error {
+	t, isEndless := a.delivery, endless(resp)
+	if isEndless {
+		a.uncount()
+	}
+	syncAtEnd := t.syncsBody(resp)
+	if syncAtEnd && !isEndless && resp.ContentLength > 0 && resp.ContentLength <= maxBufferedBody {
+		if err := bufferBody(resp); err != nil {
+			return err
+		}
+		syncAtEnd = false
+	}
+	if err := t.processResponse(resp); err != nil {
+		return err
+	}
+	if syncAtEnd {
+		resp.Body = &syncedBody{ReadCloser: resp.Body, ctx: resp.Request.Context(), delivery: t, left: resp.ContentLength}
+	}
+	if isEndless {
+		a.startStream(resp)
+	} else if resp.ContentLength < 0 {
+		t.streaming.Store(true)
+	}
+	t.prepareWriter(resp)
+	if !t.fromPeer {
+		t.p.cfg.Observe(resp.StatusCode, time.Since(t.arrived))
+	}
+	return nil
 }
 
 // prepareWriter turns off the defaults of [http.Server] that would change or delay resp.
@@ -219,12 +260,15 @@ func (copyBuffers) Put(b []byte) { copyBufferPool.Put((*copyBuffer)(b)) }
 // toApplication rewrites a request for the local application.
 func (p *Proxy) toApplication(r *httputil.ProxyRequest) {
 	p.setForwarded(r)
-	p.addVia(r)
+	p.lastHop(r)
 }
 
-// addVia removes internal headers and adds this proxy to Lsnode-Via, so that the proxy detects a loop if
-// the request comes back.
-func (p *Proxy) addVia(r *httputil.ProxyRequest) {
+// lastHop prepares a request for its connection to the application. It removes internal headers and adds this
+// proxy to Lsnode-Via, so that the proxy detects a loop if the request comes back.
+func (p *Proxy) lastHop(r *httputil.ProxyRequest) {
+	// Some servers send a body after a response to HEAD. On a reused connection, that body would be read as the
+	// response to another client's request.
+	r.Out.Close = r.In.Method == http.MethodHead
 	stripInternalHeaders(r.Out.Header)
 	r.Out.Header[headerVia] = slices.Concat(r.In.Header.Values(headerVia), []string{p.viaID()})
 }
@@ -243,34 +287,11 @@ func (p *Proxy) toPrimary(r *httputil.ProxyRequest) {
 	r.Out.Header.Set(headerNumber, strconv.Itoa(p.cfg.Number))
 }
 
-// copyForwarded copies the Forwarded and X-Forwarded-* headers to the outgoing request.
-func copyForwarded(r *httputil.ProxyRequest) {
-	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
-		if v, ok := r.In.Header[name]; ok {
-			r.Out.Header[name] = v
-		}
-	}
-}
-
-// setForwarded sets the X-Forwarded-* headers. It preserves an existing host and protocol, because an
-// upstream proxy, which may have terminated TLS, knows the original values.
-func (p *Proxy) setForwarded(r *httputil.ProxyRequest) {
-	copyForwarded(r)
-	host, proto := r.Out.Header["X-Forwarded-Host"], r.Out.Header["X-Forwarded-Proto"]
-	r.SetXForwarded()
-	if host != nil {
-		r.Out.Header["X-Forwarded-Host"] = host
-	}
-	if proto != nil {
-		r.Out.Header["X-Forwarded-Proto"] = proto
-	}
-}
-
 // stripInternalHeaders removes all Lsnode-* headers except Lsnode-Bookmark, which carries the database
-// positions that a client has seen.
+// positions that a client has seen. It also removes other spellings of X-Forwarded-Host.
 func stripInternalHeaders(h http.Header) {
 	for name := range h {
-		if strings.HasPrefix(name, "Lsnode-") && name != HeaderBookmark {
+		if strings.HasPrefix(name, "Lsnode-") && name != HeaderBookmark || isForwardedHostAlias(name) {
 			h.Del(name)
 		}
 	}

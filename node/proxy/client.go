@@ -7,9 +7,17 @@ import (
 	"time"
 )
 
-// halfCloseGrace is how long a request continues after the client has closed its sending side. Such a
-// client may be gone, or may still be waiting for the response.
-const halfCloseGrace = 30 * time.Second
+// A client that closes its sending side may be gone, or may still be waiting for the response. A client that
+// still waits usually closes immediately after its request.
+const (
+	// halfCloseGrace is how long a request continues if the client may still be waiting.
+	halfCloseGrace = 30 * time.Second
+	// goneGrace is how long a request continues if the client is presumably gone. It lets a quick response
+	// finish in case the presumption is wrong.
+	goneGrace = 200 * time.Millisecond
+	// halfCloseWindow is how long after a read's arrival a close may still be a half-close.
+	halfCloseWindow = time.Second
+)
 
 // serverContextKey is the context key under which a request's context holds the server's context.
 type serverContextKey struct{}
@@ -22,16 +30,13 @@ func withServerContext(ctx context.Context) context.Context {
 }
 
 // tolerateHalfClose returns r with a new context, so that a client that has closed only its sending side
-// still gets a response. The new context is cancelled halfCloseGrace after the original one, or immediately
+// still gets a response. The new context is cancelled some time after the original one, or immediately
 // when the server's context ends. The caller must call the returned function to release it.
-func tolerateHalfClose(r *http.Request) (_ *http.Request, end func()) {
+func (t *delivery) tolerateHalfClose(r *http.Request) (_ *http.Request, end func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
 	stopClient := context.AfterFunc(r.Context(), func() {
-		select {
-		case <-time.After(halfCloseGrace):
-			cancel()
-		case <-ctx.Done():
-		}
+		t.awaitGone(ctx, r)
+		cancel()
 	})
 	stopServer := func() bool { return false }
 	if server, ok := r.Context().Value(serverContextKey{}).(context.Context); ok {
@@ -42,6 +47,37 @@ func tolerateHalfClose(r *http.Request) (_ *http.Request, end func()) {
 		stopServer()
 		cancel()
 	}
+}
+
+// awaitGone is called when the client has closed its sending side. It blocks until the proxy should stop
+// working on the request, or ctx is done. An abandoned stream or long poll must end quickly, because it may
+// occupy one of the application's few threads.
+func (t *delivery) awaitGone(ctx context.Context, r *http.Request) {
+	closed := time.Now()
+	gone := t.streaming.Load() || safe(r.Method) && r.ContentLength == 0 && closed.Sub(t.arrived) > halfCloseWindow
+	for {
+		select {
+		case <-time.After(goneGrace):
+		case <-ctx.Done():
+			return
+		}
+		if gone || t.endless.Load() || time.Since(closed) >= halfCloseGrace {
+			return
+		}
+	}
+}
+
+// resetConnection aborts the client's connection with a TCP reset. HTTP/1.0 has no chunks, so after an orderly
+// close, a truncated body would look complete.
+func resetConnection(w http.ResponseWriter) {
+	conn, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return // the server closes the connection
+	}
+	if tcp, ok := socketOf(conn).(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // fails only if the connection is already broken
+	}
+	_ = conn.Close()
 }
 
 // hostOf returns the request's host. An HTTP/1.0 request may have none; hostOf then returns the address to

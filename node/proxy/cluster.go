@@ -24,6 +24,9 @@ type View struct {
 	Changed <-chan struct{}
 }
 
+// hasReplaced reports whether the primary is known, and is not the given node.
+func (v View) hasReplaced(node string) bool { return v.Primary != node && v.Primary != "" }
+
 // Cluster is the proxy's interface to its node. Its methods are safe for concurrent use.
 type Cluster interface {
 	// Self returns this node's ID and its name.

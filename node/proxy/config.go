@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -59,7 +61,8 @@ func (r Route) Validate() error {
 // Rules control how requests are routed and how long they may wait.
 type Rules struct {
 	// AlwaysPrimary lists path patterns whose requests go to the primary regardless of method. "*" in a pattern
-	// matches any text. Passthrough takes precedence if both lists match. Default none.
+	// matches any text. Passthrough takes precedence if both lists match. These requests may write, so they are
+	// never resent and Sync applies to them. Default none.
 	AlwaysPrimary []string
 	// Passthrough lists patterns for paths that do not use a database. Their requests go straight to the local
 	// application regardless of method, and the responses carry no database positions (no Lsnode-Bookmark
@@ -74,6 +77,16 @@ type Rules struct {
 	Hold time.Duration
 	// Sync delays the response to a write until its commits are durable on a quorum. Default false.
 	Sync bool
+	// Trusted lists the networks whose X-Forwarded-Host and Forwarded headers reach the application unchanged.
+	// If it is empty, loopback and private addresses are trusted.
+	Trusted []netip.Prefix
+}
+
+// SettleTimeout returns how long a switchover may wait in [Proxy.Settle]. New writes are held meanwhile, so
+// the result leaves part of Hold for the handover itself.
+func (r Rules) SettleTimeout() time.Duration {
+	const least, most, handover = 2 * time.Second, 20 * time.Second, 3 * time.Second
+	return min(max(least, r.withDefaults().Hold-handover), most)
 }
 
 func (r Rules) withDefaults() Rules {
@@ -118,19 +131,27 @@ type Config struct {
 	Number  int
 	Rules   Rules // zero fields take their defaults
 	MaxHeld int   // limit on the number of requests that wait for a retry; default 1024
-	// MaxConns limits client connections, each of which may need a second connection to the application. The
-	// default is a quarter of the open file limit.
+	// MaxConns limits client connections, including WebSockets, plus requests from other nodes. Each may need
+	// a second connection to the application. The default is a quarter of the open file limit.
 	MaxConns int
 	Count    func(result Outcome) // optional callback that counts the outcomes of client requests
 	Logger   *slog.Logger         // default slog.Default()
+	// Observe is an optional callback that receives the status of each response to a client, and the time from
+	// the request's header to the response's header.
+	Observe func(status int, elapsed time.Duration)
 }
 
 func (c Config) withDefaults() Config {
 	c.Rules = c.Rules.withDefaults()
 	c.MaxHeld = cmp.Or(c.MaxHeld, 1024)
-	c.MaxConns = cmp.Or(c.MaxConns, listener.FileLimitShare(4))
+	if c.MaxConns = cmp.Or(c.MaxConns, listener.FileLimitShare(4)); c.MaxConns < 0 {
+		c.MaxConns = math.MaxInt
+	}
 	if c.Count == nil {
 		c.Count = func(Outcome) {}
+	}
+	if c.Observe == nil {
+		c.Observe = func(int, time.Duration) {}
 	}
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return c
@@ -143,7 +164,7 @@ type Outcome string
 const (
 	Local     Outcome = "local"     // the local application responded
 	Forwarded Outcome = "forwarded" // the primary's application responded
-	Failed    Outcome = "failed"    // the proxy responded with an error
+	Failed    Outcome = "failed"    // the proxy responded with an error, or aborted the response
 )
 
 // Outcomes returns all possible outcomes.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,7 +25,7 @@ const (
 )
 
 // delivery is the state of one request across all attempts to deliver it to an application. Only the request's
-// handler goroutine modifies it, except for the body field, which is safe for concurrent use.
+// handler goroutine modifies it, except for the body and the atomic fields, which are safe for concurrent use.
 type delivery struct {
 	p        *Proxy
 	w        http.ResponseWriter
@@ -34,7 +35,12 @@ type delivery struct {
 	// comes from the request's Lsnode-Bookmark header and cookies.
 	marks Marks
 	body  replay
-	began time.Time
+
+	arrived time.Time // when the request's header had been read
+	began   time.Time // when delivery started, which is after a small body had been read too
+
+	streaming atomic.Bool // a response of unknown length has started
+	endless   atomic.Bool // that response is a WebSocket or an event stream
 
 	// A client's cookies and headers name the commits that it has already seen. marksLost is true if one of
 	// those commits was lost in a failover or belongs to an unknown database. The response then replaces the
@@ -58,15 +64,17 @@ type delivery struct {
 // run delivers the request to an application, retrying for a limited time. It never resends a write that may
 // have arrived, and gives up if too many requests are already waiting.
 func (t *delivery) run(r *http.Request) (Outcome, error) {
-	t.began = time.Now()
-	holdUntil, sendBy := t.began.Add(t.p.cfg.Rules.Hold), t.began.Add(max(t.p.cfg.Rules.Hold, dialTimeout))
+	holdUntil, sendBy := t.p.deadlines(t.began)
 	release := func() {}
 	defer func() { release() }()
 	for interval := time.Duration(0); ; {
-		view := t.p.cfg.Cluster.View()
+		view, deliveries := t.p.cfg.Cluster.View(), t.deliveries
 		outcome, err := t.try(sendBy, r, view)
 		if err == nil || t.isPermanent(err) {
 			return outcome, err
+		}
+		if t.deliveries > deliveries { // the time that a read spent at an application does not count as held
+			holdUntil, sendBy = t.p.deadlines(time.Now())
 		}
 		if interval == 0 {
 			if interval = minRetryInterval; t.p.held.Add(1) > int64(t.p.cfg.MaxHeld) {
@@ -87,6 +95,12 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 	}
 }
 
+// deadlines returns until when a request is held, and by when it must have been sent, if it has been waiting
+// since the given time.
+func (p *Proxy) deadlines(since time.Time) (holdUntil, sendBy time.Time) {
+	return since.Add(p.cfg.Rules.Hold), since.Add(max(p.cfg.Rules.Hold, dialTimeout))
+}
+
 // maxDeliveries limits how many times an unanswered request is sent to an application, because the request
 // itself may be causing crashes.
 const maxDeliveries = 3
@@ -94,7 +108,7 @@ const maxDeliveries = 3
 // isPermanent reports whether the request must not be retried after err.
 func (t *delivery) isPermanent(err error) bool {
 	return errors.Is(err, ErrDeposed) || errors.Is(err, errUnconfirmed) ||
-		t.sent && t.class == write || t.deliveries >= maxDeliveries || !t.body.replayable() ||
+		t.sent && t.class.mayWrite() || t.deliveries >= maxDeliveries || !t.body.replayable() ||
 		t.class == passthrough && !errors.Is(err, errDrained)
 }
 

@@ -5,8 +5,8 @@
 //	                  └─ write, or the local replica is behind ─▶ node-to-node port ─▶ Peers
 //	                                                                  on the primary ──▶ its application
 //
-// A request counts as a write unless its method is GET, HEAD or OPTIONS. [Rules] can name paths that always go
-// to the primary, and paths that do not use a database. Except on the latter paths, a response carries a
+// A request counts as a write unless its method is GET, HEAD or OPTIONS. [Rules] can name paths on which every
+// request counts as a write, and paths that do not use a database. Except on the latter, a response carries a
 // bookmark: the database positions that it may reflect ([Marks]). The bookmark is in the Lsnode-Bookmark header
 // and, where needed, in a cookie. The client sends it with its next request, to any node:
 //
@@ -22,6 +22,9 @@
 //     already carries this proxy's Lsnode-Via value is a loop and receives 508.
 //   - If a node stops being primary before it has read a write's commits from the WAL, the client receives 502
 //     instead of the application's response. The application's own 5xx responses are still passed on.
+//   - With Rules.Sync, the proxy waits for a quorum before a write's response starts, and again before its body
+//     ends. If the second wait fails, the response is aborted.
+//   - The proxy's error pages contain no internal error text.
 //
 // While there is no primary, or the application is not up yet, requests that have not been delivered are held
 // for a limited time instead of failing. Reads are also retried if the connection to the application breaks.
@@ -30,7 +33,7 @@
 //
 // Commits that an application makes after it has started to respond are not in that response's bookmark. A
 // WebSocket starts as a GET and is therefore routed as a read; one that is used for writes needs a path that
-// always goes to the primary.
+// always goes to the primary. WebSockets and event streams on such paths are closed when the epoch ends.
 //
 // The package accesses the cluster only through [Cluster]. It speaks unencrypted HTTP/1.1. TLS for clients must
 // be terminated in front of it, and the node-to-node port provides TLS between nodes.

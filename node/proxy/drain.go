@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -23,13 +22,6 @@ func (p *Proxy) Drain(ctx context.Context) (resume func()) {
 	// request, such as a POST, would fail on such a connection and could not be retried.
 	p.appTransport.CloseIdleConnections()
 	return resume
-}
-
-// endless reports whether a response is a protocol upgrade (such as a WebSocket) or an event stream. These
-// stay open until one side closes them.
-func endless(resp *http.Response) bool {
-	return resp.StatusCode == http.StatusSwitchingProtocols ||
-		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
 // While the primary's application restarts, the primary refuses requests that followers forward, and the

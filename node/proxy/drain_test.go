@@ -87,10 +87,7 @@ func TestDrainWaitsForRequestsButNotStreams(t *testing.T) {
 			if r.URL.Path == "/events" {
 				w.Header().Set("Content-Type", "text/event-stream")
 				_ = http.NewResponseController(w).Flush()
-				// Keep the stream open until the test ends. Waiting for the request's context instead would
-				// delay the test's cleanup, because the proxy keeps a request alive for halfCloseGrace after
-				// the client disconnects.
-				<-t.Context().Done()
+				<-r.Context().Done()
 				return
 			}
 			close(entered)

@@ -32,6 +32,31 @@ type fakeCluster struct {
 	// If lost is set, waiting for a commit fails on every node, as if a failover had discarded the commit.
 	lost    bool
 	failing error
+	syncErr error           // the result of Sync
+	log     strings.Builder // what the proxies have logged
+}
+
+// Write implements [io.Writer] for the proxies' log.
+func (w *fakeCluster) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.log.Write(p)
+}
+
+func (w *fakeCluster) wantLogged(text string) {
+	w.t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !strings.Contains(w.log.String(), text) {
+		w.t.Errorf("the log lacks %q:\n%s", text, &w.log)
+	}
+}
+
+// loseMajority makes later syncs fail.
+func (w *fakeCluster) loseMajority() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.syncErr = errors.New("no majority")
 }
 
 // fakeNode is one node with its application. It implements [Cluster].
@@ -59,7 +84,7 @@ func newFakeCluster(t *testing.T, rules Rules, app func(n *fakeNode) http.Handle
 		n.app = httptest.NewServer(n.recordRequests(app(n)))
 		n.proxy = New(Config{
 			Cluster: n, Rules: rules, Route: Route{Target: strings.TrimPrefix(n.app.URL, "http://")},
-			Logger: slog.New(slog.DiscardHandler),
+			Logger: slog.New(slog.NewJSONHandler(w, nil)),
 		})
 		n.peers = NewPeers([]*Proxy{n.proxy}, slog.New(slog.DiscardHandler))
 		n.peers.linger = 0
@@ -211,7 +236,7 @@ func (n *fakeNode) Sync(context.Context, string) error {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	n.syncs++
-	return nil
+	return n.w.syncErr
 }
 
 // client simulates a browser, with one cookie jar for all nodes.

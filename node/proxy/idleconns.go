@@ -85,14 +85,7 @@ func (p *idleConns) closeOlder(age time.Duration) {
 // idle connections, so without this check a write request could be sent to a server that has already exited.
 // isQuiet returns false if conn does not expose its underlying socket.
 func isQuiet(conn net.Conn) bool {
-	for {
-		wrapper, ok := conn.(interface{ NetConn() net.Conn })
-		if !ok {
-			break
-		}
-		conn = wrapper.NetConn()
-	}
-	socket, ok := conn.(syscall.Conn)
+	socket, ok := socketOf(conn).(syscall.Conn)
 	if !ok {
 		return false
 	}
@@ -103,4 +96,15 @@ func isQuiet(conn net.Conn) bool {
 	quiet := false
 	err = raw.Control(func(fd uintptr) { quiet = wouldBlock(fd) })
 	return err == nil && quiet
+}
+
+// socketOf returns the connection beneath wrappers such as TLS.
+func socketOf(conn net.Conn) net.Conn {
+	for {
+		wrapper, ok := conn.(interface{ NetConn() net.Conn })
+		if !ok {
+			return conn
+		}
+		conn = wrapper.NetConn()
+	}
 }

@@ -35,7 +35,7 @@ func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
 			// Keep the X-Forwarded-* headers as the forwarding node set them, because only that node saw the
 			// client. ReverseProxy drops these headers unless they are copied.
 			copyForwarded(r)
-			p.addVia(r)
+			p.lastHop(r)
 		}))
 	}
 	return s
@@ -61,7 +61,7 @@ func (s *Peers) Run(ctx context.Context) error {
 		}
 		end()
 	})()
-	return run(serveCtx, s.conns, s, 0, s.logger, func(time.Duration) bool { return false })
+	return run(serveCtx, s.conns, s, nil, s.logger, func(time.Duration) bool { return false })
 }
 
 // ServeHTTP implements [http.Handler].
@@ -77,16 +77,18 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p := s.proxies[number]
+	if !p.reserve(r) {
+		failPeer(w, failedRefused, errConnLimit)
+		return
+	}
+	defer p.conns.Release()
 	p.holdLargeBody(r)
 	view := p.cfg.Cluster.View()
 	if view.Writable == 0 {
 		failPeer(w, failedRefused, errNoPrimary)
 		return
 	}
-	t := &delivery{p: p, w: w, class: primaryRead, fromPeer: true, writable: view.Writable, before: p.syncBaseline()}
-	if !safe(r.Method) {
-		t.class = write
-	}
+	t := &delivery{p: p, w: w, class: p.classifyRouted(r), fromPeer: true, writable: view.Writable, before: p.syncBaseline()}
 	t.body.src = r.Body
 	switch err := t.attempt(time.Now().Add(dialTimeout), r, s.toApp[number], ""); {
 	case err == nil:

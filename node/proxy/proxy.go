@@ -38,11 +38,14 @@ type Proxy struct {
 	// requests counts the requests in flight at the local application, except open WebSockets and event
 	// streams. Drain uses it to block new requests and to wait for the current ones.
 	requests inFlight
+	// conns limits the clients' connections, together with the requests that other nodes forward.
+	conns *listener.Limit
 }
 
 // New returns a proxy. It acquires no resources until [Proxy.Run] or [Proxy.ServeHTTP] is called.
 func New(cfg Config) *Proxy {
 	p := &Proxy{cfg: cfg.withDefaults()}
+	p.conns = listener.NewLimit(p.cfg.MaxConns)
 	p.appTransport = newUpstream(appIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
 		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", p.cfg.Route.Target)
 		if err != nil {
@@ -71,7 +74,7 @@ const (
 func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
 	defer p.appTransport.CloseIdleConnections()
 	defer p.peerTransport.CloseIdleConnections()
-	return run(ctx, ln, p, p.cfg.MaxConns, p.cfg.Logger, func(since time.Duration) bool {
+	return run(ctx, ln, p, p.conns, p.cfg.Logger, func(since time.Duration) bool {
 		return p.held.Load() > 0 && since < p.cfg.Rules.Hold
 	})
 }
@@ -79,10 +82,10 @@ func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
 // CloseIdle closes idle connections to other nodes. Later requests open new ones.
 func (p *Proxy) CloseIdle() { p.peerTransport.CloseIdleConnections() }
 
-// run serves HTTP on ln until ctx is done. It allows at most maxConns connections; 0 means no limit. During
+// run serves HTTP on ln until ctx is done. A nil limit allows any number of connections. During
 // shutdown it waits for unfinished requests, and calls keepWaiting after every shutdownTimeout. When
 // keepWaiting returns false, run aborts those requests.
-func run(ctx context.Context, ln net.Listener, h http.Handler, maxConns int, logger *slog.Logger,
+func run(ctx context.Context, ln net.Listener, h http.Handler, limit *listener.Limit, logger *slog.Logger,
 	keepWaiting func(since time.Duration) bool) error {
 	requests, endRequests := context.WithCancel(context.WithoutCancel(ctx))
 	defer endRequests()
@@ -91,8 +94,8 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, maxConns int, log
 		BaseContext: func(net.Listener) context.Context { return withServerContext(requests) },
 		ErrorLog:    slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
-	if maxConns > 0 {
-		listener.LimitConns(srv, maxConns)
+	if limit != nil {
+		srv.ConnState = limit.Track
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- srv.Serve(rawio.Listener(ln)) }() // run waits for this goroutine on both return paths
@@ -123,27 +126,38 @@ type class int
 
 const (
 	read        class = iota // a read that any node can serve once it has the commits that the client has seen
-	primaryRead              // a read that must go to the primary
+	primaryRead              // a GET, HEAD or OPTIONS on an always-primary path, which may write
 	write                    // may write, so it must go to the primary
 	// passthrough is a request for a path that is configured as not using any database. Whichever node receives
 	// the request passes it to its own application.
 	passthrough
 )
 
+// mayWrite reports whether requests of this class may commit. They are delivered at most once, a switchover
+// waits for them, and Rules.Sync applies to them.
+func (c class) mayWrite() bool { return c == write || c == primaryRead }
+
 // classify returns the class of a request, based on its path and method.
 func (p *Proxy) classify(r *http.Request) class {
-	matchesAny := func(patterns []string) bool {
-		return slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, r.URL.Path) })
-	}
-	switch {
-	case matchesAny(p.cfg.Rules.Passthrough):
+	if matchesAny(p.cfg.Rules.Passthrough, r.URL.Path) {
 		return passthrough
+	}
+	return p.classifyRouted(r)
+}
+
+// classifyRouted returns the class of a request that uses a database.
+func (p *Proxy) classifyRouted(r *http.Request) class {
+	switch {
 	case !safe(r.Method):
 		return write
-	case matchesAny(p.cfg.Rules.AlwaysPrimary):
+	case matchesAny(p.cfg.Rules.AlwaysPrimary, r.URL.Path):
 		return primaryRead
 	}
 	return read
+}
+
+func matchesAny(patterns []string, path string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, path) })
 }
 
 // safe reports whether the HTTP method is GET, HEAD or OPTIONS, which do not modify data.
@@ -153,41 +167,81 @@ func safe(method string) bool {
 
 // ServeHTTP implements [http.Handler].
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	r, end := tolerateHalfClose(r)
+	t := &delivery{p: p, w: w, class: p.classify(r), arrived: time.Now()}
+	client := r.Context()
+	r, end := t.tolerateHalfClose(r)
 	defer end()
-	if r.Method == http.MethodConnect {
-		p.refuse(w, http.StatusMethodNotAllowed, "CONNECT is not supported; this is not a forward proxy")
+	if !t.admit(r) {
 		return
 	}
-	if slices.Contains(r.Header.Values(headerVia), p.viaID()) {
-		p.refuse(w, http.StatusLoopDetected,
+	if r.Header["Upgrade"] != nil {
+		if !p.reserve(r) {
+			t.fail(r, errConnLimit)
+			return
+		}
+		defer p.conns.Release()
+	}
+	aborted := true // unless run returns; the reverse proxy panics if it cannot complete a response's body
+	defer func() {
+		if aborted && client.Err() == nil {
+			p.cfg.Count(Failed)
+		}
+		if aborted && !r.ProtoAtLeast(1, 1) {
+			resetConnection(w)
+		}
+	}()
+	outcome, err := t.run(r)
+	if aborted = false; err != nil {
+		t.fail(r, err)
+		return
+	}
+	p.cfg.Count(outcome)
+}
+
+// admit validates a request and reads its bookmark. If the request is invalid, admit responds and returns
+// false.
+func (t *delivery) admit(r *http.Request) bool {
+	if r.Method == http.MethodConnect {
+		t.refuse(http.StatusMethodNotAllowed, "CONNECT is not supported; this is not a forward proxy")
+		return false
+	}
+	if slices.Contains(r.Header.Values(headerVia), t.p.viaID()) {
+		t.refuse(http.StatusLoopDetected,
 			"proxy loop: the request has already passed through this proxy; "+
 				"check the target of --proxy and the URLs that the application calls")
-		return
+		return false
 	}
-	marks, err := requestMarks(r, p.soleDatabase)
-	if err != nil {
-		p.refuse(w, http.StatusBadRequest, err.Error())
-		return
+	var err error
+	if t.marks, err = requestMarks(r, t.p.soleDatabase); err != nil {
+		t.refuse(http.StatusBadRequest, err.Error()) // describes only the client's own header
+		return false
 	}
-	t := &delivery{p: p, w: w, class: p.classify(r), marks: marks}
-	t.body.src = r.Body
+	t.body.src, t.began = r.Body, t.arrived
 	// Read a small request body into the buffer before the delivery timeouts start. A client that sends slowly
 	// then neither uses up those timeouts nor keeps the application waiting.
 	if r.ContentLength > 0 && !needsDuplex(r) {
 		if _, err := io.Copy(io.Discard, t.body.reader()); err != nil {
-			p.refuse(w, http.StatusBadRequest, "read the request body: "+err.Error())
-			return
+			t.refuse(http.StatusBadRequest, "the request body is incomplete")
+			return false
 		}
+		t.began = time.Now()
 	}
-	outcome, err := t.run(r)
-	if err != nil {
-		outcome = Failed
+	return true
+}
+
+// errConnLimit means that a request was refused because of Config.MaxConns.
+var errConnLimit = errors.New("the proxy is at its connection limit; raise the open file limit")
+
+// reserve counts a request against Config.MaxConns although the server does not track its connection: an
+// upgrade, or a request from another node. If it returns true, the caller must call p.conns.Release.
+//
+// Upgraded connections stay open indefinitely, so they must leave a quarter of the limit to other requests.
+func (p *Proxy) reserve(r *http.Request) bool {
+	most := p.cfg.MaxConns
+	if r.Header["Upgrade"] != nil {
+		most -= most / 4
 	}
-	p.cfg.Count(outcome)
-	if err != nil {
-		p.fail(w, r, t, err)
-	}
+	return p.conns.Reserve(most)
 }
 
 // soleDatabase considers the proxied databases for which this node knows of at least one commit. If there is
@@ -202,35 +256,34 @@ func (p *Proxy) soleDatabase() string {
 	return ""
 }
 
-// refuse rejects a request without passing it to an application.
-func (p *Proxy) refuse(w http.ResponseWriter, code int, text string) {
-	p.cfg.Count(Failed)
-	http.Error(w, "lsnode: "+text, code)
+// refuse responds with the proxy's own error page.
+func (t *delivery) refuse(code int, text string) {
+	t.p.cfg.Count(Failed)
+	t.p.cfg.Observe(code, time.Since(t.arrived))
+	http.Error(t.w, "lsnode: "+text, code)
 }
 
-// fail writes the error response for a request that got no usable response from an application.
-func (p *Proxy) fail(w http.ResponseWriter, r *http.Request, t *delivery, err error) {
+// fail responds to a request that got no usable response from an application. The cause goes only to the log,
+// because it can name hosts and databases, or quote bytes that were meant for another client.
+func (t *delivery) fail(r *http.Request, err error) {
 	// The client is gone or the server is stopping. Abort the connection, because returning without a response
 	// would send an empty 200.
 	if r.Context().Err() != nil {
+		t.p.cfg.Count(Failed)
 		panic(http.ErrAbortHandler)
 	}
-	p.cfg.Logger.Warn("proxied request failed", "method", r.Method, "path", r.URL.Path,
+	t.p.cfg.Logger.Warn("proxied request failed", "method", r.Method, "path", r.URL.Path,
 		"sent", t.sent, "held", time.Since(t.began).Round(time.Millisecond), "error", err)
 	switch {
 	case errors.Is(err, ErrDeposed), errors.Is(err, errUnconfirmed):
-		http.Error(w,
-			fmt.Sprintf("lsnode: %s %s: the application responded, but its commits may be lost: "+
-				"%v. Check the outcome before you retry.",
-				r.Method, r.URL.Path, err), http.StatusBadGateway) // not 503, which many clients retry automatically
+		// The status is not 503, which many clients retry automatically.
+		t.refuse(http.StatusBadGateway,
+			"the application responded, but its commits may be lost. Check the outcome before you retry.")
 	case t.sent:
-		http.Error(w,
-			fmt.Sprintf("lsnode: %s %s: the application did not respond: %v. It may have processed the request; "+
-				"check the outcome before you retry.",
-				r.Method, r.URL.Path, err), http.StatusBadGateway)
+		t.refuse(http.StatusBadGateway,
+			"the application did not respond. It may have processed the request; check the outcome before you retry.")
 	default:
-		w.Header().Set("Retry-After", "1")
-		http.Error(w, fmt.Sprintf("lsnode: %s %s: no application received the request: %v. It is safe to retry.",
-			r.Method, r.URL.Path, err), http.StatusServiceUnavailable)
+		t.w.Header().Set("Retry-After", "1")
+		t.refuse(http.StatusServiceUnavailable, "no application received the request. It is safe to retry.")
 	}
 }

@@ -30,7 +30,7 @@ func TestRouting(t *testing.T) {
 			t.Errorf("%s %s: bookmark %q", tt.method, tt.path, got)
 		}
 		cookies := strings.Join(a.header.Values("Set-Cookie"), "\n")
-		writes := tt.method == "POST" || tt.method == "DELETE"
+		writes := tt.method == "POST" || tt.method == "DELETE" || tt.path == "/admin/users"
 		if strings.HasPrefix(cookies, CookieBookmark+"=app=lsb1-") != (writes && !pass) {
 			t.Errorf("%s %s: cookies %q", tt.method, tt.path, cookies)
 		}
@@ -169,7 +169,8 @@ func TestHoldEnds(t *testing.T) {
 	for _, n := range w.nodes {
 		n.proxy.cfg.MaxHeld = -1
 	}
-	w.client().do("n2", "POST", "/", "x").want(t, 503, "too many")
+	w.client().do("n2", "POST", "/", "x").want(t, 503, "It is safe to retry")
+	w.wantLogged("too many")
 }
 
 // A write that could not be sent to a dead primary is held and sent to the next primary.
@@ -206,8 +207,10 @@ func TestBrokenOff(t *testing.T) {
 			t.Errorf("%s: the application got it %d times", node, got)
 		}
 		w.node("n1").got = nil
-		w.node(node).proxy.cfg.Rules.AlwaysPrimary = []string{"/*"}
-		w.client().do(node, "GET", "/", "").want(t, 200, "n1 reads 1") // unlike the POST, a GET is retried
+		// Unlike the POST, a GET is retried. Its bookmark sends it to the primary.
+		r, _ := http.NewRequest("GET", w.node(node).front.URL, nil)
+		r.Header.Set(HeaderBookmark, unknownText)
+		w.client().send(r).want(t, 200, "n1 reads 1")
 	}
 }
 

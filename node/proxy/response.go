@@ -42,6 +42,7 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		if err != nil {
 			marks = Marks{Unknown: true}
 		}
+		t.before = marks // a second sync, at the end of the body, waits only for later commits
 		_, name := t.p.cfg.Cluster.Self()
 		resp.Header.Set(headerNode, name)
 	default:
@@ -74,13 +75,15 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	// can serve the client if a cookie names a lost commit, or is "*", which means that the commits are
 	// unknown. Reset such cookies to the current positions.
 	renew := t.marksLost || t.marks.Unknown
-	if t.class == write || renew {
+	// A read needs a cookie only if it may have seen newer commits. Most shared caches do not store a response
+	// that sets a cookie, and a client that may get the response from a cache has no use for the cookie anyway.
+	if t.class != write && (!renew && !marks.Unknown && !marks.aheadOf(t.marks) || cacheable(resp.Header)) {
+		return
+	}
+	if t.class.mayWrite() || renew {
 		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, text).String())
 	}
-	// Do not set the Lsnode-Seen cookie on a response that shared caches may store.
-	shared := strings.Contains(resp.Header.Get("Cache-Control"), "public") ||
-		strings.Contains(resp.Header.Get("Cache-Control"), "s-maxage")
-	if t.class != write && (renew || marks.Unknown || marks.aheadOf(t.marks)) && !shared {
+	if t.class == read || t.class == primaryRead && renew {
 		resp.Header.Add("Set-Cookie", cookie(CookieSeen, text).String())
 	}
 }
@@ -97,7 +100,7 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	defer cancel()
 	marks, err := t.p.cfg.Cluster.Committed(ctx, t.writable)
 	switch {
-	case err != nil && t.class != write:
+	case err != nil && !t.class.mayWrite():
 		return Marks{Unknown: true}, nil
 	case errors.Is(err, ErrDeposed):
 		return Marks{}, err
@@ -109,7 +112,7 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 			"error", err)
 		marks = Marks{Unknown: true}
 	}
-	if t.class == write && t.p.cfg.Rules.Sync {
+	if t.class.mayWrite() && t.p.cfg.Rules.Sync {
 		return marks, t.sync(ctx, marks)
 	}
 	return marks, nil

@@ -33,11 +33,14 @@ type upstream struct {
 	dial   func(ctx context.Context, host string) (net.Conn, error)
 	idle   idleConns
 	duplex *http.Transport
+	// duplexOnce opens a new connection for each request. A Transport resends a GET if a reused connection
+	// breaks, which must not happen to a GET that may write.
+	duplexOnce *http.Transport
 }
 
 // newUpstream returns an upstream that closes connections after they have been idle for maxIdle.
 func newUpstream(maxIdle time.Duration, dial func(ctx context.Context, host string) (net.Conn, error)) *upstream {
-	return &upstream{dial: dial, idle: idleConns{timeout: maxIdle}, duplex: &http.Transport{
+	u := &upstream{dial: dial, idle: idleConns{timeout: maxIdle}, duplex: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			host, _, err := net.SplitHostPort(address)
 			if err != nil {
@@ -52,6 +55,9 @@ func newUpstream(maxIdle time.Duration, dial func(ctx context.Context, host stri
 		DisableCompression: true, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: maxIdle,
 		MaxResponseHeaderBytes: maxResponseHeader,
 	}}
+	u.duplexOnce = u.duplex.Clone()
+	u.duplexOnce.DisableKeepAlives = true
+	return u
 }
 
 // CloseIdleConnections closes the connections that no request is using.
@@ -64,12 +70,21 @@ func (u *upstream) CloseIdleConnections() {
 // call its own copy of the request.
 func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, a := r.Context(), attemptOf(r.Context())
+	if !r.ProtoAtLeast(1, 1) {
+		// An HTTP/1.0 client would mistake an informational response for the final one.
+		if trace := httptrace.ContextClientTrace(ctx); trace != nil {
+			trace.Got1xxResponse = nil
+		}
+	}
 	if needsDuplex(r) {
+		transport := u.duplex
 		if !safe(r.Method) {
 			hideIdempotencyKeys(r.Header)
+		} else if a.once {
+			transport = u.duplexOnce
 		}
 		trace := &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }}
-		return u.duplex.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
+		return transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
 	}
 	// Read the body into memory first, so that net/http does not flush the header separately before the body.
 	body := make([]byte, r.ContentLength)
@@ -96,9 +111,9 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		a.sent.Store(true)
 		resp, err := u.exchange(c, r)
-		// Retry on a new connection only if a safe request on a reused connection got no response bytes at all.
+		// Retry on a new connection only if a read on a reused connection got no response bytes at all.
 		// The server may have closed the idle connection just as the request was sent.
-		if err == nil || !reused || !safe(r.Method) || c.limited.N != maxResponseHeader || ctx.Err() != nil {
+		if err == nil || !reused || a.once || c.limited.N != maxResponseHeader || ctx.Err() != nil {
 			return resp, err
 		}
 	}
@@ -133,13 +148,24 @@ func (u *upstream) exchange(c *upstreamConn, r *http.Request) (*http.Response, e
 		c.close()
 		return nil, contextOr(r.Context(), err)
 	}
-	body := &upstreamBody{ctx: r.Context(), src: resp.Body, conn: c, idle: &u.idle, stop: stop, reusable: !resp.Close}
+	body := &upstreamBody{ctx: r.Context(), src: resp.Body, conn: c, idle: &u.idle, stop: stop,
+		reusable: !resp.Close && !r.Close && !announcesForbiddenBody(resp)}
 	if resp.Body == http.NoBody {
 		body.release(true)
 	} else {
 		resp.Body = body
 	}
 	return resp, nil
+}
+
+// announcesForbiddenBody reports whether a 204 or 304 response has the headers of a body. Such a response has
+// no body, but a faulty server may still send one.
+func announcesForbiddenBody(resp *http.Response) bool {
+	if resp.StatusCode != http.StatusNoContent && resp.StatusCode != http.StatusNotModified {
+		return false
+	}
+	length := resp.Header.Get("Content-Length")
+	return length != "" && length != "0" || len(resp.TransferEncoding) > 0
 }
 
 // contextOr returns ctx's error if ctx is done, and otherwise err. Canceling ctx closes the connection, so

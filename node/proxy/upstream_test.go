@@ -57,7 +57,7 @@ func scriptedServer(t *testing.T, respond func(request int) (text string, hangUp
 // fetch returns the body of the response to one request, or "error".
 func fetch(t *testing.T, u *upstream, method string) string {
 	t.Helper()
-	ctx := context.WithValue(t.Context(), attemptKey{}, new(attempt))
+	ctx := context.WithValue(t.Context(), attemptKey{}, &attempt{once: !safe(method)})
 	r, err := http.NewRequestWithContext(ctx, method, "http://application/", strings.NewReader("body"))
 	if err != nil {
 		t.Fatal(err)
@@ -90,6 +90,8 @@ func TestUpstreamConnectionReuse(t *testing.T) {
 		{name: "chunked", response: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n1\r\n0\r\n\r\n", method: "POST", want: "12", dials: 1},
 		{name: "early hints", response: "HTTP/1.1 103 Early Hints\r\n\r\n" + first, method: "POST", want: "12", dials: 1},
 		{name: "no content", response: "HTTP/1.1 204 No Content\r\n\r\n", method: "POST", want: "2", dials: 1},
+		{name: "no content with a length", response: "HTTP/1.1 204 No Content\r\nContent-Length: 1\r\n\r\n", method: "POST", want: "2", dials: 2},
+		{name: "not modified in chunks", response: "HTTP/1.1 304 Not Modified\r\nTransfer-Encoding: chunked\r\n\r\n", method: "GET", want: "2", dials: 2},
 		{name: "closed while idle", response: first, hangUp: true, method: "POST", want: "12", dials: 2},
 		{name: "connection close", response: strings.Replace(first, "OK", "OK\r\nConnection: close", 1), method: "POST", want: "12", dials: 2},
 		{name: "surplus response", response: first + first, method: "POST", want: "12", dials: 2},

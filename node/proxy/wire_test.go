@@ -104,7 +104,8 @@ func TestNoLoops(t *testing.T) {
 func TestUnknownNumber(t *testing.T) {
 	w := newFakeCluster(t, Rules{Hold: 30 * time.Millisecond}, counter)
 	w.node("n2").proxy.cfg.Number = 1
-	w.client().do("n2", "POST", "/", "").want(t, 503, "in the same order")
+	w.client().do("n2", "POST", "/", "").want(t, 503, "It is safe to retry")
+	w.wantLogged("in the same order")
 }
 
 // An upgraded connection carries data in both directions, to the local application and to the primary's.

@@ -60,6 +60,9 @@ func Wrap(c net.Conn) net.Conn {
 	return w
 }
 
+// NetConn returns the wrapped connection.
+func (c *conn) NetConn() net.Conn { return c.socket }
+
 // Read implements [net.Conn].
 func (c *conn) Read(p []byte) (int, error) {
 	if len(p) == 0 || len(p) > maxRaw {

@@ -32,10 +32,6 @@ type Proxies struct {
 	stopping atomic.Bool // Set when the local application is about to stop and must get no more write requests.
 }
 
-// drainTimeout limits how long a switchover or shutdown waits for write requests that the proxies have
-// passed to the local application.
-const drainTimeout = 2 * time.Second
-
 // NewProxies returns the HTTP proxies that a node runs in front of its applications. They do not listen until
 // Open is called.
 //
@@ -58,6 +54,7 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 		}
 	}()
 	router := &router{p}
+	count := p.outcomeCounter()
 	for i, route := range p.Config.Proxies {
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", route.Listen)
 		if err != nil {
@@ -67,15 +64,11 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 		listeners = append(listeners, listener)
 		one := proxy.New(proxy.Config{
 			Cluster: router, Route: route, Number: i, Rules: p.Config.ProxyRules, Logger: p.Shared.Logger,
-			Count: func(o proxy.Outcome) { p.Databases.Metrics.ProxyRequests.WithLabelValues(string(o)).Inc() },
+			Count: count, Observe: p.Databases.Metrics.ProxyResponses.Observe,
 		})
 		p.all = append(p.all, one)
 		serve = append(serve, func(ctx context.Context) error { return one.Run(ctx, listener) })
 		p.Shared.Logger.Info("proxy", "listen", listener.Addr().String(), "target", route.Target)
-	}
-	// Export each counter at zero, so that Prometheus's rate() sees its first increment.
-	for _, o := range proxy.Outcomes() {
-		p.Databases.Metrics.ProxyRequests.WithLabelValues(string(o))
 	}
 	// Register the handler even without local proxies, so that other nodes' proxies get an explicit error.
 	peers := proxy.NewPeers(p.all, p.Shared.Logger)
@@ -83,25 +76,35 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 	return append(serve, peers.Run), nil
 }
 
-// Halt stops passing write requests to the local application and waits up to drainTimeout for those in
+// outcomeCounter returns the callback that counts requests by outcome. Each counter is exported at zero, so
+// that Prometheus's rate() sees its first increment.
+func (p *Proxies) outcomeCounter() func(proxy.Outcome) {
+	increment := map[proxy.Outcome]func(){}
+	for _, o := range proxy.Outcomes() {
+		increment[o] = p.Databases.Metrics.ProxyRequests.WithLabelValues(string(o)).Inc
+	}
+	return func(o proxy.Outcome) { increment[o]() }
+}
+
+// Halt stops passing write requests to the local application and waits up to timeout for those in
 // progress, so that a switchover does not interrupt them. The returned function lets writes through again.
 // Halt does nothing unless this node is primary.
-func (p *Proxies) Halt(ctx context.Context) (resume func()) {
+func (p *Proxies) Halt(ctx context.Context, timeout time.Duration) (resume func()) {
 	r := p.Roles.Session()
 	if r == nil {
 		return func() {}
 	}
 	r.Leaving.Store(true)
-	p.drain(ctx)
+	p.drain(ctx, timeout)
 	return func() { r.Leaving.Store(false) }
 }
 
 // StopWrites permanently stops passing write requests to the local application, and waits up to
-// drainTimeout for those in progress. Call it before stopping the application. The databases stay writable,
+// timeout for those in progress. Call it before stopping the application. The databases stay writable,
 // because the application may need to write while it shuts down.
-func (p *Proxies) StopWrites(ctx context.Context) {
+func (p *Proxies) StopWrites(ctx context.Context, timeout time.Duration) {
 	p.stopping.Store(true)
-	p.drain(ctx)
+	p.drain(ctx, timeout)
 }
 
 // restartDrainTimeout limits how long a restart of the application waits for HTTP requests in flight. New
@@ -128,9 +131,9 @@ func (p *Proxies) Drain(ctx context.Context) (resume func()) {
 	}
 }
 
-// drain waits up to drainTimeout until no proxied write request is in progress at the local application.
-func (p *Proxies) drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+// drain waits up to timeout until no proxied write request is in progress at the local application.
+func (p *Proxies) drain(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, one := range p.all {
 		one.Settle(ctx)

@@ -29,6 +29,8 @@ type Metrics struct {
 	SQLRequests   *prometheus.CounterVec // Requests from SQL clients; the label "result" is their outcome.
 	SQLWorkers    prometheus.Counter     // SQL worker processes started
 
+	ProxyResponses *Responses // Responses from this node's proxies to their clients.
+
 	registry  *prometheus.Registry
 	databases *databaseCollector
 }
@@ -74,6 +76,7 @@ func New(sources Sources) *Metrics {
 		EarlyDrops:      counter("log_early_dropped_commits_total", "Commits dropped from the log because of its size limit."),
 		ArchiveRequests: NewRequests(),
 		ProxyRequests:   counterVec("proxy_requests_total", "Requests to this node's proxies, by outcome.", "result"),
+		ProxyResponses:  newResponses(),
 		SQLRequests: counterVec("sql_requests_total", "SQL client requests to this node, by outcome.",
 			"result"),
 		SQLWorkers: counter("sql_workers_started_total", "SQL worker processes started by this node."),
@@ -89,7 +92,8 @@ func New(sources Sources) *Metrics {
 			"Time left on this node's write lease; 0 if it is not primary, +Inf if no other node can become primary.",
 			sources.Lease),
 		gauge("log_bytes", "Size of the node's log on disk.", func() float64 { return float64(sources.LogBytes()) }))
-	m.registry.MustRegister(logSync, m.GuardFences, newStatusCollector(sources, m.databases),
+	m.registry.MustRegister(logSync, m.GuardFences, m.ProxyResponses.total, m.ProxyResponses.seconds,
+		newStatusCollector(sources, m.databases),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

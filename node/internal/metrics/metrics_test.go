@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
@@ -76,6 +77,9 @@ func TestScrape(t *testing.T) {
 	m.RoleChanges.WithLabelValues(string(api.RoleFollower)).Inc()
 	m.EarlyDrops.Add(21)
 	m.ProxyRequests.WithLabelValues("forwarded").Add(24)
+	m.ProxyResponses.Observe(200, 4*time.Millisecond)
+	m.ProxyResponses.Observe(200, 4*time.Millisecond)
+	m.ProxyResponses.Observe(999, time.Second)
 	m.SQLRequests.WithLabelValues("written").Add(26)
 	m.SQLWorkers.Add(27)
 	m.ArchiveRequests.done.WithLabelValues("put", "ok").Add(22)

@@ -15,6 +15,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -62,12 +63,20 @@ func Of(c config.Config) Report {
 	add("proxy-passthrough", proxies, set(c.ProxyRules.Passthrough)...)
 	add("proxy-db", proxies, set(c.ProxyDatabases)...)
 	add("proxy-sync", proxies, fmt.Sprint(c.ProxyRules.Sync))
+	add("proxy-trusted", proxies, networks(c.ProxyRules.Trusted)...)
 	add("db-dir", leads, fmt.Sprint(c.DBDir != ""))
 	add("db-dir-nested", c.DBDir != "", fmt.Sprint(c.DBDirNested))
 	return r
 }
 
 func set(values []string) []string { return slices.Compact(slices.Sorted(slices.Values(values))) }
+
+func networks(prefixes []netip.Prefix) (all []string) {
+	for _, prefix := range prefixes {
+		all = append(all, prefix.Masked().String())
+	}
+	return set(all)
+}
 
 // destinations names each archive within its store, in order, because the first one may be a voter. Whether
 // the nodes reach the same store cannot be told from URLs, so package archiving checks that by reading.

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"fmt"
+	"net/netip"
 	"testing"
 	"time"
 
@@ -46,7 +47,8 @@ func TestOnlySettingsThatMustAgreeDiffer(t *testing.T) {
 		"order of proxies":         {func(c *cfg) { c.Proxies = proxies(":81", ":80") }, "[proxy]"},
 		"proxy rules": {func(c *cfg) {
 			c.ProxyRules, c.ProxyDatabases = proxy.Rules{AlwaysPrimary: []string{"/a"}, Passthrough: []string{"/b"}, Sync: true}, []string{"app"}
-		}, "[proxy-always-primary proxy-db proxy-passthrough proxy-sync]"},
+			c.ProxyRules.Trusted = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+		}, "[proxy-always-primary proxy-db proxy-passthrough proxy-sync proxy-trusted]"},
 		"nested directories": {func(c *cfg) { c.DBDirNested = true }, "[db-dir-nested]"},
 	} {
 		other := base

@@ -155,3 +155,24 @@ func TestBound(t *testing.T) {
 		})
 	}
 }
+
+// Reservations displace idle connections and keep new ones out, but never close an active one.
+func TestReservationsShareTheLimit(t *testing.T) {
+	limit, closed := NewLimit(2), ""
+	connect := func(name string) net.Conn {
+		conn := &namedConn{name: name, closed: &closed}
+		limit.Track(conn, http.StateNew)
+		return conn
+	}
+	limit.Track(connect("a"), http.StateActive)
+	connect("b")
+	if !limit.Reserve(2) || !limit.Reserve(2) || limit.Reserve(2) {
+		t.Error("want exactly two reservations")
+	}
+	limit.Release()
+	connect("c")
+	limit.Release()
+	if connect("d"); closed != "bc" {
+		t.Errorf("closed %q, want b and c", closed)
+	}
+}

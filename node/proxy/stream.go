@@ -1,0 +1,106 @@
+package proxy
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// endless reports whether a response is a protocol upgrade (such as a WebSocket) or an event stream. These
+// stay open until one side closes them.
+func endless(resp *http.Response) bool {
+	return resp.StatusCode == http.StatusSwitchingProtocols ||
+		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
+}
+
+// startStream is called when an endless response starts. It arranges to close the stream once it is connected
+// to the wrong node, so that the client reconnects.
+func (a *attempt) startStream(resp *http.Response) {
+	t, node := a.delivery, resp.Request.URL.Host
+	t.endless.Store(true)
+	// A switchover waits for the events that respond to a POST, which usually end, but not for a subscription.
+	if t.class == primaryRead || resp.StatusCode == http.StatusSwitchingProtocols {
+		a.endWrite()
+	}
+	cluster, mayWrite, epoch := t.p.cfg.Cluster, t.class.mayWrite(), t.writable
+	switch {
+	case node != applicationHost:
+		// The primary closes the stream itself, unless it is dead or runs an older version.
+		go a.cancelWhen(resp.Request.Context(), func(v View) bool {
+			return v.hasReplaced(node) && (mayWrite || !cluster.Alive(node))
+		})
+	case mayWrite:
+		// Writable is also 0 during a switchover, which may still fail and leave this node primary.
+		self, _ := cluster.Self()
+		go a.cancelWhen(resp.Request.Context(), func(v View) bool {
+			return v.Primary != self || v.Writable != 0 && v.Writable != epoch
+		})
+	}
+}
+
+// cancelWhen cancels the attempt as soon as obsolete returns true for the cluster's state. It returns then, or
+// when ctx is done.
+func (a *attempt) cancelWhen(ctx context.Context, obsolete func(View) bool) {
+	for {
+		view := a.delivery.p.cfg.Cluster.View()
+		if obsolete(view) {
+			a.cancel(nil)
+			return
+		}
+		select {
+		case <-view.Changed:
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// syncsBody reports whether the commits that the application makes while it sends resp's body must reach a
+// quorum before that body ends. A 5xx response claims no success, and an upgraded connection has no end that
+// could confirm anything.
+func (t *delivery) syncsBody(resp *http.Response) bool {
+	return t.p.cfg.Rules.Sync && t.class.mayWrite() && resp.Request.URL.Host == applicationHost &&
+		resp.Body != http.NoBody && resp.StatusCode >= http.StatusOK && resp.StatusCode < http.StatusInternalServerError
+}
+
+// maxBufferedBody is the largest response body that is read in full before the wait for a quorum, so that a
+// single wait covers the whole response.
+const maxBufferedBody = 64 << 10
+
+// bufferBody reads a response body of known length into memory.
+func bufferBody(resp *http.Response) error {
+	body := make([]byte, resp.ContentLength)
+	if _, err := io.ReadFull(resp.Body, body); err != nil {
+		return fmt.Errorf("read the response body: %w", err)
+	}
+	_ = resp.Body.Close() // the body is complete
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	return nil
+}
+
+// syncedBody is a response body that withholds its end until the application's commits are on a quorum. If
+// they are not, Read fails, and the reverse proxy aborts the response.
+type syncedBody struct {
+	io.ReadCloser
+	ctx      context.Context // the request's context
+	delivery *delivery
+	left     int64 // bytes that have not been read yet; negative if the length is unknown
+}
+
+// Read implements [io.Reader].
+func (b *syncedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	// If the length is known, the last byte completes the response for the client.
+	if b.left -= int64(n); b.left != 0 && err != io.EOF {
+		return n, err
+	}
+	if _, err := b.delivery.responseMarks(b.ctx); err != nil {
+		return 0, fmt.Errorf("confirm the commits of a streamed response: %w", err)
+	}
+	return n, io.EOF
+}
