@@ -87,12 +87,13 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 9 -su
 	-keyout /root/site.key -out /root/site.crt 2>/root/said || fail "$(cat /root/said)"
 for host in $HOST1 $HOST2 $HOST3; do
 	scp -q /root/site.crt /root/site.key root@$host:/etc/caddy/
-	snippet caddy | sed 's/^app.example.com/site.test/' |
+	snippet caddy | sed -e 's/app.example.com/site.test/' -e '/^    tls {/,/^    }/c\    tls /etc/caddy/site.crt /etc/caddy/site.key' |
 		ssh root@$host 'cat >/etc/caddy/Caddyfile; chown caddy /etc/caddy/site.key; systemctl --quiet unmask caddy; systemctl --quiet enable --now caddy'
 done
 until_true curl -fsS --cacert /root/site.crt https://site.test/
 measure "a name with three addresses, HTTPS by Caddy" https://site.test/ used 0 25
-each 'systemctl --quiet disable --now caddy; mkdir -p /etc/nginx/tls; cp /etc/caddy/site.* /etc/nginx/tls/'
+each 'systemctl --quiet disable --now caddy; live=/etc/letsencrypt/live/site.test; mkdir -p $live
+	cp /etc/caddy/site.crt $live/fullchain.pem; cp /etc/caddy/site.key $live/privkey.pem'
 for host in $HOST1 $HOST2 $HOST3; do
 	snippet nginx | sed 's/app.example.com/site.test/' |
 		ssh root@$host 'cat >/etc/nginx/sites-available/default; systemctl --quiet unmask nginx; systemctl --quiet enable --now nginx'

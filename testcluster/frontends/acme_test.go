@@ -1,0 +1,145 @@
+//go:build linux
+
+package frontends
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+const directory = "https://127.0.0.1:14000/dir"
+
+// authority is a running Pebble with its DNS server.
+type authority struct {
+	t     *testing.T
+	roots *x509.CertPool
+}
+
+// startAuthority starts Pebble, and makes later child processes trust its API. It validates every order anew.
+func startAuthority(t *testing.T, lifetime time.Duration) *authority {
+	t.Helper()
+	dir := t.TempDir()
+	cert, key := localCertificate(t, dir)
+	for name, value := range map[string]string{"SSL_CERT_FILE": cert, "REQUESTS_CA_BUNDLE": cert,
+		"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_AUTHZREUSE": "0", "PEBBLE_WFE_NONCEREJECT": "0"} {
+		t.Setenv(name, value)
+	}
+	serve(t, dir, "pebble-challtestsrv", "-defaultIPv4=", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=")
+	serve(t, dir, "pebble", "-dnsserver", "127.0.0.1:8053", "-config", write(t, dir, "pebble.json", fmt.Sprintf(`{"pebble": {
+		"listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000", "httpPort": 80, "tlsPort": 443,
+		"certificate": %q, "privateKey": %q, "certificateValidityPeriod": %.0f}}`, cert, key, lifetime.Seconds())))
+	for _, port := range []string{"8053", "8055", "14000", "15000"} {
+		awaitPort(t, "127.0.0.1:"+port)
+	}
+	resp, err := http.Get("https://127.0.0.1:15000/roots/0")
+	must(t, err)
+	defer resp.Body.Close()
+	root, err := io.ReadAll(resp.Body)
+	a := &authority{t, x509.NewCertPool()}
+	if err != nil || !a.roots.AppendCertsFromPEM(root) {
+		t.Fatalf("read Pebble's root certificate: %q, %v", root, err)
+	}
+	return a
+}
+
+// resolve points the site's name to all hosts. Pebble sends its challenges to the one with the given index.
+func (a *authority) resolve(first int) {
+	a.t.Helper()
+	addresses := strings.Join(slices.Concat(hosts[first:], hosts[:first]), `","`)
+	for _, path := range []string{"clear-a", "add-a"} {
+		resp, err := http.Post("http://127.0.0.1:8055/"+path, "", strings.NewReader(`{"host":"`+site+`.","addresses":["`+addresses+`"]}`))
+		must(a.t, err)
+		resp.Body.Close()
+	}
+}
+
+// awaitCertificate waits until a host serves the application with a certificate from this authority whose
+// serial number differs from old. It returns that number.
+func (a *authority) awaitCertificate(host, old string) (serial string) {
+	a.t.Helper()
+	transport := dialing(host + ":443")
+	transport.TLSClientConfig = &tls.Config{RootCAs: a.roots}
+	eventually(a.t, func() error {
+		resp, err := (&http.Client{Transport: transport, Timeout: 20 * time.Second}).Get("https://" + site)
+		if err != nil {
+			return fmt.Errorf("%s: %w", host, err)
+		}
+		resp.Body.Close()
+		if serial = resp.TLS.PeerCertificates[0].SerialNumber.String(); serial == old || resp.StatusCode != http.StatusOK {
+			return errors.New(host + " responds with " + resp.Status + " and certificate " + serial)
+		}
+		return nil
+	})
+	return serial
+}
+
+// Each host obtains and renews its certificate, although every challenge arrives at another host.
+func TestNginxRenewsOnEveryHost(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("runs certbot six times: LSNODE_LONG=1 runs it")
+	}
+	if !isolate(t, "nginx", "certbot", "pebble", "pebble-challtestsrv") {
+		return
+	}
+	startApplication(t)
+	ca := startAuthority(t, 24*time.Hour) // so short that a renewal is due
+	dirs, relays := make([]string, len(hosts)), make([]string, len(hosts))
+	for i, host := range hosts {
+		dirs[i] = t.TempDir()
+		relays[i] = replace(t, snippet(t, "address.md", "nginx", 1), "listen 80;", "listen "+host+":80;")
+		serve(t, dirs[i], nginx(t, dirs[i], relays[i])...)
+		awaitPort(t, host+":80")
+	}
+	for i, host := range hosts {
+		dir := dirs[i]
+		reload := strings.Join(nginx(t, dir, relays[i]), " ") + " -s reload"
+		local := fmt.Sprintf(" --config-dir %[1]s/etc --work-dir %[1]s/work --logs-dir %[1]s/log", dir)
+		ca.resolve((i + 1) % len(hosts))
+		obtain := replace(t, snippet(t, "address.md", "sh", 0), "10.0.0.1", host, "/usr/sbin/nginx -s reload", reload)
+		run(t, "sh", "-c", strings.TrimSpace(obtain)+" --server "+directory+local)
+		nginx(t, dir, relays[i]+replace(t, snippet(t, "address.md", "nginx", 0), "listen 443", "listen "+host+":443", "/etc/letsencrypt", dir+"/etc"))
+		run(t, "sh", "-c", reload)
+		first := ca.awaitCertificate(host, "")
+
+		ca.resolve((i + 2) % len(hosts))
+		run(t, "sh", "-c", "certbot -q renew --no-random-sleep-on-renew"+local) // the command of Debian's timer
+		ca.awaitCertificate(host, first)
+	}
+}
+
+// All hosts obtain their certificates concurrently through the first host, and renew them through the second.
+func TestCaddyRenewsOnEveryHost(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("waits for certificates to age: LSNODE_LONG=1 runs it")
+	}
+	if !isolate(t, "caddy", "pebble", "pebble-challtestsrv") {
+		return
+	}
+	startApplication(t)
+	ca := startAuthority(t, 20*time.Second)
+	ca.resolve(0)
+	for _, host := range hosts {
+		dir := t.TempDir()
+		global := fmt.Sprintf("{\nadmin off\ndefault_bind %s\nacme_ca %s\nrenew_interval 1s\n}\n", host, directory)
+		serve(t, dir, "caddy", "run", "--config", write(t, dir, "Caddyfile", global+snippet(t, "address.md", "caddy", 0)))
+		awaitPort(t, host+":80")
+	}
+	var first []string
+	for _, host := range hosts {
+		first = append(first, ca.awaitCertificate(host, ""))
+	}
+	ca.resolve(1)
+	for i, host := range hosts {
+		ca.awaitCertificate(host, first[i])
+	}
+}

@@ -1,0 +1,133 @@
+//go:build linux
+
+package frontends
+
+import (
+	"bufio"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/proxy"
+)
+
+// noCluster is the part of a cluster that a proxy uses for passthrough paths.
+type noCluster struct{ proxy.Cluster }
+
+func (noCluster) Self() (id, name string) { return "n1", "n1" }
+func (noCluster) View() proxy.View        { return proxy.View{} }
+
+// startApplication serves an application on port 3000 and lsnode's proxy on port 8080 of every address. Health
+// checks on port 7480 succeed. The application's event stream breaks when a value is sent on the result.
+func startApplication(t *testing.T) (breakStream chan struct{}) {
+	t.Helper()
+	breakStream = make(chan struct{}, 1)
+	application := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/events" {
+			fmt.Fprint(w, r.Header["X-Forwarded-Host"], r.Header["Forwarded"])
+			return
+		}
+		w.Header().Set("Content-Type", "text/event-stream")
+		fmt.Fprint(w, "data: first\n")
+		_ = http.NewResponseController(w).Flush()
+		select {
+		case <-breakStream:
+		case <-r.Context().Done():
+		}
+		panic(http.ErrAbortHandler)
+	})
+	front := proxy.New(proxy.Config{Cluster: noCluster{}, Route: proxy.Route{Target: "127.0.0.1:3000"},
+		Rules: proxy.Rules{Passthrough: []string{"*"}}, Logger: slog.New(slog.DiscardHandler)})
+	for address, handler := range map[string]http.Handler{":3000": application, ":7480": application, ":8080": front} {
+		ln, err := net.Listen("tcp", address)
+		must(t, err)
+		s := &httptest.Server{Listener: ln, Config: &http.Server{Handler: handler}}
+		s.Start()
+		t.Cleanup(s.Close)
+	}
+	return breakStream
+}
+
+// Every configuration in the manual hides a visitor's X-Forwarded-Host and Forwarded headers and passes events on
+// immediately. With nginx and HAProxy, a truncated response does not look complete. Caddy 2.6 fails that check
+// in any configuration, as the manual warns.
+func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
+	if !isolate(t, "nginx", "caddy", "haproxy") {
+		return
+	}
+	breakStream, certificates := startApplication(t), t.TempDir()
+	cert, key := localCertificate(t, certificates)
+	ownCertificate := []string{"    tls {\n        issuer acme {\n            disable_tlsalpn_challenge\n        }\n    }\n", "",
+		"\n" + site + " {", "\n" + site + " {\ntls " + cert + " " + key}
+	for _, tt := range []struct {
+		page, server string
+		number       int
+		address      string
+		edits        []string
+	}{
+		{"address.md", "haproxy", 0, "10.0.0.10:80", []string{":80\n    option", "10.0.0.10:80\n    option", "1:80\n", "1:8080\n", "2:80\n", "2:8080\n", "3:80\n", "3:8080\n"}},
+		{"address.md", "nginx", 0, "10.0.0.1:443", []string{"/etc/letsencrypt/live/" + site, certificates}},
+		{"address.md", "caddy", 0, "10.0.0.1:443", ownCertificate},
+		{"load-balancers.md", "haproxy", 0, "10.0.0.10:80", nil},
+		{"load-balancers.md", "nginx", 0, "10.0.0.1:80", nil},
+		{"load-balancers.md", "caddy", 0, "10.0.0.1:443", ownCertificate[2:]},
+		{"load-balancers.md", "caddy", 1, "10.0.0.1:443", ownCertificate[2:]},
+	} {
+		t.Run(fmt.Sprint(tt.page, " ", tt.server, " ", tt.number), func(t *testing.T) {
+			dir, config := t.TempDir(), replace(t, "\n"+snippet(t, tt.page, tt.server, tt.number), tt.edits...)
+			switch tt.server {
+			case "nginx":
+				serve(t, dir, append(nginx(t, dir, config), "-g", "master_process off;")...)
+			case "caddy":
+				serve(t, dir, "caddy", "run", "--config", write(t, dir, "Caddyfile", "{\nadmin off\n}"+config))
+			case "haproxy":
+				serve(t, dir, "haproxy", "-db", "-f", write(t, dir, "haproxy.cfg", config))
+			}
+			awaitPort(t, tt.address)
+			if complete := checkTraffic(t, tt.address, breakStream); complete && tt.server != "caddy" {
+				t.Error("a truncated response looks complete")
+			}
+		})
+	}
+}
+
+// checkTraffic checks the headers and events that pass through the server at address. It then breaks the event
+// stream, and reports whether the stream looked complete.
+func checkTraffic(t *testing.T, address string, breakStream chan<- struct{}) (complete bool) {
+	t.Helper()
+	transport, url := dialing(address), "http://"+site
+	if strings.HasSuffix(address, ":443") {
+		transport.TLSClientConfig, url = &tls.Config{InsecureSkipVerify: true}, "https://"+site
+	}
+	client := &http.Client{Transport: transport, Timeout: 25 * time.Second}
+	r, err := http.NewRequest("GET", url, nil)
+	must(t, err)
+	r.Header = http.Header{"X-Forwarded-Host": {"other.example"}, "Forwarded": {"host=other.example"}}
+	var resp *http.Response
+	eventually(t, func() (err error) { // Caddy listens before it has loaded its certificate
+		resp, err = client.Do(r)
+		return err
+	})
+	defer resp.Body.Close()
+	if got, err := io.ReadAll(resp.Body); err != nil || string(got) != "["+site+"] []" {
+		t.Errorf("the application received X-Forwarded-Host and Forwarded as %s, %v", got, err)
+	}
+
+	stream, err := client.Get(url + "/events")
+	must(t, err)
+	defer stream.Body.Close()
+	events := bufio.NewReader(stream.Body)
+	if line, err := events.ReadString('\n'); line != "data: first\n" {
+		t.Fatalf("the first event is %q, %v", line, err)
+	}
+	breakStream <- struct{}{}
+	_, err = io.ReadAll(events)
+	return err == nil
+}
