@@ -11,6 +11,7 @@
 #   --user USER          the application's user, which lsnode also runs as (default: lsnode)
 #   --port [PORT=]APP    proxy port 80, or PORT, to the application's port APP; repeatable
 #   --exec COMMAND       run and supervise the application
+#   --exec-primary CMD   run and supervise a job worker, on the primary only
 #   --exec-dir DIR       the application's working directory
 #   --writable DIR       another directory that the application may write to; repeatable
 #   --archive URL        back up continuously to this location; repeatable
@@ -99,7 +100,7 @@ while [ $# -gt 0 ]; do
 	--token) token=$value && continue ;;
 	--listen) port=${value##*:} ;;
 	--name | --advertise) per_host=$flag ;;
-	--exec | --exec-dir | --exec-health | --exec-env-file) deploying=yes ;;
+	--exec | --exec-primary | --exec-dir | --exec-health | --exec-env-file) deploying=yes ;;
 	--check | --await | --export) usage "$flag is a flag of \"lsnode setup\" only" ;;
 	esac
 	settings="$settings $(quote "$flag=$value")"

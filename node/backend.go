@@ -61,7 +61,7 @@ func (n *Node) Status(context.Context) api.Status {
 	report.Databases = n.databases.Status(now)
 	n.feeds.Status(report.Databases)
 	report.Disks = n.disks.Status()
-	report.Application = n.app.Status()
+	report.Application, report.JobWorker = n.app.Status(), n.app.WorkerStatus()
 	report.NATS = n.stream.Status()
 	return report
 }

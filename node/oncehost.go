@@ -31,7 +31,7 @@ var (
 
 // Once implements [api.OnceRunner].
 func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep) error) error {
-	if req.UnderExec = req.UnderExec && n.cfg.Exec != ""; !req.UnderExec {
+	if req.UnderExec = req.UnderExec && n.cfg.HasApplication(); !req.UnderExec {
 		return once.Run(ctx, onceHost{n}, req, report)
 	}
 	migrating, end := n.app.BeginOnce()

@@ -260,6 +260,11 @@ func (n *Node) flushTables(ctx context.Context) {
 // Handover implements [cluster.Data]. It blocks writers on all databases, sends the remaining commits,
 // waits until the target node has them on disk, and then makes the databases read-only.
 func (n *Node) Handover(ctx context.Context, target string) (err error) {
+	// The job worker may take seconds to finish a job, so stop it while the proxies still pass writes.
+	if err := n.app.HaltWorker(ctx, n.cluster.State().Primary.Epoch); err != nil {
+		n.app.Resume()
+		return err
+	}
 	resumeProxies := n.proxies.Halt(ctx, n.drainTimeout())
 	n.app.Halt(ctx)
 	defer func() {

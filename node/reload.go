@@ -55,17 +55,22 @@ func (n *Node) reload(next Config) {
 		n.archives.SetPolicy(next.ArchivePolicy)
 	}
 	n.feeds.SetReceivers(next.ChangesTo)
-	running := n.cfg
-	running.ArchivePolicy, running.ChangesTo = next.ArchivePolicy, next.ChangesTo
-	n.settings.Publish(running)
+	n.publishSettings()
 	for _, name := range config.NeedRestart(n.cfg, next) {
-		if n.cfg.Exec != "" && next.Exec != "" && slices.Contains(config.ApplicationSettings, name) {
+		if n.cfg.HasApplication() && n.cfg.CanRestartApp(next) && slices.Contains(config.ApplicationSettings, name) {
 			n.log.Info("a setting of the application differs from the node's start; lsnode restart-app applies it", "setting", name)
 			continue
 		}
 		n.log.Warn("a setting cannot change while the node runs; it takes effect at the next start", "setting", name)
 	}
 	n.log.Info("reloaded the configuration", "databases_added", added, "archive_policy_changed", archive)
+}
+
+// publishSettings passes the settings that are now in effect to the comparison among the nodes.
+func (n *Node) publishSettings() {
+	running := n.cfg
+	n.copyReloaded(&running)
+	n.settings.Publish(running)
 }
 
 // copyReloaded copies the settings that can change at run time into cfg. A node that rejoins its cluster is

@@ -203,6 +203,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.archives = archiving.NewArchives(n.roles, seals, n.settings)
 	n.vote.Start(n.roles, n.archives)
 	n.app = app.NewSupervisor(n.roles, execEnv)
+	n.app.OnSettings = n.publishSettings
 	n.proxies = app.NewProxies(n.roles, n.Sync, n.app.CanWrite)
 	n.deployer = app.NewDeployer(n.app, n.proxies)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)

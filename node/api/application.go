@@ -26,7 +26,7 @@ const (
 	ApplicationFailing    ApplicationState = "failing"    // the application failed and is not healthy again yet
 )
 
-// Application is the status of the application that a node runs with --exec.
+// Application is the status of a process that a node runs with --exec or --exec-primary.
 type Application struct {
 	State    ApplicationState `json:"state"`
 	PID      int              `json:"pid,omitempty"`      // omitted while no process is running

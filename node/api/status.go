@@ -67,6 +67,8 @@ type Status struct {
 	NATS *NATS `json:"nats,omitempty"`
 	// Application is the status of the application that this node runs. It is omitted without --exec.
 	Application *Application `json:"application,omitempty"`
+	// JobWorker is the status of this node's job worker. It is omitted without --exec-primary.
+	JobWorker *Application `json:"job_worker,omitempty"`
 	// Paused is set while automatic failover is paused.
 	Paused *Pause `json:"paused,omitempty"`
 	// Awaits is the name of the previous primary if this node is waiting for it before becoming primary. The

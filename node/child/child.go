@@ -33,6 +33,10 @@ type Config struct {
 	// Supervise makes the Child restart the application with back-off if it exits on its own or cannot be
 	// started.
 	Supervise bool
+	// NoForward keeps the signals that this process receives from the application, which is then always stopped
+	// with SIGTERM.
+	NoForward bool
+	Name      string // what messages call the process; default "application"
 }
 
 // Ended is the error that reports the application's exit status, whether it exited on its own or was
@@ -65,7 +69,7 @@ type Child struct {
 	// The current field holds the settings that the running application was started with, as passed to
 	// [Child.Want]. It is zero if the application is not running, and is guarded by mu.
 	current Life
-	up      bool    // some process of the application is running; guarded by mu
+	group   int     // the application's process group while any of its processes is running, or 0; guarded by mu
 	program Program // how to start the application the next time; guarded by mu
 	// state is the status that [Child.State] returns, except for the Wanted field, which that method computes.
 	// It is guarded by mu.
@@ -77,6 +81,7 @@ type Child struct {
 func New(config Config) *Child {
 	config.Grace = cmp.Or(config.Grace, 5*time.Second)
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
+	config.Name = cmp.Or(config.Name, "application")
 	if config.Group == nil {
 		config.Group = func(int) {}
 	}
@@ -110,9 +115,18 @@ func (c *Child) Halt(ctx context.Context) error {
 		select {
 		case <-change:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for the application to exit: %w", context.Cause(ctx))
+			return fmt.Errorf("wait for the %s to exit: %w", c.config.Name, context.Cause(ctx))
 		}
 	}
+}
+
+// Kill stops the application with SIGKILL, without a grace period. It does not block.
+func (c *Child) Kill() {
+	c.set(func() {
+		if c.wanted = (Life{}); c.group != 0 {
+			_ = syscall.Kill(-c.group, syscall.SIGKILL) // the group may have exited
+		}
+	})
 }
 
 func (c *Child) set(do func()) {
@@ -125,7 +139,7 @@ func (c *Child) set(do func()) {
 func (c *Child) isUp() (up bool, change <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.up, c.change.Next()
+	return c.group != 0, c.change.Next()
 }
 
 // request is the desired state of the application: whether it should run, for which epoch, and how many
@@ -153,9 +167,10 @@ func (c *Child) next() (request, Program, <-chan struct{}) {
 // then returns nil, or an [*Ended] if the application exited with a failure status.
 func (c *Child) Run(ctx context.Context) error {
 	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGINT)
-	defer signal.Stop(signals)
-	defer c.set(func() { c.up = false })
+	if !c.config.NoForward {
+		signal.Notify(signals, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGINT)
+		defer signal.Stop(signals)
+	}
 	var (
 		stopStatus int              // the application's last exit status, if it exited because it was told to stop
 		failed     request          // the desired state that was in effect when the application last failed
@@ -173,7 +188,7 @@ func (c *Child) Run(ctx context.Context) error {
 				c.config.Logger.Warn("the application exited after a forwarded signal; restarting it", "status", end.status)
 			case c.config.Supervise || end.trial:
 				delay := c.recordFailure(req, end)
-				c.config.Logger.Warn("the application failed; restarting it", "error", end.reason(), "delay", delay)
+				c.config.Logger.Warn("the "+c.config.Name+" failed; restarting it", "error", end.reason(c.config.Name), "delay", delay)
 				failed, retry = req, time.After(delay)
 			case end.err != nil:
 				return end.err
@@ -230,11 +245,11 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		<-p.ended
 		return exit{cause: stopped}
 	}
-	defer c.set(func() { c.up, c.current, c.state.PID, c.state.Since = false, Life{}, 0, time.Now() })
+	defer c.set(func() { c.group, c.current, c.state.PID, c.state.Since = 0, Life{}, 0, time.Now() })
 	c.config.Group(p.pid)
 	defer c.config.Group(0)
 	p.release()
-	c.config.Logger.Info("application started", "pid", p.pid)
+	c.config.Logger.Info(c.config.Name+" started", "pid", p.pid)
 	stop, forwarded := syscall.SIGTERM, forwardedSignals{}
 	for {
 		next, _, change := c.next()
@@ -280,7 +295,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		// The application died from the stop signal that was just sent. That is a normal stop, not a failure.
 		end.status = 0
 	}
-	c.config.Logger.Info("application stopped", "status", p.status)
+	c.config.Logger.Info(c.config.Name+" stopped", "status", p.status)
 	return end
 }
 
@@ -294,7 +309,7 @@ func (c *Child) markRunning(req request, pid int) (wanted bool) {
 		if wanted = c.wanted == req.life; !wanted {
 			return
 		}
-		c.up, c.current = true, req.life
+		c.group, c.current = pid, req.life
 		c.state.Run++
 		c.state.PID, c.state.Since, c.state.Applied, c.state.BackingOff = pid, time.Now(), req.restarts, false
 	})

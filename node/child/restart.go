@@ -118,11 +118,11 @@ type exit struct {
 	trial  bool  // the application ended while a newly deployed version had not yet proved healthy
 }
 
-func (e exit) reason() string {
+func (e exit) reason(name string) string {
 	if e.err != nil {
 		return e.err.Error()
 	}
-	return fmt.Sprintf("the application exited with status %d", e.status)
+	return fmt.Sprintf("the %s exited with status %d", name, e.status)
 }
 
 // recordFailure records that the application exited on its own or could not be started, and returns the delay
@@ -137,7 +137,7 @@ func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
 		}
 		s.Failures++
 		s.BackingOff = true
-		s.Failure, s.failedOutput, s.Since = end.reason(), s.output, time.Now()
+		s.Failure, s.failedOutput, s.Since = end.reason(c.config.Name), s.output, time.Now()
 		delay = retryDelay(s.Failures)
 	})
 	return delay

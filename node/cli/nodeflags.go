@@ -68,6 +68,7 @@ type nodeFlags struct {
 	AuditInterval           time.Duration   `help:"How often every page's checksum is verified on disk; 0 disables it." default:"24h" group:"Databases:"`
 	MetricsSummary          bool            `help:"In /metrics, export totals and name only the databases that have problems." group:"Databases:"`
 	Exec                    string          `help:"Run this shell command as the application. If it exits, the node exits with the same status, unless --exec-supervise is set." placeholder:"CMD" group:"Running the application:"`
+	ExecPrimary             string          `name:"exec-primary" help:"Run this shell command, such as a job worker, only while this node is the writable primary. It starts once the --exec application is healthy, and is restarted with back-off if it exits." placeholder:"CMD" group:"Running the application:"`
 	ExecSupervise           bool            `name:"exec-supervise" help:"Restart the application with back-off when it exits. A primary hands over if its application keeps failing." group:"Running the application:"`
 	ExecDir                 string          `name:"exec-dir" help:"Working directory of the application. Default: lsnode's." placeholder:"DIR" group:"Running the application:"`
 	ExecEnvFile             string          `name:"exec-env-file" help:"Add the NAME=VALUE lines of this file to the application's environment." placeholder:"FILE" group:"Running the application:"`
@@ -120,7 +121,7 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		NoPromote: f.NoPromote, Priority: f.Priority, Timing: string(f.Timing),
 		LogBytes: f.LogBytes, MetricsSummary: f.MetricsSummary,
 		FileMode: os.FileMode(f.FileMode), FileGroup: f.FileGroup,
-		Exec: f.Exec, ExecOn: string(f.ExecOn), ExecRestart: string(f.ExecRestart), Extension: f.Extension,
+		Exec: f.Exec, ExecPrimary: f.ExecPrimary, ExecOn: string(f.ExecOn), ExecRestart: string(f.ExecRestart), Extension: f.Extension,
 		ExecSupervise: f.ExecSupervise, ExecDir: f.ExecDir, ExecEnvFile: f.ExecEnvFile, ExecHealth: f.ExecHealth,
 		Changes: f.Changes, ChangesKeep: f.ChangesKeep, ChangesBytes: f.ChangesBytes, ChangesTo: f.ChangesTo,
 		Hooks: node.Hooks{
@@ -197,7 +198,7 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	if err != nil {
 		return err
 	}
-	for _, w := range slices.Concat(a.settings.misspelledVariables(model), a.secretWarnings(),
+	for _, w := range slices.Concat(a.settings.misspelledVariables(model), a.secretWarnings(), repeatedCommands(a.args),
 		a.settings.unusedKeys(model, a.command), a.settings.homePaths()) {
 		cfg.Logger.Warn(w)
 	}
@@ -215,6 +216,23 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	}
 	cfg.Logger.Info("stopped", slog.String("node", named.Name))
 	return nil
+}
+
+// repeatedCommands returns a warning if args has --exec or --exec-primary more than once. It is not an error,
+// because scripts may rely on the last one to override a default.
+func repeatedCommands(args []string) (warnings []string) {
+	count := map[string]int{}
+	for _, arg := range args {
+		flag, _, _ := strings.Cut(arg, "=")
+		count[flag]++
+	}
+	if count["--exec"] > 1 {
+		warnings = append(warnings, "--exec is repeated, and only the last command runs; use --exec-primary for a job worker")
+	}
+	if count["--exec-primary"] > 1 {
+		warnings = append(warnings, "--exec-primary is repeated, and only the last command runs; start several from one script")
+	}
+	return warnings
 }
 
 // secretWarnings returns a warning for each secret on the command line, where every user of the host can

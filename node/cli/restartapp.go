@@ -20,7 +20,7 @@ type restartAppCmd struct {
 
 // Help returns the detailed help text of the command.
 func (restartAppCmd) Help() string {
-	return `Each node rereads --exec, --exec-dir, --exec-env-file and --exec-health from its configuration file. ` +
+	return `Each node rereads --exec, --exec-primary, --exec-dir, --exec-env-file and --exec-health from its configuration file. ` +
 		`The proxy drains each application, and holds or reroutes requests until it is healthy. ` +
 		`The command stops at the first failure and prints the application's last output.`
 }
@@ -90,8 +90,8 @@ func (a *app) restartApp(f *localFlags, client *api.Client, req api.RestartApp, 
 		printable(end.Node), strings.ReplaceAll(output, "\n", "\n  "))
 }
 
-// writeApplication writes the state of the node's application, if it has one.
-func writeApplication(b *strings.Builder, p palette, app *api.Application) {
+// writeApplication writes the state of the node's application or job worker, if it has one.
+func writeApplication(b *strings.Builder, p palette, name string, app *api.Application) {
 	if app == nil {
 		return
 	}
@@ -99,7 +99,7 @@ func writeApplication(b *strings.Builder, p palette, app *api.Application) {
 	if app.State == api.ApplicationFailing {
 		state = p.paint(red, state)
 	}
-	fmt.Fprintf(b, "\napplication: %s", state)
+	fmt.Fprintf(b, "\n%s: %s", name, state)
 	if app.PID != 0 {
 		fmt.Fprintf(b, ", pid %d, started %s", app.PID, localTime(app.Since.Format(time.RFC3339)))
 	}

@@ -92,6 +92,11 @@ func (s *service) parseConfig() error {
 // value returns the value of a setting in the configuration file, or "" if it is not set.
 func (s *service) value(key string) string { return strings.Join(s.values[key].values, ",") }
 
+// commands returns a configuration that has only the commands of the configuration file.
+func (s *service) commands() node.Config {
+	return node.Config{Exec: s.value("exec"), ExecPrimary: s.value("exec-primary")}
+}
+
 // servicePlan is a validated change to the service.
 type servicePlan struct {
 	config     node.Config
@@ -132,7 +137,7 @@ func (s *service) plan(given []systemd.Setting, account systemd.User) (p service
 	s.environment.Set("COMMAND=" + checked.command)
 	dirs := writtenDirs(p.config)
 	p.dirs = slices.Concat(dirs, s.writable)
-	needs := systemd.Needs{Writes: append([]string{p.config.DataDir}, dirs...), Extra: s.writable, Program: p.config.Exec != ""}
+	needs := systemd.Needs{Writes: append([]string{p.config.DataDir}, dirs...), Extra: s.writable, Program: p.config.HasApplication()}
 	p.otherFiles = []systemd.File{
 		{Path: serviceToken, Text: s.token + "\n", Mode: 0o600, Owner: account, NoRestart: true},
 		{Path: serviceEnv, Text: s.environment.Text(), Mode: 0o600},
@@ -194,7 +199,7 @@ func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error
 	}
 	affectsNode := func(key string) bool { return !slices.Contains(config.ApplicationSettings, key) }
 	if (len(p.changed) > 0 || s.previous != "" && !nodeOnly) && !slices.ContainsFunc(p.changed, affectsNode) &&
-		s.value("exec") != "" && p.config.Exec != "" {
+		s.commands().HasApplication() && s.commands().CanRestartApp(p.config) {
 		if name := s.runningNode(p.config.DataDir); name != "" {
 			return summary + "; restarted the application", s.deploy(p.configFile, p.config.DataDir, name)
 		}

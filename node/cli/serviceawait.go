@@ -36,7 +36,7 @@ func (s *service) await(nodeOnly bool) error {
 	}
 	cfg := checked.config
 	if nodeOnly {
-		cfg.Exec, cfg.Proxies = "", nil
+		cfg.Exec, cfg.ExecPrimary, cfg.Proxies = "", "", nil
 	}
 	ctx, cancel := context.WithTimeout(s.app.ctx, serviceTimeout)
 	defer cancel()
@@ -71,9 +71,8 @@ func (s *service) await(nodeOnly bool) error {
 	}
 }
 
-// errApplicationFailing means that the application that the node runs (--exec) has failed several times in a
-// row.
-var errApplicationFailing = errors.New("the application keeps failing")
+// errApplicationFailing means that the application or the job worker has failed several times in a row.
+var errApplicationFailing = errors.New("keeps failing")
 
 // withJournal appends the end of the service's log to err.
 func withJournal(err error) error {
@@ -85,8 +84,8 @@ func withJournal(err error) error {
 // checks that fails:
 //   - The node is ready.
 //   - On a primary with an archive, the databases are archived.
-//   - The --exec application is running, unless it is not meant to run on this node at present.
-//   - If that application should be running, each proxy's target accepts connections.
+//   - The application and the job worker are running, unless they are not meant to run on this node at present.
+//   - If the application should be running, each proxy's target accepts connections.
 func checkService(ctx context.Context, cfg node.Config) (summary string, err error) {
 	client, err := api.LocalClient(cfg.DataDir)
 	if err != nil {
@@ -103,12 +102,9 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 	if err := checkArchived(ctx, client, st, unmade); err != nil {
 		return "", err
 	}
-	if app := st.Application; app != nil && cfg.Exec != "" {
-		switch {
-		case app.State == api.ApplicationFailing && app.Failures >= maxRestarts:
-			return "", fmt.Errorf("%w: %s", errApplicationFailing, app.Error)
-		case app.State != api.ApplicationRunning && app.State != api.ApplicationStopped:
-			return "", fmt.Errorf("the application is %s: %s", app.State, cmp.Or(app.Error, "it is not healthy yet"))
+	if cfg.HasApplication() {
+		if err := cmp.Or(checkProcess("application", st.Application), checkProcess("job worker", st.JobWorker)); err != nil {
+			return "", err
 		}
 	}
 	for _, route := range cfg.Proxies {
@@ -123,10 +119,21 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 			summary += fmt.Sprintf("; the proxy on %s is waiting for your application to listen on %s", route.Listen, route.Target)
 		}
 	}
-	if app := st.Application; app != nil && app.Warning != "" {
+	if app := cmp.Or(st.Application, st.JobWorker); app != nil && app.Warning != "" {
 		summary += "\nwarning: " + printable(app.Warning)
 	}
 	return summary, nil
+}
+
+// checkProcess returns an error if the application or job worker should be running and is not.
+func checkProcess(name string, app *api.Application) error {
+	switch {
+	case app == nil, app.State == api.ApplicationRunning, app.State == api.ApplicationStopped:
+		return nil
+	case app.State == api.ApplicationFailing && app.Failures >= maxRestarts:
+		return fmt.Errorf("the %s %w: %s", name, errApplicationFailing, app.Error)
+	}
+	return fmt.Errorf("the %s is %s: %s", name, app.State, cmp.Or(app.Error, "it is not healthy yet"))
 }
 
 // checkArchived waits until each replicated database is archived, except those that no application has created

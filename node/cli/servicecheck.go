@@ -102,11 +102,13 @@ func (s *service) checkPorts(cfg node.Config) error {
 
 // checkApplication finds mistakes that would prevent the application from starting.
 func checkApplication(cfg node.Config, account systemd.User) error {
-	if cfg.Exec == "" {
+	if !cfg.HasApplication() {
 		return nil
 	}
-	if out, err := exec.Command("sh", "-n", "-c", cfg.Exec).CombinedOutput(); err != nil {
-		return fmt.Errorf("--exec is not a valid shell command: %s", strings.TrimSpace(string(out)))
+	for flag, command := range map[string]string{"--exec": cfg.Exec, "--exec-primary": cfg.ExecPrimary} {
+		if out, err := exec.Command("sh", "-n", "-c", command).CombinedOutput(); err != nil {
+			return fmt.Errorf("%s is not a valid shell command: %s", flag, strings.TrimSpace(string(out)))
+		}
 	}
 	if cfg.ExecEnvFile != "" && !account.CanAccess("-r", cfg.ExecEnvFile) {
 		return fmt.Errorf("user %s cannot read --exec-env-file %s", account.Name, cfg.ExecEnvFile)

@@ -27,7 +27,7 @@ func (s *service) runningNode(dataDir string) string {
 	if err != nil {
 		return ""
 	}
-	if st, err := client.Status(ctx); err == nil && st.Primary != "" && st.Application != nil {
+	if st, err := client.Status(ctx); err == nil && st.Primary != "" && (st.Application != nil || st.JobWorker != nil) {
 		return st.Node
 	}
 	return ""

@@ -80,6 +80,11 @@ func (c *setupCmd) configure(s *service, k *kong.Context) error {
 	if err != nil {
 		return err
 	}
+	if !c.NodeOnly { // deploy/hosts.sh repeats the command without --node-only
+		for _, w := range repeatedCommands(s.app.args) {
+			s.app.messagef("warning: %s\n", w)
+		}
+	}
 	if c.Inherit != "" && s.fresh && !s.member && !c.Witness && s.value("witness") != "true" {
 		if err := s.inheritFrom(c.Inherit); err != nil {
 			return fmt.Errorf("copy the settings of a member: %w", err)
@@ -88,7 +93,7 @@ func (c *setupCmd) configure(s *service, k *kong.Context) error {
 	if err := c.loadSecrets(s); err != nil {
 		return err
 	}
-	if c.NodeOnly && s.value("exec") != "" {
+	if c.NodeOnly && s.commands().HasApplication() {
 		given = slices.DeleteFunc(given, func(one systemd.Setting) bool { return slices.Contains(config.ApplicationSettings, one.Key) })
 	}
 	if s.user = cmp.Or(c.User, s.user, packageUser); len(c.Writable) > 0 {

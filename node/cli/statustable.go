@@ -50,7 +50,8 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 		writeDatabases(&b, p, st.Databases)
 		writeSinks(&b, p, st.Databases)
 	}
-	writeApplication(&b, p, st.Application)
+	writeApplication(&b, p, "application", st.Application)
+	writeApplication(&b, p, "job worker", st.JobWorker)
 	if st.Guard.State == api.GuardAbsent {
 		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "this node currently has no guard"),
 			cmp.Or(printable(st.Guard.Error), "the guard is not responding"))

@@ -57,6 +57,9 @@ func (s *settings) dependentKeys() (messages []string) {
 	for _, key := range slices.Sorted(maps.Keys(s.file)) {
 		feature, _, _ := strings.Cut(key, "-")
 		_, enabled := s.file[feature]
+		if _, worker := s.file["exec-primary"]; worker && slices.Contains([]string{"exec-primary", "exec-dir", "exec-env-file"}, key) {
+			continue
+		}
 		// The key "exec-supervise" is exempt, because the packaged configuration file sets it without setting
 		// "exec".
 		if !enabled && key != "exec-supervise" && slices.Contains([]string{"archive", "changes", "exec", "nats", "proxy"}, feature) {
@@ -74,7 +77,7 @@ func (s *settings) homePaths() (messages []string) {
 			if _, path, named := strings.Cut(value, "="); named && key == "db" {
 				value = path
 			}
-			isCommand := key == "exec" || strings.HasPrefix(key, "on-")
+			isCommand := key == "exec" || key == "exec-primary" || strings.HasPrefix(key, "on-")
 			if strings.HasPrefix(value, "~") && !isCommand {
 				messages = append(messages, fmt.Sprintf("%s:%d: %s: \"~\" is not expanded in %s; use an absolute path or ${HOME}",
 					s.path, s.file[key].line, key, value))

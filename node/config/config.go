@@ -104,6 +104,10 @@ type Config struct {
 	// restored database. Default false.
 	Replace bool
 	Exec    string // shell command of an application to run; default none
+	// ExecPrimary is the shell command of a job worker: a supervised process that runs only while this node is the
+	// writable primary. It shares ExecDir and ExecEnvFile with the application, and starts once the application
+	// is healthy. Default none.
+	ExecPrimary string
 	// ExecOn selects when the application runs. With "always" (the default), it runs in every role. With
 	// "primary", it runs only while this node is the primary and its databases are writable.
 	ExecOn string

@@ -11,11 +11,20 @@ import (
 )
 
 // ApplicationSettings lists, by flag name, the settings that "lsnode restart-app" applies to a running node.
-// Adding or removing the application altogether still requires a restart of the node.
-var ApplicationSettings = []string{"exec", "exec-dir", "exec-env-file", "exec-health"}
+// Some changes to them still require a restart of the node; see [Config.CanRestartApp].
+var ApplicationSettings = []string{"exec", "exec-primary", "exec-dir", "exec-env-file", "exec-health"}
 
 // maxEnvFile is the maximum size in bytes of Config.ExecEnvFile.
 const maxEnvFile = 1 << 20
+
+// HasApplication reports whether the node runs an application, a job worker, or both.
+func (c Config) HasApplication() bool { return c.Exec != "" || c.ExecPrimary != "" }
+
+// CanRestartApp reports whether "lsnode restart-app" can apply the [ApplicationSettings] of next to a node that
+// was started with c. It cannot add or remove Exec, add the node's first command, or remove its last.
+func (c Config) CanRestartApp(next Config) bool {
+	return (c.Exec == "") == (next.Exec == "") && c.HasApplication() == next.HasApplication()
+}
 
 // HealthURL returns the URL of the application's health check, or "" if ExecHealth is empty.
 func (c Config) HealthURL() string {
@@ -41,7 +50,7 @@ func (c Config) validateExecHealth() error {
 // PrepareExec checks that the application's working directory exists, and returns the variables in
 // ExecEnvFile as NAME=VALUE entries. It does nothing if no application is configured.
 func (c Config) PrepareExec() (env []string, err error) {
-	if c.Exec == "" {
+	if !c.HasApplication() {
 		return nil, nil
 	}
 	if c.ExecDir != "" {

@@ -40,7 +40,7 @@ func (c Config) validateWitness() (errs []error) {
 		given bool
 	}{
 		{"--db", len(c.Databases) > 0}, {"--db-dir", c.DBDir != ""}, {"--proxy", len(c.Proxies) > 0},
-		{"--exec", c.Exec != ""},
+		{"--exec", c.Exec != ""}, {"--exec-primary", c.ExecPrimary != ""},
 	} {
 		if f.given {
 			errs = append(errs,

@@ -20,6 +20,7 @@ func TestWitnessTakesNoDatabases(t *testing.T) {
 		"--db-dir":           func(c *Config) { c.DBDir = "/srv" },
 		"--proxy":            func(c *Config) { c.Proxies = []proxy.Route{{Listen: "127.0.0.1:1", Target: "127.0.0.1:2"}} },
 		"--exec":             func(c *Config) { c.Exec = "true" },
+		"--exec-primary":     func(c *Config) { c.ExecPrimary = "true" },
 		"--nonvoter":         func(c *Config) { c.Nonvoter = true },
 		"--bootstrap-expect": func(c *Config) { c.Expect, c.Token = 3, "t" },
 	} {

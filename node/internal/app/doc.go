@@ -12,6 +12,9 @@
 // Config.ExecSupervise, the application is instead restarted with back-off, and a primary whose application
 // keeps failing tries to hand its role over.
 //
+// The supervisor also runs the job worker (Config.ExecPrimary), a second process that runs only on the writable
+// primary. It starts after the application, and stops before it in a switchover or a restart.
+//
 // [Deployer] serves "lsnode restart-app" (package rollout). On each host it drains the proxies, rereads the
 // configuration, restarts the application, and waits until it is healthy.
 package app

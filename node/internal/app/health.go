@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
@@ -22,121 +21,146 @@ const (
 	// settleTime is how long a restarted application must stay up after it has become healthy. It catches an
 	// application that exits right after it has started.
 	settleTime = time.Second
+	// baselineTimeout limits the request with which a restart learns how the previous release responds.
+	baselineTimeout = 2 * time.Second
 )
+
+// errorPatience is how long a new release may respond to the default health check with a server error before
+// the restart fails. It is shorter than the default --proxy-hold, so that held writes can outlast a broken
+// release.
+const errorPatience = 5 * time.Second
 
 // healthCheck determines whether an application that has been started is ready for requests.
 type healthCheck struct {
 	url string // empty if the application's address is unknown
-	// anyResponse makes any HTTP response count as healthy, whatever its status. A response is still required,
-	// because servers such as gunicorn open their port before they have loaded the application.
-	anyResponse bool
+	// implicit marks the default check, which requests a page that the user did not choose. Any status counts as
+	// healthy, unless deploy is set. A response is still required, because servers such as gunicorn open their
+	// port before they have loaded the application.
+	implicit bool
+	// deploy makes the default check reject server errors, except for previous, the previous release's status.
+	deploy   bool
+	previous int
 }
 
 func healthCheckOf(cfg config.Config) healthCheck {
 	if cfg.ExecHealth == "" && len(cfg.Proxies) > 0 {
-		return healthCheck{url: "http://" + cfg.Proxies[0].Target + "/", anyResponse: true}
+		return healthCheck{url: "http://" + cfg.Proxies[0].Target + "/", implicit: true}
 	}
 	return healthCheck{url: cfg.HealthURL()}
 }
 
-// probe sends one request, and returns nil if the application is healthy. It does not follow redirects.
-func (h healthCheck) probe(ctx context.Context) error {
+// accepts reports whether a response with the given status counts as healthy.
+func (h healthCheck) accepts(status int) bool {
+	if !h.implicit {
+		return status < http.StatusBadRequest
+	}
+	return !h.deploy || status < http.StatusInternalServerError || status == h.previous
+}
+
+// condemns reports whether a status shows that a new release is broken if it persists for errorPatience. Servers
+// respond with 502, 503 and 504 while they start, which may take as long as the restart's timeout allows.
+func (h healthCheck) condemns(status int) bool {
+	return h.implicit && !h.accepts(status) && (status < http.StatusBadGateway || status > http.StatusGatewayTimeout)
+}
+
+// probe returns the application's HTTP status, or 0 if there is no response. The error is nil if the application
+// is healthy. The default check uses HEAD, unless the application does not implement it.
+func (h healthCheck) probe(ctx context.Context) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	method := http.MethodGet
-	if h.anyResponse {
-		method = http.MethodHead
+	if !h.implicit {
+		return h.request(ctx, http.MethodGet)
 	}
+	status, err = h.request(ctx, http.MethodHead)
+	if status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented {
+		return h.request(ctx, http.MethodGet)
+	}
+	return status, err
+}
+
+// request sends one request of [healthCheck.probe]. It does not follow redirects.
+func (h healthCheck) request(ctx context.Context, method string) (status int, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, h.url, nil)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	req.Header.Set("User-Agent", "lsnode-health")
 	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", method, req.URL.Redacted(), err)
+		return 0, fmt.Errorf("%s %s: %w", method, req.URL.Redacted(), err)
 	}
 	_ = resp.Body.Close() // only the status matters
-	if !h.anyResponse && resp.StatusCode >= http.StatusBadRequest {
-		return fmt.Errorf("%s %s: status %d", method, req.URL.Redacted(), resp.StatusCode)
+	if !h.accepts(resp.StatusCode) {
+		err = fmt.Errorf("%s %s: status %d", method, req.URL.Redacted(), resp.StatusCode)
 	}
-	return nil
+	return resp.StatusCode, err
 }
 
-// health is the result of the health checks of one application process.
-type health struct {
-	// run identifies the application process that was checked. It is that process's start number,
-	// [child.State.Run].
-	run uint64
-	// since is when the application process became healthy, or zero if it has not.
-	since time.Time
-	// err is why the latest health check failed, or nil once the application process is healthy.
-	err error
-}
-
-// isHealthy reports whether the application process that s describes is alive and has passed its health check.
-func (h health) isHealthy(s child.State) bool {
-	return s.PID != 0 && h.run == s.Run && !h.since.IsZero()
-}
-
-// watchHealth checks each new application process until it is healthy for the first time. It does not monitor a
-// healthy application. It returns when ctx is done.
-func (a *Supervisor) watchHealth(ctx context.Context) {
-	for checked := uint64(0); ; {
-		s, changed := a.child.State()
-		if s.PID != 0 && s.Run != checked {
-			checked = s.Run
-			a.checkRun(ctx, s)
-			continue
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
+// recordBaseline learns how the running release responds to the default health check of cfg, before a restart
+// replaces that release. It ignores a release that never passed its own check. Otherwise, deploying a broken
+// release twice would succeed.
+func (a *Supervisor) recordBaseline(ctx context.Context, cfg config.Config) {
+	check := healthCheckOf(cfg)
+	if !check.implicit || !a.isHealthy() {
+		return
 	}
-}
-
-// checkRun polls the application process that s describes until it is healthy or has exited. If no health check
-// applies, the process counts as healthy immediately.
-//
-// After "lsnode restart-app", the process must also stay up for another settleTime. checkRun then marks the
-// restart as successful.
-func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithTimeout(ctx, baselineTimeout)
 	defer cancel()
-	go func() { // This goroutine cancels ctx when the application process exits or is told to stop.
-		defer cancel()
-		for ctx.Err() == nil {
-			now, changed := a.child.State()
-			if now.Run != s.Run || now.PID == 0 {
-				return
-			}
-			select {
-			case <-changed:
-			case <-ctx.Done():
-			}
-		}
-	}()
+	if status, _ := check.probe(ctx); status != 0 {
+		a.lastStatus.Store(int32(status))
+	}
+}
+
+// checkApplication polls the application process that s describes until it is healthy or ctx is done. If no
+// health check applies, the process counts as healthy immediately.
+//
+// After "lsnode restart-app", the process must also stay up for another settleTime. checkApplication then marks
+// the restart as successful.
+func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 	check := healthCheckOf(*a.settings.Load())
+	check.deploy, check.previous = s.Trial, int(a.lastStatus.Load())
+	var errorsSince time.Time // start of the current series of responses that condemn the release
 	// Spare the application unsolicited HTTP requests. Run health checks only in these cases:
 	//   - "lsnode restart-app" has deployed a version that is not confirmed yet (s.Trial).
 	//   - --exec-supervise is set.
-	//   - The user configured check.url; it is not just the default derived from a proxy (check.anyResponse).
-	for s.Trial || a.Config.ExecSupervise || check.url != "" && !check.anyResponse {
-		err := a.probe(ctx, check)
+	//   - A job worker waits for the result.
+	//   - The user configured check.url.
+	for s.Trial || a.Config.ExecSupervise || a.hasWorker() || check.url != "" && !check.implicit {
+		status, err := a.probe(ctx, check)
 		if ctx.Err() != nil {
 			return
 		}
 		if err == nil {
+			a.lastStatus.Store(int32(status))
 			break
 		}
-		a.health.Store(&health{run: s.Run, err: err})
+		if !check.condemns(status) {
+			errorsSince = time.Time{}
+		} else if errorsSince.IsZero() {
+			errorsSince = time.Now()
+		}
+		broken := !errorsSince.IsZero() && time.Since(errorsSince) >= errorPatience
+		a.health.Store(&health{run: s.Run, err: err, broken: broken})
 		backoff.Sleep(ctx, min(max(time.Since(s.Since)/50, minProbeInterval), maxProbeInterval))
 	}
 	a.health.Store(&health{run: s.Run, since: time.Now()})
+	a.updateWorker(nil)
 	if s.Trial && backoff.Sleep(ctx, settleTime) {
 		a.child.Confirm(s.Run)
+	}
+}
+
+// checkWorker marks the job worker process that s describes as healthy once it has stayed up for settleTime.
+func (a *Supervisor) checkWorker(ctx context.Context, s child.State) {
+	for {
+		_, err := a.probe(ctx, healthCheck{})
+		if ctx.Err() != nil {
+			return
+		}
+		if err == nil {
+			a.worker.health.Store(&health{run: s.Run, since: time.Now()})
+			return
+		}
 	}
 }
 
@@ -145,40 +169,14 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 //
 // It returns errInOnce instead if the application was running the migration command "lsnode once" during that
 // sleep, because the application is probably not ready yet.
-func (a *Supervisor) probe(ctx context.Context, check healthCheck) error {
+func (a *Supervisor) probe(ctx context.Context, check healthCheck) (status int, err error) {
 	if check.url != "" {
 		return check.probe(ctx)
 	}
 	begun := a.onceBegun.Load()
 	running := a.onceEnded.Load() != begun
 	if backoff.Sleep(ctx, settleTime); running || a.onceBegun.Load() != begun {
-		return errInOnce
+		return 0, errInOnce
 	}
-	return nil
-}
-
-// Status returns the application's status, or nil if no application is configured.
-func (a *Supervisor) Status() *api.Application {
-	if a.child == nil {
-		return nil
-	}
-	s, _ := a.child.State()
-	h := *a.health.Load()
-	status := &api.Application{PID: s.PID, Since: s.Since, Failures: s.Failures, Error: s.Failure, Warning: a.warning(s.Run)}
-	switch {
-	case a.restarting.Load():
-		status.State = api.ApplicationRestarting
-	case !s.Wanted:
-		status.State = api.ApplicationStopped
-	case h.isHealthy(s):
-		status.State = api.ApplicationRunning
-	case s.Failures > 0:
-		status.State = api.ApplicationFailing
-	default:
-		status.State = api.ApplicationStarting
-	}
-	if status.Error == "" && s.PID != 0 && h.run == s.Run && h.err != nil {
-		status.Error = h.err.Error()
-	}
-	return status
+	return 0, nil
 }

@@ -1,9 +1,11 @@
 package app
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/child"
 )
 
 // onceNotes is the information that passes between the application's restarts and its "lsnode once" calls.
@@ -31,13 +33,17 @@ func (a *Supervisor) Deployed() *state.State { return a.notes.deployed.Load() }
 
 // Warn adds a warning from "lsnode once" to the application's status, until the application restarts.
 func (a *Supervisor) Warn(text string) {
-	s, _ := a.child.State()
+	s, _ := a.mainChild().State()
 	a.notes.warning.Store(&onceWarning{s.Run, text})
 }
 
-// warning returns the warning for the application process with the given start number, or "".
-func (a *Supervisor) warning(run uint64) string {
-	if w := a.notes.warning.Load(); w != nil && w.run == run {
+// mainChild returns the application, or the job worker if the node runs nothing else.
+func (a *Supervisor) mainChild() *child.Child { return cmp.Or(a.child, a.worker.child) }
+
+// warning returns the warning for the current run of mainChild, or "".
+func (a *Supervisor) warning() string {
+	s, _ := a.mainChild().State()
+	if w := a.notes.warning.Load(); w != nil && w.run == s.Run {
 		return w.text
 	}
 	return ""

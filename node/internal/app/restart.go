@@ -39,8 +39,8 @@ func (a *Supervisor) reread() (cfg config.Config, _ child.Program, err error) {
 		}
 	}
 	switch {
-	case (cfg.Exec == "") != (a.Config.Exec == ""):
-		return cfg, child.Program{}, errors.New("exec was added to or removed from the configuration; " +
+	case !a.Config.CanRestartApp(cfg):
+		return cfg, child.Program{}, errors.New("exec or exec-primary was added to or removed from the configuration; " +
 			"restart lsnode on that host")
 	case cfg.Exec != "" && !slices.Equal(cfg.Proxies, a.Config.Proxies):
 		return cfg, child.Program{}, errors.New("proxy was changed in the configuration; restart lsnode on that host")
@@ -53,6 +53,7 @@ func (a *Supervisor) reread() (cfg config.Config, _ child.Program, err error) {
 func (a *Supervisor) CopySettings(cfg *config.Config) {
 	if s := a.settings.Load(); s != nil {
 		cfg.Exec, cfg.ExecDir, cfg.ExecEnvFile, cfg.ExecHealth = s.Exec, s.ExecDir, s.ExecEnvFile, s.ExecHealth
+		cfg.ExecPrimary = s.ExecPrimary
 	}
 }
 
@@ -64,11 +65,11 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 		return true, errRestarting
 	}
 	_, _, err = a.reread()
-	return a.child != nil, err
+	return a.Config.HasApplication(), err
 }
 
-// Restart rereads the configuration, restarts the local application with it, and waits until the application is
-// healthy. If the new process fails, it is retried in the background.
+// Restart rereads the configuration, restarts the local application and job worker with it, and waits until they
+// are healthy. If a new process fails, it is retried in the background.
 //
 // Restart calls drain() to pause incoming HTTP traffic. It resumes the traffic once the application is healthy
 // or the restart has failed.
@@ -77,7 +78,7 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 // timeout expires.
 func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) (resume func()),
 	interrupted func() error) rollout.Result {
-	if a.child == nil {
+	if !a.Config.HasApplication() {
 		return rollout.Result{Skipped: "it has no --exec"}
 	}
 	if !a.restarting.CompareAndSwap(false, true) {
@@ -92,8 +93,10 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 			// Do not call interrupted() until the application's previous process has exited. An error from that
 			// callback makes Restart return and resume HTTP traffic, which would then reach the exiting
 			// process.
-			if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
-				return nil
+			if a.child != nil {
+				if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
+					return nil
+				}
 			}
 			return interrupted()
 		case a.running.Err() != nil:
@@ -110,35 +113,75 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	if err != nil {
 		return rollout.Result{Error: err.Error()}
 	}
-	began := time.Now()
-	resume := drain(ctx)
-	defer resume()
+	// The old job worker must not run during the new release's migrations. Stop it while requests are still served.
+	err = a.stopWorker(ctx, func(f *workerFacts) { f.deploying = true })
+	defer a.updateWorker(func(f *workerFacts) { f.deploying = false })
+	if err != nil {
+		return rollout.Result{Error: err.Error()}
+	}
+	return a.deploy(ctx, cfg, program, drain, pause)
+}
+
+// deploy restarts the application and then starts the job worker, which [Supervisor.Restart] has stopped. It
+// calls pause between its checks, and gives up if that fails.
+func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program child.Program,
+	drain func(context.Context) (resume func()), pause func() error) rollout.Result {
+	result := rollout.Result{Skipped: "the application is not running there; its next start uses the new settings"}
+	if a.child != nil {
+		a.recordBaseline(ctx, cfg)
+	}
 	a.settings.Store(&cfg)
+	if a.OnSettings != nil {
+		a.OnSettings()
+	}
 	a.deployEpoch.Store(a.epoch())
 	a.noteDeploy()
-	if !a.child.Restart(program) {
-		return rollout.Result{Skipped: "the application is not running there; its next start uses the new settings"}
+	a.worker.child.Restart(child.Program{Command: cfg.ExecPrimary, Dir: program.Dir, Env: program.Env})
+	began := time.Now()
+	if a.child != nil {
+		resume := drain(ctx)
+		defer resume()
+		if a.child.Restart(program) {
+			a.Shared.Logger.Info("restarting the application on request")
+			if result = a.awaitHealthy("application", began, resume, pause); result.Error != "" {
+				return result
+			}
+		}
 	}
-	a.Shared.Logger.Info("restarting the application on request")
+	a.updateWorker(func(f *workerFacts) { f.deploying = false })
+	if s, _ := a.worker.child.State(); !s.Wanted {
+		return result
+	}
+	if worker := a.worker.awaitHealthy("job worker", began, func() {}, pause); worker.Error != "" || result.Skipped != "" {
+		return worker
+	}
+	return result
+}
+
+// awaitHealthy waits until the restarted process has proved healthy, and calls onHealthy as soon as it passes its
+// health check. The result's duration counts from began.
+func (p *process) awaitHealthy(name string, began time.Time, onHealthy func(), pause func() error) rollout.Result {
 	for {
-		s, _ := a.child.State()
-		h := *a.health.Load()
-		healthy := s.Applied == s.Restarts && h.isHealthy(s)
+		s, h := p.state()
+		healthy := !h.since.IsZero()
 		if healthy {
-			resume()
+			onHealthy()
 		}
 		switch {
 		case s.Failures > 0:
 			return rollout.Result{Output: s.Output(),
 				Error: s.Failure + "; lsnode keeps retrying it there; fix the release and run lsnode restart-app again"}
+		case h.broken:
+			return rollout.Result{Output: s.Output(), Error: fmt.Sprintf("the new release responds with a server error: %v; "+
+				"fix the release, or set --exec-health if that page is expected to fail", h.err)}
 		case healthy && !s.Trial:
 			return rollout.Result{Took: h.since.Sub(began)}
 		}
 		if err := pause(); err != nil {
-			if h.run == s.Run && h.err != nil {
+			if h.err != nil {
 				err = fmt.Errorf("%w; last health check: %w", err, h.err)
 			}
-			return rollout.Result{Output: s.Output(), Error: fmt.Sprintf("wait for the application to become healthy: %v", err)}
+			return rollout.Result{Output: s.Output(), Error: fmt.Sprintf("wait for the %s to become healthy: %v", name, err)}
 		}
 	}
 }

@@ -25,31 +25,45 @@ type restartFixture struct {
 	next    config.Config // returned by Config.Reread
 	status  atomic.Int32  // status code of the health endpoint
 	drained atomic.Bool
+	onDrain func() // called just before a restart stops the application; optional
 }
 
-func newRestartFixture(t *testing.T) *restartFixture {
+func newRestartFixture(t *testing.T, changes ...func(*config.Config)) *restartFixture {
 	f := new(restartFixture)
 	f.status.Store(http.StatusOK)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(f.status.Load())) }))
 	t.Cleanup(server.Close)
 	f.next = config.Config{Exec: "exec sleep 1000", ExecOn: config.ExecPrimary, ExecHealth: server.URL}
+	for _, change := range changes {
+		change(&f.next)
+	}
 	cfg := f.next
 	cfg.Reread = func() (config.Config, error) { return f.next, nil }
 	f.Supervisor = NewSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}, nil)
+	on := cfg.ExecOn
+	cfg.ExecOn = config.ExecPrimary // Otherwise Run would ask the cluster when to start the application.
 	end := f.Run(func() {})
+	cfg.ExecOn = on
 	t.Cleanup(func() { _ = end() })
 	f.child.Want(child.Life{Runs: true})
-	for end := time.Now().Add(30 * time.Second); f.Status().State != api.ApplicationRunning; time.Sleep(time.Millisecond) {
+	await(t, "the application runs", func() bool { return f.Status().State == api.ApplicationRunning })
+	return f
+}
+
+func await(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("the application is %+v", f.Status())
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
-	return f
 }
 
 func (f *restartFixture) restart(timeout time.Duration, interrupted func() error) rollout.Result {
 	return f.Restart(timeout, func(context.Context) func() {
-		f.drained.Store(true)
+		if f.drained.Store(true); f.onDrain != nil {
+			f.onDrain()
+		}
 		return func() { f.drained.Store(false) }
 	}, interrupted)
 }

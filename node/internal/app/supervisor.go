@@ -15,11 +15,17 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// Supervisor starts and stops the application process (Config.Exec) according to the node's role.
+// Supervisor starts and stops the application (Config.Exec) and the job worker (Config.ExecPrimary) according to
+// the node's role.
 type Supervisor struct {
 	*role.Roles
 
-	child   *child.Child  // nil if no application is configured
+	// OnSettings, if set before Run, is called when "lsnode restart-app" has changed the settings in effect.
+	OnSettings func()
+
+	process // the application; its child is nil without Config.Exec
+	// worker has a child if the node runs any command, so that "lsnode restart-app" can add a job worker.
+	worker  jobWorker
 	started chan struct{} // In ExecAlways mode, closed once the application has been told to start for the first time.
 
 	running context.Context // canceled when the node stops the application for the last time
@@ -27,8 +33,9 @@ type Supervisor struct {
 
 	// settings is the configuration as read at the node's start, or at the last "lsnode restart-app".
 	settings atomic.Pointer[config.Config]
-	// health is the health check result for the most recently checked application process.
-	health atomic.Pointer[health]
+	// lastStatus is the HTTP status with which the last working release responded to the default health check, or
+	// 0 if it is unknown.
+	lastStatus atomic.Int32
 	// restarting is true while [Supervisor.Restart] is restarting the application.
 	restarting atomic.Bool
 	// deployEpoch is the epoch of the last "lsnode restart-app", or 0 if this node was not primary then. If a
@@ -58,13 +65,17 @@ const (
 func NewSupervisor(r *role.Roles, env []string) *Supervisor {
 	a := &Supervisor{Roles: r}
 	a.running, a.stop = context.WithCancel(context.Background())
+	if !a.Config.HasApplication() {
+		return a
+	}
+	a.settings.Store(a.Config)
+	p := programOf(*a.Config, env)
+	a.worker.child = child.New(child.Config{Name: "job worker", Command: a.Config.ExecPrimary, Dir: p.Dir, Env: p.Env,
+		Supervise: true, NoForward: true, Grace: execGrace, Group: a.Shared.Guard.JobWorker, Logger: a.Shared.Logger})
 	if a.Config.Exec != "" {
-		p := programOf(*a.Config, env)
 		a.child = child.New(child.Config{Command: p.Command, Dir: p.Dir, Env: p.Env, Supervise: a.Config.ExecSupervise,
 			Grace: execGrace, Group: a.Shared.Guard.Group, Logger: a.Shared.Logger})
 		a.started = make(chan struct{})
-		a.settings.Store(a.Config)
-		a.health.Store(new(health))
 	}
 	return a
 }
@@ -105,15 +116,22 @@ func (a *Supervisor) CanWrite(epoch uint64) bool {
 	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
 
-// Run supervises the application in the background, if one is configured. The returned function stops the
-// application, waits for it, and returns an error if it failed. onExit is called when supervision ends, in
-// particular when an application without Config.ExecSupervise exits on its own; the node must then stop too.
+// Run supervises the application and the job worker in the background, if they are configured. The returned
+// function stops both, waits for them, and returns an error if the application failed. onExit is called when the
+// application's supervision ends, in particular when it exits on its own without Config.ExecSupervise; the node
+// must then stop too.
 func (a *Supervisor) Run(onExit func()) (end func() error) {
-	if a.child == nil {
-		return func() error { a.stop(); return nil }
-	}
 	ctx := a.running
-	go a.watchHealth(ctx)
+	var worker sync.WaitGroup
+	if a.worker.child != nil {
+		go a.worker.watchHealth(ctx, a.checkWorker)
+		worker.Go(func() { _ = a.worker.child.Run(ctx) }) // The only error is the exit status, which Run has logged.
+	}
+	stop := func() { a.stop(); worker.Wait() }
+	if a.child == nil {
+		return func() error { stop(); return nil }
+	}
+	go a.watchHealth(ctx, a.checkApplication)
 	go a.stepDownOnFailure(ctx)
 	if a.Config.ExecOn == config.ExecAlways {
 		go a.startWhenReady(ctx)
@@ -125,7 +143,7 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 		done <- err
 	}()
 	return sync.OnceValue(func() error {
-		a.stop()
+		stop()
 		err := <-done
 		if ended, ok := err.(*child.Ended); ok && ended.Status == 0 {
 			return nil
@@ -196,29 +214,32 @@ func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	return true
 }
 
-// The Primary method handles an application that is configured to start or restart at each promotion. It starts
-// that application once the databases are writable, and then blocks until ctx is done. In any other
-// configuration, it does nothing.
+// The Primary method runs the processes that are tied to a term, until ctx is done: the job worker, and an
+// application that starts or restarts at each promotion. It starts them once the databases are writable.
 //
 // With --exec-on=primary, the method tells the application to stop when ctx is done. It does not wait for the
 // exit, which would delay making the databases read-only.
 func (a *Supervisor) Primary(ctx context.Context) {
-	if !a.perTerm() {
+	switch {
+	case !a.Config.HasApplication():
 		return
-	}
-	if a.Config.ExecOn == config.ExecPrimary {
+	case !a.perTerm():
+	case a.Config.ExecOn == config.ExecPrimary:
 		defer a.child.Want(child.Life{})
-	} else {
+	default:
 		select {
 		case <-a.started:
 		case <-ctx.Done():
 			return
 		}
 	}
-	if a.Databases.AwaitWritable(ctx) {
+	if !a.Databases.AwaitWritable(ctx) {
+		return
+	}
+	if a.perTerm() {
 		a.child.Want(lifeForTerm(a.Roles.Session()))
 	}
-	<-ctx.Done()
+	a.runWorker(ctx, a.epoch())
 }
 
 // Halt stops an application that runs only on the primary (ExecPrimary) and waits for it to exit, so that
@@ -233,8 +254,9 @@ func (a *Supervisor) Halt(ctx context.Context) {
 	}
 }
 
-// Resume restarts the application after Halt, if this node is still primary.
+// Resume restarts the application and the job worker after Halt and HaltWorker, if this node is still primary.
 func (a *Supervisor) Resume() {
+	a.updateWorker(func(f *workerFacts) { f.halted = 0 })
 	if a.child == nil || a.Config.ExecOn != config.ExecPrimary {
 		return
 	}

@@ -64,6 +64,7 @@ func Of(c config.Config) Report {
 	add("proxy-db", proxies, set(c.ProxyDatabases)...)
 	add("proxy-sync", proxies, fmt.Sprint(c.ProxyRules.Sync))
 	add("proxy-trusted", proxies, networks(c.ProxyRules.Trusted)...)
+	add("exec-primary", leads, fmt.Sprint(c.ExecPrimary != ""))
 	add("db-dir", leads, fmt.Sprint(c.DBDir != ""))
 	add("db-dir-nested", c.DBDir != "", fmt.Sprint(c.DBDirNested))
 	return r

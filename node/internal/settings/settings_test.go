@@ -22,7 +22,7 @@ func TestOnlySettingsThatMustAgreeDiffer(t *testing.T) {
 	base := cfg{
 		Archive: "s3://b/pre?endpoint=http://a:9000", ArchiveRecipients: []string{"age1a", "ssh-ed25519 AAAA me@a"},
 		Changes: []string{"app"}, ChangesTo: []string{"crm=https://crm.example/in#secret=/a", "bus=nats://u:p@bus:4222/rows"},
-		Proxies: proxies(":80", ":81"), DBDir: "/srv/a",
+		Proxies: proxies(":80", ":81"), DBDir: "/srv/a", ExecPrimary: "/srv/a/jobs",
 	}
 	for name, tt := range map[string]struct {
 		change func(*cfg)
@@ -32,11 +32,12 @@ func TestOnlySettingsThatMustAgreeDiffer(t *testing.T) {
 			c.Archive, c.ArchiveRecipients = "s3://b/pre/?endpoint=http://b:9000", []string{"ssh-ed25519 AAAA me@b", "age1a"}
 			c.ChangesTo = []string{"bus=nats://v:q@bus:4222/rows", "crm=https://crm.example/in#secret=/b"}
 			c.Proxies, c.DBDir, c.ProxyRules.Wait = proxies("10.0.0.2:90", ":91"), "/srv/b", time.Second
+			c.ExecPrimary = "/srv/b/jobs"
 		}, "[]"},
 		"the default, spelled out": {func(c *cfg) { c.ArchivePolicy.Retention = 30 * 24 * time.Hour }, "[]"},
 		"plain read replica":       {func(c *cfg) { *c = cfg{Nonvoter: true} }, "[]"},
 		"witness":                  {func(c *cfg) { *c = cfg{Witness: true} }, "[]"},
-		"plain voter":              {func(c *cfg) { *c = cfg{} }, "[archive changes-to db-dir proxy]"},
+		"plain voter":              {func(c *cfg) { *c = cfg{} }, "[archive changes-to db-dir exec-primary proxy]"},
 		"replica of other archive": {func(c *cfg) { c.Nonvoter, c.Archive = true, "s3://b/per" }, "[archive]"},
 		"second destination":       {func(c *cfg) { c.ArchiveAlso = []string{"file:///mnt/a"} }, "[archive]"},
 		"recipient":                {func(c *cfg) { c.ArchiveRecipients = []string{"age1a"} }, "[archive-recipient]"},

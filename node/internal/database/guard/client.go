@@ -218,6 +218,14 @@ func (c *Client) Group(pgid int) {
 	c.page.put(c.slot)
 }
 
+// JobWorker registers the process group that may run only on the primary, or 0 for none. The guard process kills
+// that group if the node dies or its lease expires, because a node that hangs cannot stop it.
+func (c *Client) JobWorker(pgid int) {
+	if c != nil {
+		c.page.store(wordJobs, uint64(pgid))
+	}
+}
+
 // Worker tells the guard process which process group runs client SQL. Pass 0 if there is none.
 //
 // A client's open transaction would keep the guard from taking a database's write lock, so the guard kills the

@@ -25,6 +25,7 @@ import (
 //	28  the last epoch in which the guard made databases read-only
 //	29  the guard's heartbeat
 //	30  the process group that runs client SQL, or 0
+//	31  the process group of the application's job worker, or 0
 //
 // Each copy stores the fields of [slot] in order. The guard writes words 28 and 29, and the node writes the
 // others. The node also clears the heartbeat before it starts a guard.
@@ -43,6 +44,7 @@ const (
 	wordFenced = 28
 	wordBeat   = 29
 	wordWorker = 30
+	wordJobs   = 31
 
 	// maxTable is the maximum size of an encoded table in bytes.
 	maxTable = 64 << 20

@@ -157,6 +157,9 @@ func (g *guard) watch() error {
 			// write lock, which the guard needs to make the database read-only.
 			_ = unix.Kill(-group, unix.SIGKILL)
 		}
+		if group := int(g.page.load(wordJobs)); group != 0 && (dead || d.step == stepFence) {
+			_ = unix.Kill(-group, unix.SIGKILL) // the next primary is about to start its own job worker
+		}
 		switch d.step {
 		case stepExit:
 			g.notifications.Wait()

@@ -1,0 +1,67 @@
+package app
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+func TestDefaultCheckRejectsNewServerErrors(t *testing.T) {
+	for _, c := range []struct {
+		previous, status   int
+		accepts, condemned bool
+	}{
+		{200, 200, true, false}, {200, 404, true, false}, {500, 500, true, false}, {503, 503, true, false},
+		{200, 500, false, true}, {0, 500, false, true}, {503, 500, false, true},
+		{200, 502, false, false}, {200, 503, false, false}, {500, 504, false, false},
+	} {
+		h := healthCheck{implicit: true, deploy: true, previous: c.previous}
+		if h.accepts(c.status) != c.accepts || h.condemns(c.status) != c.condemned {
+			t.Errorf("%+v: accepts %t, condemns %t", c, h.accepts(c.status), h.condemns(c.status))
+		}
+		if h.deploy = false; !h.accepts(c.status) {
+			t.Errorf("status %d is rejected without a deploy", c.status)
+		}
+	}
+}
+
+// Python's http.server responds to HEAD with 501 unless the application implements it, which would hide the status
+// of every release.
+func TestDefaultCheckFallsBackToGet(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(map[string]int{"HEAD": 501, "GET": 500}[r.Method])
+	}))
+	defer server.Close()
+	if status, err := (healthCheck{url: server.URL, implicit: true, deploy: true, previous: 501}).probe(t.Context()); status != 500 || err == nil {
+		t.Errorf("status %d, error %v", status, err)
+	}
+}
+
+// A release that only returns 500 fails long before the timeout, and does not become the baseline for the next
+// deploy. An error that a working release returns too is accepted.
+func TestRestartComparesWithThePreviousRelease(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "waits for errorPatience")
+	f := newRestartFixture(t, func(c *config.Config) {
+		c.Proxies, c.ExecHealth = []proxy.Route{{Target: strings.TrimPrefix(c.ExecHealth, "http://")}}, ""
+	})
+	f.onDrain = func() { f.status.Store(500) }
+	for range 2 {
+		if r := f.restart(time.Hour, never); !strings.Contains(r.Error, "status 500") || f.Status().State != api.ApplicationFailing {
+			t.Fatalf("%+v, %+v", r, f.Status())
+		}
+	}
+	f.status.Store(200)
+	await(t, "the application recovers", f.isHealthy)
+	f.status.Store(500)
+	if r := f.restart(time.Minute, never); r.Error != "" {
+		t.Errorf("after a release that returned 500 too: %+v", r)
+	}
+}

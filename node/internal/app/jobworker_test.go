@@ -1,0 +1,105 @@
+package app
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
+)
+
+// promote runs the job worker as in a term with the given epoch. The returned function ends the term.
+func (f *restartFixture) promote(t *testing.T, epoch uint64) (end func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() { defer close(done); f.runWorker(ctx, epoch) }()
+	await(t, "the term begins", func() bool {
+		f.worker.mu.Lock()
+		defer f.worker.mu.Unlock()
+		return f.worker.facts.epoch == epoch
+	})
+	return func() { cancel(); <-done }
+}
+
+func withWorker(c *config.Config) { c.ExecOn, c.ExecPrimary = config.ExecAlways, "exec sleep 1000" }
+
+func (f *restartFixture) awaitWorker(t *testing.T) (pid int) {
+	t.Helper()
+	await(t, "the job worker starts", func() bool { pid = f.WorkerStatus().PID; return pid != 0 })
+	return pid
+}
+
+func TestWorkerFollowsTheTerm(t *testing.T) {
+	t.Parallel()
+	f := newRestartFixture(t, withWorker)
+	checkStopped := func(when string) {
+		t.Helper()
+		if s := f.WorkerStatus(); s.State != api.ApplicationStopped {
+			t.Fatalf("%s: %+v", when, s)
+		}
+	}
+	checkStopped("on a follower")
+	end := f.promote(t, 5)
+	first := f.awaitWorker(t)
+	if err := f.HaltWorker(t.Context(), 5); err != nil {
+		t.Fatal(err)
+	}
+	f.updateWorker(nil) // as after a health check
+	checkStopped("during a switchover")
+	f.Resume()
+	if f.awaitWorker(t) == first {
+		t.Error("the switchover did not stop the process")
+	}
+	if err := f.HaltWorker(t.Context(), 5); err != nil {
+		t.Fatal(err)
+	}
+	end()
+	end = f.promote(t, 7) // The completed switchover must not affect a later term.
+	f.awaitWorker(t)
+	end()
+	f.Resume()
+	checkStopped("after the term")
+}
+
+// The job worker stays stopped while the new application is not healthy, because its migrations may not have run.
+func TestWorkerWaitsForTheApplication(t *testing.T) {
+	t.Parallel()
+	f := newRestartFixture(t, withWorker)
+	defer f.promote(t, 5)()
+	f.awaitWorker(t)
+	f.onDrain = func() {
+		if s := f.WorkerStatus(); s.PID != 0 {
+			t.Errorf("the old job worker outlives the application: %+v", s)
+		}
+	}
+	f.status.Store(http.StatusServiceUnavailable)
+	f.restart(time.Minute, func() error { return context.Canceled })
+	if s := f.WorkerStatus(); s.State != api.ApplicationStarting || s.PID != 0 || !strings.Contains(s.Error, "waiting") {
+		t.Errorf("while the application is unhealthy: %+v", s)
+	}
+	f.status.Store(http.StatusOK)
+	f.awaitWorker(t)
+}
+
+// A restart adds, replaces and removes the job worker, and fails if the new job worker does.
+func TestRestartDeploysTheWorker(t *testing.T) {
+	t.Parallel()
+	f := newRestartFixture(t, func(c *config.Config) { c.ExecOn = config.ExecAlways })
+	defer f.promote(t, 5)()
+	f.next.ExecPrimary = "echo no such queue; exit 4"
+	if r := f.restart(time.Minute, never); !strings.Contains(r.Error, "job worker exited with status 4") || r.Output != "no such queue\n" {
+		t.Errorf("%+v", r)
+	}
+	await(t, "the job worker is retried", func() bool { return f.WorkerStatus().Failures > 1 })
+	if s := f.Status(); s.State != api.ApplicationRunning {
+		t.Errorf("the application is %+v", s)
+	}
+	f.next.ExecPrimary = ""
+	f.restart(time.Minute, func() error { return context.Canceled })
+	if s, _ := f.worker.child.State(); s.Wanted || f.WorkerStatus() != nil {
+		t.Errorf("the removed job worker is %+v", s)
+	}
+}

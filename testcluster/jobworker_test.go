@@ -1,0 +1,64 @@
+package testcluster_test
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// TestJobWorker checks that the --exec-primary process follows the primary role. The job worker needs a table
+// that the application's migration creates, writes when it is told to stop, and then hangs. It has a child
+// process, which only the guard can kill if lsnode cannot.
+func TestJobWorker(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "waits for several failovers")
+	testenv.Tool(t, "sqlite3")
+	w := newWorld(t, 3*time.Minute, testcluster.Options{})
+	log := w.notes()
+	for _, n := range w.Nodes {
+		sqlite := "sqlite3 -cmd '.timeout 5000' " + n.DB(testcluster.DatabaseName)
+		application := fmt.Sprintf(`%s once --data-dir %s --retry --id v1 -- sh -c 'sleep 1; eval "$MIGRATE"' && exec sleep 1000`,
+			w.Binary, n.DataDir)
+		migrate := fmt.Sprintf(`export MIGRATE="%s 'CREATE TABLE IF NOT EXISTS job(n)'"; `, sqlite)
+		n.Args = append(slices.Clip(calm), "--exec", migrate+application, "--exec-supervise", "--exec-primary", fmt.Sprintf(`
+			write() { %[3]s 'INSERT INTO job VALUES(1)' && echo $1 %[2]s >> %[1]s || echo failed $1 %[2]s >> %[1]s; }
+			trap '' TERM; sleep 1000 & echo $! > %[1]s.%[2]s
+			trap 'write stop' TERM; write start; for i in $(seq 3000); do sleep 0.1; done`, log.path, n.Name, sqlite))
+	}
+	awaitExit := func(n *testcluster.Node) {
+		text, err := os.ReadFile(log.path + "." + n.Name)
+		w.must(err)
+		pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+		w.must(err)
+		w.waitUntil("the job worker on "+n.Name+" is gone", func() bool { return !running(pid) })
+	}
+	w.must(w.Start(w.ctx))
+	first := w.primary()
+	log.await("start " + first.Name)
+	_, err := first.Run(w.ctx, "switchover")
+	w.must(err)
+	second := w.primary(first)
+	log.await("start " + second.Name)
+	awaitExit(first)
+	if got, want := log.read(), fmt.Sprintf("start %s\nstop %[1]s\nstart %s\n", first.Name, second.Name); got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+
+	w.must(w.WaitSettled(w.ctx))
+	w.must(os.Truncate(log.path, 0))
+	w.must(second.Stop())
+	awaitExit(second)
+	third := w.primary(second)
+	log.await("start " + third.Name)
+	w.must(second.Cont())
+
+	third.Kill()
+	awaitExit(third)
+}
