@@ -35,6 +35,14 @@ groups:
           summary: "{{ $labels.instance }} reports that one more voter failure will stop all writes"
           description: "Restart the failed node. If it is permanently lost, run lsnode remove NAME while there is still a majority, and add a new node."
 
+      - alert: LsnodeApplicationDown
+        expr: lsnode_application_up == 0 or lsnode_application_failures >= 3
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The --{{ $labels.process }} process on {{ $labels.instance }} is down or keeps exiting"
+          description: "Run lsnode status on that node to see the last failure, and check the service's log for the process's output."
+
       - alert: LsnodeDatabaseNotServed
         expr: max by (instance, database) (lsnode_database_state{state=~"primary|streaming"}) == 0
         for: 5m

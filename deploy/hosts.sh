@@ -20,7 +20,8 @@
 #
 # All hosts are checked before any is changed. Settings that you omit stay unchanged, and a new or
 # reinstalled host copies them from a member. Nodes restart one at a time, the primary last. A new
-# --exec or --exec-dir restarts only the application, the primary's first, without a failover.
+# --exec, --exec-primary or --exec-dir restarts only the application, the primary's first, without
+# a failover. So does --env, unless it changes a variable that lsnode reads.
 # After an interruption, run the same command again.
 #
 # The SSH variable overrides the command that connects to a host.
@@ -94,7 +95,7 @@ while [ $# -gt 0 ]; do
 		[ -z "$env" ] || usage "--env can be used only once; combine the files"
 		[ "$value" != - ] || value=/dev/stdin
 		if [ ! -r "$value" ] || [ -d "$value" ]; then fail "cannot read the file passed to --env"; fi
-		env=$(encode <"$value")
+		env=$(encode <"$value") deploying=yes
 		continue
 		;;
 	--token) token=$value && continue ;;

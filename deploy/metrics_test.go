@@ -131,7 +131,7 @@ func startNodes(t *testing.T) (addresses []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := testcluster.New(testcluster.Options{Binary: binary, Dir: t.TempDir(), Size: 2, Args: []string{"--archive", "file://" + t.TempDir(), "--archive", "file://" + t.TempDir()}})
+	c, err := testcluster.New(testcluster.Options{Binary: binary, Dir: t.TempDir(), Size: 2, Args: []string{"--exec", "exec sleep 1000", "--archive", "file://" + t.TempDir(), "--archive", "file://" + t.TempDir()}})
 	if err != nil {
 		t.Fatal(err)
 	}

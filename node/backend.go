@@ -31,12 +31,17 @@ func (n *Node) Status(context.Context) api.Status {
 	voters := n.cluster.Voters()
 	for _, m := range s.Members() {
 		gossiped, _ := n.cluster.Gossip(m.ID)
+		var application, worker api.ApplicationState
+		if !m.Witness {
+			application, worker = n.app.StatesOf(m.ID)
+		}
 		report.Nodes = append(report.Nodes, api.Node{
 			Name: m.Name, ID: m.ID, Address: m.Address, HTTP: m.HTTP, Role: n.roles.MemberRole(m.ID, primary),
 			Voter: slices.Contains(voters, m.ID), Alive: m.ID == n.cluster.Self() || n.cluster.Alive(m.ID),
 			Version: n.cluster.Version(m.ID), DiskFull: n.cluster.Alive(m.ID) && gossiped.DiskFull,
 			NoPromote: m.NoPromote || m.Witness, NoUDP: n.cluster.GossipBlocked(m.ID),
 			ReadReplica: m.Nonvoter, Ephemeral: m.Ephemeral, Problem: api.Problem(gossiped.Problem),
+			Application: application, JobWorker: worker,
 		})
 	}
 	report.Timing = status.Timing(n.cluster.Timing(), s)

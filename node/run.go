@@ -411,6 +411,7 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	}
 	group.Go(func() error { return n.shared.Watcher.Run(ctx) })
 	group.Go(func() error { return n.housekeeping(ctx) })
+	group.Go(func() error { return n.app.Announce(ctx) })
 	group.Go(func() error { return n.databases.WatchQuarantine(ctx) })
 	group.Go(func() error { return n.databases.NameFiles(ctx) })
 	group.Go(func() error { return n.dirty.Run(ctx, n.shared.Events) })

@@ -24,6 +24,9 @@ const maxRole = 32
 // maxProblem is the length in bytes to which [Gossip.AnnounceProblem] truncates a problem.
 const maxProblem = 16
 
+// maxApplication is the length in bytes to which [Gossip.AnnounceApplication] truncates a state.
+const maxApplication = 24
+
 // Gossip is this node's gossip instance. It is safe for concurrent use.
 type Gossip struct {
 	config   Config
@@ -115,6 +118,14 @@ func (g *Gossip) AnnounceDiskFull(full bool) {
 // block.
 func (g *Gossip) AnnounceProblem(problem string) {
 	if g.members.setProblem(problem[:min(len(problem), maxProblem)]) {
+		g.wakeAnnouncer()
+	}
+}
+
+// AnnounceApplication advertises the state of this node's application. The text is truncated to 24 bytes. It does
+// not block.
+func (g *Gossip) AnnounceApplication(state string) {
+	if g.members.setApplication(state[:min(len(state), maxApplication)]) {
 		g.wakeAnnouncer()
 	}
 }

@@ -28,19 +28,23 @@ type Member struct {
 	Alive    bool   // gossip believes that the node is alive, which may be wrong
 	DiskFull bool   // one of the node's disks is full; older versions of lsnode never report this
 	Problem  string // the problem that the node last announced; empty if the node is not alive
+	// Application is the last announced state of the node's application. It is empty if the node is not alive or
+	// runs an older version.
+	Application string
 }
 
 // meta is the metadata that a node publishes about itself, as JSON of at most 512 bytes. Later versions may
 // add fields.
 type meta struct {
-	Name     string `json:"n,omitempty"`
-	Address  string `json:"a,omitempty"`
-	HTTP     string `json:"h,omitempty"`
-	Version  string `json:"v,omitempty"`
-	Role     string `json:"r,omitempty"`
-	Epoch    uint64 `json:"e,omitempty"`
-	DiskFull bool   `json:"f,omitempty"`
-	Problem  string `json:"p,omitempty"`
+	Name        string `json:"n,omitempty"`
+	Address     string `json:"a,omitempty"`
+	HTTP        string `json:"h,omitempty"`
+	Version     string `json:"v,omitempty"`
+	Role        string `json:"r,omitempty"`
+	Epoch       uint64 `json:"e,omitempty"`
+	DiskFull    bool   `json:"f,omitempty"`
+	Problem     string `json:"p,omitempty"`
+	Application string `json:"x,omitempty"`
 }
 
 // members records memberlist's events and supplies this node's metadata. memberlist calls the event callbacks
@@ -100,6 +104,7 @@ func parseIncarnation(node *memberlist.Node) (incarnation, bool) {
 	if err := json.Unmarshal(node.Meta, &metadata); err == nil {
 		m.Name, m.HTTP, m.Version, m.Role, m.Epoch = metadata.Name, metadata.HTTP, metadata.Version, metadata.Role, metadata.Epoch
 		m.Address, m.DiskFull, m.Problem = cmp.Or(metadata.Address, m.Address), metadata.DiskFull, metadata.Problem
+		m.Application = metadata.Application
 	}
 	return incarnation{at: at, member: m}, true
 }
@@ -157,7 +162,7 @@ func (m *members) newestLocked(id string) Member {
 		return newest.member
 	}
 	gone := m.last[id]
-	gone.Alive, gone.Problem = false, ""
+	gone.Alive, gone.Problem, gone.Application = false, "", ""
 	return gone
 }
 
@@ -210,6 +215,14 @@ func (m *members) setProblem(problem string) (changed bool) {
 	return changed
 }
 
+// setApplication records the state of this node's application, and reports whether it has changed.
+func (m *members) setApplication(state string) (changed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	changed, m.self.Application = m.self.Application != state, state
+	return changed
+}
+
 // publish calls the update function until memberlist reflects this node's current metadata, at most five times.
 // Retries are needed because memberlist can drop an update while it is refuting a false report of this node's
 // death.
@@ -219,7 +232,7 @@ func (m *members) publish(update func()) {
 		m.mu.Lock()
 		known := m.last[m.nodeID]
 		done := known.Role == m.self.Role && known.Epoch == m.self.Epoch && known.DiskFull == m.self.DiskFull &&
-			known.Problem == m.self.Problem
+			known.Problem == m.self.Problem && known.Application == m.self.Application
 		m.mu.Unlock()
 		if done {
 			return
@@ -242,6 +255,7 @@ func (m *members) NodeMeta(limit int) []byte {
 // change at run time, so check assumes large values for them.
 func (s meta) check() error {
 	s.Role, s.Epoch, s.DiskFull, s.Problem = strings.Repeat("x", maxRole), 1<<63, true, strings.Repeat("x", maxProblem)
+	s.Application = strings.Repeat("x", maxApplication)
 	data, err := json.Marshal(s)
 	if err != nil {
 		return err

@@ -121,6 +121,13 @@ func (m *Member) AnnounceProblem(problem string) {
 	}
 }
 
+// AnnounceApplication advertises the state of this node's application by gossip.
+func (m *Member) AnnounceApplication(state string) {
+	if g := m.gossiping.Load(); g != nil {
+		g.gossip.AnnounceApplication(state)
+	}
+}
+
 // Rekey changes the token that gossip encrypts with, and the additional tokens that it accepts.
 func (m *Member) Rekey(use secure.Token, accept []secure.Token) error {
 	if g := m.gossiping.Load(); g != nil {

@@ -8,8 +8,10 @@ db:
   - app=/srv/app/app.db
 
 # To let lsnode run the application, set exec. With exec-supervise, an application that exits is
-# restarted while the node keeps replicating.
+# restarted while the node keeps replicating. Afterwards run "lsnode setup", which adapts the
+# service's sandbox to the application; otherwise Node.js and Java crash.
 #exec: exec gunicorn mysite.wsgi
+#exec-primary: exec python3 manage.py db_worker
 #exec-dir: /srv/app
 #exec-restart: promote
 exec-supervise: true

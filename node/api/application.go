@@ -24,6 +24,8 @@ const (
 	ApplicationRunning    ApplicationState = "running"
 	ApplicationRestarting ApplicationState = "restarting" // "lsnode restart-app" is restarting the application
 	ApplicationFailing    ApplicationState = "failing"    // the application failed and is not healthy again yet
+	// ApplicationUnknown is reported for another node that is unreachable or runs an older version.
+	ApplicationUnknown ApplicationState = "unknown"
 )
 
 // Application is the status of a process that a node runs with --exec or --exec-primary.

@@ -110,6 +110,10 @@ type Node struct {
 	Ephemeral   bool `json:"ephemeral,omitempty"`
 	// Problem is the problem that a live read replica last reported. Older versions never report one.
 	Problem Problem `json:"problem,omitempty"`
+	// Application and JobWorker are the last reported states of the node's --exec and --exec-primary processes.
+	// Each is omitted if the node is known to have no such process.
+	Application ApplicationState `json:"application,omitempty"`
+	JobWorker   ApplicationState `json:"job_worker,omitempty"`
 }
 
 // Problem is the reason why a read replica does not serve current data.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
 type configCmd struct {
@@ -53,6 +54,9 @@ func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 		if err := cfg.CheckFolders(); err != nil {
 			warnings = append(warnings, "the node cannot start on this host yet: "+err.Error())
 		}
+	}
+	if c.File == a.installed.config && checked.config.HasApplication() && systemd.UnitDeniesJIT() {
+		warnings = append(warnings, jitAdvice)
 	}
 	for _, w := range warnings {
 		a.messagef("warning: %s\n", w)

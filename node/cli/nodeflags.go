@@ -17,6 +17,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
@@ -132,6 +133,9 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		Worker: []string{"/proc/self/exe", "sql-worker"},
 		Logger: a.logger(), Version: a.version(),
 	}
+	if slices.Contains(strings.Split(a.settings.env("RUNTIME_DIRECTORY"), ":"), serviceRuntime) {
+		cfg.ExecEnvUpdate = serviceEnvUpdate
+	}
 	if cfg.AuditInterval = f.AuditInterval; cfg.AuditInterval <= 0 {
 		// -1 disables the periodic check of page checksums; zero would select the default interval.
 		cfg.AuditInterval = -1
@@ -201,6 +205,9 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	for _, w := range slices.Concat(a.settings.misspelledVariables(model), a.secretWarnings(), repeatedCommands(a.args),
 		a.settings.unusedKeys(model, a.command), a.settings.homePaths()) {
 		cfg.Logger.Warn(w)
+	}
+	if cfg.HasApplication() && systemd.ProcessDeniesJIT() {
+		cfg.Logger.Warn(jitAdvice)
 	}
 	ctx, stopNode := context.WithCancel(a.ctx)
 	defer stopNode()

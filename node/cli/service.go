@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -26,6 +27,9 @@ const (
 	// servicePrevious holds a copy of the previous configuration file while a deploy of the application is
 	// unfinished.
 	servicePrevious = serviceConfig + ".previous"
+	// servicePreviousEnv is the corresponding copy of the environment file. It counts only while servicePrevious
+	// exists.
+	servicePreviousEnv = serviceEnv + ".previous"
 )
 
 // packageUser is the system user that the lsnode OS package creates. The service runs as this user by
@@ -41,8 +45,12 @@ type service struct {
 	// that file does not exist.
 	previous    string
 	environment systemd.Environment
-	user        string   // the user that the service runs as; empty if not configured
-	writable    []string // the directories of --writable
+	// installedEnv is the content of the environment file, and previousEnv its content before an unfinished deploy.
+	installedEnv, previousEnv string
+	// applicationEnv is true if the node reads none of the variables in which environment differs from installedEnv.
+	applicationEnv bool
+	user           string   // the user that the service runs as; empty if not configured
+	writable       []string // the directories of --writable
 	// fresh is true if "lsnode setup" has not configured this host yet. The sign is that the configuration file
 	// lacks the "token-file" key, which setup always writes.
 	fresh      bool
@@ -64,7 +72,11 @@ func (a *app) openService() (*service, error) {
 	}
 	s := &service{
 		app: a, text: read(serviceConfig), previous: read(servicePrevious), user: systemd.UserOf(read(serviceUser)),
-		environment: systemd.ReadEnvironment(read(serviceEnv)), writable: systemd.ExtraOf(read(servicePaths)),
+		installedEnv: read(serviceEnv), writable: systemd.ExtraOf(read(servicePaths)),
+	}
+	s.environment, s.previousEnv = systemd.ReadEnvironment(s.installedEnv), s.installedEnv
+	if s.previous != "" {
+		s.previousEnv = cmp.Or(read(servicePreviousEnv), s.installedEnv)
 	}
 	cluster, err := node.ClusterOf(serviceData)
 	errs = append(errs, err)
@@ -134,7 +146,9 @@ func (s *service) plan(given []systemd.Setting, account systemd.User) (p service
 		return p, err
 	}
 	p.config = checked.config
-	s.environment.Set("COMMAND=" + checked.command)
+	command := "COMMAND=" + checked.command
+	s.applicationEnv = s.applicationEnv && slices.Contains(s.environment.Variables(), command)
+	s.environment.Set(command)
 	dirs := writtenDirs(p.config)
 	p.dirs = slices.Concat(dirs, s.writable)
 	needs := systemd.Needs{Writes: append([]string{p.config.DataDir}, dirs...), Extra: s.writable, Program: p.config.HasApplication()}
@@ -170,7 +184,9 @@ func (s *service) checkPlan(p servicePlan) error {
 	}
 	// An archive outage must not block a routine deploy. So test access to the archive only on the first setup,
 	// or when the archive, environment or user setting has changed.
-	affectsArchive := func(key string) bool { return key == "archive" || key == "environment" || key == "user" }
+	affectsArchive := func(key string) bool {
+		return key == "archive" || key == "environment" && !s.applicationEnv || key == "user"
+	}
 	if err := errors.Join(errs...); err != nil || !s.fresh && !slices.ContainsFunc(p.changed, affectsArchive) {
 		return err
 	}
@@ -178,7 +194,7 @@ func (s *service) checkPlan(p servicePlan) error {
 }
 
 // apply installs the planned configuration of the lsnode systemd service, and returns a summary for the user.
-// If only the application's settings have changed, it restarts just the application where possible.
+// If only the application's settings or variables have changed, it restarts just the application where possible.
 //
 // Unless nodeOnly is set, apply also completes an application restart that an earlier "lsnode setup" left
 // unfinished.
@@ -197,11 +213,13 @@ func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error
 	case len(p.changed) == 0:
 		summary = "unchanged"
 	}
-	affectsNode := func(key string) bool { return !slices.Contains(config.ApplicationSettings, key) }
+	affectsNode := func(key string) bool {
+		return !slices.Contains(config.ApplicationSettings, key) && (key != "environment" || !s.applicationEnv)
+	}
 	if (len(p.changed) > 0 || s.previous != "" && !nodeOnly) && !slices.ContainsFunc(p.changed, affectsNode) &&
 		s.commands().HasApplication() && s.commands().CanRestartApp(p.config) {
 		if name := s.runningNode(p.config.DataDir); name != "" {
-			return summary + "; restarted the application", s.deploy(p.configFile, p.config.DataDir, name)
+			return summary + "; restarted the application", s.deploy(p, name)
 		}
 	}
 	restarted, err := systemd.Apply(append(p.otherFiles, p.configFile))

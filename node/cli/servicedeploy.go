@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,40 +34,41 @@ func (s *service) runningNode(dataDir string) string {
 	return ""
 }
 
-// deploy installs a new configuration file and restarts the application on the local node. The new file must
-// differ from the old one only in [config.ApplicationSettings]. If the application does not become healthy,
-// deploy restores the old file and restarts the application again.
+// deploy installs the planned configuration and environment, and restarts the application on the local node. The
+// plan must change only [config.ApplicationSettings] and the application's variables. If the application does not
+// become healthy, deploy restores the old files and restarts the application again.
 //
-// A backup of the old file stays on disk until the application is healthy. If the deploy is interrupted, the
-// backup tells the next "lsnode setup" to deploy again, even though the configuration file looks up to date.
-func (s *service) deploy(next systemd.File, dataDir, name string) error {
-	restart := func() error {
-		local := &localFlags{DataDir: dataDir}
+// Backups of the old files stay on disk until the application is healthy. If the deploy is interrupted, they tell
+// the next "lsnode setup" to deploy again, even though the files look up to date.
+func (s *service) deploy(p servicePlan, name string) error {
+	restart := func(config, environment string) error {
+		files := []systemd.File{{Path: serviceConfig, Text: config, Mode: p.configFile.Mode}}
+		if s.previous != "" || s.environment.Text() != s.installedEnv {
+			files = append(files, systemd.File{Path: serviceEnv, Text: environment, Mode: 0o600})
+			if _, err := os.Stat(serviceRuntime); err == nil {
+				files = append(files, systemd.File{Path: serviceEnvUpdate, Text: environment, Mode: 0o600, Owner: p.account})
+			}
+		}
+		if err := writeFiles(files...); err != nil {
+			return err
+		}
+		local := &localFlags{DataDir: p.config.DataDir}
 		client, err := local.adminClient()
 		if err != nil {
 			return err
 		}
 		return s.app.restartApp(local, client, api.RestartApp{Node: name, Timeout: deployTimeout}, func(api.RestartStep) {})
 	}
-	previous := systemd.File{Path: servicePrevious, Text: s.previous, Mode: next.Mode}
-	if s.previous == "" {
-		previous.Text = s.text
-		if err := previous.Write(); err != nil {
-			return err
-		}
-	}
-	if err := next.Write(); err != nil {
+	previous := cmp.Or(s.previous, s.text)
+	if err := writeFiles(systemd.File{Path: servicePreviousEnv, Text: s.previousEnv, Mode: 0o600},
+		systemd.File{Path: servicePrevious, Text: previous, Mode: p.configFile.Mode}); err != nil {
 		return err
 	}
-	failure := restart()
+	failure := restart(p.configFile.Text, s.environment.Text())
 	if failure == nil {
 		return finishDeploy()
 	}
-	previous.Path = next.Path
-	err := previous.Write()
-	if err == nil {
-		err = restart()
-	}
+	err := restart(previous, s.previousEnv)
 	if err != nil {
 		return fmt.Errorf("%w\nRestoring the previous application failed too: %w\n"+
 			"Check \"lsnode status\" on this host, then deploy again", failure, err)
@@ -79,10 +81,22 @@ func (s *service) deploy(next systemd.File, dataDir, name string) error {
 // it is no longer true once the previous application is restored.
 var retryAdvice = regexp.MustCompile(`; lsnode keeps retrying.*`)
 
-// finishDeploy marks a deploy as complete by removing the saved copy of the previous configuration file.
+// writeFiles writes the files in order, and stops at the first error.
+func writeFiles(files ...systemd.File) error {
+	for _, f := range files {
+		if err := f.Write(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finishDeploy marks a deploy as complete by removing the backups of the previous files.
 func finishDeploy() error {
-	if err := os.Remove(servicePrevious); !errors.Is(err, fs.ErrNotExist) {
-		return err
+	for _, path := range []string{servicePrevious, servicePreviousEnv} {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
 	return nil
 }

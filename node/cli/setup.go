@@ -93,6 +93,10 @@ func (c *setupCmd) configure(s *service, k *kong.Context) error {
 	if err := c.loadSecrets(s); err != nil {
 		return err
 	}
+	s.applicationEnv = s.onlyApplicationVariables(given, flagNames(k.Model))
+	if c.NodeOnly && s.applicationEnv {
+		s.environment = systemd.ReadEnvironment(s.installedEnv)
+	}
 	if c.NodeOnly && s.commands().HasApplication() {
 		given = slices.DeleteFunc(given, func(one systemd.Setting) bool { return slices.Contains(config.ApplicationSettings, one.Key) })
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -14,7 +15,8 @@ import (
 const maxListedReplicas = 3
 
 // writeNodes writes the table of members: the voters, the other hosts, and then the read replicas that have a
-// problem. If there are many read replicas, it only counts the remaining ones.
+// problem. If there are many read replicas, it only counts the remaining ones. A broken release can reach all
+// of them, so it lists only the first few whose application is failing.
 func writeNodes(b *strings.Builder, p palette, st api.Status) {
 	rank := func(n api.Node) int {
 		switch {
@@ -36,24 +38,33 @@ func writeNodes(b *strings.Builder, p palette, st api.Status) {
 		}
 	}
 	columns := []string{"NODE", "ROLE", "VOTER", "ALIVE", "VERSION", "ADDRESS", "HTTP"}
+	reported := func(s api.ApplicationState) bool { return s != "" && s != api.ApplicationUnknown }
+	if slices.ContainsFunc(nodes, func(n api.Node) bool { return reported(n.Application) }) {
+		columns = append(columns, "APPLICATION")
+	}
+	if slices.ContainsFunc(nodes, func(n api.Node) bool { return reported(n.JobWorker) }) {
+		columns = append(columns, "WORKER")
+	}
 	if slices.ContainsFunc(nodes, func(n api.Node) bool { return rank(n) == 2 }) {
 		columns = append(columns, "PROBLEM")
 	}
 	table := newTable(p, columns...)
-	var alive, expiring int
+	var alive, expiring, failing int
+	applications := map[api.ApplicationState]int{} // of the unlisted replicas
 	for _, n := range nodes {
-		switch unlisted := replicas > maxListedReplicas && rank(n) == 3 && n.Name != st.Node; {
+		unlisted := replicas > maxListedReplicas && rank(n) == 3 && n.Name != st.Node
+		if unlisted && n.Application == api.ApplicationFailing {
+			failing++
+			unlisted = failing > maxListedReplicas
+		}
+		switch {
 		case unlisted && n.Alive:
 			alive++
+			applications[n.Application]++
 		case unlisted:
 			expiring++
 		default:
-			role := string(n.Role)
-			if role == "" || !n.Alive { // The role of a node that does not respond is unknown.
-				role = "-"
-			}
-			table.row([]string{n.Name, role, yesNo(n.Voter), yesNo(n.Alive), cmp.Or(n.Version, "-"), n.Address,
-				cmp.Or(n.HTTP, "-"), cmp.Or(describeProblem(n, st), "-")}[:len(columns)]...)
+			table.row(nodeRow(columns, n, st)...)
 		}
 	}
 	_ = table.print(b) // Writing to a strings.Builder never fails.
@@ -61,12 +72,34 @@ func writeNodes(b *strings.Builder, p palette, st api.Status) {
 	if alive > 0 {
 		rest = append(rest, fmt.Sprintf("%d alive", alive))
 	}
+	if alive > 0 && slices.Contains(columns, "APPLICATION") {
+		var counts []string
+		for _, state := range slices.Sorted(maps.Keys(applications)) {
+			counts = append(counts, fmt.Sprintf("%d %s", applications[state], cmp.Or(printable(string(state)), "none")))
+		}
+		rest = append(rest, "applications: "+strings.Join(counts, ", "))
+	}
 	if expiring > 0 {
 		rest = append(rest, fmt.Sprintf("%d ephemeral and down, to be removed", expiring))
 	}
 	if len(rest) > 0 {
 		fmt.Fprintf(b, "other read replicas: %s (--json lists all)\n", strings.Join(rest, "; "))
 	}
+}
+
+// nodeRow returns a member's cells in the given columns.
+func nodeRow(columns []string, n api.Node, st api.Status) (row []string) {
+	cells := map[string]string{
+		"NODE": n.Name, "VOTER": yesNo(n.Voter), "ALIVE": yesNo(n.Alive), "VERSION": n.Version, "ADDRESS": n.Address,
+		"HTTP": n.HTTP, "APPLICATION": string(n.Application), "WORKER": string(n.JobWorker), "PROBLEM": describeProblem(n, st),
+	}
+	if n.Alive { // The role of a node that does not respond is unknown.
+		cells["ROLE"] = string(n.Role)
+	}
+	for _, column := range columns {
+		row = append(row, cmp.Or(cells[column], "-"))
+	}
+	return row
 }
 
 // describeProblem returns why a member needs an operator's attention, or "". An ephemeral replica that is down

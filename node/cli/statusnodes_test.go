@@ -47,3 +47,26 @@ func TestStatusSummarizesReadReplicas(t *testing.T) {
 	st.Nodes = slices.Concat(st.Nodes[:3], st.Nodes[42:])
 	check("NODE HTTP", "v2 -", "r00 -", "r01 -", "r02 -")
 }
+
+func TestStatusShowsEveryApplication(t *testing.T) {
+	st := api.Status{Node: "v1", Primary: "v1", Nodes: []api.Node{
+		{Name: "v1", Voter: true, Alive: true, Application: api.ApplicationRunning, JobWorker: api.ApplicationFailing},
+		{Name: "v2", Voter: true, Application: api.ApplicationUnknown, JobWorker: api.ApplicationUnknown},
+	}}
+	for i := range 40 {
+		state := []api.ApplicationState{api.ApplicationFailing, api.ApplicationFailing, api.ApplicationRunning, api.ApplicationUnknown}[i%4]
+		st.Nodes = append(st.Nodes, api.Node{Name: fmt.Sprintf("r%02d", i), Alive: true, ReadReplica: true, Application: state})
+	}
+	var b strings.Builder
+	writeNodes(&b, false, st)
+	table, rest, _ := strings.Cut(b.String(), "other read replicas: ")
+	var got []string
+	for line := range strings.Lines(table) {
+		words := strings.Fields(line)
+		got = append(got, words[0]+" "+strings.Join(words[len(words)-2:], " "))
+	}
+	want := []string{"NODE APPLICATION WORKER", "v1 running failing", "v2 unknown unknown", "r00 failing -", "r01 failing -", "r04 failing -"}
+	if !slices.Equal(got, want) || !strings.HasPrefix(rest, "37 alive; applications: 17 failing, 10 running, 10 unknown") {
+		t.Errorf("got\n%s", &b)
+	}
+}

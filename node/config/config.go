@@ -116,6 +116,9 @@ type Config struct {
 	ExecRestart string
 	ExecDir     string // the application's working directory; default: that of this process
 	ExecEnvFile string // file of NAME=VALUE lines that are added to the application's environment; default none
+	// ExecEnvUpdate names a file in the format of systemd's EnvironmentFile, which need not exist. Its variables
+	// replace those that the application inherits from this process. Default none.
+	ExecEnvUpdate string
 	// ExecHealth is the URL of the application's health check, which must return a status below 400. A bare
 	// path is relative to the application behind the first proxy. By default, any HTTP response from that
 	// application counts as healthy.

@@ -48,7 +48,7 @@ func (c Config) validateExecHealth() error {
 }
 
 // PrepareExec checks that the application's working directory exists, and returns the variables in
-// ExecEnvFile as NAME=VALUE entries. It does nothing if no application is configured.
+// ExecEnvUpdate and ExecEnvFile as NAME=VALUE entries. It does nothing if no application is configured.
 func (c Config) PrepareExec() (env []string, err error) {
 	if !c.HasApplication() {
 		return nil, nil
@@ -60,13 +60,22 @@ func (c Config) PrepareExec() (env []string, err error) {
 			return nil, fmt.Errorf("check --exec-dir: %s is not a directory", c.ExecDir)
 		}
 	}
-	if c.ExecEnvFile == "" {
-		return nil, nil
+	if c.ExecEnvUpdate != "" {
+		text, err := os.ReadFile(c.ExecEnvUpdate)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, fmt.Errorf("read the service's new environment: %w", err)
+		}
+		update := systemd.ReadEnvironment(string(text))
+		env = update.Variables()
 	}
-	if env, err = readEnvFile(c.ExecEnvFile); err != nil {
+	if c.ExecEnvFile == "" {
+		return env, nil
+	}
+	own, err := readEnvFile(c.ExecEnvFile)
+	if err != nil {
 		return nil, fmt.Errorf("read --exec-env-file %s: %w", c.ExecEnvFile, err)
 	}
-	return env, nil
+	return append(env, own...), nil
 }
 
 func readEnvFile(path string) ([]string, error) {

@@ -13,7 +13,8 @@ import (
 //   - The field matters only at startup, so a running node has nothing to apply.
 //   - The field is not a user setting.
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "SkipDatabases", "OrJoin", "Replace", "Guard", "Worker",
-	"Logger", "Version", "Reload", "Reread", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
+	"Logger", "Version", "Reload", "Reread", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo",
+	"ExecEnvUpdate"}
 
 // NeedRestart returns the flag names of the settings that differ between two configurations and that a reload
 // cannot apply. Most need a restart of the node, but "lsnode restart-app" can apply the [ApplicationSettings].

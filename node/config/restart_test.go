@@ -15,7 +15,7 @@ func TestNeedRestart(t *testing.T) {
 	ignored := strings.Fields(`
 		Databases ArchivePolicy ChangesTo HTTPAdminTokenFile HTTPReadTokenFile HTTPSQLTokenFile
 		Peers Adopt SkipDatabases OrJoin Replace
-		Guard Worker Logger Version Reload Reread Embedded`) // by line: reloaded, read only at startup, not settings
+		Guard Worker Logger Version Reload Reread Embedded ExecEnvUpdate`) // by line: reloaded, read only at startup, not settings
 	manual, err := os.ReadFile("../../docs/settings.md")
 	if err != nil {
 		t.Fatal(err)

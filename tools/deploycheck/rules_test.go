@@ -40,6 +40,8 @@ func healthy() series {
 		set("lsnode_nodes", `,voter="true",alive="true"`, "3x120")
 		set("lsnode_nodes", `,voter="true",alive="false"`, "0x120")
 		set("lsnode_hosts_may_fail", "", "1x120")
+		set("lsnode_application_up", `,process="exec"`, "1x120")
+		set("lsnode_application_failures", `,process="exec"`, "1x120")
 		set("lsnode_guard_alive", "", "1x120")
 		set("lsnode_disk_failing", `,path="/var/lib/lsnode"`, "0x120")
 		set("lsnode_disk_free_bytes", `,path="/var/lib/lsnode"`, "1000000x120")
@@ -127,6 +129,7 @@ func TestAlerts(t *testing.T) {
 		"LsnodeNoPrimary":                  {series{`lsnode_role{instance="n1"`: "1x10 0x110", `lsnode_lease_remaining_seconds{instance="n1"`: "0x120"}, nil},
 		"LsnodeTwoPrimaries":               {series{`lsnode_role{instance="n2"`: "1x120", `lsnode_lease_remaining_seconds{instance="n2"`: "1x120"}, nil},
 		"LsnodeOneMoreFailureStopsWriting": {series{`lsnode_hosts_may_fail{instance="n1"`: "0x120", `lsnode_nodes{instance="n1",job="lsnode",voter="true",alive="false"}`: "1x120"}, nil},
+		"LsnodeApplicationDown":            {series{`lsnode_application_up{instance="n1"`: "0x120"}, nil},
 		"LsnodeDatabaseNotServed":          {series{`lsnode_database_state{instance="n2",job="lsnode",database="app",state="streaming"`: "0x120"}, nil},
 		"LsnodeDatabaseError":              {series{`lsnode_database_error{instance="n1"`: "1x120"}, nil},
 		"LsnodeDiskFailing":                {series{`lsnode_disk_failing{instance="n2"`: "1x120"}, nil},
@@ -157,6 +160,10 @@ func TestAlerts(t *testing.T) {
 		if got, want := alerts(t, healthy().with(tt.changes)), append([]string{name}, tt.also...); !slices.Equal(got, want) {
 			t.Errorf("%s: %v fire", name, got)
 		}
+	}
+	// A process in a crash loop is up for part of the time.
+	if got := alerts(t, healthy().with(series{`lsnode_application_failures{instance="n1"`: "3x120"})); !slices.Equal(got, []string{"LsnodeApplicationDown"}) {
+		t.Errorf("in a crash loop: %v fire", got)
 	}
 	// No alert fires if one of five voters is down or if the primary itself reports lag.
 	calm := healthy().with(series{`lsnode_lag_seconds{instance="n1"`: "60x120", `lsnode_nodes{instance="n1",job="lsnode",voter="true",alive="true"}`: "4x120", `lsnode_nodes{instance="n1",job="lsnode",voter="true",alive="false"}`: "1x120"})

@@ -29,6 +29,7 @@ func status() api.Status {
 			// A second database with the same name, which must not break the scrape.
 			{Name: "new", State: api.StateRefused},
 		},
+		Application: &api.Application{State: api.ApplicationFailing, Failures: 4}, JobWorker: &api.Application{State: api.ApplicationStopped},
 		Guard: api.Guard{State: api.GuardAlive, Restarts: 26, Late: 3, LateMS: 250},
 		Disks: []api.Disk{{Path: "/data", SizeBytes: 4096, FreeBytes: 1024}, {Path: "/srv", SizeBytes: 4096, Error: "read-only file system"}}, Voters: api.Voters{MayFail: 2},
 		Settings: &api.Settings{Compared: []string{"archive", "proxy"}, Differences: []api.SettingDifference{{Setting: "proxy", Nodes: []string{"n2", "n3"}}}},

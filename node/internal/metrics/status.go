@@ -50,6 +50,7 @@ type statusCollector struct {
 	destState, destTXID, destBacklog, destBacklogAge     *prometheus.Desc
 	vote, mayFail, followerTXID, followerLag             *prometheus.Desc
 	settingDiffers, retention, expiryBlocked             *prometheus.Desc
+	applicationUp, applicationFailures                   *prometheus.Desc
 	changesTXID, changesBytes, changesSent, changesWait  *prometheus.Desc
 }
 
@@ -133,6 +134,7 @@ func newStatusCollector(sources Sources, databases *databaseCollector) *statusCo
 	c.timingLease = d("timing_lease_seconds", "Length of the lease at this node's timing level.")
 	c.describeDestinations(d)
 	c.describeSettings(d)
+	c.describeApplication(d)
 	c.all = all
 	return c
 }
@@ -221,6 +223,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	set(c.mayFail, float64(st.Voters.MayFail))
 	c.collectFollowers(set)
 	c.collectSettings(st, set)
+	c.collectApplication(st, set)
 	var count [2][2]int // Number of nodes, indexed by [is voter][is alive], with 1 for true.
 	for _, n := range st.Nodes {
 		count[int(boolToFloat(n.Voter))][int(boolToFloat(n.Alive))]++

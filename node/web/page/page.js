@@ -98,6 +98,8 @@ function summarise() {
   else if (alive < st.nodes.length) parts.push(`${alive} of ${st.nodes.length} nodes are alive`);
   else parts.push(st.nodes.length === 1 ? "it is the only node" : `all ${st.nodes.length} nodes are alive`);
   if (troubled.length > maxListedReplicas) { parts.push(`${troubled.length} read replicas have problems`); worse(); }
+  for (const text of failingApplications(st)) { parts.push(text); worse(); }
+  if (st.nodes.some((n) => n.name === st.primary && n.application === "failing")) mark = "bad";
   if (bad.length) { parts.push(`${bad.join(", ")} not replicated on ${st.node}`); worse(); }
   for (const text of concerns(o, named)) { parts.push(text); worse(); }
   for (const d of st.disks.filter((d) => d.error)) { parts.push(`nothing can be written to the disk of ${d.path} on ${st.node}`); mark = "bad"; }
@@ -147,18 +149,48 @@ function problemOf(n) {
   return n.problem === "lagging" ? "is lagging" : n.problem ? "is not ready" : "";
 }
 
+// failingApplications returns warnings for the health summary about failing applications and job workers.
+function failingApplications(st) {
+  return [["application", "application"], ["job_worker", "job worker"]].flatMap(([field, name]) => {
+    const nodes = st.nodes.filter((n) => n[field] === "failing").map((n) => n.name);
+    return nodes.length ? [`the ${name} is failing on ${nodes.length > maxListedReplicas ? plural(nodes.length, "node") : nodes.join(", ")}`] : [];
+  });
+}
+
+// hasApplications reports whether any node is known to run an application or a job worker.
+const hasApplications = (st) => st.nodes.some((n) => [n.application, n.job_worker].some((s) => s && s !== "unknown"));
+
+// applicationOf returns the state of a node's application or job worker. Gossip takes seconds to notice that a node is
+// gone, so the state is unknown if the node did not respond to this request.
+function applicationOf(n, field) {
+  const o = state.overview, responded = n.name === o.status.node || o.nodes.some((s) => s.name === n.name);
+  return n[field] && (responded || n[field] === "failing" ? n[field] : "unknown");
+}
+
+// applicationCells returns a node's cell in the Application column, or no cells if the column is hidden.
+function applicationCells(n) {
+  if (!hasApplications(state.overview.status)) return [];
+  const application = applicationOf(n, "application"), worker = applicationOf(n, "job_worker");
+  const marks = { running: "ok", failing: "bad", stopped: "gone" };
+  const what = [application ? make("span", application, { class: "state", "data-state": marks[application] || "warn" }) : "–"];
+  if (worker && worker !== "stopped" && !(worker === "unknown" && application === "unknown")) what.push(make("span", `job worker ${worker}`, { class: "why" }));
+  return [cell("Application", [make("span", what)])];
+}
+
 // maxListedReplicas is the number of read replicas up to which the page shows them all, as in "lsnode status".
 const maxListedReplicas = 3;
 
 // groupNodes divides the members into hosts (voters first), read replicas that have a problem, and the other read
 // replicas. If there are many read replicas, the last group is unlisted, apart from this node. An ephemeral replica
-// that is down is no problem, because the cluster removes it.
+// that is down is no problem, because the cluster removes it. A broken release can reach all read replicas, so only the
+// first few with a failing application are listed.
 function groupNodes(st) {
   const replicas = st.nodes.filter((n) => n.read_replica && !n.voter), many = replicas.length > maxListedReplicas;
   const hosts = st.nodes.filter((n) => !replicas.includes(n)).sort((a, b) => b.voter - a.voter);
   const troubled = replicas.filter((n) => n.alive ? st.primary && problemOf(n) : !n.ephemeral);
   const others = replicas.filter((n) => !troubled.includes(n));
-  const unlisted = others.filter((n) => many && n.name !== st.node);
+  const failing = others.filter((n) => n.application === "failing").slice(0, maxListedReplicas);
+  const unlisted = others.filter((n) => many && n.name !== st.node && !failing.includes(n));
   return { hosts, replicas, many, troubled, unlisted, listed: [...hosts, ...troubled, ...others.filter((n) => !unlisted.includes(n))] };
 }
 
@@ -173,7 +205,7 @@ function lagOf(name) {
 
 function stateOf(n) {
   if (!n.alive) return n.ephemeral ? "gone" : "bad";
-  return ["primary", "follower", "witness"].includes(n.role) && !problemOf(n) ? "ok" : "warn";
+  return ["primary", "follower", "witness"].includes(n.role) && !problemOf(n) && ![n.application, n.job_worker].includes("failing") ? "ok" : "warn";
 }
 
 // worstLag formats the largest known lag among the live nodes, or returns "" if there is none.
@@ -185,7 +217,7 @@ function worstLag(nodes) {
 // replicasBox returns the diagram's single box for many read replicas.
 function replicasBox({ replicas, troubled }) {
   const up = replicas.filter((n) => n.alive).length;
-  return { name: `${replicas.length} replicas`, role: "follower", alive: up > 0, state: troubled.length ? "warn" : "ok", note: worstLag(replicas),
+  return { name: `${replicas.length} replicas`, role: "follower", alive: up > 0, state: troubled.length || replicas.some((n) => n.application === "failing") ? "warn" : "ok", note: worstLag(replicas),
     caption: troubled.length ? plural(troubled.length, "problem") : `${up} alive` };
 }
 
@@ -194,8 +226,10 @@ function unlistedRow(unlisted) {
   const up = unlisted.filter((n) => n.alive), down = unlisted.length - up.length, parts = [];
   const lag = worstLag(up);
   if (up.length) parts.push(`${up.length} alive` + (lag === "current" ? ", current" : lag && `, lag ${lag}`));
+  const applications = hasApplications(state.overview.status), states = up.map((n) => applicationOf(n, "application") || "none");
+  if (up.length && applications) parts.push("applications: " + [...new Set(states)].sort().map((s) => `${states.filter((t) => t === s).length} ${s}`).join(", "));
   if (down) parts.push(`${down} ephemeral and down, to be removed`);
-  return parts.length ? [make("tr", [make("td", `Other read replicas: ${parts.join("; ")}.`, { colspan: "7", class: "muted rest" })])] : [];
+  return parts.length ? [make("tr", [make("td", `Other read replicas: ${parts.join("; ")}.`, { colspan: applications ? "8" : "7", class: "muted rest" })])] : [];
 }
 
 function showNodes(st) {
@@ -206,8 +240,10 @@ function showNodes(st) {
   const rows = nodes.map((n) => make("tr", [
     make("th", [make("span", n.name, { class: "state", "data-state": n.state }), ...why(n)], { scope: "row" }),
     cell("Role", n.alive ? n.role : "–"), cell("Voter", n.voter ? "yes" : "no"), cell("Alive", n.alive ? "yes" : "no"),
-    cell("Lag", n.note || "–", { class: "num" }), cell("Version", n.version || "–", { class: "break" }), cell("Address", n.address, { class: "break" }),
+    cell("Lag", n.note || "–", { class: "num" }), ...applicationCells(n),
+    cell("Version", n.version || "–", { class: "break" }), cell("Address", n.address, { class: "break" }),
   ]));
+  $("application-column").hidden = !hasApplications(st);
   rows.splice(groups.hosts.length, 0, ...voteRow(st.archive));
   $("nodes").replaceChildren(...rows, ...unlistedRow(groups.unlisted));
   set($("vote"), voteText(st.archive.vote), noneMayFail(st.archive.vote) ? "bad" : "ok");
@@ -248,7 +284,8 @@ function voteRow(archive) {
   return [make("tr", [
     make("th", [make("span", "archive", { class: "state", "data-state": marks[vote.state] })], { scope: "row" }),
     cell("Role", vote.state === "needed" ? "needed now" : "third voter"), cell("Voter", "yes"), cell("Alive", vote.state === "unreachable" ? "no" : "yes"),
-    cell("Lag", "–", { class: "num" }), cell("Version", "–", { class: "break" }), cell("Address", (archive.places || [archive])[0].url, { class: "break" }),
+    cell("Lag", "–", { class: "num" }), ...applicationCells({}),
+    cell("Version", "–", { class: "break" }), cell("Address", (archive.places || [archive])[0].url, { class: "break" }),
   ])];
 }
 

@@ -221,6 +221,25 @@ func Restarts() int {
 	return n
 }
 
+// UnitDeniesJIT reports whether the service is installed with MemoryDenyWriteExecute.
+func UnitDeniesJIT() bool {
+	out, _ := exec.Command("systemctl", "show", "--property=MemoryDenyWriteExecute", "--value", Unit).Output()
+	return strings.TrimSpace(string(out)) == "yes"
+}
+
+// ProcessDeniesJIT reports whether this process is a service that is denied writable and executable memory, as
+// its children then are.
+func ProcessDeniesJIT() bool {
+	if os.Getenv("INVOCATION_ID") == "" {
+		return false
+	}
+	memory, err := syscall.Mmap(-1, 0, 1, syscall.PROT_WRITE|syscall.PROT_EXEC, syscall.MAP_PRIVATE|syscall.MAP_ANON)
+	if err == nil {
+		_ = syscall.Munmap(memory) // cannot fail for a mapping that was just created
+	}
+	return errors.Is(err, fs.ErrPermission)
+}
+
 func systemctl(args ...string) error {
 	if out, err := exec.Command("systemctl", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
