@@ -3,11 +3,14 @@ package node
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A read replica stores only the databases that match Config.Take, each in its tenant's directory.
@@ -86,7 +89,7 @@ func TestOpenFilesAtRest(t *testing.T) {
 func TestTenantsAreIndependent(t *testing.T) {
 	dir := t.TempDir()
 	primary, follower := newTenantHost(t, dir, "n1"), newTenantHost(t, dir, "n2")
-	tenants := map[string]string{"kim_40example.com---app": "kim@example.com/app", "xn-_2dp1ai---a_3fb_25_23-": "xn--p1ai/a?b%#",
+	tenants := map[string]string{"kim_40example.com---app": "kim@example.com/app", "xn-_2dp1ai---a_3fb_25_23---": "xn--p1ai/a?b%#",
 		"broken--app": "broken/app"}
 	for _, file := range tenants {
 		dbtest.Must(t, os.Mkdir(filepath.Dir(primary.path(file)), 0o755))
@@ -118,4 +121,30 @@ func TestTenantsAreIndependent(t *testing.T) {
 		})
 	}
 	follower.awaitReady()
+}
+
+// A database with an escaped name waits for a member whose recorded version cannot decode the name.
+func TestEscapedNameWaitsForUpgrade(t *testing.T) {
+	testenv.Extended(t, "restarts nodes")
+	dir := t.TempDir()
+	primary, follower := newTenantHost(t, dir, "n1").start(), newTenantHost(t, dir, "n2")
+	primary.create("first", 4096, 1)
+	follower.cfg.Nonvoter, follower.cfg.Token, follower.cfg.Peers = true, primary.token(), []string{primary.peer()}
+	follower.start().awaitRows("first", "1")
+	dbtest.Must(t, primary.node.Load().cluster.AllSupport(t.Context(), feature.Reported))
+	follower.stop()
+	primary.stop()
+	features := filepath.Join(primary.cfg.DataDir, "features.json")
+	text, err := os.ReadFile(features)
+	dbtest.Must(t, err)
+	dbtest.Must(t, os.WriteFile(features, regexp.MustCompile(`"level": ?\d+`).ReplaceAll(text, []byte(`"level":4`)), 0o600))
+
+	const name = "kim_40example.com---"
+	dbtest.SQLite(t, primary.path("kim@example.com"), "PRAGMA journal_mode=wal; CREATE TABLE t(a); INSERT INTO t VALUES(2)")
+	primary.start().waitFor("the rejection", func() bool { return strings.Contains(primary.database(name).Error, "n2 runs an older lsnode") })
+	primary.create("plain_40name---", 4096, 3) // looks escaped, but older versions give it the same path
+	follower.cfg.Peers = []string{primary.peer()}
+	follower.start().waitFor("the replica", func() bool {
+		return follower.state(name).Served() && dbtest.TrySQLite(follower.path("kim@example.com"), "SELECT * FROM t") == "2"
+	})
 }

@@ -14,7 +14,7 @@ func TestTenantPaths(t *testing.T) {
 	for name, want := range map[string]string{
 		"app": "/srv/app.db", "t1--app": "/srv/t1/app.db", "t2--sub--more": "/srv/t2/sub/more.db", "t1.eu--app": "/srv/t1.eu/app.db",
 		"..--..--etc--x": "/srv/..--..--etc--x.db", "--app": "/srv/--app.db", "a--": "/srv/a--.db", "a---b": "/srv/a---b.db", ".ssh--x": "/srv/.ssh--x.db",
-		"kim_40x.org---app": "/srv/kim@x.org/app.db", "kim_40x.org-": "/srv/kim@x.org.db", "_2e_2e---x": "/srv/_2e_2e---x.db",
+		"kim_40x.org---app": "/srv/kim@x.org/app.db", "kim_40x.org---": "/srv/kim@x.org.db", "_2e_2e---x": "/srv/_2e_2e---x.db",
 	} {
 		if got := cfg.CopyPath(name); got != want {
 			t.Errorf("%s goes to %s, want %s", name, got, want)

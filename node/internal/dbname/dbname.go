@@ -2,16 +2,18 @@
 //
 // A database name appears in URLs, archive paths and file names, so it is limited to what [walstream.ValidName]
 // accepts. The elements of the path, without the extension, are joined with "--". An element that would make the
-// name invalid or ambiguous is escaped: each offending byte becomes "_" and two hex digits, and a final "-" marks the
-// element as escaped.
+// name invalid or ambiguous is escaped: each offending byte becomes "_" and two hex digits, and the element is
+// followed by "---", even at the end of the name.
 //
 //	acme/app.db              acme--app
 //	my_shop/app.db           my_shop--app
 //	kim@example.com/app.db   kim_40example.com---app
+//	kim@example.com.db       kim_40example.com---
 //	xn--bcher-kva/app.db     xn-_2dbcher-kva---app
 //
 // Versions without escaping reject an element that ends with "-", so no escaped name equals the name that they give
 // to a file in a subdirectory. A file at the top level keeps any valid name, even one that looks nested or escaped.
+// The marker is long enough that random file names, such as base64 IDs, do not look escaped by chance.
 package dbname
 
 import (
@@ -49,7 +51,10 @@ func Encode(elements []string) (name string, escaped bool, err error) {
 			parts[i], escaped = escape(element), true
 		}
 	}
-	if name = strings.Join(parts, Separator); !walstream.ValidName(name) {
+	if name = strings.Join(parts, Separator); escaped && strings.HasSuffix(name, escapedSuffix) {
+		name += Separator
+	}
+	if !walstream.ValidName(name) {
 		return "", false, fmt.Errorf("its database name %q would be longer than 64 characters; shorten the path", name)
 	}
 	return name, escaped, nil
@@ -58,9 +63,9 @@ func Encode(elements []string) (name string, escaped bool, err error) {
 // Decode returns the elements of the path that [Encode] converts to name, or nil if there is no such path. No element
 // is empty, starts with a dot or contains a slash, so the path cannot leave its directory.
 func Decode(name string) (elements []string) {
-	for rest, more := name, true; more; {
+	for rest := name; rest != ""; {
 		var element string
-		element, rest, more = strings.Cut(rest, Separator)
+		element, rest, _ = strings.Cut(rest, Separator)
 		if after, ok := strings.CutPrefix(rest, escapedSuffix); ok { // the first of three hyphens is the suffix
 			element, rest = element+escapedSuffix, after
 		}

@@ -13,12 +13,12 @@ import (
 func TestNames(t *testing.T) {
 	for path, want := range map[string]string{
 		"app": "app", "my_shop/app": "my_shop--app", "kim_40example.com/app": "kim_40example.com--app",
-		"kim@example.com":           "kim_40example.com-",
+		"kim@example.com":           "kim_40example.com---",
 		"kim@example.com/app":       "kim_40example.com---app",
 		"kim_l+x@example.com/app":   "kim_5fl_2bx_40example.com---app",
 		"xn--bcher-kva.example/app": "xn-_2dbcher-kva.example---app",
-		"eu/müller/two words":       "eu--m_c3_bcller---two_20words-",
-		"-/a-":                      "_2d---a_2d-",
+		"eu/müller/two words":       "eu--m_c3_bcller---two_20words---",
+		"-/a-":                      "_2d---a_2d---",
 		"actors/3f/did:plc:ewvi7nxzyoun6zhxrhs64oiz/store": "actors--3f--did_3aplc_3aewvi7nxzyoun6zhxrhs64oiz---store",
 	} {
 		name, _, err := Encode(strings.Split(path, "/"))
@@ -35,8 +35,8 @@ func TestRejectedPaths(t *testing.T) {
 			t.Errorf("%q is named %q", path, name)
 		}
 	}
-	for _, name := range []string{"", "-", "_2e_2e---x", "_2fetc-", "a_2f_2e_2e_2fb-", "a_00-", "a_4-", "a_zz-", "_41-", "a_3A-",
-		"a---b", "a----b", "--a", "a--", "..--x"} {
+	for _, name := range []string{"", "-", "_2e_2e---x", "_2fetc---", "a_2f_2e_2e_2fb---", "a_00---", "a_4---", "a_zz---",
+		"_41---", "a_3A---", "V1StGXR8_2bj6B-myT-", "a---b", "a----b", "--a", "a--", "..--x"} {
 		if elements := Decode(name); elements != nil || Escaped(name) {
 			t.Errorf("%q decodes to %q", name, elements)
 		}

@@ -29,7 +29,7 @@ func TestNestedDirectory(t *testing.T) {
 	r := registryAt(t, cfg)
 	mustScan(t, r)
 	want := map[string]string{"top": "top.db", "a--b": "a--b.db", "t1--app": "t1/app.db", "t2--app": "t2/app.sqlite", "t2--sub--more": "t2/sub/more.db",
-		"t-_2d3---app": "t--3/app.db", "_2dt4---app": "-t4/app.db", "t5--x-_2dy-": "t5/x--y.db", "t6--two_20words-": "t6/two words.db"}
+		"t-_2d3---app": "t--3/app.db", "_2dt4---app": "-t4/app.db", "t5--x-_2dy---": "t5/x--y.db", "t6--two_20words---": "t6/two words.db"}
 	got := r.Local()
 	for name, file := range want {
 		if got[name] != filepath.Join(dir, file) {
@@ -56,7 +56,7 @@ func TestNestedDirectory(t *testing.T) {
 func TestChosenNameWinsOverEscapedName(t *testing.T) {
 	dir := t.TempDir()
 	at := func(file string) string { return filepath.Join(dir, file) }
-	for _, file := range []string{"a@x.db", "b@x.db", "c@x.db", "d@x.db", "d_40x-.db"} {
+	for _, file := range []string{"a@x.db", "b@x.db", "c@x.db", "d@x.db", "d_40x---.db"} {
 		touch(t, at(file))
 	}
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: dir, Databases: []config.Database{{Name: "a", Path: at("a@x.db")}}}
@@ -64,10 +64,10 @@ func TestChosenNameWinsOverEscapedName(t *testing.T) {
 	dbtest.Must(t, errors.Join(r.Register("b", at("b@x.db")), r.Register("c", at("c@x.db")), r.Forget("c")))
 	r = registryAt(t, cfg)
 	mustScan(t, r)
-	if want := map[string]string{"a": at("a@x.db"), "b": at("b@x.db"), "d_40x-": at("d_40x-.db")}; !maps.Equal(r.Local(), want) {
+	if want := map[string]string{"a": at("a@x.db"), "b": at("b@x.db"), "d_40x---": at("d_40x---.db")}; !maps.Equal(r.Local(), want) {
 		t.Errorf("found %v, want %v", r.Local(), want)
 	}
-	if refused := r.Refusals(); len(refused) != 1 || !strings.Contains(refused["d_40x-"], "d@x.db") {
+	if refused := r.Refusals(); len(refused) != 1 || !strings.Contains(refused["d_40x---"], "d@x.db") {
 		t.Errorf("rejected %v, want only d@x.db", refused)
 	}
 }
