@@ -20,7 +20,7 @@ func Main(args []string, out, errs io.Writer) int {
 		"prober":     runProber,
 		"checkpoint": runCheckpoint, "digest": runDigest, "stamp": runStamp, "watch": runWatch,
 		"insert": runInsert, "load": runLoad, "lookup": runLookup, "requests": runRequests, "spread": runSpread,
-		"claim": runClaim, "web": runWeb, "workload": runWorkload,
+		"claim": runClaim, "web": runWeb, "tenants": runTenants, "workload": runWorkload,
 		"mark": runMark, "carry": runCarry, "land": runLand, "spot": runSpot, "exec": runExec, "proof": runProof,
 	}
 	if len(args) == 0 || apps[args[0]] == nil {
@@ -160,7 +160,7 @@ func (r *run) defineFlags(name string) {
 		"bank, mixed, register, claim: time until one that was refused tries again")
 	s.StringVar(&r.ack, "ack", "", "bank: after each commit POST to this URL, which syncs")
 	s.StringVar(&r.observationsPath, "looks", "", "reader: file for what it saw and when")
-	s.StringVar(&r.listen, "listen", "", "web: address to listen on")
+	s.StringVar(&r.listen, "listen", "", "web, tenants: address to listen on")
 	s.StringVar(&r.name, "name", "", "web: what it tells its clients of where it runs")
 	s.DurationVar(&r.stopAfter, "for", 0, "end after this time; 0: at SIGTERM")
 	r.flagSet = s

@@ -23,12 +23,17 @@ type Page struct {
 // runWeb serves a database of notes over HTTP, like a small web application that is unaware of other nodes.
 // A POST adds a note, with the query parameters "client" and "seq" as its author and number. Both POST and
 // GET respond with a [Page].
-func runWeb(ctx context.Context, r *run) error {
+func runWeb(ctx context.Context, r *run) error { return r.serveHTTP(ctx, r.serveNotes) }
+
+func runTenants(ctx context.Context, r *run) error { return r.serveHTTP(ctx, r.tenantsHandler) }
+
+// serveHTTP serves requests at --listen until ctx is done.
+func (r *run) serveHTTP(ctx context.Context, handler http.HandlerFunc) error {
 	listener, err := net.Listen("tcp", r.listen)
 	if err != nil {
 		return fmt.Errorf("listen for clients: %w", err)
 	}
-	srv := &http.Server{Handler: http.HandlerFunc(r.serveNotes), ReadHeaderTimeout: 10 * time.Second}
+	srv := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second}
 	defer context.AfterFunc(ctx, func() { _ = srv.Close() })()
 	if err := srv.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		return err

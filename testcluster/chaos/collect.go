@@ -17,6 +17,7 @@ import (
 // collect ends a run: it stops the load and waits until all replicas are equal. It then adds the commits, reads
 // and final database contents to the run's history file, to be checked later.
 func (s *scenario) collect(ctx context.Context) error {
+	s.visitors.end()
 	s.stopWriters()
 	ctx, cancel := context.WithTimeout(ctx, convergeTimeout)
 	defer cancel()
@@ -29,7 +30,7 @@ func (s *scenario) collect(ctx context.Context) error {
 		}
 		digests[name] = found
 	}
-	errs = append(errs, s.collectMirrors(ctx), s.finishStandby(ctx), s.checkUntaken(ctx))
+	errs = append(errs, s.collectMirrors(ctx), s.finishStandby(ctx), s.checkUntaken(ctx), s.visitors.collect(ctx))
 	s.watched.end()
 	readErrors := s.stopObservers()
 	exceptions, err := s.exceptions()

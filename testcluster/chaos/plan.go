@@ -40,7 +40,7 @@ func (p Plan) String() string { return p.Workload + "/" + p.Fault + "/" + p.Topo
 //
 // The last argument selects the combinations and has the form "WORKLOAD/FAULT/TOPOLOGY". Each part is a
 // comma-separated list of names, or empty for all. Faults can also be selected by group. A fault is combined only
-// with the topologies that it applies to.
+// with the workloads and topologies that it applies to.
 func Plans(seed uint64, runs int, only string) ([]Plan, error) {
 	wantWorkloads, rest, _ := strings.Cut(only, "/")
 	wantFaults, wantTopologies, _ := strings.Cut(rest, "/")
@@ -48,7 +48,8 @@ func Plans(seed uint64, runs int, only string) ([]Plan, error) {
 	for _, w := range workloads {
 		for _, f := range faults {
 			for _, t := range topologies {
-				if wanted(wantWorkloads, w.name) && f.in(wantFaults) && wanted(wantTopologies, t.name) && f.in(t.faults) {
+				if wanted(wantWorkloads, w.name) && f.in(wantFaults) && wanted(wantTopologies, t.name) && f.in(t.faults) &&
+					f.in(w.faults) {
 					all = append(all, Plan{Workload: w.name, Fault: f.name, Topology: t.name})
 				}
 			}

@@ -145,6 +145,9 @@ func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 			n.Args = append(n.Args, "--extension")
 			n.HTTP = "0.0.0.0:7480" // listen on all interfaces, because writers on other hosts send SQL to this node
 		}
+		if work.proxied {
+			err = errors.Join(err, prepareTenants(n))
+		}
 	}
 	for i, service := range up.services {
 		service.LogFile = filepath.Join(dir, fmt.Sprintf("service-%d.log", i+1))
@@ -153,7 +156,7 @@ func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 		}
 		s.services = append(s.services, &service)
 	}
-	err = errors.Join(s.startProxies(), s.grow(up.bytes))
+	err = errors.Join(err, s.startProxies(), s.grow(up.bytes))
 	if err == nil {
 		s.file, err = history.Create(filepath.Join(dir, historyName), run)
 	}
@@ -214,13 +217,18 @@ func (s *scenario) run(ctx context.Context, f fault) error {
 	if err := s.startStandby(up); err != nil {
 		return err
 	}
+	s.visitors = s.startVisitors(ctx)
+	defer s.visitors.end()
+	if err := s.visitors.observeCalm(ctx); err != nil {
+		return err
+	}
 	rng := rand.New(rand.NewPCG(s.plan.Seed, 2))
 	for end := time.Now().Add(s.opts.Span); time.Now().Before(end); {
 		if err := s.injectOnce(ctx, f, rng); err != nil {
 			return errors.Join(err, s.collect(ctx))
 		}
 	}
-	return s.collect(ctx)
+	return errors.Join(s.visitors.observeCalm(ctx), s.collect(ctx))
 }
 
 // configurePeers gives every node the cluster token and the addresses of all other hosts, so that any node,

@@ -33,6 +33,7 @@ type scenario struct {
 	standby  *standby // nil if no replica follows the archive
 	watched  *watch
 	mirrors  *mirrors
+	visitors *visitors // nil unless the workload uses the proxy
 	// baselineReaders read a database that lsnode does not manage, to measure the read delays that the machine
 	// itself causes. The key is the kind of client: "go", "shell" or "python".
 	baselineReaders map[string]*app.Child
@@ -150,6 +151,13 @@ func (s *scenario) rate(most int) string { return fmt.Sprint(max(1, most/max(1, 
 func (s *scenario) startWriters(n *testcluster.Node) error {
 	h := s.hosts[n]
 	h.writers, h.unrecorded = nil, nil
+	if s.work.proxied {
+		c, err := s.startTenantsApp(n)
+		if err != nil {
+			return err
+		}
+		h.unrecorded = append(h.unrecorded, c)
+	}
 	for d, name := range s.Databases {
 		for k, w := range s.work.writers {
 			worker := s.worker(n, d, k)

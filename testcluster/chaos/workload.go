@@ -11,6 +11,10 @@ type workload struct {
 	// unrecorded lists further applications that are started for each database. Unlike writers, they do not log
 	// their commits for the checks at the end of the run.
 	unrecorded []writer
+	// proxied adds a web application with one database per tenant behind each host's proxy, and its [visitors].
+	proxied bool
+	// faults selects the faults that apply to this workload, like topology.faults. Empty means all.
+	faults string
 }
 
 // writer configures one writing application.
@@ -70,5 +74,14 @@ var workloads = []workload{
 		description: "writes on any node: rows by lsnode_exec(), and transfers of which each statement is sent to another node",
 		databases:   []string{"app"},
 		writers:     []writer{{app: "bank", rate: 100}, {app: "exec", rate: 50, sendsSQL: true}, {app: "bank", rate: 10, sendsSQL: true}},
+	},
+	{
+		name:        "tenants",
+		description: "signups, streamed responses and GETs that write, through the proxy with --proxy-sync",
+		databases:   []string{"app"},
+		writers:     []writer{{app: "bank", rate: 20}},
+		proxied:     true,
+		// The other faults act on the files or flags of the listed databases only.
+		faults: "crashes,stalls,network,several,vote,emptied,replaced," + s3Down,
 	},
 }

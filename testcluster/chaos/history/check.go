@@ -43,6 +43,8 @@ const (
 //   - Readers never failed, and never waited much longer than readers of a plain SQLite database.
 //   - Readers saw older data reappear only at an epoch change, after commits were quarantined, or once for each
 //     rollback. Commits that a rollback removed are exempt from the first two rules.
+//   - A request that the proxy confirmed is in every replica, and the client's next read saw it. No request was
+//     executed twice, or at all after a 503. No request failed in a [Calm] period.
 //   - The cluster recovered automatically.
 //
 // An [Exception] in the history exempts a node from some of these checks for a period.
@@ -59,6 +61,7 @@ func Check(h *History) []string {
 	for _, r := range h.Reads {
 		c.checkReads(r)
 	}
+	c.checkRequests()
 	return c.problems
 }
 

@@ -187,6 +187,9 @@ type History struct {
 	Windows       []Window
 	Reads         []Reads
 	Copies        []Copy
+	Requests      []Request
+	TenantCopies  []TenantCopy
+	Calms         []Calm
 	Healed        []Healed
 	Problems      []string // problems detected during the run
 	Verdict       *Verdict // nil until the run has been checked
@@ -212,6 +215,9 @@ type line struct {
 	Window       *Window       `json:"window,omitempty"`
 	Reads        *Reads        `json:"reads,omitempty"`
 	Copy         *Copy         `json:"copy,omitempty"`
+	Request      *Request      `json:"request,omitempty"`
+	TenantCopy   *TenantCopy   `json:"tenant_copy,omitempty"`
+	Calm         *Calm         `json:"calm,omitempty"`
 	Healed       *Healed       `json:"healed,omitempty"`
 	Problem      string        `json:"problem,omitempty"`
 	Verdict      *Verdict      `json:"verdict,omitempty"`
@@ -275,6 +281,15 @@ func (f *File) Reads(x Reads) { f.add(line{Reads: &x}) }
 // Copy records the final content of a database file.
 func (f *File) Copy(x Copy) { f.add(line{Copy: &x}) }
 
+// Request records a request through the proxy and its outcome.
+func (f *File) Request(x Request) { f.add(line{Request: &x}) }
+
+// TenantCopy records the final content of a tenant's database on one node.
+func (f *File) TenantCopy(x TenantCopy) { f.add(line{TenantCopy: &x}) }
+
+// Calm records a period in which every request must succeed.
+func (f *File) Calm(x Calm) { f.add(line{Calm: &x}) }
+
 // Healed records that the cluster has recovered.
 func (f *File) Healed(x Healed) { f.add(line{Healed: &x}) }
 
@@ -334,6 +349,9 @@ func (h *History) addLine(l line) {
 	h.Windows = appendIfSet(h.Windows, l.Window)
 	h.Reads = appendIfSet(h.Reads, l.Reads)
 	h.Copies = appendIfSet(h.Copies, l.Copy)
+	h.Requests = appendIfSet(h.Requests, l.Request)
+	h.TenantCopies = appendIfSet(h.TenantCopies, l.TenantCopy)
+	h.Calms = appendIfSet(h.Calms, l.Calm)
 	h.Healed = appendIfSet(h.Healed, l.Healed)
 	if l.Problem != "" {
 		h.Problems = append(h.Problems, l.Problem)

@@ -12,7 +12,7 @@ type Figures struct {
 	Faults     int `json:"faults"`
 	Promotions int `json:"promotions"`
 	Commits    int `json:"commits"`  // commits that applications saw succeed
-	Synced     int `json:"synced"`   // commits with an acknowledged sync
+	Synced     int `json:"synced"`   // commits with an acknowledged sync, and requests that the proxy confirmed
 	Doubtful   int `json:"doubtful"` // commits whose outcome the application never learned
 	// Lost counts the commits that succeeded but are missing from the database at the end of the run, for
 	// example because of a failover.
@@ -46,6 +46,11 @@ type Figures struct {
 func Measure(h *History) Figures {
 	f := Figures{Faults: len(h.Faults), Promotions: len(h.Promotions), Restarts: len(h.Restarts)}
 	f.countCommits(h)
+	for _, r := range h.Requests {
+		if r.Confirmed() {
+			f.Synced++
+		}
+	}
 	f.Unwritten = h.longestWriteGap()
 	for _, x := range h.Faults {
 		if took, ok := h.failover(x); ok {
