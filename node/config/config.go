@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/lsnode/lsnode/archive/policy"
 	"github.com/lsnode/lsnode/cluster"
@@ -446,9 +447,13 @@ func DatabaseName(path string) string {
 }
 
 // ParseDatabase parses "[NAME=]PATH". The text before the first "=" counts as NAME only if it is a valid
-// database name, so a path may contain "=".
+// database name, so a path may contain "=". White space around that "=" is an error, because it would
+// silently become part of a relative path.
 func ParseDatabase(s string) (Database, error) {
-	if name, path, ok := strings.Cut(s, "="); ok && walstream.ValidName(name) {
+	if name, path, ok := strings.Cut(s, "="); ok && walstream.ValidName(strings.TrimSpace(name)) {
+		if tight := strings.TrimSpace(name) + "=" + strings.TrimLeftFunc(path, unicode.IsSpace); tight != s {
+			return Database{}, fmt.Errorf("parse database %q: remove the spaces, as in %q", s, tight)
+		}
 		if path == "" {
 			return Database{}, fmt.Errorf("parse database %q: path is missing after %q", s, name+"=")
 		}

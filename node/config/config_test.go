@@ -25,6 +25,9 @@ func TestParseDatabase(t *testing.T) {
 		{in: "./a=b", want: Database{"a=b", "./a=b"}},
 		{in: "/data/.db", want: Database{".db", "/data/.db"}},
 		{in: "main=", err: `parse database "main=": path is missing after "main="`},
+		{in: "app = /a.db", err: `parse database "app = /a.db": remove the spaces, as in "app=/a.db"`},
+		{in: "app= /a.db", err: `parse database "app= /a.db": remove the spaces, as in "app=/a.db"`},
+		{in: "./a = b.db", want: Database{"a = b", "./a = b.db"}},
 		{in: "", err: "parse database: path is missing"},
 	}
 	for _, tt := range tests {
