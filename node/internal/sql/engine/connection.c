@@ -160,6 +160,13 @@ int connection_foreign_keys(struct connection *c, int on) {
 	return on;
 }
 
+/* connection_writable_schema allows (1) or forbids (0) writes to sqlite_schema. */
+void connection_writable_schema(struct connection *c, int on) {
+	enum { CONFIG_WRITABLE_SCHEMA = 1011 };
+	sqlite3_db_config(c->db, CONFIG_DEFENSIVE, !on, (int *)0);
+	sqlite3_db_config(c->db, CONFIG_WRITABLE_SCHEMA, on, (int *)0);
+}
+
 /* connection_read_only reports whether SQLite refuses to write the file through this connection. */
 int connection_read_only(struct connection *c) { return sqlite3_db_readonly(c->db, "main") != 0; }
 

@@ -64,6 +64,7 @@ int connection_prepare(struct connection *c, const char *sql, int length, sqlite
 void connection_begin_client(struct connection *c, int64_t rowid, int64_t changes, int64_t total);
 void connection_limit(struct connection *c, int64_t ms, int waited_ms);
 int connection_foreign_keys(struct connection *c, int on);
+void connection_writable_schema(struct connection *c, int on);
 int connection_read_only(struct connection *c);
 int statement_bind_text(sqlite3_stmt *s, int at, const char *text, int length);
 int statement_bind_blob(sqlite3_stmt *s, int at, const void *bytes, int length);

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unsafe"
 
+	"github.com/lsnode/lsnode/node/internal/sql/dump"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
@@ -29,6 +30,7 @@ type stmt struct {
 	readonly   bool // running the statement does not write to the database
 	explain    bool
 	paramCount int
+	schemaRow  string // set by [conn.prepareSchemaInsert]
 
 	cols    []hrana.Col // shared with responses, so it is replaced rather than modified
 	version C.int       // how often SQLite had recompiled the statement when cols was read
@@ -104,6 +106,9 @@ var (
 
 // prepareSingle compiles sql, which must contain exactly one statement.
 func (c *conn) prepareSingle(sql string) (*stmt, error) {
+	if values, ok := dump.SchemaInsert(sql); ok {
+		return c.prepareSchemaInsert(values)
+	}
 	text, err := newScript(sql)
 	if err != nil {
 		return nil, err
@@ -260,6 +265,9 @@ func (s *stmt) bindValue(at int, v hrana.Value) error {
 // step advances to the next row and reports whether there is one. If the want argument is true, the same cgo
 // call also fetches the row's values, which [stmt.row] then returns.
 func (s *stmt) step(want bool) (bool, error) {
+	if s.schemaRow != "" {
+		return false, s.c.restoreVirtualTable(s.schemaRow)
+	}
 	switch rc := C.statement_step(s.c.c, s.s, cBool(want)); rc {
 	case codeRow, codeDone:
 		if s.version != s.c.c.version { // SQLite has recompiled the statement, perhaps for a new schema.

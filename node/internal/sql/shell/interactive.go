@@ -132,7 +132,7 @@ func (s *Session) runInput(ctx context.Context, e *editor, input string) error {
 	switch {
 	case ok && failed.lastUnknown != nil:
 		return fmt.Errorf("%w\nThe outcome is unknown: check the database before you run this again", err)
-	case ok && r.scanner.count > 1:
+	case ok && r.loader.count > 1:
 		return fmt.Errorf("%w\n  stopped at statement %d: %s%s", err, failed.at.number, excerpt(failed.at.text), failed.advice())
 	case ok:
 		return fmt.Errorf("%w%s", err, failed.advice())

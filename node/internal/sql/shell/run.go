@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/node/internal/sql/dump"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
@@ -41,7 +42,7 @@ func (e *statementError) Unwrap() error { return e.err }
 // run is the execution of one script, or of one input of the interactive shell.
 type run struct {
 	*Session
-	scanner  *scanner
+	loader   *loader
 	printer  *printer
 	progress progress
 
@@ -50,7 +51,7 @@ type run struct {
 }
 
 func (s *Session) newRun(script io.Reader) *run {
-	return &run{Session: s, scanner: newScanner(script), printer: newPrinter(s.cfg.Format, s.out)}
+	return &run{Session: s, loader: &loader{scanner: newScanner(script)}, printer: newPrinter(s.cfg.Format, s.out)}
 }
 
 // all runs the script's statements in order and stops at the first failure. It reports a failed statement as a
@@ -62,7 +63,7 @@ func (r *run) all(ctx context.Context) (err error) {
 		}
 	}()
 	for {
-		st, scanErr := r.scanner.scan()
+		st, scanErr := r.loader.scan()
 		full := len(r.pending) >= maxBatchStatements || r.size+len(st.text) > maxBatchBytes
 		if scanErr != nil || st.kind == kindDot || full {
 			if err := r.flush(ctx); err != nil {
@@ -214,12 +215,13 @@ func (r *run) explain(e *statementError) error {
 // advice returns a hint to append to the error, starting with a line break, or "" if there is none.
 func (e *statementError) advice() string {
 	cause, ok := errors.AsType[*hrana.Error](e.err)
+	_, virtual := dump.SchemaInsert(e.at.text)
 	switch {
 	case !ok:
 	case cause.Code == hrana.TransactionTimeout || cause.Code == hrana.TransactionLost:
 		return "\nIf the transaction needs more time, pass --time (at most 1h). Other writers wait while it is open."
-	case cause.Code == "SQLITE_AUTH" && strings.Contains(strings.ToLower(e.at.text), "writable_schema"):
-		return "\nA dump with virtual tables, such as FTS5 tables, needs PRAGMA writable_schema. Load it on the primary with " +
+	case virtual && strings.HasPrefix(cause.Code, "SQLITE_"):
+		return "\nThe node cannot load this virtual table. Load the dump on the primary with " +
 			"\"sqlite3 -bail DATABASE-FILE <DUMP\"; \"lsnode status\" shows the primary and the file."
 	}
 	return ""

@@ -341,11 +341,3 @@ func TestSchemaMatchesSQLite(t *testing.T) {
 		}
 	}
 }
-
-// A dump with virtual tables sets PRAGMA writable_schema, which the node refuses. The resulting error tells the
-// user to load the dump with sqlite3 instead.
-func TestDumpWithVirtualTables(t *testing.T) {
-	n := startNode(t, "")
-	_, err := n.run(Config{}, "BEGIN;\nCREATE TABLE t(a);\nPRAGMA writable_schema=ON;\nCOMMIT;\n")
-	wantError(t, err, "line 3", "Nothing was committed", "sqlite3 -bail")
-}
