@@ -1,6 +1,7 @@
 package mirror_test
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -8,6 +9,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +28,8 @@ type consumer struct {
 	mu     sync.Mutex
 	tables tables
 	lastID string
+	counts map[string]int // number of events by type, or by operation for row changes
+	leaked bool           // an event contained secretValue
 	// lastRow is the table and key of the previous event if it was a row change, and otherwise empty. Events
 	// that carry only an ID, such as heartbeats, do not count.
 	lastRow string
@@ -38,7 +44,7 @@ type consumer struct {
 }
 
 func newConsumer(name, database string, filter []string) *consumer {
-	return &consumer{name: name, database: database, filter: filter, tables: tables{}}
+	return &consumer{name: name, database: database, filter: filter, tables: tables{}, counts: map[string]int{}}
 }
 
 // apply applies an event to the consumer's copy of the rows and returns the event's decoded data. It records
@@ -54,6 +60,8 @@ func (c *consumer) apply(change api.Change) (e event) {
 	if err == nil {
 		err = c.tables.apply(change.Type, e)
 	}
+	c.counts[cmp.Or(e.Op, change.Type)]++
+	c.leaked = c.leaked || bytes.Contains(change.Data, []byte(secretValue))
 	c.lastEvent, c.lastRow = time.Now(), ""
 	if change.Type == "change" {
 		c.lastRow = e.Source.Table + " " + e.Key.String()
@@ -134,20 +142,24 @@ func (c *consumer) follow(ctx context.Context, nodes []*api.Client, rng *rand.Ra
 	}
 }
 
-// sink describes one webhook receiver of changes, configured with the --changes-to flag.
+// sink describes one webhook receiver of changes, configured with the changes-to setting.
 type sink struct {
 	name      string
 	filter    []string
 	fromStart bool
+	options   string        // further options, each preceded by "&"
 	delay     time.Duration // Delay before each response, so that new commits arrive while a snapshot is being sent.
 }
 
 // service is the HTTP server that receives the webhooks of all sinks. It drops duplicates by message ID. All
 // sinks share one set of IDs, as they would if they published to one NATS JetStream stream.
 type service struct {
-	sinks []sink
+	url    string
+	config string // path of the nodes' configuration file
 
 	mu        sync.Mutex
+	sinks     []sink
+	down      bool
 	seen      map[string]bool
 	consumers map[[2]string]*consumer // by sink and database
 	stalled   chan struct{}           // closed when responses resume; nil if they are not stalled
@@ -181,19 +193,43 @@ func (s *service) delay(k sink) {
 	}
 }
 
-// flags returns the node flags that send changes to the service at url.
-func (s *service) flags(url string) (flags []string) {
-	for _, k := range s.sinks {
-		spec := fmt.Sprintf("%s=%s/%[1]s#secret=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", k.name, url)
+// configure replaces the sinks, and writes them to the nodes' configuration file.
+func (s *service) configure(sinks []sink) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sinks = sinks
+	specs := []string{}
+	for _, k := range sinks {
+		spec := fmt.Sprintf("%s=%s/%[1]s#secret=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw%[3]s", k.name, s.url, k.options)
 		for _, table := range k.filter {
 			spec += "&table=" + table
 		}
 		if k.fromStart {
 			spec += "&from=start"
 		}
-		flags = append(flags, "--changes-to", spec)
+		specs = append(specs, strconv.Quote(spec))
 	}
-	return flags
+	return os.WriteFile(s.config, []byte("changes-to: ["+strings.Join(specs, ", ")+"]\n"), 0o644)
+}
+
+// ServeHTTP receives a webhook of the sink that the path names.
+func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	sinks, down := s.sinks, s.down
+	s.mu.Unlock()
+	i := slices.IndexFunc(sinks, func(k sink) bool { return "/"+k.name == r.URL.Path })
+	if i < 0 || down {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
+	s.handler(sinks[i])(w, r)
+}
+
+// setDown sets whether the service rejects all requests.
+func (s *service) setDown(down bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.down = down
 }
 
 // consumer returns the consumer that receives a database's events from sink k, creating it if necessary.

@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"slices"
@@ -100,22 +99,28 @@ type database struct {
 	consumers []*consumer
 }
 
+// newWorld starts a cluster with three sinks, and an empty database with its consumers.
 func newWorld(t *testing.T, seed uint64) *world {
+	w := startWorld(t, seed, []sink{
+		{name: "all"}, {name: "some", filter: someTables}, {name: "slow", fromStart: true, delay: 3 * time.Millisecond}})
+	w.emptyFirstDatabase()
+	return w
+}
+
+// startWorld starts a cluster with the given sinks and node flags.
+func startWorld(t *testing.T, seed uint64, sinks []sink, flags ...string) *world {
 	w := &world{t: t, test: t.Context(), rng: rand.New(rand.NewPCG(seed, 0))}
 	binary, err := testcluster.Build(t.Context(), "../..")
 	w.must(err)
-	w.service = &service{seen: map[string]bool{}, consumers: map[[2]string]*consumer{}, sinks: []sink{
-		{name: "all"}, {name: "some", filter: someTables}, {name: "slow", fromStart: true, delay: 3 * time.Millisecond}}}
-	mux := http.NewServeMux()
-	for _, k := range w.service.sinks {
-		mux.Handle("/"+k.name, w.service.handler(k))
-	}
-	server := httptest.NewServer(mux)
+	w.service = &service{seen: map[string]bool{}, consumers: map[[2]string]*consumer{}, config: filepath.Join(t.TempDir(), "lsnode.yml")}
+	server := httptest.NewServer(w.service)
 	t.Cleanup(server.Close)
+	w.service.url = server.URL
+	w.must(w.service.configure(sinks))
 	// The long timeouts of "--timing wan" prevent unplanned failovers on a busy machine, which could undo a
 	// migration.
 	w.Cluster, err = testcluster.New(testcluster.Options{Binary: binary, Dir: t.TempDir(), Accounts: 2, Nice: -10,
-		Args: append(w.service.flags(server.URL), "--changes", "*", "--timing", "wan")})
+		Args: append(flags, "--config", w.service.config, "--changes", "*", "--timing", "wan")})
 	w.must(err)
 	t.Cleanup(func() {
 		w.readers.Wait()
@@ -135,7 +140,6 @@ func newWorld(t *testing.T, seed uint64) *world {
 	defer cancel()
 	w.must(w.Start(w.ctx))
 	w.settle()
-	w.emptyFirstDatabase()
 	return w
 }
 
@@ -146,11 +150,11 @@ func newWorld(t *testing.T, seed uint64) *world {
 // comparison, because only sinks configured with from=start receive them.
 func (w *world) emptyFirstDatabase() {
 	w.await("set up the sinks", func() error {
-		st, err := w.client(w.primary).Status(w.ctx)
-		if err != nil || len(st.Databases) == 0 || st.Databases[0].Changes == nil {
-			return cmp.Or(err, errors.New("no change log"))
+		log, err := w.changeLog()
+		if err != nil {
+			return err
 		}
-		sinks := st.Databases[0].Changes.Receivers
+		sinks := log.Receivers
 		if len(sinks) == 0 || slices.ContainsFunc(sinks, func(r api.ChangesReceiver) bool { return r.ID == "" }) {
 			return fmt.Errorf("%+v", sinks)
 		}

@@ -218,10 +218,10 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 			"or use a node that has this setting",
 			db, api.ErrRefused, db)
 	}
-	filter := changelog.Filter{Tables: k.SplitLists(tables), WarnUnknown: true}
+	filter := changelog.Filter{Tables: k.SplitLists(tables), WarnUnknown: true, FailStalled: true}
 	err := k.followClient(ctx, since, filter, func(e changelog.Event) error { return send(api.Change(e)) })
 	switch {
-	case errors.Is(err, changelog.ErrNoLog):
+	case errors.Is(err, changelog.ErrNoLog), errors.Is(err, changelog.ErrStalled):
 		err = fmt.Errorf("%w: %w", api.ErrNotServed, err)
 	case errors.Is(err, changelog.ErrSince):
 		err = fmt.Errorf("%w: %w", api.ErrInvalid, err)

@@ -216,6 +216,14 @@ func (s senderNode) Columns(db string) (map[string][]string, error) {
 	return k.Columns()
 }
 
+// Stalled implements [sink.Node].
+func (s senderNode) Stalled(db string) (time.Time, error) {
+	if k := s.lookup(db); k != nil {
+		return k.Stalled()
+	}
+	return time.Time{}, nil
+}
+
 // Offset implements [sink.Node].
 func (s senderNode) Offset(p sink.Pair) string {
 	return s.Cluster.State().Sent[state.SentKey(p.Receiver, p.Database)]

@@ -1,9 +1,7 @@
 package changelog
 
-import "github.com/lsnode/lsnode/walstream/rows"
-
 // Columns returns each table's column names, as of the last transaction that f has processed. All names are
-// converted to lower case by [rows.Fold]. Columns returns [ErrNoLog] if the schema cannot be read at the
+// converted to lower case by [Fold]. Columns returns [ErrNoLog] if the schema cannot be read at the
 // moment.
 func (f *Feed) Columns() (map[string][]string, error) {
 	f.mu.Lock()
@@ -15,9 +13,9 @@ func (f *Feed) Columns() (map[string][]string, error) {
 	for _, t := range f.tracker.Tables() {
 		var names []string
 		for _, c := range t.Columns {
-			names = append(names, rows.Fold(c.Name))
+			names = append(names, Fold(c.Name))
 		}
-		tables[rows.Fold(t.Name)] = names
+		tables[Fold(t.Name)] = names
 	}
 	return tables, nil
 }

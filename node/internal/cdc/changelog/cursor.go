@@ -24,6 +24,10 @@ var errBehind = errors.New("the change log starts after this position")
 func (l *store) end() cursor {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	return l.endLocked()
+}
+
+func (l *store) endLocked() cursor {
 	last := l.segments[len(l.segments)-1]
 	return cursor{store: l, no: last.no, off: last.size}
 }

@@ -38,5 +38,5 @@
 //
 // A backfill is a snapshot of some tables only, without a [Begin] event. A reader can request one with
 // [WithBackfill]. A reader also gets one if a table is renamed and only the new name matches the reader's
-// [Filter].
+// [Filter]. A backfill does not interrupt the events of a table that the reader already follows.
 package changelog

@@ -65,6 +65,8 @@ type Config struct {
 	Logger    *slog.Logger  // nil discards log output
 	KeepBytes int64         // retention limit by size; required
 	KeepFor   time.Duration // retention limit by age; required
+
+	stallGrace time.Duration // overrides the constant in tests
 }
 
 // Feed maintains the change log (the durable log of row changes) of one database. [Feed.Run] writes the change
@@ -73,6 +75,7 @@ type Feed struct {
 	cfg   Config
 	ready chan struct{}         // closed once the change log is open
 	state atomic.Pointer[State] // last state stored by publishState
+	stall atomic.Pointer[stall] // nil unless an error keeps transactions from being recorded
 
 	readers       atomic.Int64
 	readerArrived chan struct{} // buffered; wakes Run when a reader connects
@@ -82,6 +85,7 @@ type Feed struct {
 	mu      sync.Mutex
 	copy    *privateCopy  // the feed's private copy of the database, or nil while unavailable; guarded by mu
 	tracker *rows.Tracker // derives row changes from page changes; guarded by mu
+	tables  []*rows.Table // the schema before the transaction in progress; guarded by mu
 	// at is the position of the last transaction applied to the feed's private copy of the database. Guarded by
 	// mu.
 	at walstream.Position
@@ -151,6 +155,7 @@ func (f *Feed) Run(ctx context.Context) {
 		if f.store != nil {
 			err = errors.Join(err, f.store.expire(f.cfg.KeepBytes, f.cfg.KeepFor))
 		}
+		f.noteStall(err)
 		f.publishState(err)
 		f.cfg.Logger.Warn("the change log is stalled", "database", f.cfg.Name, "error", err)
 		if time.Since(begun) > time.Minute {
@@ -180,6 +185,7 @@ func (f *Feed) run(ctx context.Context) (err error) {
 		} else if err := f.ingest(ctx, committed); err != nil {
 			return err
 		}
+		f.stall.Store(nil)
 		if f.at.Compare(committed) == 0 {
 			// Everything that is durable on a quorum has been processed. Stop watching the local transaction
 			// log, because a new commit cannot be processed until it reaches a quorum too. Waking up for every
@@ -208,8 +214,11 @@ func (f *Feed) run(ctx context.Context) (err error) {
 	}
 }
 
-// paused reports whether the feed should leave new transactions unprocessed for now.
-func (f *Feed) paused() bool { return !f.HasReaders() && f.cfg.Database.CanPause(f.at) }
+// paused reports whether the feed should leave new transactions unprocessed for now. A stalled feed does not pause,
+// because only recording shows that the stall is over.
+func (f *Feed) paused() bool {
+	return !f.HasReaders() && f.stall.Load() == nil && f.cfg.Database.CanPause(f.at)
+}
 
 // open opens the change log and a private copy of the database, from which row changes are computed. It brings
 // the copy up to the end of the change log.
@@ -264,6 +273,7 @@ func (f *Feed) open(ctx context.Context) error {
 func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walstream.Position, when time.Time) {
 	f.mu.Lock()
 	f.copy, f.tracker, f.at, f.time = c, tracker, at, when
+	f.tables = tracker.Tables()
 	f.mu.Unlock()
 	f.pendingSince, f.unsynced = time.Time{}, 0
 	if f.store == nil {

@@ -15,6 +15,12 @@ type Filter struct {
 	Tables      []string // empty selects all tables
 	Exclude     []string // takes precedence over Tables
 	WarnUnknown bool     // send a [Warning] event for each name in Tables that the database does not have
+	// FailStalled ends the stream with [ErrStalled] if the change log cannot record transactions. Without it, the
+	// reader waits.
+	FailStalled bool
+	// CheckCopy, if set, is called when a selected table appears that may receive the rows of an earlier table. An
+	// error ends the stream before any event of the new table.
+	CheckCopy func(Copy) error
 }
 
 // Wants reports whether the filter selects table.
@@ -22,8 +28,6 @@ func (f Filter) Wants(table string) bool {
 	same := func(name string) bool { return sameName(name, table) }
 	return (len(f.Tables) == 0 || slices.ContainsFunc(f.Tables, same)) && !slices.ContainsFunc(f.Exclude, same)
 }
-
-func sameName(a, b string) bool { return len(a) == len(b) && rows.Fold(a) == rows.Fold(b) }
 
 // warnUnknown sends one Warning event for each requested table that does not exist, if Filter.WarnUnknown
 // is set. It does so once per reader. It defers the check until the change log has caught up with the

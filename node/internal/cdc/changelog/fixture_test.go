@@ -1,6 +1,7 @@
 package changelog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -24,7 +25,13 @@ func (w *fixture) startFeed(dir string) (*Feed, func()) {
 
 // startFeedKeeping is like startFeed, with the given retention.
 func (w *fixture) startFeedKeeping(dir string, keep time.Duration) (*Feed, func()) {
-	f := New(Config{Dir: dir, Name: "app", Log: w.Log, Database: w, KeepBytes: 1 << 30, KeepFor: keep})
+	return w.startFeedWith(Config{Dir: dir, KeepBytes: 1 << 30, KeepFor: keep})
+}
+
+// startFeedWith is like startFeed. It completes cfg with the fixture's name, log and database.
+func (w *fixture) startFeedWith(cfg Config) (*Feed, func()) {
+	cfg.Name, cfg.Log, cfg.Database = "app", w.Log, cmp.Or(cfg.Database, Database(w))
+	f := New(cfg)
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); f.Run(ctx) }()

@@ -10,6 +10,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
@@ -53,18 +54,22 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 	case <-time.After(waitTimeout):
 		return fmt.Errorf("%w: %s", ErrNoLog, cmp.Or(f.State().Err, "waiting for the database"))
 	}
+	r.moveToEnd()
+	defer func() { r.at.close() }()
+	r.connected, _ = f.cfg.Database.Final()
 	f.readers.Add(1)
 	nudge.Send(f.readerArrived)
 	defer f.readers.Add(-1)
-	defer func() { r.at.close() }()
-	r.at = f.store.end()
-	r.connected, _ = f.cfg.Database.Final()
 	switch since {
 	case "":
-		r.id.at = f.store.position()
-		// The reader wants only new events, but the change log may lag behind the database. Skip the
-		// transactions that committed before the reader connected, even if the change log records them later.
-		r.after = r.connected
+		// The primary does not track which commits are durable while there are no readers, so consult its log too.
+		latest := f.cfg.Log.Last(f.cfg.Name)
+		if r.connected.Compare(latest) > 0 {
+			latest = r.connected
+		}
+		if err := r.skipTo(ctx, latest); err != nil {
+			return err
+		}
 	case Start:
 		if err := r.startSnapshot("a snapshot of all rows was requested"); err != nil {
 			return err
@@ -112,11 +117,8 @@ type reader struct {
 	at        cursor
 	// id records how far the change log has been read, in the form of an event ID. It advances even past
 	// transactions that the client has filtered out.
-	id id
-	// Transactions up to this position are skipped, because they committed before the reader connected.
-	after   walstream.Position
-	skipTxn bool // the current transaction is being skipped
-	head    head // header of the current transaction
+	id   id
+	head head // header of the current transaction
 	// skip is the number of events to skip at the start of the next transaction, because the consumer was
 	// already past them when it reconnected.
 	skip int
@@ -130,6 +132,64 @@ type reader struct {
 // position.
 const waitTimeout = 10 * time.Second
 
+// moveToEnd positions the reader at the end of the change log.
+func (r *reader) moveToEnd() {
+	l := r.feed.store
+	r.at.close()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r.at, r.id = l.endLocked(), id{at: l.published}
+}
+
+// skipTo positions a reader that wants only new events. The change log may lag behind the database, so it
+// waits until the transactions up to target are recorded, and skips them. A reset or trimmed history
+// among them does not concern the reader, which has no position yet.
+//
+// With Filter.FailStalled, the reader starts at the end of a change log that does not advance.
+func (r *reader) skipTo(ctx context.Context, target walstream.Position) error {
+	for r.id.at.Compare(target) < 0 {
+		grown := r.feed.store.grown()
+		kind, data, err := r.at.next()
+		switch {
+		case errors.Is(err, errBehind):
+			r.moveToEnd()
+		case err == io.EOF:
+			_, stalled := r.feed.Stalled()
+			if stalled != nil && r.filter.FailStalled {
+				return nil // The reader gets the error as an event.
+			}
+			if advanced, err := r.awaitGrowth(ctx, grown); err != nil || !advanced && r.filter.FailStalled {
+				return err
+			}
+		case err != nil:
+			return err
+		case kind == entryPart:
+		case kind == entryEnd:
+			r.id.at = r.head.Post
+		case json.Unmarshal(data, &r.head) != nil:
+			return errCorrupt
+		case kind != entryHead:
+			r.id.at = r.head.Post
+		case r.head.Post.Compare(target) > 0:
+			r.at.off -= entryHeaderSize + int64(len(data)) // This transaction is new, so read it again.
+			return nil
+		}
+	}
+	return nil
+}
+
+// awaitGrowth waits up to waitTimeout for grown to be closed, and reports whether it was.
+func (r *reader) awaitGrowth(ctx context.Context, grown <-chan struct{}) (bool, error) {
+	select {
+	case <-grown:
+		return true, nil
+	case <-time.After(waitTimeout):
+		return false, nil
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
+}
+
 // resume positions the reader after the given event. If the change log cannot continue from there, resume
 // starts a snapshot, which sends the reader all rows.
 func (r *reader) resume(ctx context.Context, from id) error {
@@ -137,14 +197,15 @@ func (r *reader) resume(ctx context.Context, from id) error {
 	// The requested position can be that of a recent commit that the change log has not recorded yet. Wait for
 	// that commit as long as the change log keeps advancing.
 	for grown := l.grown(); from.at.Compare(l.position()) > 0; grown = l.grown() {
-		select {
-		case <-grown:
-			continue
-		case <-time.After(waitTimeout):
-		case <-ctx.Done():
-			return ctx.Err()
+		// A stalled change log lacks the position only for now, so the consumer must not discard its data.
+		if _, err := r.feed.Stalled(); err != nil {
+			return err
 		}
-		break
+		if advanced, err := r.awaitGrowth(ctx, grown); err != nil {
+			return err
+		} else if !advanced {
+			break
+		}
 	}
 	at, err := l.find(from, r.feed.logged)
 	if errors.Is(err, errBehind) || errors.Is(err, errUnknownPosition) {
@@ -167,13 +228,9 @@ func (f *Feed) logged(pos walstream.Position) bool {
 // startSnapshot prepares to send the client all existing rows of the database. It skips to the end of the
 // change log and sends a Begin event with the given reason. [reader.run] then sends the rows.
 func (r *reader) startSnapshot(reason string) error {
-	r.at.close()
-	r.at = r.feed.store.end()
-	r.id = id{at: r.feed.store.position(), scan: &scanPos{}}
+	r.moveToEnd()
+	r.id.scan = &scanPos{}
 	r.skip, r.sent, r.event = 0, 0, 0
-	// Clear r.after, which makes a new client skip the commits made before it connected. The snapshot that is
-	// about to be sent may not include those commits yet, so skipping them would lose their changes.
-	r.after = walstream.Position{}
 	data, err := json.Marshal(map[string]string{"reason": reason})
 	if err != nil {
 		return err
@@ -192,6 +249,9 @@ func (r *reader) run(ctx context.Context) error {
 			return err
 		}
 		if err := r.warnUnknown(); err != nil {
+			return err
+		}
+		if _, err := r.feed.Stalled(); err != nil && r.filter.FailStalled {
 			return err
 		}
 		if r.id.scan != nil {
@@ -255,7 +315,7 @@ func (r *reader) handleEntry(kind byte, data []byte) error {
 	if kind == entryReset {
 		return r.startSnapshot(h.Reason)
 	}
-	r.head, r.id.at, r.skipTxn = h, h.Post, h.Post.Compare(r.after) <= 0
+	r.head, r.id.at = h, h.Post
 	r.id.scan = r.id.scan.after(h)
 	if h.Merged {
 		r.id.at = h.Pre
@@ -266,10 +326,7 @@ func (r *reader) handleEntry(kind byte, data []byte) error {
 // sendPart sends the events that the reader needs from one entryPart, a change log entry that holds one event
 // per line.
 func (r *reader) sendPart(data []byte) error {
-	if r.skipTxn {
-		return nil
-	}
-	var table [2]string
+	var table []string // see writer.writeLine
 	// Consecutive events usually name the same table. Remember the last JSON-encoded name, to avoid decoding it
 	// again.
 	var decoded []byte
@@ -284,11 +341,18 @@ func (r *reader) sendPart(data []byte) error {
 		}
 		kind, rest, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
 		names, event, ok := bytes.Cut(rest, []byte("\t"))
-		if !ok || (decoded == nil || !bytes.Equal(names, decoded)) && json.Unmarshal(names, &table) != nil {
+		if !ok || (decoded == nil || !bytes.Equal(names, decoded)) && (json.Unmarshal(names, &table) != nil || len(table) < 2) {
 			return errCorrupt
 		}
 		decoded = names
+		if err := r.checkCopies(table[0], table[1], table[2:]); err != nil {
+			return err
+		}
+		dropped := string(kind) == Schema && debezium.IsDrop(event)
 		event, err := r.route(string(kind), table[0], table[1], event)
+		if err == nil {
+			err = r.checkMangled(table[0], table[1], dropped)
+		}
 		if errors.Is(err, errRestart) {
 			// The current event forces the client to start over with all rows. Do not send the event itself. A
 			// client that disconnected right after receiving it would resume from its ID, and would never start

@@ -3,6 +3,7 @@ package changelog
 import (
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,6 +30,9 @@ import (
 //
 //	lsb1-…-0-78--b_79_7a
 //	             table "x" (78) is starting; "y" (79) and "z" (7a) are waiting
+//
+// The name 00, which no table can have, precedes the waiting tables that the client already follows. Older lsnode
+// versions ignore it like any missing table.
 //
 // If transactions are missing from a node's transaction log, the node records their net effect as one merged
 // transaction. The bookmark then identifies the last commit before the gap:
@@ -63,6 +67,9 @@ func (i id) String() string {
 	return s
 }
 
+// resendMark separates scanPos.queue from scanPos.resend in an event ID.
+const resendMark = "\x00"
+
 // String encodes the progress of a snapshot as it appears in an event ID.
 func (p *scanPos) String() string {
 	s := hex.EncodeToString([]byte(p.table)) + "-"
@@ -73,7 +80,11 @@ func (p *scanPos) String() string {
 	}
 	if p.backfill {
 		s += "-b"
-		for _, name := range p.queue {
+		names := p.queue
+		if len(p.resend) > 0 {
+			names = slices.Concat(p.queue, []string{resendMark}, p.resend)
+		}
+		for _, name := range names {
 			s += "_" + hex.EncodeToString([]byte(name))
 		}
 	}
@@ -129,6 +140,9 @@ func parseScan(fields []string) *scanPos {
 		valid = valid && names[0] == "b"
 		for _, name := range names[1:] {
 			p.queue = append(p.queue, decode(name))
+		}
+		if i := slices.Index(p.queue, resendMark); i >= 0 {
+			p.queue, p.resend = p.queue[:i:i], p.queue[i+1:]
 		}
 	}
 	if !valid {

@@ -98,6 +98,9 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 		return errors.Join(err, f.store.rollback())
 	}
 	f.copy.advance(after)
+	if w.schemaChanged {
+		f.tables = f.tracker.Tables()
+	}
 	f.at, f.time = txn.Post, txn.Time
 	return nil
 }

@@ -22,7 +22,7 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	switch {
 	case !r.filter.Wants(table):
 		return nil, nil
-	case p.pending(table):
+	case p.unsent(table):
 		// The client will later get all rows of this table, with this change already applied, so skip the
 		// event.
 		//
@@ -35,7 +35,7 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	// A Renumbered event tells the client that a table's rows have new rowids. This client has received only
 	// part of the table, so it cannot apply the event. Send the whole table again instead.
 	case kind == Renumbered && p.reading(table):
-		return nil, r.backfill(table)
+		return nil, r.backfill(table, true)
 	// The client is partway through receiving this table's existing rows, and a schema change may have
 	// reordered them. Start the table again, so that no row is missed.
 	case kind == Schema && p.reading(table):
@@ -46,7 +46,7 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 
 // routeRename returns the event to send to a client when a table is renamed, or nil to send nothing.
 //
-// A client that subscribes to both names and has all the table's rows gets the rename event. Otherwise:
+// A client that subscribes to both names and follows the table gets the rename event. Otherwise:
 //   - If it subscribes to the old name, it gets a drop event for that name.
 //   - If it subscribes to the new name, it gets all rows under that name.
 //
@@ -59,22 +59,26 @@ func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 		return nil, nil
 	case p != nil && !p.backfill:
 		return nil, errRestart
-	case wanted && wants && !p.pending(was) && !p.reading(was) && !p.pending(table) && !p.reading(table):
+	case wanted && wants && !p.unsent(was) && !p.unsent(table):
+		if p.pending(was) || p.reading(was) || p.reading(table) { // The backfill continues under the new name.
+			r.id.scan = r.id.scan.renamed(was, table)
+		}
 		return event, nil
 	}
 	if wants {
-		if err := r.backfill(table); err != nil || !wanted {
+		if err := r.backfill(table, false); err != nil || !wanted {
 			return nil, err
 		}
 	}
 	return debezium.DropInstead(event, was)
 }
 
-// backfill schedules all rows of a table to be sent to the client again. If the table cannot be queued, for
-// example because the queue is full, it returns errRestart. The client must then start over with all tables.
-func (r *reader) backfill(table string) error {
-	next, ok := r.id.scan.including(table)
-	if !ok {
+// backfill schedules all rows of a table to be sent to the client; see [scanPos.including]. If the table cannot be
+// queued, for example because the queue is full, it returns errRestart. The client must then start over with all
+// tables.
+func (r *reader) backfill(table string, followed bool) error {
+	next, ok := r.id.scan.including(table, followed)
+	if !ok || next != r.id.scan && !r.id.scan.reading(table) && next.queueBytes() > maxQueueBytes {
 		return errRestart
 	}
 	r.id.scan = next

@@ -24,45 +24,52 @@ type scanPos struct {
 	key rows.Cursor
 
 	backfill bool
-	// queue holds the lower-case names of the tables that a backfill (a resend of some tables) has not started
-	// yet.
-	queue []string
+	// The queue and resend fields hold the lower-case names of the tables that a backfill has not started yet.
+	// The client does not have the tables in queue, so their events are skipped. It already follows those in
+	// resend, so their events continue without a gap.
+	queue, resend []string
 }
 
-// maxQueueBytes limits the total length of the table names in a backfill, which resends selected tables to a
-// client. Each event ID includes the names of the waiting tables, so the limit keeps IDs short. Beyond the
-// limit, all tables are resent.
+// maxQueueBytes limits the total length of the waiting tables' names when a reader adds a table to a backfill,
+// because each event ID includes those names. Beyond the limit, all tables are resent.
 const maxQueueBytes = 160
 
-// The pending method reports whether the table is still waiting for its rows to be sent to the client. Change
-// events for such a table can be skipped, because the rows will already include those changes. p may be nil.
+// pending reports whether the table is still waiting for its rows to be sent to the client. p may be nil.
 func (p *scanPos) pending(table string) bool {
+	return p.unsent(table) || p != nil && slices.Contains(p.resend, Fold(table))
+}
+
+// unsent reports whether the table is pending and the client does not have it. Events for such a table can be
+// skipped, because the rows will already include those changes. p may be nil.
+func (p *scanPos) unsent(table string) bool {
 	if p == nil {
 		return false
 	}
 	if p.backfill {
-		return slices.Contains(p.queue, rows.Fold(table))
+		return slices.Contains(p.queue, Fold(table))
 	}
-	return rows.Fold(table) > p.table
+	return Fold(table) > p.table
 }
 
 // This method reports whether the given table is the one that p is currently scanning. It returns false if p is
 // nil.
-func (p *scanPos) reading(table string) bool { return p != nil && rows.Fold(table) == p.table }
+func (p *scanPos) reading(table string) bool { return p != nil && Fold(table) == p.table }
 
 // enter returns a copy of p that points to the start of the given table. The name must be in lower case.
 func (p *scanPos) enter(table string) *scanPos {
-	queue := slices.DeleteFunc(slices.Clone(p.queue), func(name string) bool { return name == table })
-	return &scanPos{table: table, backfill: p.backfill, queue: queue}
+	without := func(names []string) []string {
+		return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == table })
+	}
+	return &scanPos{table: table, backfill: p.backfill, queue: without(p.queue), resend: without(p.resend)}
 }
 
-// This method returns a scan position like p that also schedules the table's rows to be sent to the client. p
-// is not modified, and is nil if no scan is running.
+// including returns a scan position like p that also schedules the table's rows to be sent to the client. The
+// followed argument says whether the client already receives the table's events. p is not modified, and is nil if
+// no scan is running.
 //
-// It returns false if a full snapshot has already reached the table, or if the queued names would exceed
-// maxQueueBytes. The client must then start over with all tables.
-func (p *scanPos) including(table string) (*scanPos, bool) {
-	if p.pending(table) {
+// It returns false if a full snapshot has already reached the table.
+func (p *scanPos) including(table string, followed bool) (*scanPos, bool) {
+	if p.unsent(table) || followed && p.pending(table) {
 		return p, true
 	}
 	if p != nil && !p.backfill {
@@ -70,16 +77,36 @@ func (p *scanPos) including(table string) (*scanPos, bool) {
 	}
 	next := scanPos{backfill: true}
 	if p != nil {
-		if next.queue = p.queue; !p.reading(table) {
-			next = *p
+		next = *p
+		if p.reading(table) {
+			next = scanPos{backfill: true}
 		}
+		rest := p.enter(Fold(table))
+		next.queue, next.resend = rest.queue, rest.resend
 	}
-	next.queue = append(slices.Clone(next.queue), rows.Fold(table))
-	size := 0
-	for _, name := range next.queue {
-		size += len(name) + 1
+	if followed {
+		next.resend = append(next.resend, Fold(table))
+	} else {
+		next.queue = append(next.queue, Fold(table))
 	}
-	return &next, size <= maxQueueBytes
+	return &next, true
+}
+
+// renamed returns a copy of the backfill position p in which a table that the client follows is resent under its
+// new name.
+func (p *scanPos) renamed(was, table string) *scanPos {
+	next, _ := p.including(table, true)
+	moved := *next
+	moved.resend = slices.DeleteFunc(slices.Clone(next.resend), func(name string) bool { return name == Fold(was) && name != Fold(table) })
+	return &moved
+}
+
+// queueBytes returns the total length of the waiting tables' names, with a separator for each.
+func (p *scanPos) queueBytes() (n int) {
+	for _, name := range slices.Concat(p.queue, p.resend) {
+		n += len(name) + 1
+	}
+	return n
 }
 
 // A move summarizes the rows of one table that a transaction, such as VACUUM, gave lower rowids without
@@ -120,14 +147,18 @@ func (p *scanPos) after(h head) *scanPos {
 	return p
 }
 
+// ErrSnapshotting means that a backfill cannot start, because a snapshot of all tables is in progress.
+var ErrSnapshotting = errors.New("a snapshot of all tables is in progress")
+
 // WithBackfill appends table names to an event ID. Given the result, [Feed.Follow] resumes after that event and
-// also resends all rows of those tables.
+// also sends all rows of those tables. The followed tables are those whose events the client already receives; it
+// continues to get every one. Events of the added tables start with their backfill.
 //
 // For each table, the client gets a [Schema] event and then the rows, interleaved with ongoing changes. A
 // [Complete] event follows the last table.
 //
-// If the names cannot be added to the ID, WithBackfill returns [Start], which resends all tables.
-func WithBackfill(since string, tables ...string) (string, error) {
+// If the ID belongs to a snapshot that has already reached one of the tables, the error is [ErrSnapshotting].
+func WithBackfill(since string, followed, added []string) (string, error) {
 	if since == Start {
 		return Start, nil
 	}
@@ -138,10 +169,10 @@ func WithBackfill(since string, tables ...string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("backfill tables: %w", err)
 	}
-	for _, table := range tables {
+	for n, table := range slices.Concat(followed, added) {
 		var ok bool
-		if i.scan, ok = i.scan.including(table); !ok {
-			return Start, nil
+		if i.scan, ok = i.scan.including(table, n < len(followed)); !ok {
+			return "", ErrSnapshotting
 		}
 	}
 	return i.String(), nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
@@ -99,6 +100,8 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	out := &snapshotChunk{end: f.store.end(), scan: from}
 	source := &debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
 	tables := slices.DeleteFunc(f.tracker.Tables(), func(t *rows.Table) bool { return t.Internal || !filter.Wants(t.Name) })
+	// A scanPos compares folded names, whose order can differ from the tracker's if a name is not valid UTF-8.
+	slices.SortStableFunc(tables, func(a, b *rows.Table) int { return strings.Compare(Fold(a.Name), Fold(b.Name)) })
 	// The previous batch may have ended in the middle of a table. Finish that table before starting another,
 	// because a scanPos can track only one partly read table.
 	if i := slices.IndexFunc(tables, func(t *rows.Table) bool { return from.reading(t.Name) }); i >= 0 {
@@ -110,7 +113,7 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 		if !from.pending(t.Name) {
 			continue
 		}
-		out.add(Schema, source.AppendSchema(nil, &rows.Event{Op: rows.TableCreated, Table: t}), out.scan.enter(rows.Fold(t.Name)))
+		out.add(Schema, source.AppendSchema(nil, &rows.Event{Op: rows.TableCreated, Table: t}), out.scan.enter(Fold(t.Name)))
 		if err := f.readTable(out, source, t); err != nil || out.full() {
 			return out, err
 		}
@@ -122,6 +125,9 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 // readTable adds rows of t to the given chunk until the table ends or the chunk is full. It continues from the
 // progress recorded in the chunk. The caller must hold f.mu.
 func (f *Feed) readTable(out *snapshotChunk, source *debezium.Source, t *rows.Table) (err error) {
+	if err := f.checkDistinct(t.Name); err != nil {
+		return err
+	}
 	from := *out.scan
 	add := func(rowid int64, key rows.Cursor, row []rows.Value) (bool, error) {
 		at := from

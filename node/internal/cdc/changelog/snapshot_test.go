@@ -213,7 +213,7 @@ func TestBackfill(t *testing.T) {
 			c.read(f, Filter{}, nth(1, Complete))
 			_, err := c.Conn.ExecContext(t.Context(), "DELETE FROM a WHERE v>5; INSERT INTO b VALUES('stale')")
 			dbtest.Must(t, err)
-			c.last, err = WithBackfill(c.last, "B", "a", "missing")
+			c.last, err = WithBackfill(c.last, []string{"B", "a", "missing"}, nil)
 			dbtest.Must(t, err)
 			c.read(f, Filter{}, nth(200, Change))
 			w.Commit(script, false)
@@ -228,17 +228,17 @@ func TestWithBackfill(t *testing.T) {
 	at := walstream.Position{Epoch: 1, TXID: 2, Checksum: walstream.ChecksumFlag}.Bookmark()
 	for _, c := range []struct{ since, table, want string }{
 		{Start, "a", Start},
-		{at + "-3", "A", at + "-3---b_61"},
+		{at + "-3", "A", at + "-3---b_00_61"},
 		// WithBackfill changes an event ID so that a table is resent. This ID shows a copy of all tables, in
 		// name order, that has reached "b" (hex 62). Table "c" is still to come, so the ID must not change.
 		{at + "-0-62-", "c", at + "-0-62-"},
-		{at + "-0-62-", "a", Start},
-		{at + "-0-62-8000000000000001-b_63", "b", at + "-0---b_63_62"},
-		{at, strings.Repeat("x", maxQueueBytes), Start},
+		{at + "-0-62-", "a", ""},
+		{at + "-0-62-8000000000000001-b_63", "b", at + "-0---b_63_00_62"},
+		{at + "-0---b_61_00_62", "a", at + "-0---b_61_00_62"},
 		{"", "a", ""},
 		{"nonsense", "a", ""},
 	} {
-		if got, err := WithBackfill(c.since, c.table); got != c.want || (err != nil) != (c.want == "") {
+		if got, err := WithBackfill(c.since, []string{c.table}, nil); got != c.want || (err != nil) != (c.want == "") {
 			t.Errorf("WithBackfill(%q, %q) = %q, %v; want %q", c.since, c.table, got, err, c.want)
 		}
 	}

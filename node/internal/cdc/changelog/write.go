@@ -38,6 +38,8 @@ type writer struct {
 	row    []byte
 	moves  []move
 	*writerBuffers
+
+	schemaChanged bool
 }
 
 // writerBuffers is memory that successive writers reuse.
@@ -77,9 +79,10 @@ func (w *writer) emit(e rows.Event) error {
 		if e.Was != nil && e.Was.Name != e.Table.Name {
 			was = e.Was.Name
 		}
-		return w.writeLine(Schema, was, w.source.AppendSchema(nil, &e))
+		w.schemaChanged = true
+		return w.writeLine(Schema, w.source.AppendSchema(nil, &e), append([]string{was}, sourcesOf(&e, w.feed.tables)...)...)
 	case rows.Renumbered:
-		return w.writeLine(Renumbered, "", w.source.AppendRenumbered(nil, e.Table))
+		return w.writeLine(Renumbered, w.source.AppendRenumbered(nil, e.Table))
 	}
 	w.row = w.source.AppendRow(w.row[:0], &e)
 	if e.Op == rows.Delete {
@@ -119,7 +122,7 @@ func (w *writer) writeChange(row []byte) error {
 	count := &w.counts[len(w.counts)-1]
 	count.Events++
 	w.total++
-	return w.writeLine(Change, "", debezium.AppendOrder(row, w.source.TXID, w.total, count.Events))
+	return w.writeLine(Change, debezium.AppendOrder(row, w.source.TXID, w.total, count.Events))
 }
 
 // endTable emits the current table's buffered inserts and updates. They follow the table's deletes, so that a
@@ -144,21 +147,22 @@ func (w *writer) endTable() error {
 	return nil
 }
 
-// writeLine writes one event as three tab-separated fields: its type, a JSON array of two table names, and
-// its data. The names are the table's current name and, if the event renames the table, its previous name.
-func (w *writer) writeLine(kind, was string, data []byte) error {
+// writeLine writes one event as three tab-separated fields: its type, a JSON array of table names, and its data.
+// The names are the table's current name, its previous name or "" if the event is not a rename, and the result of
+// [sourcesOf]. The related argument holds all but the first. Older lsnode versions read and write only two names.
+func (w *writer) writeLine(kind string, data []byte, related ...string) error {
 	if !w.begun {
 		w.begun = true
 		if err := w.feed.store.addHead(entryHead, w.head); err != nil {
 			return err
 		}
 	}
-	names := w.names
-	if names == nil || was != "" {
-		names, _ = json.Marshal([2]string{w.table.Name, was}) // marshaling strings cannot fail
+	if w.names == nil {
+		w.names, _ = json.Marshal([2]string{w.table.Name, ""}) // marshaling strings cannot fail
 	}
-	if was == "" {
-		w.names = names
+	names := w.names
+	if len(related) > 0 {
+		names, _ = json.Marshal(append([]string{w.table.Name}, related...))
 	}
 	from := len(w.part)
 	w.part = append(append(append(append(append(append(w.part, kind...), '\t'), names...), '\t'), data...), '\n')

@@ -41,9 +41,7 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	d.mu.Lock()
 	held := d.err
 	d.mu.Unlock()
-	// Delivery is paused because an excluded table or column may have been renamed, and could leak under its
-	// new name. Refuse to resend tables now. Resending skips a table's pending events, including the rename, so
-	// delivery would resume and leak the data.
+	// A backfill cannot proceed while delivery is paused to protect excluded values.
 	if errors.Is(held, errExclusion) {
 		return fmt.Errorf("%w: %w", ErrBackfill, held)
 	}
@@ -67,9 +65,9 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 // state, as part of the receiver's progress. The caller must first stop the goroutine that sends events to this
 // receiver.
 func (d *delivery) startBackfill(ctx context.Context, tables []string) error {
-	at, err := d.currentOffset().withBackfill(tables)
+	at, err := d.currentOffset().withBackfill(tables, nil)
 	if err != nil {
-		return err
+		return fmt.Errorf("%w: %w; nothing was requested", ErrBackfill, err)
 	}
 	return d.persistOffset(ctx, at)
 }

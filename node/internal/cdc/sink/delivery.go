@@ -16,6 +16,8 @@ const (
 	batchBytes = 256 << 10
 	// maxOffsetLen limits the length in bytes of an encoded offset, which is stored in the cluster state.
 	maxOffsetLen = 1024
+	// maxScanLen is the room that an offset needs for a backfill's position within a table.
+	maxScanLen = 220
 	// maxBackoff limits the exponential backoff between attempts, before jitter is added. maxRetryAfter limits
 	// the delay that a receiver can request.
 	maxBackoff    = 5 * time.Minute
@@ -31,8 +33,8 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	// The blocked flag is set when an event is withheld because it might reveal an excluded table or column. It
-	// is cleared once any event other than a heartbeat is sent. Only eventHandler's callback uses the flag.
+	// blocked is set when reading or checking an event fails, which a retry is likely to repeat. It is cleared once
+	// delivery makes progress. Only [delivery.follow] and its callback use it.
 	blocked bool
 
 	mu      sync.Mutex
@@ -86,6 +88,11 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 // The offset also holds values that go into message IDs, such as a random tag. The method first saves the
 // offset in the cluster state, so that the next primary resends messages with the same IDs after a failover.
 func (d *delivery) follow(ctx context.Context, at offset) error {
+	// Stay paused even if the event that caused the pause has expired. The snapshot that would follow cannot tell
+	// new tables from old ones.
+	if err := d.to.selection.checkCopy(at.held); err != nil {
+		return err
+	}
 	if err := d.persistOffset(ctx, at); err != nil {
 		return err
 	}
@@ -95,7 +102,22 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 			return err
 		}
 	}
-	return d.sender.cfg.Node.Follow(ctx, d.database, at.id, d.to.selection.filter(), handle)
+	filter := d.to.selection.filter()
+	filter.CheckCopy = func(c changelog.Copy) error { return d.holdCopy(ctx, c) }
+	started := false
+	err := d.sender.cfg.Node.Follow(ctx, d.database, at.id, filter, func(e changelog.Event) error {
+		err := handle(e)
+		// Every attempt starts with a heartbeat, which has no Type. While delivery is blocked, that heartbeat must
+		// not clear the error in the status, or each retry would reset the waiting time.
+		if err == nil && e.Type == "" && (started || !d.blocked) {
+			d.blocked = false
+			d.recordResult(nil)
+		}
+		started = true
+		return err
+	})
+	d.blocked = d.blocked || started && ctx.Err() == nil
+	return err
 }
 
 // eventHandler returns a callback that sends change events to the receiver in batches. A batch never spans two
@@ -138,13 +160,11 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 			return err
 		}
 		if err := exclusions.check(e); err != nil {
-			d.blocked = true
 			return err
 		}
 		if key := keys.next(e, at); e.Type != "" {
 			data, err := d.to.selection.redact(e)
 			if err != nil {
-				d.blocked = true
 				return err
 			}
 			batch = append(batch, message{d.database, key, time.Now(), e.ID, e.Type, data})
@@ -156,11 +176,7 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		// Sending succeeded, so clear the error in the status.
-		//
-		// While an event is being withheld, do not count a heartbeat, which has no Type, as success. Each retry
-		// gets a heartbeat and then fails again, so the error would flicker.
-		if e.Type != "" || !d.blocked {
+		if e.Type != "" {
 			d.blocked = false
 			d.recordResult(nil)
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
-	"github.com/lsnode/lsnode/walstream/rows"
 )
 
 // ifExists is the suffix that allows an exclude-table or exclude-column option to name something that does
@@ -77,7 +76,7 @@ func checkEvent(required []exclusion, e changelog.Event) error {
 	if err := json.Unmarshal(e.Data, &event); err != nil {
 		return fmt.Errorf("check the exclusions for event %s: %w", e.ID, err)
 	}
-	row, table := event.After, rows.Fold(event.Source.Table)
+	row, table := event.After, changelog.Fold(event.Source.Table)
 	if row == nil {
 		row = event.Before
 	}
@@ -95,7 +94,7 @@ func checkEvent(required []exclusion, e changelog.Event) error {
 
 func hasColumn(row map[string]json.RawMessage, folded string) bool {
 	for name := range row {
-		if rows.Fold(name) == folded {
+		if changelog.Fold(name) == folded {
 			return true
 		}
 	}

@@ -49,6 +49,8 @@ func (m member) Follow(ctx context.Context, _, since string, filter changelog.Fi
 
 func (m member) Columns(string) (map[string][]string, error) { return m.feed.Columns() }
 
+func (m member) Stalled(string) (time.Time, error) { return m.feed.Stalled() }
+
 func (c *cluster) Offset(p Pair) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,10 +93,16 @@ func (c *cluster) newMember(t *testing.T, w *cdctest.Source) member {
 // send runs a Sender on m until the returned function is called or the test ends.
 func send(t *testing.T, m member, receivers ...string) (s *Sender, end func()) {
 	t.Helper()
+	return sendWith(t, m, m.cluster, receivers...)
+}
+
+// sendWith is like send, for any node of the cluster c.
+func sendWith(t *testing.T, node Node, c *cluster, receivers ...string) (s *Sender, end func()) {
+	t.Helper()
 	all, err := ParseReceivers(receivers)
 	dbtest.Must(t, err)
-	s = New(Config{Receivers: all, Node: m, Logger: slog.New(slog.DiscardHandler), Wait: time.Millisecond,
-		Epoch: m.epoch, StartAtEnd: m.startAtEnd})
+	s = New(Config{Receivers: all, Node: node, Logger: slog.New(slog.DiscardHandler), Wait: time.Millisecond,
+		Epoch: c.epoch, StartAtEnd: c.startAtEnd})
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { s.Run(ctx) })
@@ -211,6 +219,12 @@ func (s *shop) matches(w *cdctest.Source) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return cdctest.Dump(s.t, s.copy.Conn) == cdctest.Dump(s.t, w.Conn)
+}
+
+func (s *shop) setResponse(respond func(http.ResponseWriter) int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.respond = respond
 }
 
 // count returns the number of requests received.

@@ -2,6 +2,9 @@ package sink
 
 import (
 	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -11,7 +14,7 @@ import (
 // An offset records how far a database's row changes have been delivered to one receiver. The cluster state
 // stores it as a string of the struct's fields:
 //
-//	id[/begins[/tag;tagEpoch;selection][/complete]]
+//	id[/begins[/tag;tagEpoch;selection[&held=table,source,renamed]][/complete]]
 //
 // The text "/complete" is literal, and is present if the complete field is true.
 //
@@ -40,17 +43,25 @@ type offset struct {
 	// selection records the sink's table and column options, encoded by [selection.String]. Comparing it with
 	// the current options shows which tables the user has added since.
 	selection string
+	// held is the new table at which delivery has paused, or zero; see [selection.checkCopy].
+	held changelog.Copy
 }
+
+// heldMark precedes the held field of an encoded offset. Older lsnode versions ignore it as an unknown option.
+const heldMark = "&held="
 
 // String encodes the offset for storage in the cluster state.
 func (p offset) String() string {
-	hasOptions := p.tag != "" || p.selection != ""
+	hasOptions := p.tag != "" || p.selection != "" // A held table implies a selection.
 	if p.id == "" || p.begins == 0 && !p.complete && !hasOptions {
 		return p.id
 	}
 	s := p.id + "/" + strconv.Itoa(p.begins)
 	if hasOptions {
 		s += "/" + p.tag + ";" + strconv.FormatUint(p.tagEpoch, 10) + ";" + p.selection
+	}
+	if p.held.Table != "" {
+		s += fmt.Sprintf("%s%s,%s,%t", heldMark, url.QueryEscape(p.held.Table), url.QueryEscape(p.held.Source), p.held.Renamed)
 	}
 	if p.complete {
 		s += "/" + changelog.Complete
@@ -61,6 +72,12 @@ func (p offset) String() string {
 // parseOffset is the inverse of String. Missing and malformed parts are zero.
 func parseOffset(s string) (p offset) {
 	s, p.complete = strings.CutSuffix(s, "/"+changelog.Complete)
+	s, held, _ := strings.Cut(s, heldMark)
+	if fields := strings.Split(held, ","); len(fields) == 3 {
+		p.held.Table, _ = url.QueryUnescape(fields[0])
+		p.held.Source, _ = url.QueryUnescape(fields[1])
+		p.held.Renamed = fields[2] == "true"
+	}
 	p.id, s, _ = strings.Cut(s, "/")
 	begins, s, _ := strings.Cut(s, "/")
 	p.tag, s, _ = strings.Cut(s, ";")
@@ -77,18 +94,22 @@ func (p offset) untagged() bool { return p.id != "" && p.tag == "" }
 
 func newTag() string { return strings.ToLower(rand.Text()[:8]) }
 
-// withBackfill adds a request to resend the given tables to a delivery offset, and returns the new offset. The
-// table names become part of the offset. If they do not fit, the result resends all tables.
-func (p offset) withBackfill(tables []string) (_ offset, err error) {
-	if p.id, err = changelog.WithBackfill(p.id, tables...); err != nil {
+// withBackfill adds a request to send all rows of some tables to a delivery offset, and returns the new offset; see
+// [changelog.WithBackfill]. The table names become part of the offset, so it fails if they do not fit.
+func (p offset) withBackfill(followed, added []string) (_ offset, err error) {
+	p.id, err = changelog.WithBackfill(p.id, followed, added)
+	if errors.Is(err, changelog.ErrSnapshotting) {
+		err = fmt.Errorf(`%w; retry after the sink receives "complete"`, err)
+	}
+	if err != nil {
 		return offset{}, err
 	}
 	// The receiver drops messages whose ID it has seen. Increment the "begins" counter, which is part of each
 	// ID, so that the resent rows get new IDs. Also clear the "complete" flag, which would announce that all
 	// rows have arrived.
 	p.begins, p.tagEpoch, p.complete = p.begins+1, 0, false
-	if len(p.String()) > maxOffsetLen {
-		p.id = changelog.Start
+	if len(p.String())+maxScanLen > maxOffsetLen {
+		return offset{}, errors.New(`too many tables would be waiting; request fewer, and the others after the sink receives "complete"`)
 	}
 	return p, nil
 }
@@ -119,6 +140,9 @@ type resumeFacts struct {
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
 	at.selection = r.selection.String()
+	if r.selection.checkCopy(at.held) == nil {
+		at.held = changelog.Copy{}
+	}
 	if at.id == "" {
 		if at.tag = f.tag; r.start || !f.startAtEnd {
 			at.id = changelog.Start
@@ -134,11 +158,11 @@ func (r *Receiver) firstOffset(f resumeFacts) offset {
 	if !r.start {
 		return at
 	}
-	tables, known := r.selection.addedSince(f.saved.selection)
-	if known && len(tables) == 0 {
+	widened, added, known := r.selection.addedSince(f.saved.selection)
+	if known && len(widened)+len(added) == 0 {
 		return at
 	}
-	if next, err := at.withBackfill(tables); known && err == nil {
+	if next, err := at.withBackfill(widened, added); known && err == nil {
 		return next
 	}
 	at.id, at.complete = changelog.Start, false

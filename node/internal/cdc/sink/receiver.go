@@ -13,7 +13,6 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/rows"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
@@ -84,7 +83,8 @@ func (r *Receiver) option(text string) error {
 	value, err := url.PathUnescape(raw)
 	one := map[string]*string{"secret": &r.secret, "credentials": &r.login.Credentials, "nkey": &r.login.Nkey,
 		"ca": &r.login.CA}[key]
-	tables := map[string]*[]string{"table": &r.selection.tables, "exclude-table": &r.selection.excluded}[key]
+	tables := map[string]*[]string{"table": &r.selection.tables, "exclude-table": &r.selection.excluded,
+		"accept-table": &r.selection.accepted}[key]
 	// Find the dot before unescaping, so that a column name can contain a dot as %2E.
 	dot := strings.LastIndexByte(raw, '.')
 	switch _, bad := path.Match(value, ""); {
@@ -93,9 +93,9 @@ func (r *Receiver) option(text string) error {
 		*one = value
 		return nil
 	case tables != nil:
-		*tables = append(*tables, rows.Fold(value))
+		*tables = append(*tables, changelog.Fold(value))
 		if key == "exclude-table" && !optional {
-			r.selection.required = append(r.selection.required, exclusion{table: rows.Fold(value)})
+			r.selection.required = append(r.selection.required, exclusion{table: changelog.Fold(value)})
 		}
 		return nil
 	case key == "db" && bad == nil:
@@ -106,7 +106,7 @@ func (r *Receiver) option(text string) error {
 		column, _ := url.PathUnescape(raw[dot+1:])
 		r.selection.columns = append(r.selection.columns, columnKey(table, column))
 		if !optional {
-			r.selection.required = append(r.selection.required, exclusion{rows.Fold(table), rows.Fold(column)})
+			r.selection.required = append(r.selection.required, exclusion{changelog.Fold(table), changelog.Fold(column)})
 		}
 		return nil
 	case key == "from" && value == changelog.Start:
@@ -115,7 +115,7 @@ func (r *Receiver) option(text string) error {
 	}
 	return r.bad("invalid option after #; expected secret=FILE for a webhook, " +
 		"credentials=FILE, nkey=FILE or ca=FILE for NATS, and db=NAME, table=NAME, exclude-table=NAME, " +
-		"exclude-column=TABLE.COLUMN and from=start, separated by &")
+		"exclude-column=TABLE.COLUMN, accept-table=NAME and from=start, separated by &")
 }
 
 // Subscription returns a text that is equal for two receivers if they get the same changes at the same address.
@@ -123,8 +123,8 @@ func (r *Receiver) option(text string) error {
 func (r *Receiver) Subscription() string {
 	address := *r.url
 	address.User = nil
-	return fmt.Sprintf("%q %t", []string{r.Name, address.String(), r.prefix, r.selection.String(),
-		strings.Join(slices.Compact(slices.Sorted(slices.Values(r.databases))), ",")}, r.start)
+	return fmt.Sprintf("%q %t", append([]string{r.Name, address.String(), r.prefix, r.selection.String(),
+		strings.Join(sorted(r.databases), ",")}, sorted(r.selection.accepted)...), r.start)
 }
 
 // ParseReceivers parses all receivers of a node and rejects duplicate names.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
-	"github.com/lsnode/lsnode/walstream/rows"
 )
 
 // selection specifies the tables and columns that a receiver gets. ASCII letters in the names are converted to
@@ -25,6 +24,9 @@ type selection struct {
 	// schema. A name without a match suggests a rename, which would defeat the filter, so delivery of row
 	// changes pauses. [selection.String] omits this list.
 	required []exclusion
+	// accepted lists the tables that are delivered even if they resemble a table with an exclusion.
+	// [selection.String] omits this list.
+	accepted []string
 }
 
 const (
@@ -36,7 +38,9 @@ const (
 )
 
 // columnKey joins the names with a NUL byte, which SQLite does not allow in a name.
-func columnKey(table, column string) string { return rows.Fold(table) + "\x00" + rows.Fold(column) }
+func columnKey(table, column string) string {
+	return changelog.Fold(table) + "\x00" + changelog.Fold(column)
+}
 
 func (s selection) filter() changelog.Filter {
 	return changelog.Filter{Tables: s.tables, Exclude: s.excluded}
@@ -49,7 +53,6 @@ func (s selection) excludes(table, column string) bool {
 // String encodes a sink's table and column options for storage in the cluster state. The result is empty if
 // everything is selected. If the encoding exceeds maxSelectionLen, String returns a digest instead.
 func (s selection) String() string {
-	sorted := func(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
 	text := url.Values{"t": sorted(s.tables), "x": sorted(s.excluded), "c": sorted(s.columns)}.Encode()
 	if len(text) > maxSelectionLen {
 		sum := sha256.Sum256([]byte(text))
@@ -58,35 +61,37 @@ func (s selection) String() string {
 	return text
 }
 
-// addedSince returns the tables that must be resent because the sink's options have changed. These are newly
-// selected tables, and tables with a column that used to be excluded. The argument holds the earlier options,
+// sorted returns the distinct names in order.
+func sorted(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
+
+// addedSince returns the tables that need a backfill because the sink's options have changed: widened tables have a
+// column that used to be excluded, and added tables are newly selected. The argument holds the earlier options,
 // encoded by String. known is false if the tables cannot be determined.
-func (s selection) addedSince(encoded string) (tables []string, known bool) {
+func (s selection) addedSince(encoded string) (widened, added []string, known bool) {
 	if encoded == s.String() {
-		return nil, true
+		return nil, nil, true
 	}
 	v, err := url.ParseQuery(encoded)
 	was := selection{tables: v["t"], excluded: v["x"], columns: v["c"]}
 	if err != nil || v.Has("digest") || len(was.tables) > 0 && len(s.tables) == 0 {
-		return nil, false
+		return nil, nil, false
 	}
 	before, now := was.filter(), s.filter()
 	for _, table := range slices.Concat(s.tables, was.excluded) {
 		if now.Wants(table) && !before.Wants(table) {
-			tables = append(tables, table)
+			added = append(added, table)
 		}
 	}
 	for _, key := range was.columns {
 		switch table, column, _ := strings.Cut(key, "\x00"); {
 		case s.excludes(table, column):
 		case table == anyTable:
-			return nil, false
-		case now.Wants(table):
-			tables = append(tables, table)
+			return nil, nil, false
+		case now.Wants(table) && before.Wants(table):
+			widened = append(widened, table)
 		}
 	}
-	slices.Sort(tables)
-	return slices.Compact(tables), true
+	return sorted(widened), sorted(added), true
 }
 
 // redact returns a copy of an event's data without the columns that the user wants hidden. It fails if such a

@@ -3,26 +3,28 @@ package sink
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 func TestAddedSince(t *testing.T) {
 	long := "table=" + strings.Repeat("x", maxSelectionLen)
 	for _, c := range [][3]string{
-		{"table=a&table=b", "table=B&table=a", "[] true"},
-		{"table=a", "table=a&table=b", "[b] true"},
-		{"", "table=a", "[] true"},
-		{"table=a", "", "[] false"},
-		{"exclude-table=a&exclude-table=b", "exclude-table=b", "[a] true"},
-		{"exclude-table=a", "table=b", "[] true"},
-		{"exclude-column=a.x", "", "[a] true"},
-		{"exclude-column=a.x", "exclude-column=*.x", "[] true"},
-		{"exclude-column=*.x", "exclude-column=a.x", "[] false"},
-		{long, long, "[] true"},
-		{long, long + "&table=b", "[] false"},
+		{"table=a&table=b", "table=B&table=a", "[] [] true"},
+		{"table=a", "table=a&table=b", "[] [b] true"},
+		{"", "table=a", "[] [] true"},
+		{"table=a", "", "[] [] false"},
+		{"exclude-table=a&exclude-table=b", "exclude-table=b", "[] [a] true"},
+		{"exclude-table=a", "table=b", "[] [] true"},
+		{"exclude-column=a.x", "", "[a] [] true"},
+		{"exclude-column=a.x", "exclude-column=*.x", "[] [] true"},
+		{"exclude-column=*.x", "exclude-column=a.x", "[] [] false"},
+		{long, long, "[] [] true"},
+		{long, long + "&table=b", "[] [] false"},
 	} {
 		parse := func(options string) selection {
 			r, err := ParseReceiver("s=nats://h/s#" + options)
@@ -98,5 +100,46 @@ func TestBackfill(t *testing.T) {
 		if n := shop.received(text); n != want {
 			t.Errorf("received %s %d times, want %d", text, n, want)
 		}
+	}
+}
+
+// A backfill, whether requested or caused by removing an exclusion, delivers the table's pending changes too.
+func TestBackfillKeepsPendingChanges(t *testing.T) {
+	for _, requested := range []bool{true, false} {
+		w, m, shop, receiver := newSetup(t, "")
+		receiver += "&from=start"
+		s, end := send(t, m, receiver+"&exclude-column=orders.note")
+		waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+		shop.setResponse(func(http.ResponseWriter) int { return 503 })
+		for _, script := range []string{"INSERT INTO loose VALUES(1)", "INSERT INTO orders VALUES(1,'brief',2)", "DELETE FROM orders"} {
+			w.Commit(script, false)
+		}
+		waitFor(t, "the change log", func() bool { return m.feed.State().At == w.At() })
+		if requested {
+			dbtest.Must(t, s.Backfill(t.Context(), shopApp, []string{"orders"}))
+		} else {
+			end()
+			send(t, m, receiver)
+		}
+		shop.setResponse(accept)
+		waitFor(t, "the backfill", func() bool { return shop.received(" complete ") > 1 && shop.matches(w) })
+		if changes, begins := shop.received("brief"), shop.received(" begin "); changes != 2 || begins != 1 {
+			t.Errorf("requested %t: %d changes of the row and %d begin events", requested, changes, begins)
+		}
+	}
+}
+
+// A requested backfill never turns into a snapshot of all tables.
+func TestBackfillOfManyTables(t *testing.T) {
+	var tables []string
+	for i := range 40 {
+		tables = append(tables, fmt.Sprint("customer_addresses", i))
+	}
+	at := offset{id: walstream.Position{Epoch: 1, TXID: 2, Checksum: walstream.ChecksumFlag}.Bookmark(), tag: newTag()}
+	if next, err := at.withBackfill(tables[:15], nil); err != nil || !strings.HasPrefix(next.id, at.id) {
+		t.Errorf("15 tables: %v, %v", next, err)
+	}
+	if next, err := at.withBackfill(tables, nil); err == nil {
+		t.Errorf("40 tables: %v", next)
 	}
 }

@@ -25,6 +25,8 @@ type Node interface {
 	Follow(ctx context.Context, db, since string, filter changelog.Filter, each func(changelog.Event) error) error
 	// Columns calls [changelog.Feed.Columns] on the change log of db.
 	Columns(db string) (map[string][]string, error)
+	// Stalled calls [changelog.Feed.Stalled] on the change log of db.
+	Stalled(db string) (since time.Time, err error)
 	// Offset returns the last saved offset, or "" if there is none.
 	Offset(Pair) string
 	// SaveOffsets records in the cluster state how far row changes have been delivered. Once it returns nil,
@@ -221,6 +223,10 @@ func (s *Sender) Status(db string) (all []Status) {
 			}
 			is.Warning = d.warning
 			d.mu.Unlock()
+			// A delivery waits for a stalled change log without failing.
+			if since, err := s.cfg.Node.Stalled(db); err != nil && (is.Err == nil || since.Before(is.Since)) {
+				is.Err, is.Since = err, since
+			}
 		}
 		all = append(all, is)
 	}

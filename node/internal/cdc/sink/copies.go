@@ -1,0 +1,72 @@
+package sink
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+)
+
+// checkCopy returns an error if a new table may receive excluded values, and the sink's options neither exclude
+// nor accept it. A migration that rebuilds a table in several commits copies its rows under a temporary name, which
+// the exclusion does not cover. The zero Copy is no error.
+func (s selection) checkCopy(c changelog.Copy) error {
+	if c.Table == "" || c.Table == c.Source || slices.Contains(s.accepted, c.Table) || !s.filter().Wants(c.Table) {
+		return nil
+	}
+	own, theirs := s.excludedColumns(c.Table), s.excludedColumns(c.Source)
+	var options []string
+	switch {
+	// Renaming publishes a table whose exclusion is optional. For excluded columns, redact checks the rename.
+	case c.Renamed && !slices.Contains(s.required, exclusion{table: c.Source}):
+	case slices.Contains(s.excluded, c.Source):
+		if len(own) == 0 {
+			options = []string{"exclude-table" + ifExists + "=" + escapeOption(c.Table)}
+		}
+	default:
+		for _, column := range theirs {
+			if !s.excludes(c.Table, column) {
+				options = append(options, "exclude-column"+ifExists+"="+escapeOption(c.Table)+"."+escapeOption(column))
+			}
+		}
+		// The migration may rename columns, so the new table's other exclusions count too.
+		if renamed := slices.DeleteFunc(own, func(name string) bool { return slices.Contains(theirs, name) }); len(renamed) >= len(options) {
+			options = nil
+		}
+	}
+	if len(options) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the new table %q may hold a copy of %q, as in a migration; add %s to the sink's options, "+
+		"or add accept-table=%s to send it as it is", errExclusion, c.Table, c.Source, strings.Join(options, "&"),
+		escapeOption(c.Table))
+}
+
+// excludedColumns returns the columns that are excluded from the table by its name, rather than by a wildcard.
+func (s selection) excludedColumns(table string) (columns []string) {
+	for _, key := range sorted(s.columns) {
+		if column, ok := strings.CutPrefix(key, columnKey(table, "")); ok {
+			columns = append(columns, column)
+		}
+	}
+	return columns
+}
+
+// escapeOption returns a table or column name as it must be written in a sink's options.
+func escapeOption(name string) string {
+	return strings.NewReplacer(".", "%2E", "&", "%26").Replace(url.PathEscape(name))
+}
+
+// holdCopy is like [selection.checkCopy], but first records the reason for a pause in the offset.
+func (d *delivery) holdCopy(ctx context.Context, c changelog.Copy) error {
+	err := d.to.selection.checkCopy(c)
+	if err != nil {
+		at := d.currentOffset()
+		at.held = c
+		_ = d.persistOffset(ctx, at) // Without the record, each retry still stops at the same event.
+	}
+	return err
+}

@@ -1,0 +1,103 @@
+package sink
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+func TestCheckCopy(t *testing.T) {
+	for _, c := range []struct {
+		options string
+		renamed bool
+		advice  string // empty if delivery continues
+	}{
+		{"exclude-table=a", false, "exclude-table-if-exists=new%26a"},
+		{"exclude-table=a", true, "exclude-table-if-exists=new%26a"},
+		{"exclude-table-if-exists=a", false, "accept-table=new%26a"},
+		{"exclude-table-if-exists=a", true, ""},
+		{"exclude-table=a&accept-table=NEW%26a", false, ""},
+		{"exclude-table=a&exclude-table-if-exists=new%26a", false, ""},
+		{"exclude-table=a&table=b", false, ""},
+		{"exclude-table=b&exclude-column=b.x", false, ""},
+		{"exclude-column=*.x", false, ""},
+		{"exclude-column=a.x&exclude-column=*.x", false, ""},
+		{"exclude-column=a.x&exclude-column=new%26a.renamed", false, ""},
+		{"exclude-column=a.x&exclude-column=a.y%2Ez&exclude-column=new%26a.x", false, "add exclude-column-if-exists=new%26a.y%2Ez to"},
+	} {
+		r, err := ParseReceiver("s=nats://h/s#" + c.options)
+		dbtest.Must(t, err)
+		err = r.selection.checkCopy(changelog.Copy{Table: "new&a", Source: "a", Renamed: c.renamed})
+		if (err == nil) != (c.advice == "") || err != nil && !strings.Contains(err.Error(), c.advice) {
+			t.Errorf("%s, renamed %t: %v", c.options, c.renamed, err)
+		}
+	}
+}
+
+// A rebuild in several commits pauses delivery, even for a sink that reads the events after the migration has ended.
+// The pause outlasts the change log's history, and the suggested option ends it.
+func TestRebuildHoldsDelivery(t *testing.T) {
+	w, m, shop, receiver := newSetup(t, hiddenRows+"; CREATE TABLE older(id, status, note)")
+	receiver += "&from=start&exclude-table=orders"
+	_, end := send(t, m, receiver)
+	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	end()
+	for _, script := range []string{"CREATE TABLE copy(id INTEGER PRIMARY KEY, status, note NOT NULL)",
+		"INSERT INTO copy SELECT * FROM orders", "DROP TABLE orders", "ALTER TABLE copy RENAME TO orders", "INSERT INTO loose VALUES('resumed')"} {
+		w.Commit(script, false)
+	}
+	const advice = "exclude-table-if-exists=copy"
+	for _, m := range []member{m, m.newMember(t, w)} { // The second member's change log starts after the migration.
+		s, end := send(t, m, receiver)
+		wantHeld(t, s, shop, advice)
+		end()
+	}
+	send(t, m, receiver+"&"+advice)
+	waitFor(t, "delivery to resume", func() bool { return shop.received("resumed") > 0 })
+	if shop.received("hidden") > 0 || shop.received(" begin ") != 1 {
+		t.Errorf("received:\n%s", strings.Join(shop.copy.Stream, "\n"))
+	}
+}
+
+// Retries that fail at the same event do not reset the time since which a sink has been waiting.
+func TestWaitingTimeSurvivesRetries(t *testing.T) {
+	w, m, shop, receiver := newSetup(t, "")
+	attempts := &countingNode{member: m}
+	s, _ := sendWith(t, attempts, m.cluster, receiver+"&from=start")
+	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	w.Commit("CREATE TABLE z\xf6ge(v); CREATE TABLE z\xfcge(v)", false)
+	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "cannot distinguish") })
+	first, before := s.Status("app")[0], attempts.follows.Load()
+	waitFor(t, "retries", func() bool { return attempts.follows.Load() > before+2 })
+	if now := s.Status("app")[0]; now.Err == nil || !now.Since.Equal(first.Since) {
+		t.Errorf("the status changed from %+v to %+v", first, now)
+	}
+}
+
+// countingNode counts the calls to Follow.
+type countingNode struct {
+	member
+	follows atomic.Int64
+}
+
+func (n *countingNode) Follow(ctx context.Context, db, since string, filter changelog.Filter, each func(changelog.Event) error) error {
+	n.follows.Add(1)
+	return n.member.Follow(ctx, db, since, filter, each)
+}
+
+// stalledNode has a change log that has been stalled since the Unix epoch.
+type stalledNode struct{ member }
+
+func (stalledNode) Stalled(string) (time.Time, error) { return time.Unix(0, 0), changelog.ErrStalled }
+
+func TestStatusReportsStalledChangeLog(t *testing.T) {
+	_, m, _, receiver := newSetup(t, "")
+	s, _ := sendWith(t, stalledNode{m}, m.cluster, receiver)
+	waitFor(t, "the stall", func() bool { is := s.Status("app")[0]; return is.Err == changelog.ErrStalled && is.Since.Unix() == 0 })
+}
