@@ -137,7 +137,7 @@ func startWorld(t *testing.T, seed uint64, sinks []sink, flags ...string) *world
 	}
 	var cancel context.CancelFunc
 	w.ctx, cancel = context.WithTimeout(t.Context(), stepLimit)
-	defer cancel()
+	t.Cleanup(cancel)
 	w.must(w.Start(w.ctx))
 	w.settle()
 	return w

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // tables is the content of a database, by table name and row key. Events and SQL queries are both converted to
@@ -222,7 +224,7 @@ func readTable(ctx context.Context, db *sql.DB, name string, withoutRowid bool) 
 			primary = append(primary, c[0].(string))
 		}
 	}
-	records, err := query(ctx, db, fmt.Sprintf("SELECT %s FROM %q", selected, name))
+	records, err := query(ctx, db, fmt.Sprintf("SELECT %s FROM %s", selected, sqltext.QuoteName(name)))
 	rows := map[string]row{}
 	for _, values := range records {
 		r := row{}

@@ -271,6 +271,9 @@ func (f *Feed) open(ctx context.Context) error {
 //
 // The first call also makes the change log available to waiting readers.
 func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walstream.Position, when time.Time) {
+	if at != f.at {
+		f.stall.Store(nil)
+	}
 	f.mu.Lock()
 	f.copy, f.tracker, f.at, f.time = c, tracker, at, when
 	f.tables = tracker.Tables()

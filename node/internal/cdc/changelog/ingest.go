@@ -98,6 +98,7 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 		return errors.Join(err, f.store.rollback())
 	}
 	f.copy.advance(after)
+	f.stall.Store(nil) // Readers need not wait for the rest of the backlog.
 	if w.schemaChanged {
 		f.tables = f.tracker.Tables()
 	}
