@@ -16,6 +16,7 @@
 #   --writable DIR       another directory that the application may write to; repeatable
 #   --archive URL        back up continuously to this location; repeatable
 #   --env FILE           a .env file with variables for lsnode and the application
+#   --token TOKEN        the token of a lost cluster, to recover it from --archive on empty hosts
 #   --SETTING VALUE      any other flag of "lsnode setup", such as --timing wan
 #
 # All hosts are checked before any is changed. Settings that you omit stay unchanged, and a new or

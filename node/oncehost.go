@@ -156,7 +156,11 @@ func (h onceHost) Wait(ctx context.Context, db string, pos walstream.Position) e
 		var advanced <-chan struct{}
 		if d := h.databases.Known(db); d != nil {
 			var visible walstream.Position
-			if visible, advanced = d.Progress.Position(); visible.Compare(pos) >= 0 {
+			// A replica is opened only under a primary. Until then, it is where the log ended at the last run.
+			if visible, advanced = d.Progress.Position(); visible.IsZero() && h.roles.Primary() == "" && !d.LacksReplica() {
+				visible = h.shared.TXLog.Last(db)
+			}
+			if visible.Compare(pos) >= 0 {
 				return nil
 			}
 		}

@@ -10,7 +10,7 @@ import (
 // Limits on the records that relate tasks to the databases' histories. Whatever exceeds them is forgotten in a way
 // that never causes a task to run again.
 const (
-	maxSpans        = 20_000 // in all tasks together, except that the newest task keeps its own
+	maxSpans        = 20_000 // in all tasks together, except that the newest one with spans keeps them
 	maxSpansPerTask = 8      // for one database
 	maxTaskDirs     = 8
 )
@@ -190,8 +190,11 @@ func (s *State) changesAfter(t Task, to map[string]walstream.TXID) map[string][]
 func (s *State) trimSpans() {
 	size := 0
 	for i, t := range slices.Backward(s.Tasks) {
+		if s.TaskRuns(t) {
+			continue
+		}
 		before := size
-		if size += len(t.Changes) + len(t.From); size > maxSpans && before > 0 && t.End != "" {
+		if size += len(t.Changes) + len(t.From); size > maxSpans && before > 0 {
 			s.Tasks[i] = t.WithoutChanges()
 		}
 	}

@@ -143,6 +143,9 @@ func TestEffectAfterRecovery(t *testing.T) {
 		ends := map[string]Position{"a": {Epoch: 1, TXID: end}}
 		restored := &taskWorld{t, w.s.TaskHistory().Restored(ends, nil, false).State()}
 		restored.want(fmt.Sprint("restored to ", end), want)
+		if task := w.s.TaskHistory().Restored(ends, nil, true).Tasks[0]; task.InDoubt != (want != EffectApplied) {
+			t.Errorf("restored to %d with an outdated record: in doubt: %t", end, task.InDoubt)
+		}
 		var err error
 		if w.s, err = w.s.Recover("n", 0); err != nil {
 			t.Fatal(err)

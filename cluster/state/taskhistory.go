@@ -114,7 +114,10 @@ func (h TaskHistory) Restored(restored map[string]Position, unregistered func(db
 				after[db] = bookmark
 			}
 		}
-		t.After, t.InDoubt = after, t.InDoubt || outdated && t.End == TaskDone
+		if t.After = after; outdated && t.End == TaskDone {
+			effect, _ := s.Effect(t)
+			t.InDoubt = t.InDoubt || effect != EffectApplied
+		}
 		if t.End == "" {
 			t.End, t.InDoubt = TaskCutOff, true
 		}

@@ -57,7 +57,7 @@ func buildS3Server(t *testing.T) {
 
 // The tutorial's commands produce the documented output on three fresh hosts with a real S3 server. The
 // tutorial deploys two application updates, one with a failing migration. The test runs both under load and
-// checks that no request fails and no failover occurs.
+// checks that no request fails and no failover occurs. It ends with testdata/recovery.sh.
 func TestTutorial(t *testing.T) {
 	long(t)
 	steps := tutorial(t, strings.NewReplacer(
@@ -93,6 +93,11 @@ func TestTutorial(t *testing.T) {
 		t.Fatalf("the tutorial has %d deploys, want 2", deploys)
 	}
 	script.WriteString("echo '@@@' $SECONDS s in total\n")
+	recovery, err := os.ReadFile(filepath.Join("testdata", "recovery.sh"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	script.Write(recovery)
 	path := filepath.Join(t.TempDir(), "script")
 	if err := os.WriteFile(path, []byte(script.String()), 0o600); err != nil {
 		t.Fatal(err)

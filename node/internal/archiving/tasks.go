@@ -153,8 +153,8 @@ func (a *Archives) FlushTasks(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// readTasks finds the newest history of "lsnode once" in the destinations. It fails if none has a readable one and
-// some may have one, because the recovered cluster would then run its migrations again.
+// readTasks finds the newest history of "lsnode once" in the destinations. It fails if the only records are
+// unreadable or no destination responds, because the recovered cluster would then run its migrations again.
 func (r *bootstrapRestore) readTasks(ctx context.Context) error {
 	var errs []error
 	r.tasks = taskRecord{}
@@ -175,11 +175,12 @@ func (r *bootstrapRestore) readTasks(ctx context.Context) error {
 		}
 	}
 	err := errors.Join(errs...)
-	if err != nil && r.tasks.Epoch > 0 && ctx.Err() == nil {
-		r.bootstrap.Shared.Logger.Warn("using another destination's record of lsnode once", "reason", err)
-		return nil
+	unreadable := errors.Is(err, errTaskRecordUnreadable) || errors.Is(err, layout.ErrVersion)
+	if err == nil || ctx.Err() != nil || len(errs) == len(r.sources) || unreadable && r.tasks.Epoch == 0 {
+		return err
 	}
-	return err
+	r.bootstrap.Shared.Logger.Warn("relying on the other destinations for the record of lsnode once", "reason", err)
+	return nil
 }
 
 // taskHistory returns the history of "lsnode once" that matches the restored databases.
