@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/walstream"
@@ -16,10 +17,22 @@ func outcomeUnknown(why error) *hrana.Error {
 		Message: fmt.Sprintf("the outcome of this request is unknown: %v; check whether it took effect before you retry it", why)}
 }
 
-// awaitDurable waits until a request's commit is as durable as the client asked, and returns nil on success.
+// survival says how many of a request's commits have survived a failover. The values are the response bodies of
+// GET /keeps.
+type survival string
+
+const (
+	survivedAll  survival = "true"
+	survivedNone survival = "none"
+	// survivedUnknown means that the failover may have kept all, some or none of the commits. Earlier versions
+	// check only the last position, and always send this value if it was lost.
+	survivedUnknown survival = "false"
+)
+
+// awaitDurable waits until a request's commits are as durable as the client asked, and returns nil on success.
 //
-// If a wait for a quorum fails, awaitDurable tries to ask the current primary whether the commit survived. It
-// reports a lost commit as TRANSACTION_LOST, and any remaining doubt as OUTCOME_UNKNOWN.
+// If a wait for a quorum fails, awaitDurable tries to ask the current primary whether the commits survived. It
+// reports TRANSACTION_LOST only if all of them were lost, and any remaining doubt as OUTCOME_UNKNOWN.
 //
 // That question is skipped when the commit's position is unknown. It is also skipped when the client required
 // archiving, because a surviving commit is not necessarily archived.
@@ -33,41 +46,56 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 	if out.at.IsZero() || q.Archived || q.NoWait {
 		return outcomeUnknown(err)
 	}
-	kept, askErr := atPrimary(ctx, s, func(primary string) (bool, error) {
+	kept, askErr := atPrimary(ctx, s, func(primary string) (survival, error) {
 		if primary == s.Cluster.Self() {
-			return s.survived(ctx, q.Database, out.at)
+			return s.survived(ctx, q.Database, out.after, out.at)
 		}
-		return s.askSurvived(ctx, primary, q.Database, out.at)
+		return s.askSurvived(ctx, primary, q.Database, out.after, out.at)
 	})
 	switch {
 	case askErr != nil:
 		// Report the original failure, err, and leave out askErr. The text of askErr may say "nothing was
 		// changed", and the client would wrongly conclude that its commit had no effect.
 		return outcomeUnknown(fmt.Errorf("it was committed on the primary, but no quorum confirmed the commit: %w", err))
-	case !kept:
+	case kept == survivedAll:
+		return nil
+	case kept == survivedNone:
 		return &hrana.Error{Code: hrana.TransactionLost,
 			Message: "the commit was lost in a failover, and none of its changes remain; retry the whole transaction"}
 	}
-	return nil
+	return outcomeUnknown(errors.New("a failover may have kept all, some or none of its commits"))
 }
 
-// survived reports whether the commit at the given position is part of this primary's history, and so was not
-// lost in a failover. Before returning true, it waits until the commit is durable on a quorum.
-func (s *Service) survived(ctx context.Context, name string, at walstream.Position) (bool, error) {
+// survived reports whether a request's commits are part of this primary's history. They are among the commits
+// that follow the TXID after, up to the position at. Before returning survivedAll, it waits until they are durable
+// on a quorum.
+func (s *Service) survived(ctx context.Context, name string, after walstream.TXID, at walstream.Position) (survival, error) {
 	if s.writable(false) == nil {
-		return false, errRefused
+		return "", errRefused
 	}
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	err := s.Databases.Wait(ctx, name, at)
 	if errors.Is(err, api.ErrLineLost) {
-		return false, nil
+		return survivalBefore(s.Cluster.State().Line(), name, after, at), nil
 	}
 	if err == nil {
 		_, err = s.host.Sync(ctx, name)
 	}
 	if err != nil {
-		return false, fmt.Errorf("%w: %w", errRefused, err)
+		return "", fmt.Errorf("%w: %w", errRefused, err)
 	}
-	return true, nil
+	return survivedAll, nil
+}
+
+// survivalBefore decides the fate of a request's commits, which follow the TXID after, when the position lost that
+// includes them is not on the timeline.
+//
+// Losing that position does not mean that the commits were lost. The request may have committed more than once, and
+// the position may include later commits of other writers.
+func survivalBefore(line state.Line, name string, after walstream.TXID, lost walstream.Position) survival {
+	if last, kept := line.BranchPoint(name, lost.Epoch); kept && last.TXID > after {
+		return survivedUnknown
+	}
+	return survivedNone
 }

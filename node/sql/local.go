@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,9 +57,15 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	}
 	defer release()
 	mayWrite := term != nil && q.Write
-	var begun int64
+	var (
+		begun int64
+		after walstream.TXID
+	)
 	if mayWrite {
 		begun = dbfile.Clock()
+		if before := d.Progress.MaxVisible(); before.Epoch == term.Epoch {
+			after = before.TXID
+		}
 		s.writing.Add(1)
 		defer s.writing.Add(-1)
 	}
@@ -78,9 +85,12 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	// position only now, because new commits may have arrived while the SQL was running.
 	out := &outcome{body: answer.Body, rows: answer.Rows, length: answer.Length, at: d.Progress.MaxVisible()}
 	if !answer.Commits {
+		if q.Form == hrana.FormCursor && term != nil { // The cursor may have read commits that are not captured yet.
+			out.at = cmp.Or(s.capturedPosition(ctx, d, term), out.at)
+		}
 		return out, nil
 	}
-	out.at = s.capturedPosition(ctx, d, term)
+	out.after, out.at = after, s.capturedPosition(ctx, d, term)
 	out.confirm = func(ctx context.Context) error {
 		if q.NoWait {
 			return nil

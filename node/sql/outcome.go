@@ -3,9 +3,11 @@ package sql
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
@@ -20,6 +22,9 @@ type outcome struct {
 	// length is the length of the response, or -1 for a cursor or dump, which is sent as it is produced.
 	length int
 	at     walstream.Position // position to report to the client as its bookmark; zero if unknown
+	// after is a TXID that precedes the request's commits, if it made any. They are among the commits from there up
+	// to the position at.
+	after walstream.TXID
 	// confirm blocks until the commit is as durable as requested. It is nil if nothing was committed.
 	confirm func(ctx context.Context) error
 }
@@ -31,35 +36,32 @@ func (o *outcome) discard() {
 	}
 }
 
-// maxBatonPrefix is how many bytes at the start of a streamed response are searched for its baton (stream
-// handle).
-const maxBatonPrefix = 512
-
-// answer converts the SQL worker's output to the response for the client. The worker does not know the
-// database's transaction ID, so it writes a placeholder in each replication_index field. answer fills in the
-// real ID. Output of unknown length, such as a dump, is passed through unchanged.
+// answer converts the SQL worker's output to the response for the client. The worker does not know the database's
+// position, so answer adds it to the baton (stream handle), and replaces the placeholder in each replication_index
+// field with its TXID. If the position is unknown, the baton gets the position seen instead.
 //
 // A large response of known length is streamed if the caller allows that, and is otherwise read into memory.
-func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
-	a := api.SQLAnswer{At: o.at}
-	if o.length < 0 {
-		a.Rows = o.rows
-		return a, nil
-	}
+func (o *outcome) answer(stream bool, seen walstream.Position) (api.SQLAnswer, error) {
+	a, at := api.SQLAnswer{At: o.at}, cmp.Or(o.at, seen)
 	was, is := hrana.IndexText(uint64(o.at.TXID))
 	body := o.body
 	switch {
-	case o.rows != nil && stream:
+	case o.rows != nil && (stream || o.length < 0):
 		in := bufio.NewReaderSize(o.rows, worker.MaxChunk)
-		// The caller needs to know whether a transaction is still open. The session token at the start of the
-		// response encodes that, so peek at the token. Only large responses get here, so there are enough bytes
-		// to peek at.
-		start, err := in.Peek(maxBatonPrefix)
+		start, err := readBaton(in)
 		if err != nil {
 			o.discard()
 			return a, fmt.Errorf("read response: %w", err)
 		}
-		a.Open, a.Rows = openBaton(start), &replacer{in: in, Closer: o.rows, was: was, is: is}
+		rest := io.Reader(in)
+		if o.length >= 0 { // A cursor has no placeholders, and a dump is not JSON.
+			rest = &replacer{in: in, was: was, is: is}
+		}
+		start, a.Open = stampBaton(start, at)
+		a.Rows = struct {
+			io.Reader
+			io.Closer
+		}{io.MultiReader(bytes.NewReader(start), rest), o.rows}
 		return a, nil
 	case o.rows != nil:
 		defer o.discard()
@@ -68,28 +70,50 @@ func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
 			return a, fmt.Errorf("read response: %w", err)
 		}
 	}
-	a.Open, a.Body = openBaton(body), bytes.ReplaceAll(body, was, is)
+	a.Body, a.Open = stampBaton(bytes.ReplaceAll(body, was, is), at)
 	return a, nil
 }
 
-// openBaton returns the baton (stream handle) of a response if the stream has an open transaction, and ""
-// otherwise. The baton is the first field of the response, so the rows are not parsed.
-func openBaton(body []byte) string {
-	rest, found := bytes.CutPrefix(body, []byte(`{"baton":"`))
+// batonField is the start of every response that has a baton, which can thus be found without parsing the rows.
+const batonField = `{"baton":"`
+
+// readBaton reads a streamed response up to the end of its baton. It reads nothing if the response has no baton.
+func readBaton(in *bufio.Reader) ([]byte, error) {
+	// Ignore a read error here. It recurs when the caller reads the response.
+	if start, _ := in.Peek(len(batonField)); string(start) != batonField {
+		return nil, nil
+	}
+	_, _ = in.Discard(len(batonField)) // Peek has buffered these bytes.
+	baton, err := in.ReadBytes('"')
+	return append([]byte(batonField), baton...), err
+}
+
+// stampBaton adds a position to the baton of a response, if it has one. It also returns the new baton if the stream
+// has an open transaction.
+func stampBaton(response []byte, at walstream.Position) (stamped []byte, open string) {
+	rest, found := bytes.CutPrefix(response, []byte(batonField))
 	if !found {
-		return ""
+		return response, ""
 	}
-	baton, _, _ := bytes.Cut(rest, []byte(`"`))
-	if !hrana.ParseBaton(string(baton)).Transaction {
-		return ""
+	end := bytes.IndexAny(rest, `"\`)
+	// No valid baton needs escaping, but a cursor's response repeats whatever baton the client sent.
+	if end < 0 || rest[end] != '"' {
+		return response, ""
 	}
-	return string(baton)
+	baton := hrana.ParseBaton(string(rest[:end]))
+	if !at.IsZero() {
+		baton.Bookmark = at.Bookmark()
+	}
+	text := baton.String()
+	if baton.Transaction {
+		open = text
+	}
+	return slices.Concat([]byte(batonField+text), rest[end:]), open
 }
 
 // replacer is a reader that replaces every occurrence of the byte string "was" in its input with the byte
 // string "is".
 type replacer struct {
-	io.Closer
 	in      *bufio.Reader
 	was, is []byte
 	// When Read replaces the bytes in the "was" field with those in the "is" field, the new bytes may not fit

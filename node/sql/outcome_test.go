@@ -2,6 +2,7 @@ package sql
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/walstream"
@@ -51,17 +53,82 @@ func TestLargeForwardedResponse(t *testing.T) {
 			if err != nil || out.rows == nil || (out.confirm == nil) != (confirm == nil) {
 				t.Fatalf("got %+v, %v", out, err)
 			}
-			a, err := out.answer(stream)
+			a, err := out.answer(stream, walstream.Position{})
 			if stream && err == nil {
 				a.Body, err = io.ReadAll(a.Rows)
 			}
-			if err != nil || string(a.Body) != strings.Replace(body, "@", "7", 1) || a.Open != "t.n1.x" {
+			baton := "t(" + a.At.Bookmark() + ").n1.x"
+			if err != nil || string(a.Body) != strings.NewReplacer("@", "7", "t.n1.x", baton).Replace(body) || a.Open != baton {
 				t.Errorf("stream %v: got %d bytes, baton %q, %v", stream, len(a.Body), a.Open, err)
 			}
 		}
 	}
 	if _, err := forward(func(context.Context) error { return errors.New("no quorum") }); !isUnknown(err) {
 		t.Errorf("an unconfirmed commit: got %v", err)
+	}
+}
+
+// Every response with a baton gets the position into that baton, and is otherwise unchanged.
+func TestBatonCarriesPosition(t *testing.T) {
+	at, seen := walstream.Position{Epoch: 1, TXID: 7}, walstream.Position{Epoch: 1, TXID: 3}
+	for body, want := range map[string]string{
+		`{"baton":"s..x","results":[]}`:        `{"baton":"s(AT)..x","results":[]}`,
+		`{"baton":"tr(old)n.n1.x.c=1"}` + "\n": `{"baton":"tr(AT)n.n1.x.c=1"}` + "\n",
+		`{"baton":null,"results":[]}`:          "",
+		`{"baton":"a\"b"}`:                     "",
+		"BEGIN;":                               "",
+	} {
+		for _, o := range []outcome{{at: at}, {at: at, length: -1}, {}} {
+			if o.body = []byte(body); o.length < 0 {
+				o.body, o.rows = nil, io.NopCloser(iotest.OneByteReader(strings.NewReader(body)))
+			}
+			a, err := o.answer(false, seen)
+			if err == nil && a.Rows != nil {
+				a.Body, err = io.ReadAll(a.Rows)
+			}
+			if want := strings.Replace(cmp.Or(want, body), "AT", cmp.Or(o.at, seen).Bookmark(), 1); err != nil || string(a.Body) != want {
+				t.Errorf("got %s, %v, want %s", a.Body, err, want)
+			}
+		}
+	}
+}
+
+// A request is reported as lost only if the failover has discarded every commit that could be the request's.
+func TestSurvivalOfCommitsBeforeLostPosition(t *testing.T) {
+	at := func(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
+		return walstream.Position{Epoch: epoch, TXID: txid, Checksum: walstream.ChecksumFlag}
+	}
+	for _, tt := range []struct {
+		name      string
+		inherited walstream.Position // by the next primary
+		after     string             // as the old primary sends it
+		want      survival
+	}{
+		{"first of two commits kept", at(2, 11), walstream.TXID(10).String(), survivedUnknown},
+		{"both lost", at(2, 10), walstream.TXID(10).String(), survivedNone},
+		{"earlier commits lost too", at(2, 8), walstream.TXID(10).String(), survivedNone},
+		{"whole epoch lost", at(1, 5), "true", survivedNone},
+		{"earlier version", at(2, 10), "true", survivedUnknown},
+	} {
+		w := httptest.NewRecorder()
+		after, err := walstream.ParseTXID(tt.after)
+		writeOutcome(w, httptest.NewRequest(http.MethodPost, "/run", nil),
+			&outcome{after: after, at: at(2, 12), confirm: func(context.Context) error { return nil }}, nil)
+		response := w.Result()
+		if err != nil {
+			response.Header.Set(headerCommitted, tt.after)
+		}
+		out, err := readOutcome(response)
+		if err != nil {
+			t.Fatal(err)
+		}
+		line := state.Line{Terms: []state.Term{
+			{Epoch: 2, Start: map[string]walstream.Position{"app": at(1, 5)}},
+			{Epoch: 3, Start: map[string]walstream.Position{"app": tt.inherited}},
+		}}
+		if got := survivalBefore(line, "app", out.after, out.at); got != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
 	}
 }
 

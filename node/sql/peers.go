@@ -28,7 +28,7 @@ import (
 //	              a request that has not arrived yet is barred from running
 //	POST /cancel  interrupts a request and returns its outcome like /again;
 //	              earlier versions skip the interruption
-//	GET  /keeps   reports whether a commit is part of this primary's history
+//	GET  /keeps   reports whether a request's commits are part of this primary's history
 //
 // The primary sends the commit's position and the response body before it waits for a quorum. The forwarding
 // node thus knows the position even if the primary dies during the wait. If the wait fails, the primary reports
@@ -44,7 +44,8 @@ const (
 	headerAt     = "Lsnode-At"     // position to report to the client, encoded as a bookmark
 	headerLength = "Lsnode-Length" // length of the body
 	// headerCommitted is set on a response if the forwarded SQL committed a transaction. It does not imply that
-	// the commit is durable yet.
+	// the commit is durable yet. The value is a TXID that precedes the request's commits, or "true" in earlier
+	// versions.
 	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
 	// headerConfirmed is set if a commit was already as durable as the client requested when the primary sent
@@ -99,7 +100,8 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v := r.URL.Query()
 	if r.URL.Path == "/keeps" {
 		at, _ := walstream.ParseBookmark(v.Get("at"))
-		kept, err := s.survived(r.Context(), v.Get("db"), at)
+		after, _ := walstream.ParseTXID(v.Get("after")) // Earlier versions send none, and zero precedes every commit.
+		kept, err := s.survived(r.Context(), v.Get("db"), after, at)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusMisdirectedRequest)
 			return
@@ -116,8 +118,13 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return // incomplete request; the sender has disconnected
 		}
-		q := requestOf(v, body)
-		run = func(ctx context.Context) (*outcome, error) { return s.runLocal(ctx, q, v.Get("open") == "true") }
+		q, open := requestOf(v, body), v.Get("open") == "true"
+		run = func(ctx context.Context) (*outcome, error) {
+			if !q.Seen.IsZero() && !s.mayContinue(ctx, q, 0, open) {
+				return nil, errRefused
+			}
+			return s.runLocal(ctx, q, open)
+		}
 	} else if age, _ := time.ParseDuration(v.Get("age")); time.Since(s.began) < age+time.Second {
 		http.Error(w, "lsnode has restarted since the request was sent", http.StatusInternalServerError)
 		return
@@ -202,7 +209,7 @@ func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err erro
 		h.Set(headerAt, out.at.Bookmark())
 	}
 	if out.confirm != nil {
-		h.Set(headerCommitted, "true")
+		h.Set(headerCommitted, out.after.String())
 	}
 	if out.rows != nil {
 		writeStreamed(w, r, out)
@@ -267,14 +274,21 @@ func query(q api.SQLRequest, open bool) url.Values {
 func requestOf(v url.Values, body []byte) api.SQLRequest {
 	is := func(name string) bool { return v.Get(name) == "true" }
 	took, _ := time.ParseDuration(v.Get("time")) // another node formatted this duration, so it is valid
-	return api.SQLRequest{Database: v.Get("db"), Write: is("write"), Archived: is("archived"), NoWait: is("nowait"),
+	q := api.SQLRequest{Database: v.Get("db"), Write: is("write"), Archived: is("archived"), NoWait: is("nowait"),
 		Form: hrana.Form(v.Get("form")), Time: took, Pipeline: body}
+	if seen := v.Get("seen"); seen != "" {
+		q.Seen, _ = walstream.ParseBookmark(seen) // likewise
+	}
+	return q
 }
 
 // forward runs a request on another node. If the connection breaks, it asks that node for the outcome
 // instead of resending the request.
 func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, open bool) (*outcome, error) {
 	v, sent := query(q, open), time.Now()
+	if !q.Seen.IsZero() && node != s.Primary() { // A follower must catch up before it runs the request.
+		v.Set("seen", q.Seen.Bookmark())
+	}
 	out, err := s.send(ctx, node, "/run", v, q.Pipeline)
 	for errors.Is(err, errBroken) && !errors.Is(err, errUnsent) && time.Since(sent) < primaryTimeout && ctx.Err() == nil {
 		v.Set("age", time.Since(sent).String())
@@ -419,6 +433,9 @@ func readOutcome(resp *http.Response) (out *outcome, err error) {
 		return nil, fmt.Errorf("%w: invalid %s header", errBroken, headerLength)
 	}
 	committed, confirmed := resp.Header.Get(headerCommitted) != "", resp.Header.Get(headerConfirmed) != ""
+	if committed {
+		out.after, _ = walstream.ParseTXID(resp.Header.Get(headerCommitted)) // zero for an earlier version's "true"
+	}
 	if confirmed || !committed && out.length > worker.MaxChunk {
 		if out.rows = resp.Body; confirmed {
 			out.confirm = func(context.Context) error { return nil }
@@ -449,23 +466,23 @@ func readOutcome(resp *http.Response) (out *outcome, err error) {
 // maxText limits the size of an error message read from another node.
 const maxText = 64 << 10
 
-// askSurvived asks the primary whether the commit at the given position survived the failover.
-func (s *Service) askSurvived(ctx context.Context, node, name string, at walstream.Position) (bool, error) {
+// askSurvived calls [Service.survived] on the given node.
+func (s *Service) askSurvived(ctx context.Context, node, name string, after walstream.TXID, at walstream.Position) (survival, error) {
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
-	v := url.Values{"db": {name}, "at": {at.Bookmark()}}
+	v := url.Values{"db": {name}, "after": {after.String()}, "at": {at.Bookmark()}}
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+node+"/keeps?"+v.Encode(), nil)
 	if err != nil {
-		return false, err
+		return "", err
 	}
 	resp, err := s.transport.RoundTrip(r)
 	if err != nil {
-		return false, fmt.Errorf("%w: %w", errRefused, err) // errRefused makes the caller retry
+		return "", fmt.Errorf("%w: %w", errRefused, err) // errRefused makes the caller retry
 	}
 	defer resp.Body.Close() // The body is only read, so a Close error is irrelevant.
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxText))
 	if err != nil || resp.StatusCode != http.StatusOK {
-		return false, fmt.Errorf("%w: %s %w", errRefused, text, err)
+		return "", fmt.Errorf("%w: %s %w", errRefused, text, err)
 	}
-	return string(text) == "true", nil
+	return survival(text), nil
 }

@@ -1,7 +1,6 @@
 package sql
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,18 +22,12 @@ import (
 	"github.com/lsnode/lsnode/node/internal/sql/fastjson"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
-	"github.com/lsnode/lsnode/walstream"
 )
 
 const (
-	// catchUpTimeout is how long a request waits for the local replica to apply the commits that the client has
-	// seen. After that, the request is sent to the primary.
-	catchUpTimeout = 250 * time.Millisecond
 	// primaryTimeout is the time limit for each step in which an SQL request waits on the cluster. Examples are
 	// finding a primary, waiting for a quorum, and asking a new primary whether a commit survived a failover.
 	primaryTimeout = 10 * time.Second
-	// visibleTimeout is how long, by default, a response waits for the local replica to apply the write.
-	visibleTimeout = time.Second
 	// A primary that has just started may not accept forwarded SQL yet. startupGrace is how long to keep
 	// retrying in that case. After that time, the primary is assumed to run an older version without SQL
 	// forwarding.
@@ -76,6 +69,8 @@ type Service struct {
 	// The writing field counts running requests that may write on this node. A primary that steps down waits
 	// briefly for it to reach zero.
 	writing atomic.Int64
+
+	unapplied unappliedWrites
 
 	mu           sync.Mutex
 	peerRequests map[string]*peerRequest // forwarded requests by request number; guarded by mu
@@ -155,7 +150,9 @@ func (s *Service) doPart(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, 
 // do sends one pipeline (a client's list of SQL requests) to a suitable node, waits until any commit is
 // durable, and builds the response.
 func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Summary) (none api.SQLAnswer, err error) {
-	out, err := s.route(ctx, q, summary)
+	baton := hrana.ParseBaton(summary.Baton)
+	q.Seen = later(q.Seen, positionOf(baton))
+	out, err := s.route(ctx, q, summary, baton)
 	if _, refused := errors.AsType[*api.SQLError](err); refused {
 		s.count(resultRefused)
 		return none, err
@@ -172,18 +169,12 @@ func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Sum
 		result = resultWritten
 		s.awaitVisible(ctx, q, out.at)
 	}
-	answer, err := out.answer(q.Stream)
+	answer, err := out.answer(q.Stream, q.Seen)
 	if err != nil {
 		return s.fail(q, outcomeUnknown(err))
 	}
 	s.count(result)
 	answer.Continued, answer.OpenFor = summary.Baton, max(q.Time, s.Config.SQLIdle, maxReadIdle)
-	if out.length < 0 && hrana.ParseBaton(summary.Baton).Transaction {
-		// The client sent the baton (session token) of an open transaction. A response of unknown length comes
-		// from reads alone, so the transaction has not ended. Such a response also issues no new baton. Report
-		// the transaction as still open under the client's baton.
-		answer.Open = summary.Baton
-	}
 	return answer, nil
 }
 
@@ -227,11 +218,11 @@ func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, er
 //
 // The client may send a baton, the token from its previous response. If the baton names a node that is alive,
 // the request goes there. Otherwise, a request that looks like a write goes to the primary. A read runs locally
-// if this replica is recent enough.
+// if this replica has the commits that the client has seen, and every write that this node has acknowledged.
 //
 // If the chosen node refuses the request, route keeps trying the current primary.
-func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summary) (*outcome, error) {
-	self, baton := s.Cluster.Self(), hrana.ParseBaton(p.Baton)
+func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summary, baton hrana.Baton) (*outcome, error) {
+	self := s.Cluster.Self()
 	run := func(node string) (*outcome, error) {
 		if node == self {
 			return s.runLocal(ctx, q, baton.Transaction)
@@ -252,7 +243,16 @@ func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summar
 			}
 		}
 	}
-	if first != self || baton.Node == self || s.caughtUp(ctx, q, p.Seen) {
+	owed := s.unappliedWrite(q.Database)
+	q.Seen = later(q.Seen, owed)
+	ready := first != self // Another node checks its own replica.
+	switch {
+	case baton.Node == self:
+		ready = s.mayContinue(ctx, q, p.Seen, baton.Transaction)
+	case first == self && owed.IsZero():
+		ready = s.caughtUp(ctx, q, p.Seen, catchUpTimeout)
+	}
+	if ready {
 		if out, err := run(first); !errors.Is(err, errRefused) {
 			return out, err
 		}
@@ -291,46 +291,4 @@ func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (
 					primaryTimeout, why)}
 		}
 	}
-}
-
-// caughtUp waits briefly for the local replica to have every commit that the client has seen, and reports
-// whether it does. The replica must reach both q.Seen and txid, where zero means no requirement. Unlike the
-// plain transaction ID, q.Seen also includes an epoch and a checksum.
-func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) bool {
-	d := s.Databases.Known(q.Database)
-	if d == nil {
-		return false
-	}
-	// The client has named no commit to wait for, so any initialized replica will do.
-	if q.Seen.IsZero() && txid == 0 {
-		shown, _ := d.Progress.Position()
-		return !shown.IsZero()
-	}
-	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
-	defer cancel()
-	if !q.Seen.IsZero() && s.Databases.Wait(ctx, q.Database, q.Seen) != nil {
-		return false
-	}
-	for {
-		shown, advanced := d.Progress.Position()
-		if shown.IsZero() || uint64(shown.TXID) >= txid {
-			return !shown.IsZero()
-		}
-		select {
-		case <-advanced:
-		case <-ctx.Done():
-			return false
-		}
-	}
-}
-
-// awaitVisible waits until the local replica has applied a write. A timeout is ignored, because the write
-// has already succeeded.
-func (s *Service) awaitVisible(ctx context.Context, q api.SQLRequest, at walstream.Position) {
-	if at.IsZero() || s.Databases.Known(q.Database) == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(q.Visible, visibleTimeout))
-	defer cancel()
-	_ = s.Databases.Wait(ctx, q.Database, at)
 }

@@ -23,6 +23,9 @@ type Baton struct {
 	// State holds opaque connection state for the SQL engine, such as pragmas and the last row ID. It comes
 	// last in the encoded token, so that older versions can still parse the token.
 	State string
+	// Bookmark identifies the newest commit that the stream has seen, or is empty. It is encoded in parentheses
+	// between the flags, where all older versions ignore it.
+	Bookmark string
 }
 
 // NewBaton returns a baton with a new random stream ID.
@@ -39,6 +42,9 @@ func (b Baton) String() string {
 			flags = "tr"
 		}
 	}
+	if b.Bookmark != "" {
+		flags += "(" + b.Bookmark + ")"
+	}
 	if b.NoKeys {
 		flags += "n"
 	}
@@ -54,6 +60,8 @@ func ParseBaton(text string) Baton {
 	flags, rest, _ := strings.Cut(text, ".")
 	node, rest, _ := strings.Cut(rest, ".")
 	stream, state, _ := strings.Cut(rest, ".")
+	_, bookmark, _ := strings.Cut(flags, "(")
+	bookmark, _, _ = strings.Cut(bookmark, ")")
 	return Baton{Node: node, Stream: stream, Transaction: strings.HasPrefix(flags, "t"),
-		ReadOnly: strings.HasPrefix(flags, "tr"), NoKeys: strings.HasSuffix(flags, "n"), State: state}
+		ReadOnly: strings.HasPrefix(flags, "tr"), NoKeys: strings.HasSuffix(flags, "n"), State: state, Bookmark: bookmark}
 }

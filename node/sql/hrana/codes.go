@@ -15,6 +15,10 @@ const (
 
 	OutcomeUnknown = "OUTCOME_UNKNOWN" // the request may have taken effect
 
+	// TempLost means that the stream's temporary objects are gone. The statement had no effect, and the client must
+	// open a new stream.
+	TempLost = "TEMP_LOST"
+
 	ResponseTooLarge = "RESPONSE_TOO_LARGE"
 	SQLNotStored     = "SQL_NOT_STORED"
 	BadRequest       = "BAD_REQUEST"

@@ -217,7 +217,7 @@ func (p *Pipeline) inTransaction() bool {
 func (p *Pipeline) Failed(e *Error) Answer {
 	before := ParseBaton(p.Baton)
 	next := NewBaton("", p.inTransaction(), before.NoKeys)
-	next.State = before.State
+	next.State, next.Bookmark = before.State, before.Bookmark
 	text := next.String()
 	a := Answer{Baton: &text, Results: make([]Result, len(p.Requests))}
 	for i := range a.Results {

@@ -1,0 +1,136 @@
+package sql
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// This file decides whether the local replica is recent enough for a request.
+
+const (
+	// catchUpTimeout is how long a request waits for the local replica to apply the commits that the client has
+	// seen. After that, the request is sent to the primary.
+	catchUpTimeout = 250 * time.Millisecond
+	// visibleTimeout is how long, by default, a response waits for the local replica to apply the write.
+	visibleTimeout = time.Second
+)
+
+func later(a, b walstream.Position) walstream.Position {
+	if b.Compare(a) > 0 {
+		return b
+	}
+	return a
+}
+
+// positionOf returns the position that a baton's stream has seen, or zero if the baton has no valid position.
+func positionOf(b hrana.Baton) (at walstream.Position) {
+	if b.Bookmark != "" {
+		at, _ = walstream.ParseBookmark(b.Bookmark) // A client that alters its baton affects only itself.
+	}
+	return at
+}
+
+// mayContinue reports whether a request may run on this node, which its baton names. An open transaction always
+// may. Otherwise a follower must catch up first, as in [Service.caughtUp].
+//
+// A client without write permission is tied to a node only by state that it would lose by moving, such as stored
+// SQL or temporary tables, so it waits longer.
+func (s *Service) mayContinue(ctx context.Context, q api.SQLRequest, txid uint64, open bool) bool {
+	timeout := catchUpTimeout
+	if !q.Write {
+		timeout = primaryTimeout
+	}
+	return open || s.Primary() == s.Cluster.Self() || s.caughtUp(ctx, q, txid, timeout)
+}
+
+// caughtUp waits for the local replica to have every commit that the client has seen, and reports whether it does.
+// The replica must reach both q.Seen and txid, where zero means no requirement. Unlike the plain transaction ID,
+// q.Seen also includes an epoch and a checksum.
+func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64, timeout time.Duration) bool {
+	d := s.Databases.Known(q.Database)
+	if d == nil {
+		return false
+	}
+	// The client has named no commit to wait for, so any initialized replica will do.
+	if q.Seen.IsZero() && txid == 0 {
+		shown, _ := d.Progress.Position()
+		return !shown.IsZero()
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if !q.Seen.IsZero() && s.Databases.Wait(ctx, q.Database, q.Seen) != nil {
+		return false
+	}
+	for {
+		shown, advanced := d.Progress.Position()
+		if shown.IsZero() || uint64(shown.TXID) >= txid {
+			return !shown.IsZero()
+		}
+		select {
+		case <-advanced:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// awaitVisible waits until the local replica has applied a write that this node is about to acknowledge. The write
+// has already succeeded, so a timeout is no error. The node then remembers the write, and forwards reads until the
+// replica has it, because many clients send neither a bookmark nor a baton.
+func (s *Service) awaitVisible(ctx context.Context, q api.SQLRequest, at walstream.Position) {
+	if at.IsZero() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(q.Visible, visibleTimeout))
+	defer cancel()
+	if s.Databases.Wait(ctx, q.Database, at) != nil {
+		s.unapplied.add(q.Database, at)
+	}
+}
+
+// unappliedWrite returns the position of the last write that this node has acknowledged, if the local replica lacks
+// it. It returns zero otherwise, and if a failover or a deletion has discarded the write.
+func (s *Service) unappliedWrite(name string) walstream.Position {
+	return s.unapplied.get(name, func(at walstream.Position) bool {
+		if d := s.Databases.Known(name); d != nil {
+			if shown, _ := d.Progress.Position(); shown.Compare(at) >= 0 {
+				return true
+			}
+		}
+		// An epoch that this node has not heard of yet is not on its timeline either.
+		line := s.Cluster.State().Line()
+		return uint64(at.Epoch) <= line.Newest() && !line.OnLine(name, at)
+	})
+}
+
+// unappliedWrites holds, for each database, the last write that was acknowledged before the local replica had it.
+// It is safe for concurrent use.
+type unappliedWrites struct {
+	mu   sync.Mutex
+	last map[string]walstream.Position
+}
+
+func (u *unappliedWrites) add(name string, at walstream.Position) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.last == nil {
+		u.last = map[string]walstream.Position{}
+	}
+	u.last[name] = later(u.last[name], at)
+}
+
+// get returns a database's write, or zero if there is none. It first forgets the write if settled returns true.
+func (u *unappliedWrites) get(name string, settled func(walstream.Position) bool) walstream.Position {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if at, found := u.last[name]; found && settled(at) {
+		delete(u.last, name)
+	}
+	return u.last[name]
+}
