@@ -2,8 +2,10 @@ package engine
 
 import (
 	"context"
+	"encoding/json"
 	"sync"
 	"time"
+	"unicode/utf8"
 )
 
 // budget bounds the total size of the responses that are being built or sent. The size of a response is not
@@ -106,14 +108,28 @@ func (r *reservation) release() {
 	}
 }
 
-// escapedLen estimates the length of text in a JSON string.
+// escapeCost holds, for each ASCII character, the number of bytes that its JSON escape sequence adds.
+var escapeCost = func() (cost [utf8.RuneSelf]uint8) {
+	for c := range cost {
+		quoted, _ := json.Marshal(string(rune(c))) // A string can always be encoded.
+		cost[c] = uint8(len(quoted) - len(`"c"`))
+	}
+	return cost
+}()
+
+// escapedLen returns the length of text in a JSON string.
 func escapedLen[T string | []byte](text T) int {
 	n := len(text)
-	for i := range len(text) {
-		// Assume that JSON escapes each of these bytes as \uXXXX, which takes five more bytes.
-		if c := text[i]; c < ' ' || c == '<' || c == '>' || c == '&' {
-			n += 5
+	for i := 0; i < len(text); i++ {
+		if c := text[i]; c < utf8.RuneSelf {
+			n += int(escapeCost[c])
+			continue
 		}
+		r, size := utf8.DecodeRuneInString(string(text[i:min(i+utf8.UTFMax, len(text))]))
+		if r == '\u2028' || r == '\u2029' || size == 1 { // An invalid byte is replaced.
+			n += len(`\ufffd`) - size
+		}
+		i += size - 1
 	}
 	return n
 }

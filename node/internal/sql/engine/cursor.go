@@ -90,6 +90,7 @@ func (r *request) flushRows(s *stmt, deadline time.Time) error {
 	timer := time.AfterFunc(time.Until(deadline), func() {
 		defer close(done)
 		s.reset()
+		r.releaseSnapshot()
 		if !s.c.autocommit() {
 			s.c.unlimit()
 			_ = s.c.exec("ROLLBACK") // If this fails, the pool closes the connection later.
@@ -162,7 +163,12 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 	}
 	r.cannotMove, r.cursor.to = true, rows.Stream()
 	_ = r.cursor.encoder.Encode(hrana.CursorHead{Baton: &baton})
-	if _, err := r.batch(p.Requests[0].Batch); err != nil {
+	err := r.holdSnapshot(p.Requests[0].Batch)
+	if err == nil {
+		_, err = r.batch(p.Requests[0].Batch)
+	}
+	r.releaseSnapshot()
+	if err != nil {
 		r.cursor.write(hrana.Entry{Type: "error", Error: r.clientError(err)})
 	}
 	r.unwatch()
@@ -170,6 +176,31 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 	done()
 	_ = r.cursor.flush() // The error is ignored because it means that the client is gone.
 	return nil
+}
+
+// holdSnapshot makes all queries of a streamed batch read the same snapshot. The node determines the response's
+// bookmark when the first rows arrive, so a later query must not see later commits.
+//
+// It leaves a query unfinished instead of running BEGIN, so that the client stays in autocommit mode.
+func (r *request) holdSnapshot(b *hrana.Batch) (err error) {
+	if len(b.Steps) < 2 {
+		return nil
+	}
+	if !r.inTransaction() {
+		r.begun = time.Now()
+	}
+	if r.snapshot, err = r.conn.prepareSingle("SELECT EXISTS(SELECT 1 FROM main.sqlite_schema)"); err == nil {
+		_, err = r.snapshot.step(false)
+	}
+	return err
+}
+
+// releaseSnapshot undoes holdSnapshot. It may be called more than once.
+func (r *request) releaseSnapshot() {
+	if r.snapshot != nil {
+		r.snapshot.finalize()
+		r.snapshot = nil
+	}
 }
 
 // markStreaming marks the client session with the given ID as busy streaming rows. A client can send its next

@@ -110,7 +110,8 @@ func (r *request) clientError(err error) *hrana.Error {
 	}
 	// Memory for a short error message was reserved in advance, but a long message needs more. If the message
 	// exceeds the response's size limit or the available memory, send a short notice instead.
-	if size := escapedLen(e.Message); size > resultSize && r.charge(size) != nil {
+	const around = len(`{"type":"step_error","step":65000,"error":{"message":"","code":""}},`)
+	if excess := around + len(e.Code) + escapedLen(e.Message) - resultSize; excess > 0 && r.charge(excess) != nil {
 		return &hrana.Error{Code: e.Code, Message: "the error message does not fit in the response"}
 	}
 	return e

@@ -141,11 +141,16 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 		return nil, err
 	}
 	start, before := time.Now(), c.total()
-	if !open || write && !c.writing() {
+	if !open && r.snapshot == nil {
 		r.begun = start
 	}
+	// The first write restarts the clock, because a write transaction has its own limit.
+	begun := r.begun
+	if write && !c.writing() {
+		begun = start
+	}
 	limit := timeoutsFor(r.task, open || r.cursor.streaming(), write || c.writing()).total
-	deadline := r.begun.Add(limit)
+	deadline := begun.Add(limit)
 	result := &hrana.StmtResult{Rows: [][]hrana.Value{}, Index: hrana.Unset}
 	err, expired := error(errInterrupted), true
 	if start.Before(deadline) {
@@ -154,6 +159,9 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 		expired = c.unlimit() || errors.Is(err, errStalled)
 	} else {
 		s.reset()
+	}
+	if c.writing() { // A write to a temporary table must not prolong a read transaction.
+		r.begun = begun
 	}
 	r.commits += c.takeCommits()
 	if write && s.kind == sqltext.Change {
@@ -224,7 +232,10 @@ func (r *request) readRows(s *stmt, result *hrana.StmtResult, out output, deadli
 
 // addRow adds the current row of s to result, or writes it to the cursor.
 func (r *request) addRow(s *stmt, result *hrana.StmtResult, deadline time.Time) error {
-	cells, size := s.row(), 0
+	cells, size := s.row(), len("[],")
+	if r.cursor != nil {
+		size = len(`{"type":"row","row":[]}` + "\n")
+	}
 	for i := range cells {
 		if cells[i].isText() && !utf8.Valid(cells[i].data()) {
 			return &sqliteError{code: codeMismatch, message: fmt.Sprintf("column %.100q of row %d is text that is not valid UTF-8, "+
@@ -232,11 +243,7 @@ func (r *request) addRow(s *stmt, result *hrana.StmtResult, deadline time.Time) 
 		}
 		size += cells[i].size()
 	}
-	if r.cursor.streaming() {
-		if !r.reserve(size) {
-			return errNoMemory
-		}
-	} else if err := r.charge(size); err != nil {
+	if err := r.charge(size); err != nil {
 		return err
 	}
 	row := make([]hrana.Value, len(cells))

@@ -32,6 +32,8 @@ type request struct {
 	// cannotMove is set if the request cannot be repeated on another node, because it depends on this node's
 	// state or is streaming its response.
 	cannotMove bool
+	// snapshot is an unfinished query that keeps a streamed batch in one read transaction, or nil.
+	snapshot *stmt
 }
 
 // do runs the requests of a pipeline in order. A failed request yields an error result and does not stop
@@ -172,34 +174,35 @@ func (r *request) unwatch() {
 // disconnect returns the client's connection to the pool, rolling back any open transaction.
 func (r *request) disconnect() {
 	r.unwatch()
+	r.releaseSnapshot()
 	r.server.disconnect(r.stream)
 	r.oldTxn = false
 }
 
-// charge counts n more bytes of the response against its size limit and the server's memory.
+// charge counts n more bytes of the response against the server's memory and, unless the response is streamed,
+// against its size limit.
 func (r *request) charge(n int) error {
-	if n > r.bytesLeft {
+	limited := !r.cursor.streaming()
+	if limited && n > r.bytesLeft {
 		return errTooLarge
 	}
 	if !r.reserve(n) {
 		return errNoMemory
 	}
-	r.bytesLeft -= n
+	if limited {
+		r.bytesLeft -= n
+	}
 	return nil
 }
 
-// addResult reserves memory for the result of one statement of a script. Other results have their memory
-// reserved before the request runs. That is not possible for a script, whose number of statements is not known
-// in advance.
+// addResult charges the result of one statement of a script. Other results are charged before the request runs.
+// That is not possible for a script, whose number of statements is not known in advance.
 func (r *request) addResult() error {
 	if r.results++; r.results > r.memory.limit/resultSize {
 		return &hrana.Error{Code: hrana.ResponseTooLarge,
 			Message: "the script has too many statements, and this one was not run; split it, or raise --sql-memory"}
 	}
-	if !r.reserve(resultSize) {
-		return errNoMemory
-	}
-	return nil
+	return r.charge(resultSize)
 }
 
 // reserve reserves n bytes of the server's memory, and reports whether they became available in time.
@@ -275,6 +278,6 @@ func (r *request) describe(q *hrana.Request) (*hrana.Description, error) {
 	}
 	defer s.finalize()
 	d := &hrana.Description{Params: s.params(), Cols: s.cols, IsExplain: s.explain, IsReadonly: s.readonly}
-	// The parameter names are part of the SQL text, so len(sql) serves as an upper bound on their total size.
-	return d, r.charge(colsSize(s.cols) + len(d.Params)*len(`{"name":null},`) + len(sql))
+	// The parameter names are part of the SQL text, so its length serves as an upper bound on their total size.
+	return d, r.charge(colsSize(s.cols) + len(d.Params)*len(`{"name":null},`) + escapedLen(sql))
 }

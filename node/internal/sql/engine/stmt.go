@@ -5,7 +5,9 @@ package engine
 import "C"
 
 import (
+	"encoding/base64"
 	"fmt"
+	"strconv"
 	"strings"
 	"unsafe"
 
@@ -324,16 +326,20 @@ func (v *cell) native() any {
 	return nil
 }
 
-// size estimates the number of bytes that the cell occupies in a JSON response.
+// size returns an upper bound on the number of bytes that the cell occupies in a JSON response.
 func (v *cell) size() int {
-	const around = len(`{"type":"integer","value":"1234567890"},`)
 	switch v.c.kind {
+	case typeInteger:
+		var digits [20]byte
+		return len(`{"type":"integer","value":""},`) + len(strconv.AppendInt(digits[:0], int64(v.c.integer), 10))
+	case typeFloat:
+		return len(`{"type":"float","value":-0.0000012345678901234567},`)
 	case typeText:
-		return around + escapedLen(v.data())
+		return len(`{"type":"text","value":""},`) + escapedLen(v.data())
 	case typeBlob:
-		return around + int(v.c.length)*4/3
+		return len(`{"type":"blob","base64":""},`) + base64.RawStdEncoding.EncodedLen(int(v.c.length))
 	}
-	return around
+	return len(`{"type":"null"},`)
 }
 
 // query runs SQL that comes from the engine rather than from a client, and passes each row to a callback. The
