@@ -86,7 +86,8 @@ func startPrimary(t *testing.T, dir string) (n1 *testNode, path string) {
 	t.Helper()
 	path = filepath.Join(dir, "app.db")
 	dbtest.CreateTable(t, path)
-	n1 = start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}})
+	n1 = start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}},
+		Worker: []string{os.Args[0], workerArgument}})
 	n1.waitFor("a term as primary", func() bool { return n1.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
 	return n1, path
 }
@@ -98,6 +99,7 @@ func startNonvoter(t *testing.T, dir string, n1 *testNode) *testNode {
 	dbtest.Must(t, err)
 	return start(t, Config{
 		Name: "n2", DataDir: filepath.Join(dir, "n2"), Nonvoter: true, Token: strings.TrimSpace(string(token)), Peers: []string{n1.peer()},
+		Worker: []string{os.Args[0], workerArgument},
 	})
 }
 

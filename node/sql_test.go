@@ -1,6 +1,7 @@
 package node
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
@@ -30,6 +32,42 @@ func TestSQLAtOlderPrimary(t *testing.T) {
 	if !errors.As(err, &refused) || !strings.HasPrefix(refused.Message, "the primary, n1, runs an earlier version of lsnode") {
 		t.Errorf("it says %v", err)
 	}
+}
+
+// A follower that cannot apply commits still lets clients read their own writes, without a bookmark.
+func TestSQLReadsOwnWritesOnStalledFollower(t *testing.T) {
+	dir := t.TempDir()
+	n1, _ := startPrimary(t, dir)
+	n2 := startNonvoter(t, dir, n1)
+	n2.waitFor("a copy", func() bool { return n2.state("app") == api.StateStreaming })
+	primary, follower := n1.node.Load(), n2.node.Load()
+	run := func(n *Node, baton, statement, want string) (next string) {
+		t.Helper()
+		pipeline, err := json.Marshal(hrana.Pipeline{Baton: baton, Requests: []hrana.Request{{Type: "execute", Stmt: &hrana.Stmt{SQL: &statement}}}})
+		dbtest.Must(t, err)
+		a, err := n.SQL(t.Context(), api.SQLRequest{Database: "app", Write: true, Pipeline: pipeline, Visible: time.Millisecond})
+		var response struct{ Baton string }
+		dbtest.Must(t, errors.Join(err, json.Unmarshal(a.Body, &response)))
+		if !strings.Contains(string(a.Body), want) {
+			t.Errorf("%s: got %s, want %s", statement, a.Body, want)
+		}
+		return response.Baton
+	}
+	const whichFile, ok = "SELECT file FROM pragma_database_list", `"type":"ok"`
+	replica := follower.databases.Known("app")
+	func() {
+		defer replica.LockContent()()
+		// Only the baton tells the follower of this write.
+		baton := run(primary, "", "ALTER TABLE t ADD added", ok)
+		run(follower, baton, "SELECT * FROM t", `"added"`)
+		run(follower, "", whichFile, replica.Path)
+		// The follower acknowledges this write, and the reader has a new stream.
+		run(follower, "", "INSERT INTO t VALUES('mine', 1)", ok)
+		run(follower, "", "SELECT * FROM t", `"mine"`)
+	}()
+	last, err := primary.Committed(t.Context(), "app")
+	dbtest.Must(t, errors.Join(err, follower.Wait(t.Context(), "app", last)))
+	run(follower, "", whichFile, replica.Path)
 }
 
 // startSQLPrimary starts a primary with one database, named "app". The given shell script runs before the

@@ -85,7 +85,11 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	// position only now, because new commits may have arrived while the SQL was running.
 	out := &outcome{body: answer.Body, rows: answer.Rows, length: answer.Length, at: d.Progress.MaxVisible()}
 	if !answer.Commits {
-		if q.Form == hrana.FormCursor && term != nil { // The cursor may have read commits that are not captured yet.
+		// A cursor on the primary may have read commits that are not captured yet. If capture is stalled, serve the
+		// read with the older position.
+		if q.Form == hrana.FormCursor && term != nil {
+			ctx, cancel := context.WithTimeout(ctx, visibleTimeout)
+			defer cancel()
 			out.at = cmp.Or(s.capturedPosition(ctx, d, term), out.at)
 		}
 		return out, nil

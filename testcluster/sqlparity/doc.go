@@ -2,6 +2,8 @@
 // runs them in the sqlite3 shell and through each entry point on a follower, and compares the rows, the
 // errors and the final databases.
 //
+// It also interleaves several Hrana streams and compares each with a private SQLite connection.
+//
 // By default it runs one fixed seed. LSNODE_LONG=1 adds random seeds, and -seed N repeats one.
 //
 // The shell usually has another SQLite version than lsnode. The scripts therefore avoid behavior that

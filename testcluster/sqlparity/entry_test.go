@@ -98,9 +98,8 @@ func (c client) closeStream(baton string) {
 	c.post("v3/pipeline", hrana.Pipeline{Baton: baton, Requests: []hrana.Request{{Type: "close"}}})
 }
 
-// pipeline sends each statement in a separate request to the Hrana (libSQL protocol) pipeline endpoint. All
-// requests use one session.
-func (c client) pipeline(u unit) (o outcome) {
+// execute sends one statement to the Hrana pipeline endpoint, and updates the stream's baton.
+func (c client) execute(baton *string, s statement) (result, *hrana.Error) {
 	var response struct {
 		Baton   string
 		Results []struct {
@@ -108,17 +107,27 @@ func (c client) pipeline(u unit) (o outcome) {
 			Error    *hrana.Error
 		}
 	}
+	p := hrana.Pipeline{Baton: *baton, Requests: []hrana.Request{{Type: "execute", Stmt: s.hrana()}}}
+	must(c.t, c.post("v3/pipeline", p).Decode(&response))
+	if *baton = response.Baton; response.Results[0].Error != nil {
+		return result{}, response.Results[0].Error
+	}
+	return c.resultOf(response.Results[0].Response.Result), nil
+}
+
+// pipeline sends each statement in a separate request to the Hrana (libSQL protocol) pipeline endpoint. All
+// requests use one session.
+func (c client) pipeline(u unit) (o outcome) {
+	baton := ""
 	for _, s := range u {
-		p := hrana.Pipeline{Baton: response.Baton, Requests: []hrana.Request{{Type: "execute", Stmt: s.hrana()}}}
-		response.Results = nil
-		must(c.t, c.post("v3/pipeline", p).Decode(&response))
-		if e := response.Results[0].Error; e != nil {
+		r, e := c.execute(&baton, s)
+		if e != nil {
 			o.failure = e.Message
 			break
 		}
-		o.results = append(o.results, c.resultOf(response.Results[0].Response.Result))
+		o.results = append(o.results, r)
 	}
-	c.closeStream(response.Baton)
+	c.closeStream(baton)
 	return o
 }
 

@@ -93,7 +93,7 @@ func startCluster(t *testing.T) *testcluster.Cluster {
 	testenv.Tool(t, "sqlite3")
 	needFeatures(t)
 	// The one-minute --sql-idle and --sql-time limits keep lsnode from aborting transactions on a slow machine.
-	o := testcluster.Options{Size: 2, Dir: t.TempDir(), Accounts: 2,
+	o := testcluster.Options{Size: 2, Dir: t.TempDir(), Accounts: 2, Databases: []string{interleavedDatabase},
 		Args: []string{"--extension", "--timing", "wan", "--sql-idle", "1m", "--sql-time", "1m"}}
 	for _, e := range entryPoints {
 		o.Databases = append(o.Databases, e.name)
@@ -126,6 +126,16 @@ func TestSameAsSQLite(t *testing.T) {
 	_, err = primary.Exec(t.Context(), "extension", "-o", library)
 	must(t, err)
 	all := seeds()
+	t.Run(interleavedDatabase, func(t *testing.T) {
+		t.Parallel()
+		via := func(t *testing.T, n *testcluster.Node) client {
+			return client{t: t, node: n, database: interleavedDatabase, token: token}
+		}
+		for _, seed := range all {
+			t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { checkInterleaved(via(t, primary), via(t, follower), seed) })
+		}
+		checkRebuild(via(t, follower))
+	})
 	for _, e := range entryPoints {
 		t.Run(e.name, func(t *testing.T) {
 			t.Parallel()

@@ -121,6 +121,9 @@ func (g generator) schema() (all []statement) {
 		"CREATE TRIGGER ~indexed AFTER INSERT ON ~parent BEGIN\n\tDELETE FROM ~search WHERE rowid = new.id;\n" +
 			"\tINSERT INTO ~search(rowid, name) VALUES(new.id, new.name);\nEND",
 		"CREATE TRIGGER ~guard BEFORE UPDATE ON ~parent WHEN new.n = 13 BEGIN\n\tSELECT RAISE(ROLLBACK, 'unlucky; number');\nEND",
+		`CREATE TABLE ~tally(parent PRIMARY KEY, n)`,
+		"CREATE TRIGGER ~counted AFTER INSERT ON ~child BEGIN\n\tUPDATE ~tally SET n = n + 1 WHERE parent = new.parent;\n" +
+			"\tINSERT INTO ~tally SELECT new.parent, 1 WHERE changes() = 0;\nEND",
 	} {
 		all = append(all, g.stmt(sql))
 	}
@@ -191,6 +194,7 @@ func (g generator) contents() (all unit) {
 		"SELECT * FROM ~parent ORDER BY id",
 		"SELECT rowid, parent, v, typeof(raw), hex(raw) FROM ~child ORDER BY rowid",
 		`SELECT * FROM "~odd; 'name" ORDER BY k`,
+		"SELECT * FROM ~tally ORDER BY parent",
 		"SELECT rowid, name FROM ~search ORDER BY rowid",
 		"SELECT rowid FROM ~search('apple OR pear OR long') ORDER BY rowid",
 		"PRAGMA integrity_check",

@@ -10,15 +10,18 @@ enum {
 	CREATE_INDEX = 1, CREATE_TABLE = 2, CREATE_TRIGGER = 7, CREATE_VIEW = 8, DELETE = 9, DROP_INDEX = 10, DROP_TABLE = 11,
 	DROP_TRIGGER = 16, DROP_VIEW = 17, INSERT = 18, PRAGMA = 19, READ = 20, SELECT = 21, TRANSACTION = 22, UPDATE = 23,
 	ALTER_TABLE = 26, REINDEX = 27, ANALYZE = 28, CREATE_VTABLE = 29, DROP_VTABLE = 30, FUNCTION = 31, SAVEPOINT = 32, RECURSIVE = 33,
+	CREATE_TEMP_INDEX = 3, CREATE_TEMP_TABLE = 4, CREATE_TEMP_TRIGGER = 5, CREATE_TEMP_VIEW = 6,
+	DROP_TEMP_INDEX = 12, DROP_TEMP_TABLE = 13, DROP_TEMP_TRIGGER = 14, DROP_TEMP_VIEW = 15,
 };
 
-/* Pragmas that are allowed with or without an argument. Setting application_id or user_version is an ordinary
-** write to the database. */
+/* Pragmas that report information, and are allowed with or without an argument. */
 static const char *const unrestricted[] = {
-	"collation_list", "compile_options", "data_version", "database_list", "foreign_key_check", "foreign_key_list", "freelist_count",
+	"collation_list", "compile_options", "database_list", "foreign_key_check", "foreign_key_list", "freelist_count",
 	"function_list", "index_info", "index_list", "index_xinfo", "integrity_check", "module_list", "page_count", "pragma_list",
-	"quick_check", "shrink_memory", "table_info", "table_list", "table_xinfo", "application_id", "user_version", 0,
+	"quick_check", "shrink_memory", "table_info", "table_list", "table_xinfo", 0,
 };
+/* Pragmas that access the database's header. Setting one is an ordinary write. */
+static const char *const header[] = {"application_id", "user_version", 0};
 /* Pragmas that may be read but not set. As an exception, journal_mode may be set to WAL. */
 static const char *const read_only[] = {"auto_vacuum", "encoding", "journal_mode", "max_page_count", "page_size", "schema_version", 0};
 /* Pragmas that may be read, and whose assignments are ignored. Client libraries set them when they connect. The
@@ -59,8 +62,18 @@ int setting_value_valid(const char *value) {
 	return n > 0 && n <= MAX_SETTING_VALUE && value[n] == 0;
 }
 
-static int authorize_pragma(struct connection *c, const char *name, const char *value, const char *schema) {
+static int is_temp(const char *schema) { return schema && strcasecmp(schema, "temp") == 0; }
+
+/* authorize_pragma checks a pragma. The nested argument is set if SQLite runs it on behalf of another statement. */
+static int authorize_pragma(struct connection *c, const char *name, const char *value, const char *schema, int nested) {
 	if (among(unrestricted, name)) return OK;
+	if (among(header, name)) {
+		if (value && is_temp(schema)) c->has_temp = 1;
+		return OK;
+	}
+	/* Values of data_version are comparable only on one connection, and a client changes connections. FTS5 needs the
+	** pragma. Unlike the table pragma_data_version, it always names the schema. */
+	if (strcasecmp(name, "data_version") == 0) return nested && schema ? OK : DENY;
 	if (among(ignored, name)) return value ? IGNORE : OK;
 	if (among(read_only, name)) {
 		return !value || (strcasecmp(name, "journal_mode") == 0 && strcasecmp(value, "wal") == 0) ? OK : DENY;
@@ -91,25 +104,34 @@ static int note_write(struct connection *c, const char *table) {
 ** own SQL is not checked. */
 int authorize(void *arg, int action, const char *first, const char *second, const char *schema, const char *by) {
 	struct connection *c = arg;
+	int nested = !c->first_action;
 	(void)by;
+	c->first_action = 0;
 	if (c->internal) return OK;
 	switch (action) {
 	case CREATE_INDEX: case CREATE_TABLE: case CREATE_TRIGGER: case CREATE_VIEW: case DROP_INDEX: case DROP_TRIGGER:
-	case DROP_VIEW: case READ: case SELECT: case TRANSACTION: case ALTER_TABLE: case REINDEX: case ANALYZE:
-	case DROP_VTABLE: case SAVEPOINT: case RECURSIVE:
+	case DROP_VIEW: case READ: case SELECT: case TRANSACTION: case REINDEX: case ANALYZE:
+	case DROP_VTABLE: case SAVEPOINT: case RECURSIVE: case DROP_TEMP_INDEX: case DROP_TEMP_TRIGGER: case DROP_TEMP_VIEW:
 		return OK;
-	case INSERT: /* This also detects new temporary objects, because creating one inserts into the temp schema table. */
-		if (schema && strcasecmp(schema, "temp") == 0) c->has_temp = 1;
+	case CREATE_TEMP_INDEX: case CREATE_TEMP_TABLE: case CREATE_TEMP_TRIGGER: case CREATE_TEMP_VIEW:
+		c->has_temp = 1;
+		return OK;
+	case INSERT: /* This detects objects named temp.NAME, because creating one inserts into the temp schema table. */
+		if (is_temp(schema)) c->has_temp = 1;
 		return note_write(c, first);
 	case DELETE: case UPDATE:
 		return note_write(c, first);
-	case DROP_TABLE:
+	case DROP_TABLE: case DROP_TEMP_TABLE:
+		c->drops_temp = is_temp(schema);
 		return c->dropped || (c->dropped = sqlite3_mprintf("%s", first)) ? OK : DENY;
+	case ALTER_TABLE: /* For this action, the first argument is the schema. */
+		return c->altered || is_temp(first) || (c->altered = sqlite3_mprintf("%s", second)) ? OK : DENY;
 	case PRAGMA:
-		return authorize_pragma(c, first, second, schema);
+		return authorize_pragma(c, first, second, schema, nested);
 	case CREATE_VTABLE:
 		return among(modules, second) ? OK : DENY;
 	case FUNCTION:
+		if (strcmp(second, "sqlite_rename_table") == 0) c->renames = 1; /* ALTER TABLE ... RENAME TO calls it. */
 		return among(effects, second) ? DENY : OK;
 	}
 	return DENY;

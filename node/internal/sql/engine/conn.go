@@ -7,6 +7,7 @@ import "C"
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -99,7 +100,21 @@ func (c *conn) queryInt(sql string) (n int64, err error) {
 }
 
 func (c *conn) autocommit() bool { return c.c.autocommit != 0 }
-func (c *conn) hasTemp() bool    { return c.c.has_temp != 0 }
+
+// hasTemp reports whether a client may have changed the temp database, even if it has undone the change since.
+func (c *conn) hasTemp() bool { return c.c.has_temp != 0 }
+
+// holdsTemp reports whether the temp database contains anything that a client would miss. If in doubt, it returns
+// true. SQLite's own tables do not count, because they cannot be dropped.
+func (c *conn) holdsTemp() bool {
+	return slices.ContainsFunc([]string{
+		"SELECT EXISTS(SELECT 1 FROM temp.sqlite_schema WHERE name NOT GLOB 'sqlite_*')",
+		"PRAGMA temp.user_version", "PRAGMA temp.application_id",
+	}, func(sql string) bool {
+		n, err := c.queryInt(sql)
+		return n != 0 || err != nil
+	})
+}
 
 // writing reports whether the connection holds SQLite's write lock.
 func (c *conn) writing() bool { return c.c.writing != 0 }
@@ -213,6 +228,12 @@ func (c *conn) noteSetting() {
 		value = strconv.Itoa(int(C.connection_foreign_keys(c.c, -1)))
 	case busyTimeout:
 		c.setBusyTimeout(value)
+	case analysisLimit: // SQLite ignores an invalid value. Restoring that value would keep another client's limit.
+		limit, err := c.queryInt("PRAGMA " + analysisLimit)
+		if err != nil {
+			c.discard.Store(true)
+		}
+		value = strconv.FormatInt(limit, 10)
 	}
 	c.settings = c.settings.with(name, value)
 }

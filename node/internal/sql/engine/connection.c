@@ -70,11 +70,13 @@ static int committing(void *arg) {
 /* observe copies SQLite's transaction state and change counters to c, where Go reads them. It also reinstalls the
 ** busy handler, which PRAGMA busy_timeout replaces. */
 static void observe(struct connection *c) {
+	int64_t changes = sqlite3_changes64(c->db), total = sqlite3_total_changes64(c->db);
+	if (changes != c->changes || total != c->total) c->inherit_changes = 0;
 	c->autocommit = sqlite3_get_autocommit(c->db);
 	c->writing = sqlite3_txn_state(c->db, "main") == TXN_WRITE;
 	c->rowid = sqlite3_last_insert_rowid(c->db);
-	c->changes = sqlite3_changes64(c->db);
-	c->total = sqlite3_total_changes64(c->db);
+	c->changes = changes;
+	c->total = total;
 	sqlite3_busy_handler(c->db, busy, c);
 }
 
@@ -104,7 +106,9 @@ int connection_open(struct connection *c, const char *path, int write, int max_v
 static void clear_observations(struct connection *c) {
 	sqlite3_free(c->dropped);
 	sqlite3_free(c->also_writes);
-	c->dropped = c->also_writes = 0;
+	sqlite3_free(c->altered);
+	c->dropped = c->also_writes = c->altered = 0;
+	c->renames = 0;
 	c->setting = -1;
 }
 
@@ -129,7 +133,9 @@ int connection_exec(struct connection *c, const char *sql) {
 int connection_prepare(struct connection *c, const char *sql, int length, sqlite3_stmt **s, int *used) {
 	const char *rest = sql;
 	clear_observations(c);
+	c->first_action = 1;
 	int rc = sqlite3_prepare_v3(c->db, sql, length, 0, s, &rest);
+	c->first_action = 0;
 	*used = (int)(rest - sql);
 	observe(c);
 	return rc;
@@ -139,9 +145,8 @@ int connection_prepare(struct connection *c, const char *sql, int length, sqlite
 void connection_begin_client(struct connection *c, int64_t rowid, int64_t changes, int64_t total) {
 	sqlite3_set_last_insert_rowid(c->db, rowid);
 	c->rowid = rowid;
-	c->inherit_changes = 1;
+	c->inherit_changes = changes != c->changes;
 	c->client_changes = changes;
-	c->total_at_start = c->total;
 	c->total_offset = total - c->total;
 }
 
@@ -210,7 +215,13 @@ static int read_row(struct connection *c, sqlite3_stmt *s) {
 /* statement_step advances s by one row and returns SQLite's result code. If want_row is set, it also copies the
 ** row to c->cells, and returns ROW_UNREADABLE if there is not enough memory for that. */
 int statement_step(struct connection *c, sqlite3_stmt *s, int want_row) {
+	c->stepping_write = !sqlite3_stmt_readonly(s);
 	int rc = sqlite3_step(s);
+	if (c->needs_changes) { /* SQLite has undone the statement. A write makes all its changes in its first step. */
+		c->needs_changes = 0;
+		sqlite3_reset(s);
+		if ((rc = set_changes(c)) == OK) rc = sqlite3_step(s);
+	}
 	c->version = sqlite3_stmt_status(s, STMTSTATUS_REPREPARE, 0);
 	return rc == ROW && want_row ? read_row(c, s) : rc;
 }

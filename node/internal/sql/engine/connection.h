@@ -45,16 +45,22 @@ struct connection {
 
 	/* State that makes changes() and total_changes() return the current client's values on a pooled connection.
 	** See functions.c. */
-	int inherit_changes;
-	int64_t client_changes, total_offset, total_at_start;
+	int inherit_changes; /* SQLite's count is the previous client's, and client_changes replaces it */
+	int64_t client_changes, total_offset;
+	int stepping_write; /* the running statement writes */
+	int needs_changes;  /* changes() has aborted that statement, which must be repeated after set_changes */
 
 	/* Facts that SQLite's authorizer callback records. All but has_temp refer to the statement that was prepared
 	** last. */
-	int has_temp;      /* the temp schema may contain objects */
+	int has_temp;      /* the temp database may have been changed */
+	int first_action;  /* the next action is the first one of the statement that is being prepared */
 	int setting;       /* the pragma that the statement sets, as an index for setting_at, or -1 */
 	char setting_value[MAX_SETTING_VALUE + 1];
 	char *dropped;     /* the table that the statement drops, or NULL */
 	char *also_writes; /* another table that the DROP TABLE may change, or NULL */
+	int drops_temp;    /* the dropped table is temporary */
+	char *altered;     /* the table of the main database that the statement alters, or NULL */
+	int renames;       /* the statement renames a table */
 };
 
 int connection_open(struct connection *c, const char *path, int write, int max_value);
@@ -79,3 +85,4 @@ int setting_value_valid(const char *value);
 /* functions.c */
 int register_functions(struct connection *c);
 int64_t client_changes(struct connection *c);
+int set_changes(struct connection *c);

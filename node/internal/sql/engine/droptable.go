@@ -7,6 +7,33 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
+// guardRename returns an error if s renames a table to which other tables refer, under PRAGMA legacy_alter_table.
+// The check is skipped if the client has set PRAGMA foreign_keys itself.
+//
+// A script that rebuilds a table may rename it first, and rely on that pragma to keep the references for the new
+// table. That works only with foreign keys off, as in the sqlite3 shell. With enforcement, the references follow
+// the old table, which the script then drops.
+func (r *request) guardRename(s *stmt) error {
+	c := r.conn
+	if s.renamed == "" || s.explain {
+		return nil
+	}
+	if _, chosen := c.settings[foreignKeys]; chosen {
+		return nil
+	}
+	if legacy, err := c.queryInt("PRAGMA " + legacyAlterTable); err != nil || legacy == 0 {
+		return err
+	}
+	name := sqltext.QuoteString(s.renamed) + " COLLATE NOCASE"
+	return c.query(`SELECT t.name FROM main.sqlite_schema t, pragma_foreign_key_list(t.name, 'main') k
+		WHERE t.type = 'table' AND t.name <> `+name+` AND k."table" = `+name, func(row []any) error {
+		return &sqliteError{code: codeConstraint, message: fmt.Sprintf("renaming %s would redirect the foreign keys of other "+
+			"tables, such as %s, despite legacy_alter_table, because lsnode enforces foreign keys by default. To leave them "+
+			"unchanged, run PRAGMA foreign_keys=OFF before the transaction (lsnode sql --foreign-keys=off). To redirect them, "+
+			"run PRAGMA foreign_keys=ON", s.renamed, row[0])}
+	})
+}
+
 // guardDrop calls the run callback, which executes s, and protects other tables from a DROP TABLE. If the drop
 // may have changed another table's rows, guardDrop undoes it and returns an error. The check is skipped if the
 // client has set PRAGMA foreign_keys itself.
@@ -59,7 +86,11 @@ func dropAlone(s *stmt, run func() error) error {
 	if err := c.exec("ROLLBACK TO lsnode_drop"); err != nil {
 		return err
 	}
-	rows, err := c.queryInt("SELECT count(*) FROM " + sqltext.QuoteName(s.dropped))
+	schema := "main."
+	if s.dropsTemp {
+		schema = "temp."
+	}
+	rows, err := c.queryInt("SELECT count(*) FROM " + schema + sqltext.QuoteName(s.dropped))
 	if err != nil {
 		return err
 	}

@@ -57,6 +57,9 @@ var (
 	errTooLarge    = &hrana.Error{Code: hrana.ResponseTooLarge,
 		Message: fmt.Sprintf("the response would exceed %d bytes, and nothing was changed; select fewer rows with LIMIT",
 			maxResponse)}
+	errTempLost = &hrana.Error{Code: hrana.TempLost,
+		Message: fmt.Sprintf("this connection has lost its temporary objects, because of a change of primary, a timeout "+
+			"or the limit of %d held connections; reconnect and create them again", maxOpen)}
 	errNoMemory = &hrana.Error{Code: hrana.Busy,
 		Message: "other responses are using the memory for SQL, and nothing was changed; retry, or raise --sql-memory"}
 )
@@ -100,7 +103,8 @@ func (r *request) clientError(err error) *hrana.Error {
 		case isCode(err, codeError):
 			text += buildHint(sqlite.message, compiledWith)
 		case isCode(err, codeAuth):
-			text += ": lsnode refuses ATTACH, VACUUM, CREATE TEMP and pragmas that affect other connections; use sqlite3 on the primary"
+			text += ": lsnode refuses ATTACH, VACUUM, PRAGMA data_version and pragmas that affect other connections; " +
+				"use sqlite3 on the primary"
 		case isCode(err, codeBusy) && r.inTransaction():
 			text += ": another client is writing or has written; send ROLLBACK, and retry with BEGIN IMMEDIATE"
 		}

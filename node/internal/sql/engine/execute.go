@@ -48,21 +48,11 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	if err != nil {
 		return nil, r.prepareError(err)
 	}
-	cached, out := s.key != "", keepRows
+	out := keepRows
 	if q.WantRows != nil && !*q.WantRows {
 		out = discardRows
 	}
-	result, err := r.run(s, q, out)
-	if isCode(err, codeError) && cached && r.conn != nil && !r.task.Primary && r.canMove() {
-		// SQLite recompiles a cached statement after a schema change, and that may be what failed. If the SQL
-		// no longer compiles here, forward it to the primary, which may have a newer schema.
-		again, err := r.conn.prepareSingle(sql)
-		if err != nil {
-			return nil, errNeedsPrimary
-		}
-		again.finalize()
-	}
-	return result, err
+	return r.run(s, q, out)
 }
 
 // endsLostTransaction reports whether a statement, typically ROLLBACK, merely ends a transaction that was
@@ -155,7 +145,9 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 	err, expired := error(errInterrupted), true
 	if start.Before(deadline) {
 		c.limit(deadline.Sub(start), r.waited)
-		err = r.guardDrop(s, func() error { return r.readRows(s, result, out, deadline) })
+		if err = r.guardRename(s); err == nil {
+			err = r.guardDrop(s, func() error { return r.readRows(s, result, out, deadline) })
+		}
 		expired = c.unlimit() || errors.Is(err, errStalled)
 	} else {
 		s.reset()
@@ -164,12 +156,18 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 		r.begun = begun
 	}
 	r.commits += c.takeCommits()
-	if write && s.kind == sqltext.Change {
+	outdated := err != nil && s.outdated(err)
+	if write && s.kind == sqltext.Change && !outdated {
 		c.ownChanges()
+	}
+	if c.hasTemp() && c.autocommit() && (write || open) {
+		r.temp = c.holdsTemp()
 	}
 	// Release the statement before handleFailure, which may give the connection to another client.
 	s.release()
-	if err != nil {
+	if outdated {
+		err = r.prepareError(err)
+	} else if err != nil {
 		err = r.handleFailure(err, open, expired, limit)
 	}
 	if !r.inTransaction() {

@@ -54,6 +54,19 @@ func TestDropTableThatRefersToItself(t *testing.T) {
 	c.want("1 2", "DROP TRIGGER log", "DROP TABLE p", `SELECT count(*), (SELECT count(*) FROM t) FROM "c""d"`)
 }
 
+// A rebuild that renames the old table first must not leave other tables referring to that table.
+func TestRenameUnderLegacyAlterTable(t *testing.T) {
+	const rename, parent = "ALTER TABLE main.P RENAME TO old", `SELECT "table" FROM pragma_foreign_key_list('c')`
+	for choice, want := range map[string]string{"foreign_keys = OFF": "p", "foreign_keys = ON": "old", "legacy_alter_table = OFF": "old"} {
+		c := newClient(t)
+		c.want("", "CREATE TABLE p(id INTEGER PRIMARY KEY)", "CREATE TABLE c(id REFERENCES p, up REFERENCES missing)",
+			"ALTER TABLE c DROP COLUMN up", "CREATE TABLE tree(id PRIMARY KEY, up REFERENCES tree)", "PRAGMA legacy_alter_table = ON")
+		c.fails("SQLITE_CONSTRAINT", "--foreign-keys=off", rename)
+		c.want("p", "ALTER TABLE p ADD v", "ALTER TABLE p RENAME v TO w", "ALTER TABLE tree RENAME TO forest", parent)
+		c.want(want, "PRAGMA "+choice, rename, parent)
+	}
+}
+
 func TestTextThatIsNotUTF8(t *testing.T) {
 	c := newClient(t)
 	c.fails("SQLITE_MISMATCH", "CAST(... AS BLOB)", "SELECT CAST(x'e9' AS TEXT)")

@@ -162,10 +162,77 @@ func TestResponseWithoutRows(t *testing.T) {
 			t.Fatal(err)
 		}
 		body, err := hrana.FormPipeline.Write(&hrana.Answer{Results: results}, nil)
-		if err != nil || len(body) > maxResponse+len(results)*resultSize {
+		if err != nil || len(body) > maxResponse {
 			t.Errorf("%.20s: a response of %d bytes, %v", sql, len(body), err)
 		}
 	}
+}
+
+// The bytes that are charged for a response cover its encoding, whatever it consists of. They thus limit its size.
+func TestResponseIsChargedInFull(t *testing.T) {
+	c := newClient(t)
+	if _, err := c.pipeline(make([]hrana.Request, maxStatements+1)...); !errors.Is(err, errTooLong) {
+		t.Errorf("%d requests: %v", maxStatements+1, err)
+	}
+	c.want("", "CREATE TABLE u(v)")
+	const rows = " FROM t a, t b, t c, t d, t e, t f"
+	for _, sql := range []string{
+		"SELECT * FROM t WHERE 0", "REPLACE INTO u(rowid) VALUES(random())", "SELECT " + strings.Repeat("x", 200), "SELECT NULL" + rows,
+		"SELECT -9223372036854775807" + rows, "SELECT -1.2345678901234567e-6, -1.2345678901234567e-100" + rows, "SELECT x'01'" + rows,
+		`SELECT '""\\<é' || char(1, 10, 0x2028)` + rows, `SELECT 1 AS "` + strings.Repeat("\xe9", 200) + `"`,
+	} {
+		batch := hrana.Request{Type: "batch", Batch: &hrana.Batch{Steps: slices.Repeat([]hrana.Step{{Stmt: hrana.Stmt{SQL: &sql}}}, 10)}}
+		script := strings.Repeat(sql+";", 10)
+		for i, requests := range [][]hrana.Request{
+			{batch}, {batch}, executeAll(slices.Repeat([]string{sql}, 10)...).Requests, {{Type: "sequence", SQL: &script, WantRows: true}},
+		} {
+			task, results := c.task, max(len(requests), 11*(1-i/2))
+			if i == 0 {
+				task.Form = hrana.FormCursor
+			}
+			out := &Outcome{memory: reservation{budget: &c.server.budget, limit: budgetFor(task)}}
+			r := &request{server: c.server, ctx: t.Context(), task: task, memory: &out.memory, bytesLeft: maxResponse}
+			// A second request keeps the cursor from being streamed.
+			if err := r.serve(&hrana.Pipeline{Requests: append(requests, hrana.Request{Type: "close"})}, nil, out); err != nil {
+				t.Fatal(err)
+			}
+			body, err := task.Form.Write(out.Answer, out.Entries)
+			if charged := (results+1)*resultSize + maxResponse - r.bytesLeft; err != nil || len(body) > charged {
+				t.Errorf("%.40s, request %d: %d bytes, charged as %d: %v", sql, i, len(body), charged, err)
+			}
+			out.Release()
+		}
+	}
+}
+
+// writerFunc is a Cursor that passes the response to a function.
+type writerFunc func([]byte)
+
+func (w writerFunc) Stream() io.Writer { return w }
+
+func (w writerFunc) Write(p []byte) (int, error) {
+	w(p)
+	return len(p), nil
+}
+
+// A streamed batch returns nothing that was committed after its first rows were sent, with their bookmark.
+func TestCursorReadsOneSnapshot(t *testing.T) {
+	c := newClient(t)
+	task, first, second := c.task, "SELECT zeroblob(100000)", "SELECT 'rows: ' || count(*) FROM t"
+	task.Form = hrana.FormCursor
+	batch := &hrana.Batch{Steps: []hrana.Step{{Stmt: hrana.Stmt{SQL: &first}},
+		{Stmt: hrana.Stmt{SQL: &second}, Condition: &hrana.Condition{Type: "is_autocommit"}}}}
+	var last string
+	_, err := c.server.Execute(t.Context(), task, &hrana.Pipeline{Requests: []hrana.Request{{Type: "batch", Batch: batch}}},
+		writerFunc(func(p []byte) {
+			last = string(p)
+			c.want("", "DELETE FROM t")
+		}))
+	if err != nil || !strings.Contains(last, "rows: 2") {
+		t.Errorf("%.300s, %v", last, err)
+	}
+	c.task.Write = false // to borrow the cursor's connection
+	c.want("0", "SELECT count(*) FROM t")
 }
 
 // stalledClient is a Cursor whose client reads nothing until resume is closed.

@@ -95,6 +95,7 @@ func TestSessionsAreSeparate(t *testing.T) {
 func TestTemporaryObjects(t *testing.T) {
 	for _, create := range []string{
 		"CREATE TABLE temp.x(v)", "CREATE VIEW temp.x AS SELECT 1", "CREATE TRIGGER temp.x AFTER DELETE ON t BEGIN SELECT 1; END",
+		"CREATE TEMP TABLE x(v)", "CREATE TEMP VIEW x AS SELECT 1", "CREATE TEMP TRIGGER x AFTER DELETE ON t BEGIN SELECT 1; END",
 	} {
 		a := newClient(t)
 		const count = "SELECT count(*) FROM temp.sqlite_schema"
@@ -105,6 +106,92 @@ func TestTemporaryObjects(t *testing.T) {
 		}
 		a.want("0", count)
 	}
+}
+
+// No pragma that a client may set is visible to the next client of the connection, in either schema.
+func TestPragmasDoNotLeak(t *testing.T) {
+	c := newClient(t)
+	c.want("7", "PRAGMA analysis_limit = 7")
+	c.another().want("0", "PRAGMA analysis_limit = none", "PRAGMA analysis_limit")
+	invalid := c.another()
+	invalid.want("5", "PRAGMA analysis_limit = 5", "PRAGMA analysis_limit = -1")
+	c.want("7", "PRAGMA analysis_limit")
+	invalid.want("5", "PRAGMA analysis_limit")
+	for _, name := range c.names("SELECT name FROM pragma_pragma_list") {
+		for _, pragma := range []string{"PRAGMA " + name, "PRAGMA temp." + name} {
+			if pragma == "PRAGMA user_version" || pragma == "PRAGMA application_id" || strings.HasSuffix(name, "_list") {
+				continue // These are shared, or list objects that SQLite creates on first use.
+			}
+			before := c.another().run(pragma)
+			c.another().run(pragma + " = " + map[bool]string{true: "0", false: "1"}[before == "1"])
+			if after := c.another().run(pragma); after != before {
+				t.Errorf("%s: %q, and %q after another client has set it", pragma, before, after)
+			}
+		}
+	}
+	for _, sql := range []string{"PRAGMA data_version", "PRAGMA main.DATA_VERSION", "SELECT * FROM pragma_data_version"} {
+		c.fails("SQLITE_AUTH", "data_version", sql)
+	}
+}
+
+// A stream that loses its temporary objects fails from then on, instead of using the tables that they hid.
+func TestLostTemporaryObjects(t *testing.T) {
+	for name, lose := range map[string]func(*client){
+		"failover": func(c *client) { c.server = NewServer() },
+		"forget":   func(c *client) { c.server.Forget(c.task.Path) },
+		"expiry": func(c *client) {
+			id := hrana.ParseBaton(c.baton).Stream
+			c.server.mu.Lock()
+			since := c.server.streams[id].idleSince
+			c.server.mu.Unlock()
+			c.server.expire(id, since, streamTTL)
+		},
+		"eviction": func(c *client) {
+			for range maxOpen {
+				c.another().want("", "CREATE TEMP TABLE other(v)")
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newClient(t)
+			c.task.Time = time.Hour
+			t.Cleanup(func() { c.server.Forget("") })
+			finished := c.another()
+			finished.want("", "CREATE TEMP TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT)", "DROP TABLE t")
+			c.want("0", "CREATE TEMP TABLE t(v)", "SELECT count(*) FROM t")
+			lose(c)
+			for _, sql := range []string{"SELECT count(*) FROM t", "DELETE FROM t", "DELETE FROM t"} {
+				c.fails(hrana.TempLost, "reconnect", sql)
+			}
+			finished.server = c.server
+			finished.want("2", "SELECT count(*) FROM t")
+		})
+	}
+}
+
+// Temporary objects that were created in a lost transaction are rolled back with it, so the stream stays usable.
+func TestTemporaryObjectsOfLostTransaction(t *testing.T) {
+	c := newClient(t)
+	c.want("", "BEGIN", "CREATE TEMP TABLE t(v)")
+	c.server = NewServer()
+	c.want("2", "ROLLBACK", "SELECT count(*) FROM t")
+}
+
+// A reader's temporary table on a follower outlasts a statement that would otherwise be retried on the primary.
+func TestTemporaryObjectsOnFollower(t *testing.T) {
+	c := newClient(t).another()
+	c.task.Primary, c.task.Write = false, false
+	c.want("", "CREATE TEMP TABLE copy AS SELECT * FROM t")
+	c.fails("SQLITE_ERROR", "no such table", "SELECT * FROM missing")
+	c.want("2", "SELECT count(*) FROM copy")
+}
+
+// A cached write that no longer compiles leaves changes() at the client's own value.
+func TestChangesAfterOutdatedStatement(t *testing.T) {
+	c := newClient(t)
+	c.another().want("", "CREATE TABLE u(v)", "INSERT INTO u VALUES(1)", "DROP TABLE u")
+	c.fails("SQLITE_ERROR", "no such table", "INSERT INTO u VALUES(1)")
+	c.want("2", "SELECT changes()")
 }
 
 // A pooled connection and its cached statements follow schema changes made by other connections.

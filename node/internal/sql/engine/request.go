@@ -139,6 +139,11 @@ func (r *request) connect(write bool) error {
 	if r.conn != nil {
 		return nil
 	}
+	// Without its temporary objects, the client's SQL could silently use tables of the same names instead, or skip
+	// a trigger. The error is permanent, because a client might otherwise just retry the statement.
+	if r.temp {
+		return r.prepareError(errTempLost)
+	}
 	arrival := r.task.Arrival
 	// A writer may have been queued for a long time, so check again whether the database files were replaced.
 	if write {

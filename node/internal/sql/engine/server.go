@@ -123,7 +123,9 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error
 	//
 	// For a client with write permission, store_sql itself is normally forwarded, so the primary has the
 	// statement.
-	r.cannotMove = !r.write && len(r.texts) > 0
+	//
+	// Temporary objects cannot move either.
+	r.cannotMove = !r.write && len(r.texts) > 0 || r.temp && r.conn != nil
 	if err := r.admit(p); err != nil {
 		s.putBack(r.stream, r.task)
 		return err

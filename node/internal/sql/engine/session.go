@@ -18,6 +18,9 @@ type session struct {
 	counters
 	settings    settings
 	readOnlyTxn bool // the open transaction was started with BEGIN READONLY
+	// temp is set if the client has committed temporary objects. They exist only in the stream's connection, so
+	// a stream that has this flag and no connection has lost them.
+	temp bool
 }
 
 // counters holds the values of last_insert_rowid(), changes() and total_changes().
@@ -29,10 +32,12 @@ type setting struct{ name, initial string }
 
 // Settings that need special handling.
 const (
+	analysisLimit     = "analysis_limit"
 	busyTimeout       = "busy_timeout"
 	caseSensitiveLike = "case_sensitive_like"
 	deferForeignKeys  = "defer_foreign_keys"
 	foreignKeys       = "foreign_keys" // its value is always "0" or "1"
+	legacyAlterTable  = "legacy_alter_table"
 )
 
 // settings maps the names of the settings that a client has chosen to their values. Sessions and connections
@@ -77,12 +82,13 @@ func parseBusyTimeout(value string) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// Keys under which [hrana.Baton.State] stores last_insert_rowid(), changes() and total_changes(). Its other
-// keys are pragma names.
+// Keys under which [hrana.Baton.State] stores last_insert_rowid(), changes(), total_changes() and session.temp.
+// Its other keys are pragma names.
 const (
 	keyRowID   = "r"
 	keyChanges = "c"
 	keyTotal   = "t"
+	keyTemp    = "temp"
 )
 
 // baton returns a new baton, the token that the client sends back with its next request. The token encodes the
@@ -98,6 +104,9 @@ func (s session) baton(node string, transaction bool) hrana.Baton {
 	add(keyRowID, s.rowID)
 	add(keyChanges, s.changes)
 	add(keyTotal, s.total)
+	if s.temp {
+		add(keyTemp, 1)
+	}
 	for name, value := range s.settings {
 		pairs = append(pairs, name+"="+value)
 	}
@@ -117,6 +126,8 @@ func sessionOf(b hrana.Baton) (s session) {
 			s.changes = parseCount(value)
 		case keyTotal:
 			s.total = parseCount(value)
+		case keyTemp:
+			s.temp = true
 		// A foreign_keys entry in the baton shows only that the client has set that pragma. Ignore the entry's
 		// value and assume ON. For compatibility with older releases, OFF is stored separately in b.NoKeys,
 		// which overrides this value after the loop.

@@ -61,6 +61,7 @@ typedef void sql_function(sqlite3_context *, int, sqlite3_value **);
 #pragma weak sqlite3_prepare_v3
 #pragma weak sqlite3_progress_handler
 #pragma weak sqlite3_reset
+#pragma weak sqlite3_result_error
 #pragma weak sqlite3_result_int64
 #pragma weak sqlite3_result_text
 #pragma weak sqlite3_set_authorizer
@@ -121,6 +122,7 @@ int sqlite3_open_v2(const char *, sqlite3 **, int, const char *);
 int sqlite3_prepare_v3(sqlite3 *, const char *, int, unsigned, sqlite3_stmt **, const char **);
 void sqlite3_progress_handler(sqlite3 *, int, int (*)(void *), void *);
 int sqlite3_reset(sqlite3_stmt *);
+void sqlite3_result_error(sqlite3_context *, const char *, int);
 void sqlite3_result_int64(sqlite3_context *, int64_t);
 void sqlite3_result_text(sqlite3_context *, const char *, int, void (*)(void *));
 int sqlite3_set_authorizer(sqlite3 *, authorizer *, void *);

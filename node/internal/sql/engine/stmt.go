@@ -41,6 +41,9 @@ type stmt struct {
 	// These fields are set only for DROP TABLE. The first is the name of the table to drop. The second names
 	// another table that the drop may change through a foreign key or trigger, if there is one.
 	dropped, alsoWrites string
+	dropsTemp           bool
+	// renamed is the old name of the table that an ALTER TABLE renames in the main database, or empty.
+	renamed string
 }
 
 // script is SQL text followed by a zero byte. The terminator lets SQLite read the text without copying it.
@@ -75,13 +78,16 @@ func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
 	} else if handle == nil {
 		err = errNoStatement
 	}
-	c.noteSetting()
+	defer c.noteSetting() // last, because it may prepare another statement
 	if err != nil {
 		return nil, text, err
 	}
 	s := &stmt{c: c, s: handle, kind: sqltext.Classify(text.sql()), readonly: C.sqlite3_stmt_readonly(handle) != 0,
 		explain: C.sqlite3_stmt_isexplain(handle) != 0, paramCount: int(C.sqlite3_bind_parameter_count(handle)),
-		dropped: C.GoString(c.c.dropped), alsoWrites: C.GoString(c.c.also_writes)}
+		dropped: C.GoString(c.c.dropped), alsoWrites: C.GoString(c.c.also_writes), dropsTemp: c.c.drops_temp != 0}
+	if c.c.renames != 0 {
+		s.renamed = C.GoString(c.c.altered)
+	}
 	s.readCols()
 	return s, text[min(int(used), len(text)-1):], nil
 }
@@ -152,6 +158,19 @@ func (c *conn) prepareCached(sql string) (*stmt, error) {
 // PRAGMA is unsafe to reuse, because SQLite may apply it while preparing it instead of while running it.
 func cacheable(k sqltext.Kind) bool {
 	return k == sqltext.Query || k == sqltext.Change || k.ControlsTransaction()
+}
+
+// outdated reports whether the error of a cached statement means that its SQL no longer compiles. SQLite recompiles
+// a statement when it runs after a schema change.
+func (s *stmt) outdated(err error) bool {
+	if s.key == "" || !isCode(err, codeError) {
+		return false
+	}
+	again, err := s.c.prepareSingle(s.key)
+	if err == nil {
+		again.finalize()
+	}
+	return err != nil
 }
 
 // release finalizes s unless it is cached.

@@ -49,7 +49,7 @@ type stream struct {
 func (st *stream) inTransaction() bool { return st.conn != nil && !st.conn.autocommit() }
 
 // needsConn reports whether the stream has state that exists only in its connection.
-func (st *stream) needsConn() bool { return st.inTransaction() || st.conn != nil && st.conn.hasTemp() }
+func (st *stream) needsConn() bool { return st.inTransaction() || st.conn != nil && st.temp }
 
 // markLost records that the stream's transaction was aborted.
 func (st *stream) markLost(code, why string) {
@@ -108,7 +108,7 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 		}
 	case st.conn != nil && !st.inTransaction() && (st.conn.discard.Load() || st.conn.files != statFiles(st.path)):
 		// The database files were replaced, or the connection is marked for closing, for example by
-		// [Server.Forget]. Drop the connection and its temporary objects.
+		// [Server.Forget]. Drop the connection. If it had temporary objects, the next statement reports their loss.
 		s.disconnect(st)
 	}
 	return st, nil
@@ -148,7 +148,8 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	}
 	retain := st.conn != nil || st.lost != nil || len(st.texts) > 0
 	// Route the client's next request back to this node if the client's state (st) is stored here. Do the same
-	// if the client has changed rows, because another node might not have those changes yet.
+	// if the client has changed rows, because a node of an earlier version ignores the position in the baton, and
+	// might not have those changes yet.
 	node := ""
 	if retain || st.rowID != 0 || st.total != 0 {
 		node = t.Node
@@ -190,7 +191,8 @@ func (s *Server) settle(st *stream) {
 
 // retain stores a stream, which is a client's state across requests, until the next request or an idle timeout.
 //
-// If idle streams hold too many SQLite connections, one stream loses its connection and any open transaction.
+// If idle streams hold too many SQLite connections, one stream loses its connection, with any open transaction or
+// temporary objects.
 // If the stored streams exceed their count or size limit, the longest-idle ones without a connection are
 // discarded.
 func (s *Server) retain(st *stream, t worker.Task) {

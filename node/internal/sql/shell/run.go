@@ -209,7 +209,17 @@ func (r *run) requestFailed(b batch, err error, outcomes []outcome) error {
 // failed statement, and says which statements were committed.
 func (r *run) explain(e *statementError) error {
 	return fmt.Errorf("line %d: %w\n  statement %d: %s\n%s%s",
-		e.at.line, e.err, e.at.number, excerpt(e.at.text), r.progress.account(r.open, e), e.advice())
+		e.at.line, e.err, e.at.number, excerpt(e.at.text), r.progress.account(r.open, e), e.advice()+r.foreignKeyAdvice(e))
+}
+
+// foreignKeyAdvice returns a hint like [statementError.advice] if SQLite rejected a statement because of a foreign
+// key, and the user has not chosen whether to enforce them.
+func (r *run) foreignKeyAdvice(e *statementError) string {
+	text := e.err.Error()
+	if r.cfg.ForeignKeys != "" || !strings.Contains(text, "FOREIGN KEY constraint failed") && !strings.Contains(text, "foreign key mismatch") {
+		return ""
+	}
+	return "\nUnlike sqlite3, lsnode enforces foreign keys by default. If the script assumes that they are off, pass --foreign-keys=off."
 }
 
 // advice returns a hint to append to the error, starting with a line break, or "" if there is none.
