@@ -66,6 +66,6 @@ func (h execOnceHost) Reclaim(ctx context.Context) error {
 	if err := once.ForgetHandover(h.cfg.DataDir); err != nil {
 		return err
 	}
-	h.log.Info("taking the primary role back, so that lsnode once can run the new release's command")
+	h.log.Info("taking the primary role, so that lsnode once can run the new release's command")
 	return h.cluster.Switchover(ctx, h.cluster.Self())
 }

@@ -25,6 +25,7 @@ type Once struct {
 	// Retry runs the command again even if an earlier, unsuccessful attempt changed the databases.
 	Retry     bool
 	UnderExec bool // the caller is part of the application that the node runs with --exec
+	Promote   bool // with UnderExec, make this node primary if no host has attempted the task
 	// EveryDeploy runs a successful command again after a change of Dir, and after "lsnode restart-app".
 	EveryDeploy bool
 	Dir         string // the caller's working directory, without symbolic links; empty if unknown
@@ -111,7 +112,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	runner, ok := s.cfg.Backend.(OnceRunner)
 	query := r.URL.Query()
 	req := Once{ID: query.Get("id"), Command: query.Get("command"), Digest: query.Get("digest"), Databases: query["db"],
-		Retry: query.Get("retry") == "true", UnderExec: query.Get("exec") == "true",
+		Retry: query.Get("retry") == "true", UnderExec: query.Get("exec") == "true", Promote: query.Get("promote") == "true",
 		EveryDeploy: query.Get("every_deploy") == "true", Dir: query.Get("dir")}
 	if files, err := strconv.Atoi(query.Get("files")); err == nil {
 		req.Checksum, req.Files = true, files
@@ -219,6 +220,9 @@ func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) 
 		"retry": {strconv.FormatBool(req.Retry)}}
 	if req.UnderExec {
 		query.Set("exec", "true")
+	}
+	if req.Promote {
+		query.Set("promote", "true")
 	}
 	if req.EveryDeploy {
 		query.Set("every_deploy", "true")

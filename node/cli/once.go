@@ -29,6 +29,7 @@ type onceCmd struct {
 	Files       []string      `help:"Additional files and directories to include in that checksum." placeholder:"PATH" sep:"none"`
 	Retry       bool          `help:"Run the command again if it failed or was interrupted. Use it for commands that can resume, as most migration tools can."`
 	EveryDeploy bool          `help:"Also run the command again after each change of working directory and each restart-app. Use it for tools that track their own migrations, such as Django and Rails. Implies --retry."`
+	Promote     bool          `help:"Make this node the primary if no host has attempted the release after five seconds. Use it under --exec if deploys can start on a follower, as in Kubernetes."`
 	Timeout     time.Duration `help:"How long to wait for the node, for a primary, and for the host that runs the command. The command itself has no time limit." default:"15m"`
 	Command     []string      `arg:"" help:"The command and its arguments, after --."`
 }
@@ -83,6 +84,9 @@ func (c *onceCmd) Run(a *app) error {
 func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 	req := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry || c.EveryDeploy, EveryDeploy: c.EveryDeploy}
 	req.UnderExec = a.settings.env(once.EnvApplication) != ""
+	if req.Promote = c.Promote; c.Promote && !req.UnderExec {
+		a.messagef("lsnode: warning: --promote has no effect outside --exec; run lsnode switchover instead\n")
+	}
 	req.Command = strings.ToValidUTF8(strings.Join(c.Command, " "), "?")
 	if len(req.Command) > maxCommandText {
 		req.Command = strings.ToValidUTF8(req.Command[:maxCommandText], "") + "…"

@@ -58,6 +58,17 @@ func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) b
 		!begunSince
 }
 
+// mayPromote reports whether "lsnode once --promote" may make this node primary. The flag is for orchestrators
+// that replace the hosts in a fixed order, so that a new release usually reaches a follower first.
+//
+// The cluster must have no record of the release. A failing migration therefore moves the role only once, and a
+// host that restarts with an earlier release does not move it at all. The switchover would also interrupt a running
+// task, so there must be none.
+func mayPromote(s *state.State, req api.Once, eligible bool) bool {
+	_, tried := s.Task(req.ID)
+	return req.Promote && req.UnderExec && eligible && s.Paused == nil && !tried && !slices.ContainsFunc(s.Tasks, s.TaskRuns)
+}
+
 // reclaimWatch times how long an "lsnode once" call has waited for the primary to run a migration. After an
 // upgrade, only this host may have that migration. If this node was primary before its restart, it asks for the
 // role back after reclaimDelay, to run the migration itself.
@@ -65,16 +76,19 @@ type reclaimWatch struct {
 	// The since field is the time at which [mayReclaim] began to allow a switchover to this node. The
 	// switchover is requested reclaimDelay later. The field is zero while that delay is not running.
 	since time.Time
+	asked bool // true once a switchover has been requested
 }
 
 // The step method is polled while a migration waits for the primary to run it. It requests a switchover, so
-// that this node can run the migration itself, once [mayReclaim] has allowed that for reclaimDelay.
+// that this node can run the migration itself, once [mayReclaim] or [mayPromote] has allowed that for
+// reclaimDelay.
 //
 // If the switchover fails, the method tells the user and the wait continues. It returns an error only if it
 // cannot send a message to the user.
 func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	r, ok := h.(Reclaimer)
-	if _, primary := h.Names(); !ok || primary == "" || !mayReclaim(h.State(), req, r.Successor(), r.Eligible()) {
+	if self, primary := h.Names(); !ok || w.asked || primary == "" || primary == self ||
+		!mayReclaim(h.State(), req, r.Successor(), r.Eligible()) && !mayPromote(h.State(), req, r.Eligible()) {
 		w.since = time.Time{}
 		return nil
 	}
@@ -84,9 +98,12 @@ func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report fu
 	if time.Since(w.since) < reclaimDelay {
 		return nil
 	}
-	w.since = time.Time{}
-	if err := report(api.OnceStep{Step: api.OnceWaiting,
-		Text: "this node was primary until it was restarted, and no host has run this release: switching over to it"}); err != nil {
+	w.asked = true
+	text := "this node was primary until it was restarted, and no host has run this release: switching over to it"
+	if req.Promote {
+		text = "no host has run this release: switching over to this node"
+	}
+	if err := report(api.OnceStep{Step: api.OnceWaiting, Text: text}); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, reclaimTimeout)

@@ -40,6 +40,14 @@ func (r *restarted) begin(id string) {
 	r.must(r.t, state.Command{BeginTask: &state.BeginTask{Task: state.Task{ID: id, Digest: "d", Attempt: 1, Node: p.Node, Epoch: p.Epoch}}})
 }
 
+// promoting returns a change that sets --promote on a node that was not primary, and then applies more.
+func promoting(more func(*restarted)) func(*restarted) {
+	return func(r *restarted) {
+		r.req.Promote, r.successor = true, 0
+		more(r)
+	}
+}
+
 func TestReclaim(t *testing.T) {
 	for name, c := range map[string]struct {
 		change   func(*restarted)
@@ -56,6 +64,14 @@ func TestReclaim(t *testing.T) {
 		"the ID has an attempt":         {func(r *restarted) { r.req.ID = "interrupted" }, 0, false},
 		"a task has begun since":        {func(r *restarted) { r.begin("other") }, 0, false},
 		"a task begins during the wait": {func(r *restarted) { time.AfterFunc(4*time.Second, func() { r.begin("other") }) }, 0, false},
+
+		"--promote":                    {promoting(func(*restarted) {}), 1, true},
+		"--promote, switchover fails":  {promoting(func(r *restarted) { r.refusal = errors.New("behind") }), 1, false},
+		"--promote, not under --exec":  {promoting(func(r *restarted) { r.req.UnderExec = false }), 0, false},
+		"--promote, read replica":      {promoting(func(r *restarted) { r.ineligible = true }), 0, false},
+		"--promote, paused":            {promoting(func(r *restarted) { r.state.Paused = &state.Pause{} }), 0, false},
+		"--promote, ID has an attempt": {promoting(func(r *restarted) { r.req.ID = "interrupted" }), 0, false},
+		"--promote, a task is running": {promoting(func(r *restarted) { r.begin("other") }), 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
