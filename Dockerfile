@@ -15,14 +15,13 @@ COPY . .
 ARG VERSION=
 RUN GOFLAGS=-buildvcs=false ./deploy/build-static.sh /out
 RUN mkdir -p /out/empty /out/etc && cp /etc/ssl/certs/ca-certificates.crt /out/etc/
+RUN install -d -m 0777 /out/root/var/lib/lsnode /out/root/run/lsnode /out/root/srv/app && install -d -m 1777 /out/root/tmp
 
-# A new volume inherits the owner of the directory where it is first mounted.
+# Docker resets an empty volume to the owner and mode of the directory where it is mounted. These
+# directories are writable by every user, so that --user can name the application's user.
 FROM ${BASE} AS lsnode
 COPY --from=build /out/etc/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build --chown=65532:65532 /out/empty /var/lib/lsnode
-COPY --from=build --chown=65532:65532 /out/empty /run/lsnode
-COPY --from=build --chown=65532:65532 /out/empty /srv/app
-COPY --from=build --chown=65532:65532 /out/empty /tmp
+COPY --from=build /out/root/ /
 COPY --from=build /out/lsnode /usr/local/bin/lsnode
 USER 65532:65532
 ENV LSNODE_DATA_DIR=/var/lib/lsnode

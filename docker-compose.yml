@@ -2,6 +2,7 @@
 # the local replica and writes on the primary:
 #
 #   docker compose up --build          # then http://127.0.0.1:8081, :8082, :8083
+#   docker compose exec n1 lsnode switchover --to n1   # any node can be the first primary
 #   docker compose kill n1             # the others elect a primary; the pages keep working
 #   docker compose start n1            # n1 rejoins as a follower
 #   docker compose run --rm restore    # restore the database from the archive

@@ -165,25 +165,6 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// The manifest works as a Kustomize base. Kustomize is slow to build, so the test needs LSNODE_LONG=1.
-func TestKustomization(t *testing.T) {
-	if os.Getenv("LSNODE_LONG") != "1" {
-		t.Skip("LSNODE_LONG=1 builds Kustomize for this")
-	}
-	out := runTool(t, filepath.Join("..", "tools", "kustomize"), "", "go", "tool", "kustomize", "build", filepath.Join("..", "..", "deploy"))
-	path := filepath.Join(t.TempDir(), "built.yaml")
-	if err := os.WriteFile(path, []byte(out), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	kinds := strings.Split(check(t, "", "kubernetes", path), "\n")
-	if slices.Sort(kinds); !slices.Equal(kinds, []string{"", "apps/v1 StatefulSet", "policy/v1 PodDisruptionBudget", "v1 Service"}) {
-		t.Errorf("it holds %q", kinds)
-	}
-	if image := "image: ghcr.io/lsnode/lsnode:latest"; !strings.Contains(out, image) {
-		t.Errorf("it doesn't use the published %s", image)
-	}
-}
-
 // The Compose loader accepts docker-compose.yml, and lsnode has every flag that the file passes to the
 // nodes.
 func TestComposeFile(t *testing.T) {

@@ -1,5 +1,5 @@
 # Three nodes on Kubernetes. First build the image, push it to your registry, and set "image" below
-# (docs/install.md, "Containers").
+# (docs/install.md, "Containers"). docs/kubernetes.md adds an application and read replicas.
 #
 #   kubectl create secret generic lsnode-token --from-literal=cluster.token="$(lsnode token new)"
 #   kubectl apply -f deploy/kubernetes.yaml
@@ -68,7 +68,7 @@ spec:
                   matchLabels: {app.kubernetes.io/name: lsnode}
       containers:
         - name: lsnode
-          image: lsnode
+          image: ghcr.io/lsnode/lsnode:latest
           args:
             - join
             - --name=$(POD_NAME)
@@ -112,9 +112,6 @@ spec:
             - {name: app, mountPath: /srv/app}
             - {name: token, mountPath: /run/lsnode, readOnly: true}
             - {name: tmp, mountPath: /tmp}
-        # Add your application here as a second container, running as the same user, with the volume
-        # "app" at /srv/app. It can query http://127.0.0.1:7480/primary to find out whether it may
-        # write.
       volumes:
         - name: token
           secret: {secretName: lsnode-token, defaultMode: 0440}

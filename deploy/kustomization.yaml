@@ -4,10 +4,9 @@
 #   namespace: app
 #   images: [{name: ghcr.io/lsnode/lsnode, newName: REGISTRY/lsnode, newTag: 1.2.3}]
 #   secretGenerator: [{name: lsnode-token, files: [cluster.token]}]   # from "lsnode token new"
-#   patches: [{path: app.yaml}]                                       # adds your application as another container
 #
 # docs/install.md, "Containers", explains how to build the image and push it to REGISTRY.
+# docs/examples/kubernetes is a complete overlay with an application.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [kubernetes.yaml]
-images: [{name: lsnode, newName: ghcr.io/lsnode/lsnode, newTag: latest}]

@@ -7,10 +7,7 @@ ARG BASE=scratch
 FROM ${BASE}
 ARG TARGETARCH
 COPY ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --chown=65532:65532 empty /var/lib/lsnode
-COPY --chown=65532:65532 empty /run/lsnode
-COPY --chown=65532:65532 empty /srv/app
-COPY --chown=65532:65532 empty /tmp
+COPY root/ /
 COPY ${TARGETARCH}/lsnode /usr/local/bin/lsnode
 USER 65532:65532
 ENV LSNODE_DATA_DIR=/var/lib/lsnode

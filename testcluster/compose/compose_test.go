@@ -44,6 +44,13 @@ func TestCompose(t *testing.T) {
 	p.waitForNote("first", "app1", "app2", "app3")
 	logStep("written on one node, read on all")
 
+	// These are the README's steps. The second switchover covers the case that n1 is already primary.
+	for range 2 {
+		p.wait("a switchover to n1", func() error {
+			_, err := run(ctx, nil, "docker", "exec", p.container("n1"), "lsnode", "switchover", "--to", "n1")
+			return err
+		})
+	}
 	killed := p.primary("n1", "n2", "n3")
 	rest := without([]string{"n1", "n2", "n3"}, killed)
 	p.docker("kill", p.container(killed))
@@ -160,8 +167,8 @@ func without(all []string, one string) []string {
 }
 
 // wait calls the callback, with backoff, until it returns nil. It fails the test after waitTimeout.
-func (p *project) wait(what string, try func() error) {
-	p.t.Helper()
+func (e engine) wait(what string, try func() error) {
+	e.t.Helper()
 	end := time.Now().Add(waitTimeout)
 	for pause := 100 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		err := try()
@@ -169,12 +176,12 @@ func (p *project) wait(what string, try func() error) {
 			return
 		}
 		if time.Now().After(end) {
-			p.t.Fatalf("waited %s for %s: %v", waitTimeout, what, err)
+			e.t.Fatalf("waited %s for %s: %v", waitTimeout, what, err)
 		}
 		select {
 		case <-time.After(pause):
-		case <-p.ctx.Done():
-			p.t.Fatalf("wait for %s: %v: %v", what, context.Cause(p.ctx), err)
+		case <-e.ctx.Done():
+			e.t.Fatalf("wait for %s: %v: %v", what, context.Cause(e.ctx), err)
 		}
 	}
 }

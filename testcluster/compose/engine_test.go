@@ -48,10 +48,15 @@ func run(ctx context.Context, env []string, argv ...string) (string, error) {
 	return stdout.String(), nil
 }
 
+// engine runs commands on the Docker engine on behalf of a test.
+type engine struct {
+	t   *testing.T
+	ctx context.Context
+}
+
 // project is an instance of the Compose file under a unique project name.
 type project struct {
-	t     *testing.T
-	ctx   context.Context
+	engine
 	name  string
 	tool  []string
 	env   []string
@@ -64,7 +69,7 @@ type project struct {
 // networks and volumes are removed when the test ends.
 func newProject(t *testing.T, ctx context.Context, i images) *project {
 	t.Helper()
-	p := &project{t: t, ctx: ctx, name: fmt.Sprintf("lsnodetest%d", os.Getpid()), tool: composeTool(ctx), ports: map[string]int{}, containers: map[string]string{}}
+	p := &project{engine: engine{t, ctx}, name: fmt.Sprintf("lsnodetest%d", os.Getpid()), tool: composeTool(ctx), ports: map[string]int{}, containers: map[string]string{}}
 	p.env = i.env()
 	free, err := ports.Free(6)
 	if err != nil {
@@ -90,7 +95,7 @@ func (p *project) compose(args ...string) string {
 }
 
 func (p *project) composeIn(ctx context.Context, args ...string) (string, error) {
-	root, err := filepath.Abs(filepath.Join("..", ".."))
+	root, err := filepath.Abs(root)
 	if err != nil {
 		return "", err
 	}
@@ -104,11 +109,11 @@ func (p *project) composeIn(ctx context.Context, args ...string) (string, error)
 }
 
 // docker runs a docker command and returns its output.
-func (p *project) docker(args ...string) string {
-	p.t.Helper()
-	out, err := run(p.ctx, nil, append([]string{"docker"}, args...)...)
+func (e engine) docker(args ...string) string {
+	e.t.Helper()
+	out, err := run(e.ctx, nil, append([]string{"docker"}, args...)...)
 	if err != nil {
-		p.t.Fatal(err)
+		e.t.Fatal(err)
 	}
 	return out
 }

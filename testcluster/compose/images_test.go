@@ -7,9 +7,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/program"
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
@@ -31,36 +33,58 @@ func prebuilt(dockerfile string) (text string, stages int) {
 	return compileStage.ReplaceAllString(dockerfile, "FROM scratch AS $1\nCOPY $1/ /out/\n$2"), stages
 }
 
+// root is the module's root directory, relative to this package.
+const root = "../.."
+
+// imageName returns a name for an image that no other test process uses.
+func imageName(tag string) string { return fmt.Sprintf("lsnode-test-%d:%s", os.Getpid(), tag) }
+
 // buildImages builds the Dockerfile's images, and removes them when the test ends.
 func buildImages(t *testing.T, ctx context.Context) images {
 	t.Helper()
-	root, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	base := buildBinaries(t, ctx, root, dir)
-	dockerfile, err := os.ReadFile(filepath.Join(root, "Dockerfile"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, stages := prebuilt(string(dockerfile))
+	dir := newContext(t, ctx)
+	buildStages(t, ctx, dir, buildBinaries(t, ctx, dir), "build", "lsnode", "demo-app", "build-s3", "s3")
+	return images{lsnode: imageName("lsnode"), app: imageName("demo-app"), s3: imageName("s3")}
+}
+
+// newContext returns a build context with the Dockerfile, and with the files that its compile stages would
+// produce except for the binaries.
+func newContext(t *testing.T, ctx context.Context) (dir string) {
+	t.Helper()
+	dir = t.TempDir()
+	dockerfile := readFile(t, "Dockerfile")
+	text, stages := prebuilt(dockerfile)
 	if stages != 2 {
 		t.Fatalf("%d stages of the Dockerfile compile, want 2:\n%s", stages, text)
 	}
 	writeFile(t, filepath.Join(dir, "Dockerfile"), text)
-	tag := fmt.Sprintf("lsnode-test-%d", os.Getpid())
-	i := images{lsnode: tag + ":node", app: tag + ":app", s3: tag + ":s3"}
-	// Tag the intermediate stages too, so that they can be removed afterwards.
-	for _, one := range []struct{ target, name string }{
-		{"build", tag + ":build"}, {"lsnode", i.lsnode}, {"demo-app", i.app}, {"build-s3", tag + ":build-s3"}, {"s3", i.s3},
-	} {
-		if _, err := run(ctx, nil, "docker", "build", "--quiet", "--target", one.target, "--tag", one.name, "--build-arg", "BASE="+base, dir); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { remove(t, one.name) })
+	build(t, ctx, dir, nil, "mkdir", "-p", "build/empty", "build/etc", "build-s3/data/objects/archive", "build-s3/data/metadata")
+	writeFile(t, filepath.Join(dir, "build", "etc", "ca-certificates.crt"), "")
+	// Create the image's directories with the Dockerfile's own command, because their modes matter.
+	install := regexp.MustCompile(`(?m)^RUN (install -d .*)$`).FindStringSubmatch(dockerfile)
+	if install == nil {
+		t.Fatal("the Dockerfile does not create its directories with install -d")
 	}
-	return i
+	build(t, ctx, dir, nil, "sh", "-c", strings.ReplaceAll(install[1], " /out/", " build/"))
+	return dir
+}
+
+// buildStages builds stages of the Dockerfile in dir, each as imageName(stage). List the intermediate stages
+// too, so that they are removed when the test ends.
+func buildStages(t *testing.T, ctx context.Context, dir, base string, stages ...string) {
+	t.Helper()
+	for _, stage := range stages {
+		engine{t, ctx}.buildImage(stage, dir, "--target", stage, "--build-arg", "BASE="+base)
+	}
+}
+
+// buildImage builds imageName(tag) from dir, removes it when the test ends, and returns its name.
+func (e engine) buildImage(tag, dir string, flags ...string) string {
+	e.t.Helper()
+	name := imageName(tag)
+	e.docker(slices.Concat([]string{"build", "--quiet", "--force-rm", "--tag", name}, flags, []string{dir})...)
+	e.t.Cleanup(func() { remove(e.t, name) })
+	return name
 }
 
 // remove deletes an image.
@@ -70,24 +94,18 @@ func remove(t *testing.T, image string) {
 	}
 }
 
-// buildBinaries fills dir with the files that the Dockerfile's compile stages would produce. It returns the
-// name of a base image on which those binaries can run.
-func buildBinaries(t *testing.T, ctx context.Context, root, dir string) (base string) {
+// buildBinaries adds the binaries to the build context in dir. It returns the name of a base image on which
+// they can run.
+func buildBinaries(t *testing.T, ctx context.Context, dir string) (base string) {
 	t.Helper()
 	out, s3 := filepath.Join(dir, "build"), filepath.Join(dir, "build-s3")
-	for _, d := range []string{"build/empty", "build/etc", "build-s3/data/objects/archive", "build-s3/data/metadata"} {
-		if err := os.MkdirAll(filepath.Join(dir, d), 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	writeFile(t, filepath.Join(out, "etc", "ca-certificates.crt"), "")
 	if os.Getenv("LSNODE_LONG") == "1" {
-		build(t, ctx, root, nil, filepath.Join(root, "deploy", "build-static.sh"), out)
+		build(t, ctx, root, nil, "deploy/build-static.sh", out)
 		build(t, ctx, filepath.Join(root, "tools", "versitygw"), []string{"CGO_ENABLED=0"},
 			"go", "build", "-o", filepath.Join(s3, "versitygw"), "github.com/versity/versitygw/cmd/versitygw")
 		return "scratch"
 	}
-	lsnode, err := program.Build(ctx, root, "./cmd/lsnode")
+	lsnode, err := testcluster.Build(ctx, root)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,9 +117,10 @@ func buildBinaries(t *testing.T, ctx context.Context, root, dir string) (base st
 	if err != nil {
 		t.Fatal(err)
 	}
-	build(t, ctx, root, nil, "cp", lsnode, app, out)
+	build(t, ctx, root, nil, "cp", lsnode, filepath.Join(out, "lsnode"))
+	build(t, ctx, root, nil, "cp", app, out)
 	build(t, ctx, root, nil, "cp", server, s3)
-	return importBase(t, ctx, lsnode, app, server)
+	return importImage(t, ctx, "base", libraries(t, ctx, lsnode, app, server))
 }
 
 // build runs a build command in dir and fails the test on error.
@@ -114,39 +133,45 @@ func build(t *testing.T, ctx context.Context, dir string, env []string, argv ...
 	}
 }
 
-// importBase creates an image with the shared libraries that programs need, at their original paths, and
-// returns its name. If they need none, it returns "scratch".
-func importBase(t *testing.T, ctx context.Context, programs ...string) string {
+// libraries returns the paths of the shared libraries that the binaries need.
+func libraries(t *testing.T, ctx context.Context, binaries ...string) (paths []string) {
 	t.Helper()
-	libraries := map[string]bool{}
-	for _, program := range programs {
-		out, err := run(ctx, nil, "ldd", program)
-		if err != nil && !strings.Contains(err.Error(), "not a dynamic executable") {
-			t.Fatal(err)
-		}
-		for _, word := range strings.Fields(out) {
-			if strings.HasPrefix(word, "/") {
-				libraries[word] = true
-			}
+	out, err := run(ctx, nil, append([]string{"ldd"}, binaries...)...)
+	if err != nil && !strings.Contains(err.Error(), "not a dynamic executable") {
+		t.Fatal(err)
+	}
+	for _, word := range strings.Fields(out) {
+		if strings.HasPrefix(word, "/") && !strings.HasSuffix(word, ":") {
+			paths = append(paths, word)
 		}
 	}
-	argv := []string{"tar", "--create", "--dereference", "--absolute-names", "--file", filepath.Join(t.TempDir(), "base.tar")}
-	file := argv[len(argv)-1]
-	for library := range libraries {
-		argv = append(argv, library)
-	}
-	if len(libraries) == 0 {
+	return paths
+}
+
+// importImage creates imageName(tag) from files of this machine, at their original paths, and returns its name.
+// Without files, it returns "scratch".
+func importImage(t *testing.T, ctx context.Context, tag string, files []string) string {
+	t.Helper()
+	if len(files) == 0 {
 		return "scratch"
 	}
-	if _, err := run(ctx, nil, argv...); err != nil {
-		t.Fatal(err)
-	}
-	name := fmt.Sprintf("lsnode-test-%d:base", os.Getpid())
-	if _, err := run(ctx, nil, "docker", "import", file, name); err != nil {
-		t.Fatal(err)
-	}
+	dir, name := t.TempDir(), imageName(tag)
+	slices.Sort(files)
+	writeFile(t, filepath.Join(dir, "files"), strings.Join(slices.Compact(files), "\n"))
+	build(t, ctx, dir, nil, "tar", "--create", "--dereference", "--hard-dereference", "--absolute-names", "--files-from", "files", "--file", "image.tar")
+	build(t, ctx, dir, nil, "docker", "import", "--change", "ENV PATH=/usr/local/bin:/usr/bin:/bin", "image.tar", name)
 	t.Cleanup(func() { remove(t, name) })
 	return name
+}
+
+// readFile returns the content of a file in the module.
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }
 
 func writeFile(t *testing.T, path, text string) {

@@ -17,6 +17,7 @@ var kinds = map[string]func() any{
 	"v1 Service":                    func() any { return new(core.Service) },
 	"v1 Secret":                     func() any { return new(core.Secret) },
 	"v1 ConfigMap":                  func() any { return new(core.ConfigMap) },
+	"apps/v1 Deployment":            func() any { return new(apps.Deployment) },
 	"apps/v1 StatefulSet":           func() any { return new(apps.StatefulSet) },
 	"policy/v1 PodDisruptionBudget": func() any { return new(policy.PodDisruptionBudget) },
 }

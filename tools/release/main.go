@@ -157,7 +157,7 @@ func newRelease(args []string) (*release, error) {
 // touching anything else.
 var (
 	outputName = regexp.MustCompile(`^(image|SHA256SUMS|hosts\.sh|lsnode[_-].+\.(tar\.gz|deb|rpm|cdx\.json))$`)
-	imageName  = regexp.MustCompile(`^(amd64|arm64|texts|empty|ca-certificates\.crt)$`)
+	imageName  = regexp.MustCompile(`^(amd64|arm64|texts|root|empty|ca-certificates\.crt)$`)
 )
 
 // ours reports whether the output directory, which has the given entries, holds only the output of an earlier
@@ -209,10 +209,18 @@ func (r *release) build(t target) (string, error) {
 	return filepath.Join(dir, "lsnode"), nil
 }
 
-// image adds this machine's CA certificates and an empty directory to the container image's build context. The
-// Dockerfile copies the empty directory in place of running mkdir.
+// image adds this machine's CA certificates and the image's empty directories to the container image's build
+// context. The Dockerfile copies the directories in place of running mkdir. They are writable by every user, so
+// that "docker run --user" works with new volumes.
 func (r *release) image() error {
 	dir := filepath.Join(r.dir, "image")
-	return errors.Join(os.MkdirAll(filepath.Join(dir, "empty"), 0o755),
-		copyFile("/etc/ssl/certs/ca-certificates.crt", filepath.Join(dir, "ca-certificates.crt")))
+	var errs []error
+	for name, mode := range map[string]os.FileMode{
+		"var": 0o755, "var/lib": 0o755, "run": 0o755, "srv": 0o755,
+		"var/lib/lsnode": 0o777, "run/lsnode": 0o777, "srv/app": 0o777, "tmp": 0o777 | os.ModeSticky,
+	} {
+		path := filepath.Join(dir, "root", name)
+		errs = append(errs, os.MkdirAll(path, 0o755), os.Chmod(path, mode))
+	}
+	return errors.Join(append(errs, copyFile("/etc/ssl/certs/ca-certificates.crt", filepath.Join(dir, "ca-certificates.crt")))...)
 }

@@ -1,0 +1,16 @@
+# Builds the application's image, in which lsnode runs the application; see docs/kubernetes.md.
+ARG LSNODE=lsnode
+ARG BASE=python:3.13-slim
+
+FROM ${LSNODE} AS lsnode
+
+FROM ${BASE}
+COPY --from=lsnode /usr/local/bin/lsnode /usr/local/bin/lsnode
+WORKDIR /app
+COPY app.py ./
+COPY migrations migrations
+# "lsnode once" runs the migrations once for each value of RELEASE.
+ARG RELEASE
+ENV RELEASE=${RELEASE}
+USER 65532:65532
+ENTRYPOINT ["/usr/local/bin/lsnode"]
