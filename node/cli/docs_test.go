@@ -81,12 +81,14 @@ func parsePage(path, text string) page {
 }
 
 var (
-	codeSpan   = regexp.MustCompile("`([^`]+)`")
-	linkOrGo   = regexp.MustCompile("\\]\\(([^)]+)\\)|`([a-z_]+\\.go)`")
-	metricIn   = regexp.MustCompile(`\blsnode_[a-z_]+`)
-	functionIn = regexp.MustCompile(`(?m)^\t\{"(lsnode_[a-z_]+)", -?\d, `)
-	alertIn    = regexp.MustCompile(`\bLsnode[A-Z]\w+`)
-	alertRule  = regexp.MustCompile(`(?m)^ *- alert: (\w+)$`)
+	codeSpan     = regexp.MustCompile("`([^`]+)`")
+	continuation = regexp.MustCompile(` *\\\n *`)
+	commandRest  = regexp.MustCompile(`^\s*--?[a-z]`)
+	linkOrGo     = regexp.MustCompile("\\]\\(([^)]+)\\)|`([a-z_]+\\.go)`")
+	metricIn     = regexp.MustCompile(`\blsnode_[a-z_]+`)
+	functionIn   = regexp.MustCompile(`(?m)^\t\{"(lsnode_[a-z_]+)", -?\d, `)
+	alertIn      = regexp.MustCompile(`\bLsnode[A-Z]\w+`)
+	alertRule    = regexp.MustCompile(`(?m)^ *- alert: (\w+)$`)
 )
 
 // spans returns the page's inline code spans.
@@ -97,24 +99,30 @@ func (p page) spans() (all []string) {
 	return all
 }
 
-// commands returns the lsnode command lines in the page's code blocks. A line that starts with a flag
-// continues the previous line.
+// commands returns the lsnode command lines in the page's code blocks. As in a shell, only a backslash continues
+// a line.
 func (p page) commands() (all []string) {
 	for _, b := range p.blocks {
-		for i, line := range b.lines {
-			line = strings.Replace(line, "go run ./cmd/lsnode ", "lsnode ", 1)
-			for _, next := range b.lines[i+1:] {
-				if !strings.HasPrefix(strings.TrimLeft(next, " "), "--") {
-					break
-				}
-				line += " " + strings.TrimLeft(next, " ")
-			}
-			if strings.HasPrefix(line, "lsnode ") {
+		for line := range strings.SplitSeq(continuation.ReplaceAllString(strings.Join(b.lines, "\n"), " "), "\n") {
+			if line = strings.Replace(line, "go run ./cmd/lsnode ", "lsnode ", 1); strings.HasPrefix(line, "lsnode ") {
 				all = append(all, line)
 			}
 		}
 	}
 	return all
+}
+
+// brokenLines returns the numbers of the code lines that look like the rest of a command, but that a shell would
+// run on their own because the previous line does not end with a backslash.
+func (p page) brokenLines() (numbers []int) {
+	for _, b := range p.blocks {
+		for i, line := range b.lines {
+			if i > 0 && commandRest.MatchString(line) && !strings.HasSuffix(b.lines[i-1], `\`) {
+				numbers = append(numbers, b.line+i)
+			}
+		}
+	}
+	return numbers
 }
 
 // shellWords splits a command line into words at spaces outside quotes. It stops at a comment or an output
@@ -233,6 +241,9 @@ func allFlags(n *kong.Node) []string {
 func TestPagesCommands(t *testing.T) {
 	calls, flags := 0, allFlags(parserOf(t).Model.Node)
 	for _, p := range pages(t) {
+		for _, number := range p.brokenLines() {
+			t.Errorf("%s:%d: the previous line must end with a backslash", p.path, number)
+		}
 		for _, call := range p.commands() {
 			calls++
 			if err := checkCall(t, call, true); err != nil {
@@ -264,7 +275,7 @@ func TestPagesCommandsCanFail(t *testing.T) {
 	p := parsePage("x.md", strings.Join([]string{
 		"Try `lsnode statsu` or `lsnode status --josn`, `lsnode archive cehck`, `lsnode", "config", "check`, `lsnode run --help`.",
 		"See `lsnode help`, `lsnode help COMMAND`, `lsnode help archive check` and `lsnode help restroe`.",
-		"```", "lsnode run … --proxi :1=2   # a wrong flag", "lsnode run --name n1", "    --data-dri d", "lsnode remove --data-dir d  # without a node",
+		"```", "lsnode run … --proxi :1=2   # a wrong flag", `lsnode run --name n1 \`, "    --data-dri d", "lsnode remove --data-dir d  # without a node",
 		"go run ./cmd/lsnode dmo", "lsnode restore 's3://B/app?a=b c' -o \"x y\" --timestamp '2026-01-31 12:00:00'", "```",
 	}, "\n"))
 	var wrong []string
@@ -285,6 +296,10 @@ func TestPagesCommandsCanFail(t *testing.T) {
 	}
 	if !slices.Equal(wrong, want) {
 		t.Errorf("found %q, want %q", wrong, want)
+	}
+	broken := parsePage("x.md", "```\nlsnode run \\\n  --name n1\n  --http :1 \\ \n  -h\n-- an SQL comment\n```")
+	if got := broken.brokenLines(); !slices.Equal(got, []int{4, 5}) {
+		t.Errorf("lines %v lack a preceding backslash, want 4 and 5", got)
 	}
 	if checkFlags([]string{"--proxy-snyc"}, allFlags(parserOf(t).Model.Node)) == nil {
 		t.Error("a flag by itself is taken that does not exist")

@@ -37,8 +37,8 @@ func (c *snapshotCmd) Run(a *app) error {
 		if c.NewDisk && len(made.Initialized) == 0 {
 			a.messagef("No destination was empty, so --new-disk had no effect.\n")
 		}
-		a.messagef("Archived a snapshot of %s at commit %s; restore it with --txid %s\n", c.DB, decimal(made.TXID),
-			printable(made.TXID))
+		a.messagef("Archived a snapshot of %s at TXID %s (%s in hexadecimal); --txid accepts either form.\n", c.DB,
+			decimal(made.TXID), printable(made.TXID))
 		_, err := fmt.Fprintln(a.out, made.TXID)
 		return err
 	})
