@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/disk"
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/host/maxprocs"
+	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
@@ -53,7 +54,8 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	first := role.NewFirstWrite()
 	current := &role.Session{First: first, Session: &database.Session{
 		Epoch: walstream.Epoch(r.Epoch), AfterSwitchover: r.Chosen, Publisher: publisher, OnWrite: first.Record,
-		Valid: func() bool { return r.Lease.Valid() && !n.shared.Guard.Fenced(r.Epoch) },
+		Ledger: ledger.New(walstream.Epoch(r.Epoch), n.heartbeats.Ends().Positions),
+		Valid:  func() bool { return r.Lease.Valid() && !n.shared.Guard.Fenced(r.Epoch) },
 		Register: func(ctx context.Context, db string) error {
 			return n.cluster.BeginDatabase(ctx, db, n.databases.FileName(db), r.Epoch)
 		},
@@ -176,7 +178,10 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 				return database.NewPrimary(d, current.Session).Run(ctx)
 			})
 		}
-		n.databases.KeepOnly(ctx, names, workers, current.Archiver.Forget)
+		n.databases.KeepOnly(ctx, names, workers, func(name string) {
+			current.Archiver.Forget(name)
+			current.Ledger.Record(name, ledger.Entry{Down: true})
+		})
 		if ctx.Err() != nil { // KeepOnly may have left workers running
 			return nil
 		}

@@ -101,6 +101,9 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}
+		if tracker, ok := t.p.cfg.Cluster.(ChangeTracker); ok && t.p.cfg.Rules.Sync {
+			t.syncChanges = tracker.TrackChanges()
+		}
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)

@@ -61,3 +61,15 @@ type Cluster interface {
 	// Sync blocks until everything committed to the database before the call is durable on a quorum.
 	Sync(ctx context.Context, database string) error
 }
+
+// ChangeTracker is implemented by a [Cluster] whose positions need not name each database, so that the cost of a
+// request does not grow with their number. It finds the databases that a request has changed by itself.
+type ChangeTracker interface {
+	// TrackChanges is called on the primary before the application receives a request. The returned function blocks
+	// until every database that was changed or created since then is durable on a quorum. It may be called
+	// repeatedly, but not concurrently. Its error wraps ErrDeposed if this node is no longer primary.
+	TrackChanges() (sync func(context.Context) error)
+
+	// SoleDatabase returns the name of the only proxied database, or "" if there is not exactly one.
+	SoleDatabase() string
+}

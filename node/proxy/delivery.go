@@ -59,6 +59,8 @@ type delivery struct {
 	// waits for a quorum only on databases that have advanced. The field is empty unless Rules.Sync enables
 	// that wait.
 	before Marks
+	// syncChanges replaces that comparison if the cluster is a [ChangeTracker].
+	syncChanges func(context.Context) error
 }
 
 // run delivers the request to an application, retrying for a limited time. It never resends a write that may

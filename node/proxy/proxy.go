@@ -247,6 +247,9 @@ func (p *Proxy) reserve(r *http.Request) bool {
 // soleDatabase considers the proxied databases for which this node knows of at least one commit. If there is
 // exactly one such database, it returns the name. Otherwise it returns "".
 func (p *Proxy) soleDatabase() string {
+	if tracker, ok := p.cfg.Cluster.(ChangeTracker); ok {
+		return tracker.SoleDatabase()
+	}
 	seen := p.cfg.Cluster.Seen().At
 	for name := range seen {
 		if len(seen) == 1 {

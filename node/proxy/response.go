@@ -98,6 +98,11 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, markTimeout)
 	defer cancel()
+	if t.syncChanges != nil { // first, because a new database has no position until it is synced
+		if err := t.syncChanges(ctx); err != nil {
+			return Marks{}, fmt.Errorf("%w: %w", errUnconfirmed, err)
+		}
+	}
 	marks, err := t.p.cfg.Cluster.Committed(ctx, t.writable)
 	switch {
 	case err != nil && !t.class.mayWrite():
@@ -112,7 +117,7 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 			"error", err)
 		marks = Marks{Unknown: true}
 	}
-	if t.class.mayWrite() && t.p.cfg.Rules.Sync {
+	if t.class.mayWrite() && t.p.cfg.Rules.Sync && t.syncChanges == nil {
 		return marks, t.sync(ctx, marks)
 	}
 	return marks, nil

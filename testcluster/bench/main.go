@@ -55,6 +55,9 @@ type settings struct {
 	SizeMB     int64         `json:"size_mb"`   // size of a large database, in MB
 	Databases  int           `json:"databases"` // maximum number of databases
 	Followers  int           `json:"followers"` // maximum number of followers
+	Tenants    int           `json:"tenants"`   // this and the next two are the sizes of the "tenants" benchmark
+	Signups    int           `json:"signups"`
+	Failures   int           `json:"failures"`
 	Quick      bool          `json:"quick"`
 	Long       bool          `json:"long"`
 	Args       string        `json:"args,omitempty"`    // extra flags for every lsnode
@@ -81,6 +84,9 @@ func parseSettings(args []string) (settings, error) {
 	f.Int64Var(&s.SizeMB, "mb", 1024, "size of a large database")
 	f.IntVar(&s.Databases, "databases", 1000, "databases on one node, at most")
 	f.IntVar(&s.Followers, "followers", 50, "followers of one primary, at most")
+	f.IntVar(&s.Tenants, "tenants", 3000, "tenants at the start of the part tenants")
+	f.IntVar(&s.Signups, "signups", 1000, "tenants that it creates while others write")
+	f.IntVar(&s.Failures, "failures", 50, "host failures, each right after a signup")
 	f.BoolVar(&s.Quick, "quick", false, "see that all works: few short rounds, small sizes")
 	f.BoolVar(&s.Long, "long", false, "also what takes long: 5,000 databases, 4 GB")
 	f.StringVar(&s.Args, "args", "", "more flags for every lsnode, separated by blanks")
@@ -101,7 +107,7 @@ func parseSettings(args []string) (settings, error) {
 	switch {
 	case s.Quick:
 		defaults = map[string]string{"rounds": "1", "runs": "2", "handovers": "2", "time": "1s", "span": "20s",
-			"mb": "32", "databases": "20", "followers": "4"}
+			"mb": "32", "databases": "20", "followers": "4", "tenants": "20", "signups": "5", "failures": "1"}
 	case s.Long:
 		defaults = map[string]string{"databases": "5000", "mb": "4096"}
 	}

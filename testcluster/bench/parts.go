@@ -30,6 +30,7 @@ var parts = []part{
 	{"changes", "what lists of changed rows cost the writer, and how long after a commit its event is there",
 		(*bench).changes},
 	{"proxy", "requests a second through a follower's proxy, beside Caddy", (*bench).proxy},
+	{"tenants", "the proxy's cost and guarantees with one database per tenant", (*bench).tenants},
 	{"sql", "point reads and durable inserts beside rqlite's, the latency of writes, and commits beside 16 remote readers",
 		(*bench).sql},
 	{"sync", "commits that are durable on a majority, beside rqlite's writes", (*bench).syncs},

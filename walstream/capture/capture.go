@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/filewatch"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -23,6 +25,8 @@ type Capture struct {
 	log   *slog.Logger
 	table *pagesum.Table
 	ckpt  *checkpointer
+	// target watches the database's files while Run is running, and is nil otherwise.
+	target atomic.Pointer[filewatch.Target]
 
 	// sem is a cancelable mutex, held by the goroutine that is reading the WAL. It guards the fields below, up
 	// to and including forcedSalt. Methods whose names end in Locked require it.

@@ -73,6 +73,9 @@ type Config struct {
 	// NoCheckpoint stops capture from running checkpoints and from forcing the WAL to restart. The application
 	// must then keep the WAL short itself.
 	NoCheckpoint bool
+	// OnActivity, if not nil, is called when a quiet database is written to, and when Run ends; see
+	// [Capture.Activity]. It must not block.
+	OnActivity func()
 }
 
 func (c Config) withDefaults() Config {

@@ -41,6 +41,9 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 		defer func() { err = errors.Join(err, w.Close()); watching.Wait() }()
 	}
 	t := w.Watch(c.db.Wal(), c.db.Main())
+	t.OnUnarmed = c.cfg.OnActivity
+	c.target.Store(t)
+	defer c.target.Store(nil)
 	defer t.Disarm()
 	// Run the loop on the caller's goroutine, so that an idle database needs no extra goroutine.
 	err = c.loop(running, t)

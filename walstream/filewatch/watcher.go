@@ -1,11 +1,11 @@
 package filewatch
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"sync"
 	"time"
@@ -49,6 +49,7 @@ type Watcher struct {
 		sync.Mutex
 		closed  bool
 		watches map[int32]*watch // active watches by watch descriptor
+		buf     [16 << 10]byte   // receives events
 	}
 }
 
@@ -69,7 +70,11 @@ type Target struct {
 	//
 	// C also receives a value when a watched file may have been renamed or deleted, or when [Target.Wake] is
 	// called.
-	C     chan struct{}
+	C chan struct{}
+	// OnUnarmed, if not nil, is called whenever [Target.Armed] may have become false. It must not block or call the
+	// Watcher. Set it before the first Arm.
+	OnUnarmed func()
+
 	files [2]watch // the watches on the -wal file and the database file, in that order
 	moved bool     // a file may have been renamed or unlinked; guarded by w.mu
 }
@@ -129,17 +134,17 @@ func (w *Watcher) awaitDescriptor() bool {
 // Close ends Run and all watches. A second Close does nothing.
 func (w *Watcher) Close() error {
 	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.mu.closed {
+	f, closed := w.f, w.mu.closed
+	if !closed {
+		w.mu.closed = true
+		close(w.done)
+		clear(w.mu.watches)
+	}
+	w.mu.Unlock() // closing f waits for Run, which may be waiting for the lock
+	if closed || f == nil {
 		return nil
 	}
-	w.mu.closed = true
-	close(w.done)
-	clear(w.mu.watches)
-	if w.f == nil {
-		return nil
-	}
-	return w.f.Close()
+	return f.Close()
 }
 
 // Run delivers notifications until the Watcher is closed, and then returns nil. It closes the Watcher when
@@ -150,26 +155,50 @@ func (w *Watcher) Run(ctx context.Context) error {
 	if !w.awaitDescriptor() {
 		return nil
 	}
-	buf := make([]byte, 64<<10)
-	for {
-		n, err := w.f.Read(buf)
-		switch {
-		case errors.Is(err, os.ErrClosed):
-			return nil
-		case errors.Is(err, unix.EINTR):
-			continue
-		case err == io.EOF || err != nil:
-			return fmt.Errorf("read inotify: %w", err)
-		}
-		w.dispatch(buf[:n])
+	conn, err := w.f.SyscallConn()
+	var readErr error
+	if err == nil {
+		err = conn.Read(func(uintptr) bool {
+			readErr = w.Drain()
+			return readErr != nil
+		})
+	}
+	select {
+	case <-w.done:
+		return nil
+	default:
+		return cmp.Or(readErr, fmt.Errorf("wait for inotify: %w", err))
 	}
 }
 
-// dispatch parses and handles inotify events. Each consists of a watch descriptor, mask, cookie and name
-// length, followed by the name.
-func (w *Watcher) dispatch(b []byte) {
+// Drain delivers the notifications for all writes that completed before the call. It normally costs one system call.
+func (w *Watcher) Drain() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.mu.closed {
+		return fmt.Errorf("read inotify: %w", os.ErrClosed)
+	}
+	for w.f != nil {
+		n, err := unix.Read(w.fd, w.mu.buf[:])
+		switch {
+		case errors.Is(err, unix.EINTR):
+			continue
+		case errors.Is(err, unix.EAGAIN):
+			return nil
+		case err != nil:
+			return fmt.Errorf("read inotify: %w", err)
+		}
+		w.dispatchLocked(w.mu.buf[:n])
+		if n < len(w.mu.buf) { // the events of files have no names, so only an empty queue leaves room
+			break
+		}
+	}
+	return nil
+}
+
+// dispatchLocked parses and handles inotify events. Each consists of a watch descriptor, mask, cookie and name
+// length, followed by the name.
+func (w *Watcher) dispatchLocked(b []byte) {
 	for len(b) >= unix.SizeofInotifyEvent {
 		wd := int32(binary.NativeEndian.Uint32(b))
 		mask := binary.NativeEndian.Uint32(b[4:])
@@ -210,7 +239,14 @@ func (w *Watcher) handleEventLocked(wd int32, mask uint32) {
 	}
 	file.armed = false
 	file.target.moved = file.target.moved || moved
+	file.target.unarmed()
 	file.target.Wake()
+}
+
+func (t *Target) unarmed() {
+	if t.OnUnarmed != nil {
+		t.OnUnarmed()
+	}
 }
 
 // set adds the inotify watch or changes its mask. The caller holds the Watcher's mu.
@@ -308,6 +344,7 @@ func (t *Target) TryStare() (end func()) {
 func (t *Target) Disarm() {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
+	t.unarmed()
 	for i := range t.files {
 		file := &t.files[i]
 		file.armed, file.reportsWrites = false, false

@@ -5,17 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/proxy"
-	"github.com/lsnode/lsnode/walstream"
 )
 
 // Protocol is the name of the protocol with which proxies forward requests over the node-to-node port.
@@ -28,6 +25,7 @@ type Proxies struct {
 	// CanWrite reports whether the local application can write while this node is primary in the given epoch.
 	CanWrite func(epoch uint64) bool
 
+	router   *router
 	all      []*proxy.Proxy
 	stopping atomic.Bool // Set when the local application is about to stop and must get no more write requests.
 }
@@ -40,7 +38,9 @@ type Proxies struct {
 // The canWrite callback must report whether the local application is ready to write. It receives the current
 // epoch, because the application may need a restart after each promotion.
 func NewProxies(r *role.Roles, sync func(context.Context, string) (api.Synced, error), canWrite func(uint64) bool) *Proxies {
-	return &Proxies{Roles: r, Sync: sync, CanWrite: canWrite}
+	p := &Proxies{Roles: r, Sync: sync, CanWrite: canWrite}
+	p.router = newRouter(p)
+	return p
 }
 
 // Open opens a listener for each configured proxy and registers the handler for requests forwarded by other
@@ -53,7 +53,7 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 			err = errors.Join(err, listeners[i].Close())
 		}
 	}()
-	router := &router{p}
+	router := p.router
 	count := p.outcomeCounter()
 	for i, route := range p.Config.Proxies {
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", route.Listen)
@@ -73,6 +73,10 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 	// Register the handler even without local proxies, so that other nodes' proxies get an explicit error.
 	peers := proxy.NewPeers(p.all, p.Shared.Logger)
 	p.Cluster.Handle(Protocol, func(conn net.Conn, _ string) { peers.Offer(conn) })
+	p.Cluster.Server.Handle(methodLedger, router.handleLedger)
+	if len(p.all) > 0 && !p.Config.Witness {
+		serve = append(serve, router.followLedger)
+	}
 	return append(serve, peers.Run), nil
 }
 
@@ -138,131 +142,6 @@ func (p *Proxies) drain(ctx context.Context, timeout time.Duration) {
 	for _, one := range p.all {
 		one.Settle(ctx)
 	}
-}
-
-// router implements [proxy.Cluster] for this node.
-type router struct{ *Proxies }
-
-var _ proxy.Cluster = (*router)(nil)
-
-// Self implements [proxy.Cluster].
-func (r *router) Self() (id, name string) { return r.Cluster.Self(), r.Config.Name }
-
-// Alive implements [proxy.Cluster].
-func (r *router) Alive(node string) bool { return r.Cluster.Alive(node) }
-
-// Dial implements [proxy.Cluster].
-func (r *router) Dial(ctx context.Context, node string) (net.Conn, error) {
-	return r.Cluster.Dial(ctx, node, Protocol)
-}
-
-// View implements [proxy.Cluster].
-func (r *router) View() proxy.View {
-	v := proxy.View{Changed: r.Cluster.Changed(), Readable: r.readable()}
-	if r.Roles.Current() != cluster.RolePrimary {
-		v.Primary = r.Roles.Primary()
-		return v
-	}
-	// The check above showed that this node is the primary. Use its ID directly, since Roles.Primary would only
-	// check the role and the lease a second time.
-	v.Primary = r.Cluster.Self()
-	term := r.Roles.Session()
-	if term != nil && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() && !r.stopping.Load() &&
-		r.CanWrite(uint64(term.Epoch)) {
-		v.Writable = uint64(term.Epoch)
-	}
-	return v
-}
-
-// names returns the names of the databases that the proxied applications use.
-func (r *router) names() []string {
-	all := r.Cluster.State().Databases
-	if len(r.Config.ProxyDatabases) == 0 {
-		return all
-	}
-	var names []string
-	for _, name := range all {
-		if slices.Contains(r.Config.ProxyDatabases, name) {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// readable reports whether every proxied database has a local replica that readers can use.
-func (r *router) readable() bool {
-	return !slices.ContainsFunc(r.names(), func(name string) bool {
-		d := r.Databases.Known(name)
-		return d == nil || !d.Progress.Readable()
-	})
-}
-
-// Reach implements [proxy.Cluster].
-func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
-	for name, pos := range marks.At {
-		if only := r.Config.ProxyDatabases; len(only) > 0 && !slices.Contains(only, name) {
-			continue
-		}
-		err := r.Databases.Wait(ctx, name, pos)
-		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnknownDatabase) {
-			// This replica cannot catch up with what the client has seen: the commit was lost, or the database
-			// is unknown here. ErrLost sends the client's request to the primary instead.
-			err = fmt.Errorf("%w: %w", proxy.ErrLost, err)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Seen implements [proxy.Cluster].
-func (r *router) Seen() proxy.Marks {
-	// The proxy keeps a client from reading older data than it has already seen. Report each database's newest
-	// commit that may be visible here. On the primary, set the Unknown field, because readers there can see a
-	// commit before lsnode learns of it.
-	marks := proxy.Marks{At: map[string]walstream.Position{}, Unknown: r.Roles.Session() != nil}
-	for _, name := range r.names() {
-		if d := r.Databases.Known(name); d != nil {
-			if pos := d.Progress.MaxVisible(); !pos.IsZero() {
-				marks.At[name] = pos
-			}
-		}
-	}
-	return marks
-}
-
-// Committed implements [proxy.Cluster].
-func (r *router) Committed(ctx context.Context, epoch uint64) (proxy.Marks, error) {
-	marks := proxy.Marks{At: map[string]walstream.Position{}}
-	term := r.Roles.Session()
-	if term == nil || uint64(term.Epoch) != epoch {
-		return marks, proxy.ErrDeposed
-	}
-	for _, name := range r.names() {
-		d := r.Databases.Known(name)
-		if d == nil {
-			return marks, fmt.Errorf("capture %s: %w", name, api.ErrUnknownDatabase)
-		}
-		pos, err := d.FlushShared(ctx)
-		if err != nil && (!term.Valid() || term.Ctx.Err() != nil) {
-			err = fmt.Errorf("%w: %w", proxy.ErrDeposed, err)
-		}
-		if err != nil {
-			return marks, fmt.Errorf("capture %s: %w", name, err)
-		}
-		marks.At[name] = pos
-	}
-	if !term.Valid() || r.Roles.Session() != term {
-		return marks, proxy.ErrDeposed
-	}
-	return marks, nil
-}
-
-// Sync implements [proxy.Cluster].
-func (r *router) Sync(ctx context.Context, database string) error {
-	_, err := r.Proxies.Sync(ctx, database)
-	return err
 }
 
 // CloseIdle closes the proxies' idle connections to other nodes.

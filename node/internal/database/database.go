@@ -19,6 +19,8 @@ type Database struct {
 	Syncs      batch.Group[api.Synced] // Batches concurrent requests to wait until a quorum has the commits on disk.
 	RollbackMu sync.Mutex              // Held while an operator rolls the database back to an earlier state.
 	InDirtySet atomic.Bool             // set while the database is on the node's list of changed databases
+	// Retry makes a primary that waits for the application to create the database check again. It has capacity 1.
+	Retry chan struct{}
 	// When the progress of a seed, repair or restore was last logged, or nil.
 	reported atomic.Pointer[time.Time]
 }
@@ -26,7 +28,7 @@ type Database struct {
 // New returns an unopened database that stores its state in dir. The moved callback is called whenever the
 // position visible to readers changes. It must not block.
 func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, moved func(*Database)) *Database {
-	d := &Database{Syncs: batch.Group[api.Synced]{Overlap: syncOverlap, Gather: true}}
+	d := &Database{Syncs: batch.Group[api.Synced]{Overlap: syncOverlap, Gather: true}, Retry: make(chan struct{}, 1)}
 	d.Database = dbfile.New(s, name, path, dir, counts, func() { moved(d) })
 	return d
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -26,6 +27,7 @@ type Session struct {
 	// commits.
 	AfterSwitchover bool
 	Publisher       *stream.Publisher
+	Ledger          *ledger.Ledger // numbers the transactions of all databases; may be nil
 	// Valid reports whether this node may still accept writes, which requires an unexpired lease. The guard, a
 	// separate process, makes the databases read-only if lsnode hangs. If that has happened in this epoch,
 	// Valid returns false.
@@ -130,6 +132,7 @@ func (r *Primary) Run(ctx context.Context) error {
 			why = "unmade"
 		}
 		r.Database.Progress.SetState(api.StateRefused, err)
+		r.Session.Ledger.Record(r.Database.Name, ledger.Entry{Position: r.Database.TXLog.Last(r.Database.Name), Down: true})
 		if why != last { // Log only when the reason changes. The status keeps showing it.
 			r.logRefused(err)
 			last = why
@@ -139,7 +142,13 @@ func (r *Primary) Run(ctx context.Context) error {
 		if errors.Is(err, sqlitedb.ErrMalformed) {
 			backoff.Sleep(ctx, time.Since(began))
 		}
-		wait = backoff.Wait(ctx, wait)
+		select {
+		case <-ctx.Done():
+		case <-r.Database.Retry:
+			wait = backoff.MinDelay
+		case <-time.After(wait):
+			wait = min(2*wait, backoff.MaxDelay)
+		}
 	}
 	return nil
 }
@@ -216,6 +225,8 @@ func (r *Primary) runOnce(ctx context.Context) (err error) {
 // the WAL.
 func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error) {
 	r.Database.removeSpools()
+	r.Database.Progress.SetVisible(c.Position())
+	r.record(c.Position())
 	r.Database.SetCapture(c)
 	r.capturing = true
 	defer func() {
@@ -304,7 +315,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		return nil, err
 	}
 	if d.TXLog.Last(d.Name).IsZero() {
-		if err := d.Adopt(ctx, r.Session.Epoch, r.Session.Register); err != nil {
+		if err := d.Adopt(ctx, r.Session.Epoch, r.register); err != nil {
 			return nil, fmt.Errorf("adopt %s: %w", d.Path, err)
 		}
 		if err := d.EndComparison(); err != nil {
@@ -315,7 +326,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		// Register a database that has a transaction log but is not in the cluster state. This happens if the
 		// node created the log earlier, and then crashed or failed to register the database.
 	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) {
-		if err := r.Session.Register(ctx, d.Name); err != nil {
+		if err := r.register(ctx, d.Name); err != nil {
 			return nil, fmt.Errorf("register %s: %w", d.Name, err)
 		}
 	}
@@ -374,6 +385,17 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		r.archive = r.Session.Archiver.Database(d.Name)
 	}
 	return c, err
+}
+
+// register adds the database to the cluster state, after which followers copy it.
+func (r *Primary) register(ctx context.Context, name string) error {
+	r.record(r.Database.TXLog.Last(name))
+	return r.Session.Register(ctx, name)
+}
+
+// record enters the database's position in the ledger. Call it before another node can obtain that position.
+func (r *Primary) record(pos walstream.Position) {
+	r.Session.Ledger.Record(r.Database.Name, ledger.Entry{Position: pos})
 }
 
 func (r *Primary) checkNewest(ctx context.Context) error {
@@ -492,6 +514,7 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 	} else if !r.Session.Valid() {
 		return fmt.Errorf("ship %s: %w", txn.Database, dbfile.ErrDeposed)
 	}
+	r.record(txn.Post)
 	before, _ := r.Database.TXLog.LastHeader(txn.Database)
 	whole, err := walstream.EncodeWithin(txn, stream.MaxRecord, func(record []byte) error {
 		if err := r.Database.TXLog.Append(txn, [][]byte{record}); err != nil {

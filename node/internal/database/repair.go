@@ -240,6 +240,7 @@ func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, tx
 		return err
 	}
 	defer release()
+	d.Progress.Expect(txn.Post)
 	if err := d.buildReplica(ctx, txn, spool); err != nil {
 		return err
 	}

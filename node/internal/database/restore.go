@@ -71,6 +71,7 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
+		d.Progress.Expect(h.Post)
 		// Once this node has reported its position to an election candidate, it must accept no more data from
 		// an earlier epoch. Gate.Enter enforces that rule. On success, it blocks new reports until the restore
 		// is complete. Call it after the slow download, to block them only briefly.

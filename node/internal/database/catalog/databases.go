@@ -34,6 +34,9 @@ type Set struct {
 	Shared   *dbfile.Shared
 	Metrics  *metrics.Metrics
 	Moved    func(*database.Database) // called when the position that a database's readers see changes; must not block
+	// OnReplica, if not nil, receives the calls of each database's [dbfile.Progress.OnReplica], and zero positions when
+	// the database is dropped. Assign it before using the Set.
+	OnReplica func(name string, visible, maxVisible walstream.Position)
 	// RemoveChangeLog stops and removes the change log of a deleted database. Assign it before calling [Set.Purge].
 	RemoveChangeLog func(name string) error
 
@@ -44,13 +47,17 @@ type Set struct {
 	// The databases map as a slice sorted by name, or nil if it must be rebuilt. The slice is replaced, never
 	// modified. Guarded by mu.
 	sorted []*database.Database
+	// fencedAt holds the time by which [Set.Drop] had finished writing to each unregistered database. Guarded by mu.
+	fencedAt map[string]time.Time
 }
 
 // NewDatabases returns an empty Set. The moved callback runs whenever the position that a database's readers
 // see changes. It must not block.
 func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Registry, shared *dbfile.Shared,
 	metrics *metrics.Metrics, moved func(*database.Database)) *Set {
-	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Moved: moved}
+	known.nominate(shared.Nominees.Add)
+	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Moved: moved,
+		fencedAt: map[string]time.Time{}}
 }
 
 // Names returns the sorted names of the cluster's databases ([Set.ClusterDatabases]) and of those that the
@@ -116,6 +123,10 @@ func (s *Set) Get(name string) (*database.Database, error) {
 		return nil, err
 	}
 	d := database.New(s.Shared, name, path, s.Config.StateDir(name), s.Metrics.Database(name), s.Moved)
+	if s.OnReplica != nil {
+		d.Progress.OnReplica = func(visible, maxVisible walstream.Position) { s.OnReplica(name, visible, maxVisible) }
+	}
+	s.Shared.Nominees.Add(name)
 	if s.databases == nil {
 		s.databases = map[string]*database.Database{}
 	}
@@ -222,7 +233,13 @@ func (s *Set) Drop(d *database.Database) {
 	s.mu.Lock()
 	delete(s.databases, d.Name)
 	s.sorted = nil
+	if s.Cluster.State().IsUnregistered(d.Name) {
+		s.fencedAt[d.Name] = time.Now()
+	}
 	s.mu.Unlock()
+	if s.OnReplica != nil {
+		s.OnReplica(d.Name, walstream.Position{}, walstream.Position{})
+	}
 	s.Metrics.Forget(d.Name)
 	s.Shared.Logger.Info("database is no longer replicated", "database", d.Name, "path", d.Path)
 }

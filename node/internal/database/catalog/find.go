@@ -23,18 +23,16 @@ type foundFile struct {
 }
 
 // findDatabases lists the possible databases in dir and, if nested is true, in its subdirectories. It also
-// returns the directories that it scanned, and a map from each rejected file or directory to the reason.
-func findDatabases(dir string,
-	nested bool) (files []foundFile, folders []string, refused map[string]string, err error) {
+// returns a map from each rejected file or directory to the reason.
+func findDatabases(dir string, nested bool, in scanScope) (files []foundFile, refused map[string]string, err error) {
 	refused = map[string]string{}
 	var scan func(folder []string) error
 	scan = func(folder []string) error {
 		here := filepath.Join(append([]string{dir}, folder...)...)
-		entries, err := os.ReadDir(here)
+		entries, err := in.list(folder, here)
 		if err != nil {
 			return err
 		}
-		folders = append(folders, here)
 		for _, e := range entries {
 			inside := append(slices.Clone(folder), e.Name())
 			if name, ok := databaseFile(e); ok {
@@ -60,8 +58,8 @@ func findDatabases(dir string,
 		}
 		return nil
 	}
-	err = scan(nil)
-	return files, folders, refused, err
+	err = scan(in.folder)
+	return files, refused, err
 }
 
 // linkedFolder reports whether an entry is a symbolic link to a directory.

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -90,9 +91,7 @@ func TestWatchedFolders(t *testing.T) {
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir, DBDirNested: true})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() {
-		done <- watchDirectory(ctx, dir, func() []string { _ = r.Scan(); return r.ScannedDirs() })
-	}()
+	go func() { done <- r.Watch(ctx, slog.Default()) }()
 	for _, name := range []string{"t1/app.db", "t2/sub/app.db", "t1/later.db"} {
 		changed := r.Changed()
 		dbtest.Must(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
@@ -114,20 +113,7 @@ func TestWatchedFolderDisappears(t *testing.T) {
 			sub := filepath.Join(dir, "t1")
 			dbtest.Must(t, os.Mkdir(sub, 0o700))
 			r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir, DBDirNested: true})
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			done, watching, scans := make(chan error, 1), make(chan struct{}), 0
-			go func() {
-				done <- watchDirectory(ctx, dir, func() []string {
-					_ = r.Scan()
-					// By the second scan, the subdirectory is being watched.
-					if scans++; scans == 2 {
-						close(watching)
-					}
-					return r.ScannedDirs()
-				})
-			}()
-			dbtest.Within(t, watching, "the watch on the subdirectory")
+			watch(t, r)
 			dbtest.Must(t, remove(sub))
 			dbtest.Must(t, os.Mkdir(sub, 0o700))
 			for _, name := range []string{"a.db", "b.db", "c.db"} {
@@ -135,8 +121,6 @@ func TestWatchedFolderDisappears(t *testing.T) {
 				touch(t, filepath.Join(sub, name))
 				dbtest.Within(t, changed, name)
 			}
-			cancel()
-			dbtest.Must(t, <-done)
 		})
 	}
 }

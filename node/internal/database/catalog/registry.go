@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
@@ -34,6 +35,8 @@ type Registry struct {
 	watched     string                         // the directory that is scanned for databases, or empty
 	nested      bool                           // Subdirectories of the watched directory are watched too.
 	log         *slog.Logger
+	watch       folderWatch
+	onFile      func(name string) // see nominate
 
 	mu    sync.Mutex
 	flags map[string]string // Paths by database name, from the configuration (such as --db). Guarded by mu.
@@ -53,9 +56,9 @@ type Registry struct {
 	// refused holds the reason for each database name, file or directory that the last scan rejected. Guarded
 	// by mu.
 	refused map[string]string
-	folders []string // guarded by mu; directories visited by the last scan
-	// True if saving newly discovered database paths to disk failed and must be retried. Guarded by mu.
-	unsaved bool
+	// rejected holds the paths of those files and directories. Guarded by mu.
+	rejected map[string]bool
+	unsaved  atomic.Bool // set while newly discovered database paths have yet to be stored
 	// Notified when a database is registered or discovered, is added by [Registry.Declare], or is removed by
 	// [Registry.Forget]. Also notified when a directory scan finds that a database file has disappeared or
 	// returned.
@@ -90,6 +93,8 @@ func Open(cfg config.Config) (*Registry, error) {
 		purged:      map[string]Purged{},
 		found:       map[string]string{},
 		log:         cmp.Or(cfg.Logger, slog.Default()),
+		watch:       folderWatch{due: make(chan struct{}, 1)},
+		onFile:      func(string) {},
 	}
 	for _, d := range cfg.Databases {
 		r.flags[d.Name] = d.Path
@@ -343,56 +348,6 @@ func (r *Registry) Changed() <-chan struct{} {
 	return r.changed.Next()
 }
 
-// Scan rescans the watched directory. It logs each rejected file or directory when the rejection is new.
-func (r *Registry) Scan() error {
-	if r.watched == "" {
-		return nil
-	}
-	files, folders, refused, err := findDatabases(r.watched, r.nested)
-	if err != nil {
-		return fmt.Errorf("list databases: %w", err)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	known, was := r.refused, r.gone
-	r.folders, r.refused, r.gone = folders, refused, map[string]bool{}
-	for name := range r.found {
-		r.gone[name] = true
-	}
-	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one in the list
-	// wins. If this node has used one of them before, sort it first so that it keeps the name.
-	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
-	fresh, placed := false, maps.Clone(r.remembered)
-	for _, f := range files {
-		if r.addFoundLocked(f) {
-			fresh = true
-			if filepath.Ext(f.path) != ".db" || f.escaped || r.remembered[f.name] != "" {
-				r.remembered[f.name] = f.path
-			}
-		}
-	}
-	if r.unsaved || !maps.Equal(placed, r.remembered) {
-		err = r.storeLocked()
-		r.unsaved = err != nil
-	}
-	for file, why := range refused {
-		if known[file] != why {
-			r.log.Warn("a file or directory is not replicated until this error is fixed", "error", why)
-		}
-	}
-	if fresh || !maps.Equal(was, r.gone) {
-		r.changed.Notify()
-	}
-	return err
-}
-
-// ScannedDirs returns the directories in which [Registry.Scan] last searched for databases.
-func (r *Registry) ScannedDirs() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.folders
-}
-
 // rankLocked returns a sort key for choosing among files that map to the same database name, such as app.db and
 // app.sqlite. The lowest key wins: first a file that this node has already used for that database, then one
 // whose name needs no escaping.
@@ -484,7 +439,7 @@ func exists(path string) bool {
 func (r *Registry) Vacant(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.folders != nil && (r.found[name] == "" || r.gone[name])
+	return r.gone != nil && (r.found[name] == "" || r.gone[name])
 }
 
 // Refusals returns the entries of the watched directory that were rejected, with the reasons.

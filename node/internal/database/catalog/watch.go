@@ -8,147 +8,200 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 const (
-	// directoryEvents are the inotify events that can add a database to a watched directory (create, move in,
-	// close after writing) or remove one.
-	directoryEvents = unix.IN_CREATE | unix.IN_MOVED_TO | unix.IN_CLOSE_WRITE | unix.IN_DELETE |
-		unix.IN_MOVED_FROM | unix.IN_ONLYDIR
+	// The inotify events that add an entry to a watched directory, and those that remove one.
+	addedEvents   = unix.IN_CREATE | unix.IN_MOVED_TO
+	removedEvents = unix.IN_DELETE | unix.IN_MOVED_FROM
 	// directoryPoll is the scan interval when inotify is unavailable.
 	directoryPoll = 2 * time.Second
-	// directoryRest throttles scans of the database directory. Each inotify event can trigger a scan, and
-	// thousands of databases cause such events constantly. The pause after a scan is min(directoryRest * scan
+	// directoryRest throttles the scans that follow removals. The pause after a scan is min(directoryRest * scan
 	// duration, directoryPoll).
 	directoryRest = 20
 )
 
-func pollDirectory(ctx context.Context, changed func() []string) error {
-	for {
-		changed()
-		if !backoff.SleepAligned(ctx, directoryPoll) {
-			return nil
-		}
-	}
+// folderWatch holds the inotify watches on the database directory and its subdirectories. A new entry is examined
+// by itself. Only a removal or lost events cause a scan of the whole directory.
+type folderWatch struct {
+	scans atomic.Uint64 // number of complete scans that have started
+	due   chan struct{} // signaled when a complete scan is due
+
+	// mu is held while events are handled and during scans, so that no caller overtakes an event that another has
+	// read. It guards the fields below.
+	mu sync.Mutex
+	fd int
+	// folders holds the path elements of each watched directory, by watch descriptor. It is nil if the watches are
+	// incomplete or there are none, in which case only scans find new databases.
+	folders map[int32][]string
+	open    bool // fd is valid
+	buf     []byte
 }
 
-// watchDirectory runs the callback whenever the database files in dir may have appeared or disappeared, until
-// ctx is done. The callback returns all directories to watch, including dir.
-//
-// It uses inotify, but falls back to polling if inotify instances or subdirectory watches run out, or if dir is
-// removed.
-func watchDirectory(ctx context.Context, dir string, changed func() []string) (err error) {
+// Watch adds databases as they appear in the watched directory, until ctx is done. It uses inotify, but polls
+// while inotify instances or watches have run out, or the directory is missing.
+func (r *Registry) Watch(ctx context.Context, log *slog.Logger) error {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
-	if errors.Is(err, unix.EMFILE) { // no inotify instance is available
-		return pollDirectory(ctx, changed)
+	if err == nil {
+		defer r.readEvents(fd, log)()
+	} else if !errors.Is(err, unix.EMFILE) { // EMFILE means that no inotify instance is available
+		return fmt.Errorf("watch %s: %w", r.watched, err)
 	}
-	if err != nil {
-		return fmt.Errorf("watch %s: %w", dir, err)
-	}
-	w := &folderWatch{fd: fd, watched: map[string]bool{}}
-	events := os.NewFile(uintptr(fd), "inotify") // non-blocking, so Close interrupts a Read
-	if err := w.add([]string{dir}); err != nil {
-		return errors.Join(err, events.Close())
-	}
-	stop := context.AfterFunc(ctx, func() { events.Close() })
-	defer func() {
-		if stop() {
-			err = errors.Join(err, events.Close())
-		}
-	}()
-	buf := make([]byte, 64<<10)
 	for {
 		began := time.Now()
-		// Renew the watch on dir if necessary. If that fails, for example because dir is gone, switch to
-		// polling.
-		if w.add([]string{dir}) != nil {
-			return pollDirectory(ctx, changed)
+		if err := r.Scan(); err != nil {
+			log.Warn("cannot scan for databases", "directory", r.watched, "error", err)
 		}
-		// Rescan after adding a watch, because files may have appeared in a new directory before it was watched.
-		for before := 0; before < len(w.watched); {
-			before = len(w.watched)
-			err := w.add(changed())
-			if errors.Is(err, unix.ENOSPC) { // fs.inotify.max_user_watches was reached
-				return pollDirectory(ctx, changed)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		if !backoff.Sleep(ctx, min(directoryRest*time.Since(began), directoryPoll)) {
-			return nil
-		}
-		for rescan := false; !rescan; {
-			n, err := events.Read(buf)
-			if err != nil && ctx.Err() != nil {
+		if !r.watch.complete() {
+			if !backoff.SleepAligned(ctx, directoryPoll) {
 				return nil
 			}
-			if err != nil {
-				return fmt.Errorf("watch %s: %w", dir, err)
-			}
-			rescan = w.needsScan(buf[:n])
+			continue
+		}
+		backoff.Sleep(ctx, min(directoryRest*time.Since(began), directoryPoll))
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.watch.due:
 		}
 	}
 }
 
-// folderWatch is an inotify descriptor and the directories that it watches.
-type folderWatch struct {
-	fd      int
-	watched map[string]bool
+// readEvents takes over an inotify descriptor and handles its events in the background, until stop is called.
+func (r *Registry) readEvents(fd int, log *slog.Logger) (stop func()) {
+	w := &r.watch
+	w.mu.Lock()
+	w.fd, w.open, w.buf = fd, true, make([]byte, 64<<10)
+	w.mu.Unlock()
+	events := os.NewFile(uintptr(fd), "inotify") // non-blocking, so Close interrupts the wait
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		conn, _ := events.SyscallConn()    // fails only for a nil file
+		_ = conn.Read(func(uintptr) bool { // returns when the file is closed
+			if err := r.handleEvents(); err != nil {
+				log.Warn("cannot scan for databases", "directory", r.watched, "error", err)
+			}
+			return false
+		})
+	})
+	return func() {
+		w.mu.Lock()
+		w.open, w.folders = false, nil
+		w.mu.Unlock()
+		_ = events.Close() // nothing was written
+		reader.Wait()
+	}
 }
 
-// add starts an inotify watch on each of the given directories that has none yet. The top-level directory is
-// added first and must exist. Subdirectories can be deleted at any moment, so add skips any that are missing.
-func (w *folderWatch) add(folders []string) error {
-	for _, dir := range folders {
-		if w.watched[dir] {
+func (w *folderWatch) complete() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.folders != nil
+}
+
+// Discover returns once the registry knows every file that was added to the watched directory before the call. It
+// normally costs one system call. Without inotify, concurrent callers share a scan.
+func (r *Registry) Discover() error {
+	if r.watched == "" {
+		return nil
+	}
+	w := &r.watch
+	before := w.scans.Load()
+	defer func() { _ = r.saveFound() }() // the next scan retries and reports a failure
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := r.drainLocked(); err != nil || w.folders != nil || w.scans.Load() != before {
+		return err
+	}
+	return r.scanAllLocked()
+}
+
+func (r *Registry) handleEvents() error {
+	r.watch.mu.Lock()
+	err := r.drainLocked()
+	r.watch.mu.Unlock()
+	return errors.Join(err, r.saveFound())
+}
+
+// maxEventSize is the size of an inotify event with the longest name.
+const maxEventSize = unix.SizeofInotifyEvent + unix.NAME_MAX + 1
+
+// drainLocked handles the queued events. The caller holds r.watch.mu.
+func (r *Registry) drainLocked() error {
+	w := &r.watch
+	var failed error
+	for w.open {
+		n, err := unix.Read(w.fd, w.buf)
+		switch {
+		case errors.Is(err, unix.EINTR):
 			continue
+		case errors.Is(err, unix.EAGAIN):
+			return failed
+		case err != nil:
+			return fmt.Errorf("watch %s: %w", r.watched, err)
 		}
-		if _, err := unix.InotifyAddWatch(w.fd, dir, directoryEvents); err != nil {
-			if len(w.watched) > 0 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR)) {
-				continue
-			}
-			return fmt.Errorf("watch %s: %w", dir, err)
+		for events := w.buf[:n]; len(events) > 0; {
+			end := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(events[12:]))
+			name, _, _ := bytes.Cut(events[unix.SizeofInotifyEvent:end], []byte{0})
+			wd, mask := int32(binary.NativeEndian.Uint32(events)), binary.NativeEndian.Uint32(events[4:])
+			failed = errors.Join(failed, r.handleEventLocked(wd, mask, string(name)))
+			events = events[end:]
 		}
-		w.watched[dir] = true
+		if n+maxEventSize <= len(w.buf) { // the queue was empty
+			break
+		}
+	}
+	return failed
+}
+
+// handleEventLocked handles one inotify event. The caller holds r.watch.mu.
+func (r *Registry) handleEventLocked(wd int32, mask uint32, name string) error {
+	w := &r.watch
+	folder, watched := w.folders[wd]
+	switch {
+	case mask&unix.IN_Q_OVERFLOW != 0, watched && len(folder) == 0 && mask&(unix.IN_IGNORED|unix.IN_MOVE_SELF) != 0:
+		// Events were lost, or the directory itself is gone. Any file may have been replaced.
+		nudge.Send(w.due)
+		defer r.nominateAll()
+		return r.scanAllLocked()
+	case !watched:
+	case mask&addedEvents != 0 && (config.DatabaseFile(name) || r.nested && !companion(name, mask)):
+		return r.scanLocked(scanScope{folder: folder, entry: name})
+	case mask&removedEvents != 0 && (config.DatabaseFile(name) || mask&unix.IN_ISDIR != 0 || r.rejects(folder, name)):
+		nudge.Send(w.due)
 	}
 	return nil
 }
 
-// needsScan reports whether the events may have changed the set of databases or directories. It ignores
-// other files, such as a -wal.
-func (w *folderWatch) needsScan(events []byte) (rescan bool) {
-	for len(events) >= unix.SizeofInotifyEvent {
-		mask := binary.NativeEndian.Uint32(events[4:])
-		end := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(events[12:]))
-		if end > len(events) {
-			return true
-		}
-		name, _, _ := bytes.Cut(events[unix.SizeofInotifyEvent:end], []byte{0})
-		// A directory was removed or renamed, or inotify dropped events. Forget which directories are watched,
-		// so that the next scan adds all watches again.
-		const renamedDir = unix.IN_ISDIR | unix.IN_MOVED_FROM
-		if mask&(unix.IN_IGNORED|unix.IN_Q_OVERFLOW) != 0 || mask&renamedDir == renamedDir {
-			clear(w.watched)
-		}
-		rescan = rescan || mask&(unix.IN_ISDIR|unix.IN_Q_OVERFLOW|unix.IN_IGNORED) != 0 || config.DatabaseFile(string(name))
-		events = events[end:]
-	}
-	return rescan
+// companion reports whether an event is for one of the files that SQLite creates and removes all the time.
+func companion(name string, mask uint32) bool {
+	i := strings.LastIndexByte(name, '-')
+	return mask&unix.IN_ISDIR == 0 && i > 0 && config.DatabaseFile(name[:i])
 }
 
-// Watch adds databases as they appear in the watched directory, until ctx is done.
-func (r *Registry) Watch(ctx context.Context, log *slog.Logger) error {
-	return watchDirectory(ctx, r.watched, func() []string {
-		if err := r.Scan(); err != nil {
-			log.Warn("cannot scan for databases", "directory", r.watched, "error", err)
-		}
-		return r.ScannedDirs()
-	})
+// addLocked watches a directory that a scan is about to read.
+func (w *folderWatch) addLocked(folder []string, path string) {
+	if w.folders == nil {
+		return
+	}
+	wd, err := unix.InotifyAddWatch(w.fd, path, addedEvents|removedEvents|unix.IN_MOVE_SELF|unix.IN_ONLYDIR)
+	switch {
+	case err == nil:
+		w.folders[int32(wd)] = folder
+	// The scan cannot read such a subdirectory either.
+	case len(folder) > 0 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.EACCES)):
+	default: // fs.inotify.max_user_watches was reached, for example
+		w.folders = nil
+		nudge.Send(w.due)
+	}
 }

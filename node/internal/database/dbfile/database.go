@@ -69,6 +69,7 @@ type Shared struct {
 	FirstTXID func(name string) walstream.TXID
 	// ForgetSQL makes the SQL worker close its pooled connections to the file at path. It may be nil.
 	ForgetSQL func(ctx context.Context, path string) error
+	Nominees  Nominees
 
 	openCount atomic.Int64 // number of open databases
 }
@@ -104,6 +105,7 @@ type Database struct {
 	// capture reads new commits from the WAL on the primary. It is nil while no capture is running. Guarded by
 	// the content mutex.
 	capture *capture.Capture
+	running atomic.Pointer[capture.Capture] // the same value, for callers that must not wait for the mutex
 	// reportedStats holds the statistics that were already added to the metrics. Guarded by the content mutex.
 	reportedStats reportedStats
 	// captureEnd is closed when the running capture ends. Guarded by the content mutex.
@@ -444,6 +446,7 @@ func (d *Database) SetCapture(c *capture.Capture) {
 		close(d.captureEnd)
 	}
 	d.capture, d.reportedStats.capture, d.captureEnd = c, capture.Stats{}, make(chan struct{})
+	d.running.Store(c)
 }
 
 // LockContent blocks other goroutines from applying transactions or starting snapshots until unlock is

@@ -19,6 +19,9 @@ type Progress struct {
 	OnStateChange func(was, now api.State, err string)
 	// OnAdvance, if not nil, is called when the visible position changes. It must not block. Set it before use.
 	OnAdvance func()
+	// OnReplica, if not nil, is called when its arguments may have changed: the position that readers see, which is
+	// zero unless [Progress.Readable] holds, and [Progress.MaxVisible]. It must not block. Set it before use.
+	OnReplica func(visible, maxVisible walstream.Position)
 
 	mu    sync.Mutex
 	state api.State
@@ -88,6 +91,7 @@ func (p *Progress) SetState(state api.State, err error) {
 	p.mu.Lock()
 	was := p.state
 	p.state, p.err, p.copied, p.undecided = state, text, api.Progress{}, undecided
+	p.reportLocked()
 	p.mu.Unlock()
 	if was != state && p.OnStateChange != nil {
 		p.OnStateChange(was, state, text)
@@ -99,6 +103,13 @@ func (p *Progress) NotCreated() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state == api.StateUnmade
+}
+
+// Opening reports whether the database is fenced, and nothing is known that would keep a primary from opening it.
+func (p *Progress) Opening() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state == api.StateFenced && p.undecided == nil
 }
 
 // Checkpointed records the error from the replica's last checkpoint, or clears it if err is nil. The error is
@@ -118,6 +129,19 @@ func (p *Progress) Expect(pos walstream.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.applying = pos
+	p.reportLocked()
+}
+
+// reportLocked calls OnReplica.
+func (p *Progress) reportLocked() {
+	if p.OnReplica == nil {
+		return
+	}
+	var visible walstream.Position
+	if p.readableLocked() {
+		visible = p.visible
+	}
+	p.OnReplica(visible, p.maxVisibleLocked())
 }
 
 // MaxVisible returns the newest position that local readers may have seen. It includes a transaction that is
@@ -125,6 +149,10 @@ func (p *Progress) Expect(pos walstream.Position) {
 func (p *Progress) MaxVisible() walstream.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.maxVisibleLocked()
+}
+
+func (p *Progress) maxVisibleLocked() walstream.Position {
 	if p.applying.Compare(p.visible) > 0 {
 		return p.applying
 	}
@@ -135,6 +163,7 @@ func (p *Progress) MaxVisible() walstream.Position {
 func (p *Progress) SetVisible(pos walstream.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	defer p.reportLocked()
 	p.applying = walstream.Position{}
 	if p.visible == pos {
 		return
@@ -284,6 +313,10 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 func (p *Progress) Readable() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.readableLocked()
+}
+
+func (p *Progress) readableLocked() bool {
 	return !p.visible.IsZero() && p.state != api.StateSeeding && p.state.Replicated()
 }
 

@@ -64,6 +64,13 @@ func Recorded(path string) (r Record, ok bool) {
 	return r, err == nil && json.Unmarshal(value[:n], &r) == nil
 }
 
+// Marked reports whether the file was released and has not been replicated since. The second result is false if
+// the file system cannot store that mark.
+func Marked(path string) (marked, supported bool) {
+	_, err := unix.Getxattr(path, attribute, nil)
+	return err == nil, !errors.Is(err, unix.ENOTSUP)
+}
+
 // Release is like [apply.Release], but first stamps a fenced file. That reads the whole file.
 func Release(ctx context.Context, path string) error {
 	record, ok := Recorded(path)

@@ -47,6 +47,12 @@ type Barrier struct {
 	// wanted holds, by database, the highest position that any caller has asked to make durable on a quorum.
 	// Guarded by mu.
 	wanted map[string]walstream.Position
+	// awaited counts, by database, the Want calls whose release function has not been called. Voters are normally
+	// asked only for these databases, so that neither idle nor stuck ones slow down a sync. Guarded by mu.
+	awaited map[string]int
+	// catchingUp holds the nodes that [Barrier.Holds] has found to lack commits. Like required nodes, they are asked
+	// for all wanted positions. Guarded by mu.
+	catchingUp map[string]bool
 	// The wants field counts how often callers have asked to make a newer commit durable. To save round trips,
 	// a voter can acknowledge several successive commits in response to one request. The growth of this count
 	// determines how many. Guarded by mu.
@@ -103,6 +109,7 @@ func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, boo
 		DataVoters: func(voters []string) []string { return voters }, Replicated: func(string) bool { return true },
 		CheckReachable: func([]string, []string) error { return nil },
 		wanted:         map[string]walstream.Position{}, required: map[string]int{},
+		awaited: map[string]int{}, catchingUp: map[string]bool{},
 		durable: map[string]map[string]walstream.Position{},
 		acked:   map[string]walstream.Position{}, inFlight: map[string]bool{}, late: map[string]time.Time{},
 		changed: make(chan struct{}), cached: &Majority{},
@@ -138,6 +145,7 @@ func (b *Barrier) Forget(node string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.durable, node)
+	delete(b.catchingUp, node)
 }
 
 // holdersLocked returns the voters that have pos of a database on disk.
@@ -170,6 +178,7 @@ func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) 
 		b.wants++
 	}
 	b.waiting++
+	b.awaited[db]++
 	if voters, ok := b.voters(); ok {
 		b.requestLocked(term, b.chosenLocked(voters))
 	}
@@ -177,6 +186,9 @@ func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) 
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.waiting--
+		if b.awaited[db]--; b.awaited[db] == 0 {
+			delete(b.awaited, db)
+		}
 	}
 }
 
@@ -332,8 +344,12 @@ func (b *Barrier) requestLocked(ctx context.Context, nodes []string) {
 // omits unregistered databases.
 func (b *Barrier) missingLocked(id string) map[string]walstream.Position {
 	missing := map[string]walstream.Position{}
-	for db, pos := range b.wanted {
-		if pos.Compare(b.durable[id][db]) > 0 && b.Replicated(db) {
+	names := maps.Keys(b.awaited)
+	if b.required[id] > 0 || b.catchingUp[id] {
+		names = maps.Keys(b.wanted)
+	}
+	for db := range names {
+		if pos := b.wanted[db]; pos.Compare(b.durable[id][db]) > 0 && b.Replicated(db) {
 			missing[db] = pos
 		}
 	}
@@ -362,7 +378,7 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	for {
 		b.mu.Lock()
 		if !b.neededLocked(id, len(b.missingLocked(id)) > 0, recent > 0) || ctx.Err() != nil {
-			b.inFlight[id] = false
+			b.inFlight[id], b.catchingUp[id] = false, false
 			b.mu.Unlock()
 			return
 		}
@@ -430,6 +446,7 @@ func (b *Barrier) Holds(term context.Context, node string) bool {
 	for db, pos := range b.acked {
 		if have := b.durable[node][db]; (have.Epoch != pos.Epoch || have.TXID < pos.TXID) && b.Replicated(db) {
 			b.askAllLocked(catchUpWindow)
+			b.catchingUp[node] = true
 			b.requestLocked(term, []string{node})
 			return false
 		}

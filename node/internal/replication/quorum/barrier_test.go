@@ -393,3 +393,29 @@ func TestBarrierLeavesUnregistered(t *testing.T) {
 		}
 	}
 }
+
+// A voter responds to a request only once it has every position in it. A database that it cannot acknowledge must
+// therefore not remain in the requests after the last caller has given up.
+func TestBarrierAsksOnlyForAwaitedDatabases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBarrier(7, "n1", (&fakeVoters{ids: []string{"n1", "n2"}}).list,
+			func(ctx context.Context, _ string, positions map[string]walstream.Position, _ int, _ func(map[string]walstream.Position)) error {
+				if _, stuck := positions["stuck"]; stuck {
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			})
+		defer b.Close()
+		term, end := context.WithCancel(t.Context())
+		defer end()
+		pos := dbtest.At(7, 5)
+		b.MarkDurable("n1", map[string]walstream.Position{"app": pos, "stuck": pos})
+		for _, db := range []string{"stuck", "app"} {
+			ctx, cancel := context.WithTimeout(term, 5*time.Second)
+			if _, err := b.Wait(ctx, term, db, pos); (err == nil) != (db == "app") {
+				t.Errorf("wait for %s: %v", db, err)
+			}
+			cancel()
+		}
+	})
+}

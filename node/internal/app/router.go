@@ -1,0 +1,218 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/feature"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/host/batch"
+	"github.com/lsnode/lsnode/node/internal/ledger"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// router implements [proxy.Cluster] for this node.
+type router struct {
+	*Proxies
+	tracker *ledger.Tracker
+	fetches batch.Group[ledger.Mark]
+	support atomic.Pointer[checkedForm]
+	// slow holds the names of the databases whose last flush timed out.
+	slow sync.Map
+}
+
+var (
+	_ proxy.Cluster       = (*router)(nil)
+	_ proxy.ChangeTracker = (*router)(nil)
+)
+
+func newRouter(p *Proxies) *router {
+	r := &router{Proxies: p, fetches: batch.Group[ledger.Mark]{Overlap: ledgerInterval}}
+	r.tracker = ledger.NewTracker(1+rand.Uint64N(1<<62), r.proxied)
+	if len(p.Config.Proxies) > 0 {
+		p.Databases.OnReplica = r.tracker.Observe
+	}
+	return r
+}
+
+// Self implements [proxy.Cluster].
+func (r *router) Self() (id, name string) { return r.Cluster.Self(), r.Config.Name }
+
+// Alive implements [proxy.Cluster].
+func (r *router) Alive(node string) bool { return r.Cluster.Alive(node) }
+
+// Dial implements [proxy.Cluster].
+func (r *router) Dial(ctx context.Context, node string) (net.Conn, error) {
+	return r.Cluster.Dial(ctx, node, Protocol)
+}
+
+// View implements [proxy.Cluster].
+func (r *router) View() proxy.View {
+	v := proxy.View{Changed: r.Cluster.Changed()}
+	if r.Roles.Current() != cluster.RolePrimary {
+		v.Primary, v.Readable = r.Roles.Primary(), r.readable()
+		return v
+	}
+	// The check above showed that this node is the primary. Use its ID directly, since Roles.Primary would only
+	// check the role and the lease a second time.
+	v.Primary = r.Cluster.Self()
+	term := r.opened()
+	if term != nil && !term.Leaving.Load() && !r.stopping.Load() && r.CanWrite(uint64(term.Epoch)) {
+		v.Writable = uint64(term.Epoch)
+	}
+	v.Readable = term != nil || r.readable() // no other node has more than the primary
+	return v
+}
+
+// opened returns this node's term as primary if it holds the lease and has opened its databases, and otherwise nil.
+func (r *router) opened() *role.Session {
+	if term := r.Roles.Session(); term != nil && term.Valid() && r.Roles.Opened() {
+		return term
+	}
+	return nil
+}
+
+// proxied reports whether the proxied applications use a database.
+func (r *router) proxied(name string) bool {
+	return len(r.Config.ProxyDatabases) == 0 || slices.Contains(r.Config.ProxyDatabases, name)
+}
+
+// names returns the registered databases that the proxied applications use.
+func (r *router) names() []string {
+	state := r.Cluster.State()
+	if len(r.Config.ProxyDatabases) == 0 {
+		return state.Databases
+	}
+	return slices.DeleteFunc(slices.Clone(r.Config.ProxyDatabases), func(name string) bool { return !state.IsRegistered(name) })
+}
+
+// fewDatabases is the largest number of databases that a bookmark lists by name. Three copies of such a bookmark
+// fit into the 4 KiB that nginx allows for a response's header.
+const fewDatabases = 8
+
+// few reports whether the operator has named the proxied databases individually, and they are few.
+func (r *router) few() bool {
+	if n := len(r.Config.ProxyDatabases); n > 0 {
+		return n <= fewDatabases
+	}
+	return r.Config.DBDir == "" && len(r.Cluster.State().Databases) <= fewDatabases
+}
+
+// bookmarkForm is the form of the bookmarks that a node issues. Every node accepts all forms.
+type bookmarkForm int
+
+const (
+	byName      bookmarkForm = iota // the position of each database
+	byNumber                        // one position for the whole cluster; see package ledger
+	onlyUnknown                     // none yet, because the version of a member is unknown
+)
+
+// checkedForm caches the form that the members' versions allow.
+type checkedForm struct {
+	form bookmarkForm
+	at   time.Time
+}
+
+// supportInterval is how long a checkedForm is valid.
+const supportInterval = 100 * time.Millisecond
+
+func (r *router) form() bookmarkForm {
+	if r.few() {
+		return byName
+	}
+	if last := r.support.Load(); last != nil && time.Since(last.at) < supportInterval {
+		return last.form
+	}
+	recordsOnly, cancel := context.WithCancel(context.Background())
+	cancel()
+	checked := &checkedForm{byNumber, time.Now()}
+	// An older member with --proxy-db would ignore the cluster's position, and serve stale data.
+	if err := r.Cluster.AllSupport(recordsOnly, feature.Reported); errors.Is(err, cluster.ErrInvalid) {
+		checked.form = byName
+	} else if err != nil {
+		checked.form = onlyUnknown
+	}
+	r.support.Store(checked)
+	return checked.form
+}
+
+// readable reports whether every proxied database has a local replica that readers can use.
+func (r *router) readable() bool {
+	if r.form() == byNumber {
+		if complete, known := r.tracker.Complete(time.Now()); known {
+			return complete
+		}
+	}
+	return !slices.ContainsFunc(r.names(), func(name string) bool {
+		d := r.Databases.Known(name)
+		return d == nil || !d.Progress.Readable()
+	})
+}
+
+// Reach implements [proxy.Cluster].
+func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
+	for name, pos := range marks.At {
+		var err error
+		if mark, ok := ledger.DecodeMark(name, pos); ok {
+			err = r.reachMark(ctx, mark)
+		} else if r.proxied(name) {
+			err = r.Databases.Wait(ctx, name, pos)
+		}
+		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnknownDatabase) {
+			// This replica cannot catch up with what the client has seen: the commit was lost, or the database
+			// is unknown here. ErrLost sends the client's request to the primary instead.
+			err = fmt.Errorf("%w: %w", proxy.ErrLost, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Seen implements [proxy.Cluster].
+func (r *router) Seen() proxy.Marks {
+	if r.Roles.Session() != nil { // readers on the primary can see a commit before lsnode learns of it
+		return proxy.Marks{Unknown: true}
+	}
+	return r.bookmark(r.tracker.Seen)
+}
+
+// bookmark returns the positions of the commits that local readers may have seen, as far as they are logged.
+func (r *router) bookmark(cluster func() ledger.Mark) proxy.Marks {
+	marks := proxy.Marks{At: map[string]walstream.Position{}}
+	switch r.form() {
+	case byNumber:
+		name, pos := cluster().Encode()
+		marks.At[name] = pos
+	case byName:
+		for _, name := range r.names() {
+			if d := r.Databases.Known(name); d != nil {
+				if pos := d.Progress.MaxVisible(); !pos.IsZero() {
+					marks.At[name] = pos
+				}
+			}
+		}
+	default:
+		marks.Unknown = true
+	}
+	return marks
+}
+
+// SoleDatabase implements [proxy.ChangeTracker].
+func (r *router) SoleDatabase() string {
+	if names := r.names(); len(names) == 1 {
+		return names[0]
+	}
+	return ""
+}

@@ -1,0 +1,267 @@
+package app
+
+// This file finds the commits that a request may have made or seen on the primary, without visiting every database.
+// File events nominate the databases to flush, and the ledger lists those that then have new commits. A database
+// whose commits cannot be captured matters only if its files were modified.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/walstream/capture"
+	"github.com/lsnode/lsnode/walstream/nudge"
+)
+
+const (
+	// flushPatience is how long a request waits for the flush of a database that it may not have used. Once that has
+	// timed out, later requests wait for only slowPatience until a flush succeeds.
+	flushPatience = time.Second
+	slowPatience  = time.Millisecond
+	// troubleWindow is how long commits to a database that the primary has refused keep bookmarks unknown. After
+	// that, the trouble is likely to last, and must not send everyone's reads to the primary.
+	troubleWindow = 10 * time.Second
+	// adoptionPoll is how often a sync checks whether a modified database is being captured.
+	adoptionPoll = 5 * time.Millisecond
+	// maxConcurrentSyncs limits how many databases one request syncs at a time.
+	maxConcurrentSyncs = 64
+)
+
+// nominees returns the proxied databases that may have unlogged commits from before the call.
+func (r *router) nominees() ([]string, error) {
+	if err := errors.Join(r.Databases.Registry.Discover(), r.Shared.Watcher.Drain()); err != nil {
+		return nil, err
+	}
+	return r.Shared.Nominees.Names(), nil
+}
+
+// flush logs a nominated database's commits, and withdraws the nomination if file events will announce the next one.
+// Unless thorough is set, it trusts an unchanged wal-index, and so may overlook that the files were replaced.
+func (r *router) flush(ctx context.Context, name string, thorough bool) error {
+	ticket, d := r.Shared.Nominees.Ticket(name), r.Databases.Known(name)
+	if !r.proxied(name) || d == nil && r.retired(name) {
+		r.Shared.Nominees.Remove(name, ticket)
+		return nil
+	}
+	if ticket == 0 && !(thorough && r.few()) { // another request has flushed it
+		return nil
+	}
+	if d == nil || !d.Captured() {
+		return api.ErrNotServed
+	}
+	activity := d.Activity()
+	if activity == capture.Shipped && !thorough {
+		return nil
+	}
+	_, err := d.FlushShared(ctx)
+	if err == nil && activity == capture.Quiet {
+		r.Shared.Nominees.Remove(name, ticket)
+	}
+	return err
+}
+
+// retired reports whether a database that is not being replicated needs no more checks. It is nominated again if a
+// new file appears in the watched directory, or if it is registered.
+func (r *router) retired(name string) bool {
+	path, placed := r.Databases.Registry.Lookup(name)
+	if !placed || r.Databases.KeptLocal(name) {
+		return true
+	}
+	_, err := os.Lstat(path)
+	return err != nil && r.Databases.Registry.Found(name)
+}
+
+// tryFlush is like flush, but limits the time for which one slow database delays the requests of all others.
+func (r *router) tryFlush(ctx context.Context, name string, thorough bool) error {
+	patience := flushPatience
+	_, slow := r.slow.Load(name)
+	if slow {
+		patience = slowPatience
+	}
+	brief, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	err := r.flush(brief, name, thorough)
+	if err != nil && brief.Err() != nil && ctx.Err() == nil {
+		r.slow.Store(name, true)
+	} else if slow {
+		r.slow.Delete(name)
+	}
+	return err
+}
+
+// checkTerm returns [proxy.ErrDeposed] unless this node is still primary in the given term.
+func (r *router) checkTerm(term *role.Session) error {
+	if term == nil || !term.Valid() || term.Ctx.Err() != nil || r.Roles.Session() != term {
+		return proxy.ErrDeposed
+	}
+	return nil
+}
+
+// Committed implements [proxy.Cluster]. The result is unknown while a database has commits that followers will get
+// but that have no position yet, as during its adoption.
+func (r *router) Committed(ctx context.Context, epoch uint64) (proxy.Marks, error) {
+	term := r.Roles.Session()
+	if term == nil || uint64(term.Epoch) != epoch {
+		return proxy.Marks{}, proxy.ErrDeposed
+	}
+	names, err := r.nominees()
+	unknown := false
+	for _, name := range names {
+		if r.tryFlush(ctx, name, false) != nil {
+			unknown = unknown || r.awaitsPosition(name)
+		}
+	}
+	marks := proxy.Marks{Unknown: true}
+	if !unknown {
+		marks = r.bookmark(term.Ledger.Mark)
+	}
+	return marks, cmp.Or(r.checkTerm(term), err)
+}
+
+// awaitsPosition reports whether a database that could not be flushed may have commits that bookmarks must cover.
+func (r *router) awaitsPosition(name string) bool {
+	since := time.Now().Add(-troubleWindow)
+	switch d := r.Databases.Known(name); {
+	case d == nil:
+	case d.Captured():
+		return true
+	case d.Progress.Opening():
+		since = time.Time{}
+	}
+	return r.Databases.ModifiedSince(name, since)
+}
+
+// Sync implements [proxy.Cluster].
+func (r *router) Sync(ctx context.Context, database string) error {
+	_, err := r.Proxies.Sync(ctx, database)
+	return err
+}
+
+// syncWindow is the period from the start of a request. Every commit in it may be the request's own.
+type syncWindow struct {
+	*router
+	term   *role.Session
+	synced uint64    // the ledger's number at the start, or at the last successful sync
+	since  time.Time // by [catalog.FileClock]
+}
+
+// TrackChanges implements [proxy.ChangeTracker].
+func (r *router) TrackChanges() (sync func(context.Context) error) {
+	w := &syncWindow{router: r, term: r.Roles.Session(), since: catalog.FileClock()}
+	// Timestamps do not order the events of one tick. If an unreplicated file was modified in this tick, start the
+	// request in the next one, so that it is not blamed for that.
+	if w.troubled() {
+		w.since = catalog.NextFileTick()
+	}
+	if w.term != nil {
+		w.synced = w.term.Ledger.Mark().Number
+	}
+	return w.sync
+}
+
+// troubled reports whether a proxied database whose commits are not being captured was modified in the window.
+func (w *syncWindow) troubled() bool {
+	return w.rejected() != "" || slices.ContainsFunc(w.Shared.Nominees.Names(), func(name string) bool {
+		d := w.Databases.Known(name)
+		return (d == nil || !d.Captured()) && w.proxied(name) && w.Databases.ModifiedSince(name, w.since)
+	})
+}
+
+// rejected returns the path of a modified file that cannot become a database of the cluster, or "".
+func (w *syncWindow) rejected() string {
+	if len(w.Config.ProxyDatabases) > 0 {
+		return ""
+	}
+	return w.Databases.Registry.ModifiedRejected(w.since)
+}
+
+// sync waits until every proxied database that was changed in the window is on a quorum.
+func (w *syncWindow) sync(ctx context.Context) (err error) {
+	if err := w.checkTerm(w.term); err != nil {
+		return err
+	}
+	defer func() { err = cmp.Or(w.checkTerm(w.term), err) }()
+	if err := w.flushModified(ctx); err != nil {
+		return err
+	}
+	names, number := w.term.Ledger.CommittedAfter(w.synced)
+	names = slices.DeleteFunc(names, func(name string) bool { return !w.proxied(name) })
+	if len(names) == 1 { // the usual case needs no goroutine
+		err = w.syncOne(ctx, names[0])
+	} else {
+		group, ctx := errgroup.WithContext(ctx)
+		group.SetLimit(maxConcurrentSyncs)
+		for _, name := range names {
+			group.Go(func() error { return w.syncOne(ctx, name) })
+		}
+		err = group.Wait()
+	}
+	if err == nil {
+		w.synced = number
+	}
+	return err
+}
+
+// flushModified logs all commits of the window. It waits for modified databases that are being adopted or reopened.
+func (w *syncWindow) flushModified(ctx context.Context) error {
+	names, err := w.nominees()
+	if err != nil {
+		return err
+	}
+	if path := w.rejected(); path != "" {
+		return fmt.Errorf("%s was modified but cannot be replicated; lsnode status shows why", path)
+	}
+	if w.few() { // Their directories are not watched, so no event may show that a path leads to another file.
+		names = append(names, w.names()...)
+		slices.Sort(names)
+		names = slices.Compact(names)
+	}
+	for _, name := range names {
+		err := w.tryFlush(ctx, name, true)
+		if err == nil || !w.Databases.ModifiedSince(name, w.since) {
+			continue
+		}
+		for err = w.flush(ctx, name, true); err != nil; err = w.flush(ctx, name, true) {
+			if d := w.Databases.Known(name); d != nil && d.Progress.NotCreated() {
+				nudge.Send(d.Retry)
+			}
+			if w.checkTerm(w.term) != nil || !backoff.Sleep(ctx, adoptionPoll) {
+				return fmt.Errorf("capture %s: %w", name, err)
+			}
+			if !w.Databases.ModifiedSince(name, w.since) { // the application has removed the file
+				break
+			}
+		}
+	}
+	return nil
+}
+
+// syncOne syncs a database that has new commits in the ledger. Its capture may be starting or may have stopped.
+func (w *syncWindow) syncOne(ctx context.Context, name string) error {
+	for {
+		err := w.Sync(ctx, name)
+		if err == nil || w.deleted(name) {
+			return nil
+		}
+		if !errors.Is(err, api.ErrNotServed) || w.checkTerm(w.term) != nil || !backoff.Sleep(ctx, adoptionPoll) {
+			return err
+		}
+	}
+}
+
+// deleted reports whether a database was deleted, or released, after its commits.
+func (w *syncWindow) deleted(name string) bool {
+	end, deleted := w.Cluster.State().Deleted[name]
+	return deleted && w.Shared.TXLog.Last(name).Compare(end) <= 0 || w.Databases.KeptLocal(name)
+}

@@ -1,0 +1,130 @@
+package catalog
+
+import (
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/database/release"
+	"github.com/lsnode/lsnode/walstream/apply"
+)
+
+// FileClock returns the current time of the clock that timestamps files. It advances in ticks of a few milliseconds.
+func FileClock() time.Time {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &now) // cannot fail with these arguments
+	return time.Unix(now.Unix())
+}
+
+// NextFileTick waits for a time of [FileClock] that is later than the timestamps of all earlier writes, and returns it.
+// It gives up if the clock is set back meanwhile.
+func NextFileTick() time.Time {
+	for began := time.Now(); ; time.Sleep(time.Millisecond) {
+		if tick := FileClock(); tick.After(began) || time.Since(began) > time.Second {
+			return tick
+		}
+	}
+}
+
+// ModifiedSince reports whether a database was created or written to at or after a time of [FileClock]. It is the
+// evidence for databases whose WAL lsnode does not read. The fencing of an unregistered database does not count.
+func (s *Set) ModifiedSince(name string, since time.Time) bool {
+	s.mu.Lock()
+	if fenced := s.fencedAt[name]; fenced.After(since) && s.Cluster.State().IsUnregistered(name) {
+		since = fenced
+	}
+	s.mu.Unlock()
+	path, placed := s.Registry.Lookup(name)
+	return placed && modifiedSince(path, since)
+}
+
+// modifiedSince implements [Set.ModifiedSince] for a path. Missing and empty files hold no commits.
+func modifiedSince(path string, since time.Time) bool {
+	// Check the WAL first, because the last connection copies it into the database and removes it. Ignore the WAL's
+	// change time, which readers update. The database's change time also shows a rename.
+	if wal, err := os.Stat(path + "-wal"); err == nil && wal.Size() > 0 && recent(wal.ModTime(), since) {
+		return true
+	}
+	info, err := os.Stat(path)
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+		return false
+	}
+	return recent(time.Unix(info.Sys().(*syscall.Stat_t).Ctim.Unix()), since) && !apply.IsPlaceholder(path)
+}
+
+// recent reports whether a file's timestamp lies between since and now. Some file systems store only seconds. A
+// timestamp in the future dates from before the clock was set back.
+func recent(stamp, since time.Time) bool {
+	if stamp.Nanosecond() == 0 {
+		since = since.Truncate(time.Second)
+	}
+	return !stamp.Before(since) && time.Until(stamp) < time.Second
+}
+
+// KeptLocal reports whether the operator has taken a database out of replication to use its file on this host only.
+// A new file at the path of such a database does not count, unless the file system cannot tell the two apart.
+func (s *Set) KeptLocal(name string) bool {
+	if !s.Cluster.State().IsUnregistered(name) {
+		return false
+	}
+	path, _ := s.Registry.Lookup(name)
+	marked, supported := release.Marked(path)
+	return marked || !supported || s.Shared.TXLog.Last(name).IsZero()
+}
+
+// maxRejectedEntries limits how many entries of a rejected directory are searched for databases.
+const maxRejectedEntries = 1000
+
+// ModifiedRejected returns the path of a database in the watched directory that cannot be replicated because of its
+// name or location, and was modified at or after a time of [FileClock]. It returns "" if there is none.
+func (r *Registry) ModifiedRejected(since time.Time) (modified string) {
+	r.mu.Lock()
+	rejected := slices.Collect(maps.Keys(r.rejected))
+	r.mu.Unlock()
+	check := func(path string) {
+		if config.DatabaseFile(filepath.Base(path)) && modifiedSince(path, since) && !r.coveredElsewhere(path) {
+			modified = path
+		}
+	}
+	for _, path := range rejected {
+		if config.DatabaseFile(filepath.Base(path)) {
+			check(path)
+			continue
+		}
+		left := maxRejectedEntries
+		// The trailing slash follows a symbolic link. Unreadable directories are skipped.
+		_ = filepath.WalkDir(path+"/", func(path string, _ fs.DirEntry, _ error) error {
+			if check(path); left == 0 {
+				return fs.SkipAll
+			}
+			left--
+			return nil
+		})
+	}
+	return modified
+}
+
+// coveredElsewhere reports whether a rejected path leads to a file that is released, or is known by another path.
+func (r *Registry) coveredElsewhere(path string) bool {
+	if marked, _ := release.Marked(path); marked {
+		return true
+	}
+	target, _ := filepath.EvalSymlinks(path)
+	r.mu.Lock()
+	others := slices.AppendSeq(slices.Collect(maps.Values(r.flags)), maps.Values(r.added))
+	for _, found := range r.found { // a discovered file is never a link, so it has its target's name
+		if filepath.Base(found) == filepath.Base(target) {
+			others = append(others, found)
+		}
+	}
+	r.mu.Unlock()
+	id := config.FileIdentity(path)
+	return slices.ContainsFunc(others, func(other string) bool { return config.FileIdentity(other) == id })
+}

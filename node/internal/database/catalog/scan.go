@@ -1,0 +1,131 @@
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// scanScope selects what a scan examines. The zero value selects the whole watched directory.
+type scanScope struct {
+	folder []string // path elements of a directory, relative to the watched one
+	entry  string   // the only entry of that directory to examine
+	// visit is called before a directory is read.
+	visit func(folder []string, path string)
+}
+
+// list returns the entries to examine in a directory, which is the scope's own or lies below it.
+func (s scanScope) list(folder []string, path string) ([]fs.DirEntry, error) {
+	if s.entry == "" || len(folder) > len(s.folder) {
+		s.visit(folder, path)
+		return os.ReadDir(path)
+	}
+	info, err := os.Lstat(filepath.Join(path, s.entry))
+	if err != nil { // The entry is gone again, which causes a complete scan.
+		return nil, nil
+	}
+	return []fs.DirEntry{fs.FileInfoToDirEntry(info)}, nil
+}
+
+// Scan rescans the watched directory. It logs each rejected file or directory when the rejection is new.
+func (r *Registry) Scan() error {
+	if r.watched == "" {
+		return nil
+	}
+	r.watch.mu.Lock()
+	err := r.scanAllLocked()
+	r.watch.mu.Unlock()
+	return errors.Join(err, r.saveFound())
+}
+
+// scanAllLocked scans the whole directory and renews the watches. The caller holds r.watch.mu.
+func (r *Registry) scanAllLocked() error {
+	w := &r.watch
+	w.scans.Add(1)
+	if w.open {
+		w.folders = map[int32][]string{}
+	}
+	return r.scanLocked(scanScope{})
+}
+
+// scanLocked records the files in a scope. The caller holds r.watch.mu, and should call saveFound afterwards.
+func (r *Registry) scanLocked(in scanScope) error {
+	in.visit = r.watch.addLocked
+	files, refused, err := findDatabases(r.watched, r.nested, in)
+	if err != nil {
+		return fmt.Errorf("list databases: %w", err)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	known, was := maps.Clone(r.refused), maps.Clone(r.gone)
+	if in.entry == "" {
+		r.refused, r.rejected, r.gone = map[string]string{}, map[string]bool{}, map[string]bool{}
+		for name := range r.found {
+			r.gone[name] = true
+		}
+	}
+	for relPath, why := range refused {
+		r.refused[relPath], r.rejected[filepath.Join(r.watched, relPath)] = why, true
+	}
+	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one in the list
+	// wins. If this node has used one of them before, sort it first so that it keeps the name.
+	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
+	fresh := false
+	for _, f := range files {
+		added := r.addFoundLocked(f)
+		if stored := r.remembered[f.name]; added && stored != f.path && (filepath.Ext(f.path) != ".db" || f.escaped || stored != "") {
+			r.remembered[f.name] = f.path
+			r.unsaved.Store(true)
+		}
+		if fresh = fresh || added; r.found[f.name] != f.path {
+			r.rejected[f.path] = true
+		} else if added || was[f.name] || in.entry != "" {
+			r.onFile(f.name)
+		}
+	}
+	for file, why := range r.refused {
+		if known[file] != why {
+			r.log.Warn("a file or directory is not replicated until this error is fixed", "error", why)
+		}
+	}
+	if fresh || !maps.Equal(was, r.gone) {
+		r.changed.Notify()
+	}
+	return nil
+}
+
+// saveFound stores the paths of newly discovered databases, if there are any.
+func (r *Registry) saveFound() error {
+	if !r.unsaved.Swap(false) {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	err := r.storeLocked()
+	r.unsaved.Store(err != nil)
+	return err
+}
+
+// nominate calls add for each local database, and from then on whenever a file appears at a database's path in the
+// watched directory.
+func (r *Registry) nominate(add func(name string)) {
+	r.onFile = add
+	r.nominateAll()
+}
+
+func (r *Registry) nominateAll() {
+	for name := range r.Local() {
+		r.onFile(name)
+	}
+}
+
+// rejects reports whether a scan has rejected an entry of a watched directory.
+func (r *Registry) rejects(folder []string, entry string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.rejected[filepath.Join(r.watched, filepath.Join(folder...), entry)]
+}

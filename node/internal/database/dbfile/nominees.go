@@ -1,0 +1,70 @@
+package dbfile
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/lsnode/lsnode/walstream/capture"
+)
+
+// Nominees is the set of databases that may have commits which are not in the transaction log. File events add
+// databases, so that a caller who needs all commits does not have to visit the others. A database whose commits are
+// not being captured stays in the set. The zero value is ready to use. It is safe for concurrent use.
+type Nominees struct {
+	mu      sync.Mutex
+	tickets map[string]uint64 // the latest nomination of each database
+	issued  uint64
+	peak    int // the largest size of the current map
+}
+
+// Add nominates a database.
+func (n *Nominees) Add(name string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.tickets == nil {
+		n.tickets = map[string]uint64{}
+	}
+	n.issued++
+	n.tickets[name] = n.issued
+	n.peak = max(n.peak, len(n.tickets))
+}
+
+// Names returns the nominated databases in random order, so that concurrent callers start with different ones.
+func (n *Nominees) Names() []string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Collect(maps.Keys(n.tickets))
+}
+
+// Ticket identifies a database's latest nomination. It is 0 if the database is not nominated.
+func (n *Nominees) Ticket(name string) uint64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.tickets[name]
+}
+
+// Remove withdraws a nomination, unless the database was nominated again after the ticket was read.
+func (n *Nominees) Remove(name string, ticket uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.tickets[name] != ticket {
+		return
+	}
+	delete(n.tickets, name)
+	// Maps do not shrink, and iterating takes as long as it did at the peak.
+	if len(n.tickets) < n.peak/16 {
+		n.tickets, n.peak = maps.Collect(maps.All(n.tickets)), len(n.tickets)
+	}
+}
+
+// Captured reports whether this node is reading the database's commits from its WAL. It does not block.
+func (d *Database) Captured() bool { return d.running.Load() != nil }
+
+// Activity is like [capture.Capture.Activity]. A database that is not being captured counts as active.
+func (d *Database) Activity() capture.Activity {
+	if c := d.running.Load(); c != nil {
+		return c.Activity()
+	}
+	return capture.Active
+}

@@ -1,0 +1,128 @@
+package ledger
+
+import (
+	"container/list"
+	"iter"
+	"sync"
+
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/notify"
+)
+
+// Entry is the state of one database on the primary.
+type Entry struct {
+	Position walstream.Position `json:"position"` // zero if the database is no longer replicated
+	// Down is set while the primary does not serve the database, so that a follower may be unable to get a replica.
+	Down bool `json:"down,omitempty"`
+}
+
+// Update holds the entries that changed between two numbers of an epoch. If After is 0, it holds all entries.
+type Update struct {
+	Epoch   walstream.Epoch  `json:"epoch"`
+	After   uint64           `json:"after"`
+	Number  uint64           `json:"number"`
+	Entries map[string]Entry `json:"entries,omitempty"`
+}
+
+// Ledger numbers the changes of all databases during one term as primary. It is safe for concurrent use.
+type Ledger struct {
+	epoch   walstream.Epoch
+	changed notify.Notifier
+
+	mu     sync.Mutex
+	number uint64
+	order  list.List // of *record, by ascending number
+	byName map[string]*list.Element
+}
+
+type record struct {
+	Entry
+	name      string
+	number    uint64 // of the last change
+	committed uint64 // number of the last change that altered the database's content
+}
+
+// firstNumber is the number of an epoch's inherited positions.
+const firstNumber = 1
+
+// New returns the ledger of a primary that has inherited the given positions. Each database is down until it is
+// recorded again.
+func New(epoch walstream.Epoch, inherited map[string]walstream.Position) *Ledger {
+	l := &Ledger{epoch: epoch, number: firstNumber, byName: map[string]*list.Element{}}
+	for name, pos := range inherited {
+		l.byName[name] = l.order.PushBack(&record{Entry: Entry{pos, true}, name: name, number: firstNumber})
+	}
+	return l
+}
+
+// Record assigns the next number to a database's new state. It does nothing if the state is unchanged or l is nil.
+func (l *Ledger) Record(name string, e Entry) {
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	element := l.byName[name]
+	if element == nil {
+		element = l.order.PushFront(&record{Entry: Entry{Down: true}, name: name})
+		l.byName[name] = element
+	}
+	r := element.Value.(*record)
+	if r.Entry == e {
+		return
+	}
+	l.number++
+	if !e.Down && (e.Position.TXID != r.Position.TXID || e.Position.Checksum != r.Position.Checksum) {
+		r.committed = l.number
+	}
+	r.Entry, r.number = e, l.number
+	l.order.MoveToBack(element)
+	l.changed.Notify()
+}
+
+// Mark returns the mark that covers everything recorded so far.
+func (l *Ledger) Mark() Mark {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return Mark{Epoch: l.epoch, Number: l.number}
+}
+
+// Changed returns a channel that is closed when the next number is assigned.
+func (l *Ledger) Changed() <-chan struct{} { return l.changed.Next() }
+
+// Since returns the update for a follower that has received everything up to the given mark.
+func (l *Ledger) Since(m Mark) Update {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	u := Update{Epoch: l.epoch, Number: l.number, Entries: map[string]Entry{}}
+	if m.Epoch == l.epoch {
+		u.After = m.Number
+	}
+	for r := range l.afterLocked(u.After) {
+		u.Entries[r.name] = r.Entry
+	}
+	return u
+}
+
+// CommittedAfter returns the databases that have new commits after the given number, and the current number.
+func (l *Ledger) CommittedAfter(number uint64) (names []string, current uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for r := range l.afterLocked(number) {
+		if r.committed > number {
+			names = append(names, r.name)
+		}
+	}
+	return names, l.number
+}
+
+// afterLocked yields the records that have changed after the given number, without visiting the others.
+func (l *Ledger) afterLocked(number uint64) iter.Seq[*record] {
+	return func(yield func(*record) bool) {
+		for e := l.order.Back(); e != nil; e = e.Prev() {
+			if r := e.Value.(*record); r.number <= number || !yield(r) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,221 @@
+package node
+
+import (
+	"database/sql"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/ledger"
+	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// serveTenants is an application with a database for each URL path. PUT creates the tenant, PUT and POST add a row,
+// and every response is the number of rows.
+func serveTenants(dir string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		path, mode, statement := filepath.Join(dir, r.URL.Path, "app.db"), "rw", "SELECT 1"
+		switch r.Method {
+		case http.MethodPut:
+			_ = os.MkdirAll(filepath.Dir(path), 0o755) // opening the database fails too
+			mode, statement = "rwc", "PRAGMA journal_mode=wal; CREATE TABLE t(v); INSERT INTO t VALUES(1)"
+		case http.MethodPost:
+			statement = "INSERT INTO t VALUES(1)"
+		}
+		rows := 0
+		db, err := sql.Open("sqlite3", "file:"+path+"?_busy_timeout=20000&mode="+mode)
+		if err == nil {
+			defer db.Close()
+			if _, err = db.Exec(statement); err == nil {
+				err = db.QueryRow("SELECT count(*) FROM t").Scan(&rows)
+			}
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		fmt.Fprint(w, rows)
+	}
+}
+
+// newTenantTrio starts three voters that serve tenants with --proxy-sync.
+func newTenantTrio(t *testing.T) *trio {
+	w := &trio{t: t, parent: t, dir: t.TempDir()}
+	for i := range 3 {
+		name := fmt.Sprint("n", i+1)
+		n := &trioNode{path: filepath.Join(w.dir, name+"-tenants"), proxyAddr: freeAddress(t)}
+		dbtest.Must(t, os.Mkdir(n.path, 0o755))
+		app := httptest.NewServer(serveTenants(n.path))
+		t.Cleanup(app.Close)
+		n.cfg = Config{
+			Name: name, DataDir: filepath.Join(w.dir, name), DBDir: n.path, DBDirNested: true, AuditInterval: -1, Embedded: true,
+			Token: w.token, Timing: "wan", Proxies: []proxy.Route{{Listen: n.proxyAddr, Target: app.Listener.Addr().String()}},
+			ProxyRules: proxy.Rules{Sync: true, Hold: dbtest.Soon, Wait: dbtest.Soon},
+		}
+		if i == 0 {
+			dbtest.CreateTable(t, filepath.Join(n.path, "app.db"))
+		} else {
+			n.cfg.Peers = []string{w.nodes[0].peer()}
+		}
+		n.testNode = start(t, n.cfg)
+		w.nodes = append(w.nodes, n)
+		n.waitFor("the first database", func() bool { return n.state("app").Served() })
+		token, err := os.ReadFile(filepath.Join(w.nodes[0].cfg.DataDir, "cluster.token"))
+		dbtest.Must(t, err)
+		w.token = strings.TrimSpace(string(token))
+	}
+	return w
+}
+
+// tenantBrowser sends requests with cookies.
+type tenantBrowser struct {
+	t *testing.T
+	http.Client
+}
+
+func newTenantBrowser(t *testing.T) *tenantBrowser {
+	jar, err := cookiejar.New(nil)
+	dbtest.Must(t, err)
+	return &tenantBrowser{t, http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true}}}
+}
+
+// want sends a request through n's proxy, and checks the response's status and, for status 200, its body.
+func (b *tenantBrowser) want(n *trioNode, method, tenant string, status, rows int) http.Header {
+	b.t.Helper()
+	req, err := http.NewRequest(method, "http://"+n.proxyAddr+"/"+tenant, nil)
+	dbtest.Must(b.t, err)
+	resp, err := b.Do(req)
+	dbtest.Must(b.t, err)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != status || status == http.StatusOK && string(body) != fmt.Sprint(rows) {
+		b.t.Fatalf("%s %s on %s: %s %q, %v; want status %d and %d rows", method, tenant, n.cfg.Name, resp.Status, body, err, status, rows)
+	}
+	return resp.Header
+}
+
+// wantOnMajority fails unless a follower's log already ends where the primary's does.
+func (w *trio) wantOnMajority(primary *trioNode, db string) {
+	w.t.Helper()
+	last := primary.node.Load().shared.TXLog.Last(db)
+	if last.IsZero() || !slices.ContainsFunc(w.others(primary), func(n *trioNode) bool { return n.node.Load().shared.TXLog.Durable(db) == last }) {
+		w.t.Fatalf("a write to %s was confirmed, but no follower has position %s on disk", db, last)
+	}
+}
+
+func TestProxyWithTenants(t *testing.T) {
+	testenv.Extended(t, "starts three nodes")
+	t.Parallel()
+	w := newTenantTrio(t)
+	w.subtest("signups are durable and readable everywhere", tenantSignups)
+	w.subtest("a quiet tenant is not visited", quietTenants)
+	w.subtest("trouble affects only its tenant", troubledTenants)
+	w.subtest("bookmarks survive a switchover", tenantBookmarks)
+}
+
+func tenantSignups(t *testing.T, w *trio) {
+	primary, b := w.primary(), newTenantBrowser(t)
+	followers := w.others(primary)
+	for i := range 4 {
+		tenant := fmt.Sprint("tenant", i)
+		header := b.want(followers[i%2], http.MethodPut, tenant, http.StatusOK, 1)
+		w.wantOnMajority(primary, tenant+"--app")
+		if text := fmt.Sprint(header); strings.Contains(text, "tenant") {
+			t.Errorf("the header names a tenant: %s", text)
+		}
+		for rows := 1; rows < 4; rows++ {
+			b.want(followers[rows%2], http.MethodGet, tenant, http.StatusOK, rows)
+			b.want(followers[0], http.MethodPost, tenant, http.StatusOK, rows+1)
+			w.wantOnMajority(primary, tenant+"--app")
+		}
+	}
+	b.want(primary, http.MethodPut, "deleted", http.StatusOK, 1)
+	_, err := w.client(primary).Delete(t.Context(), "deleted--app", dbtest.Soon)
+	dbtest.Must(t, err)
+	b.want(primary, http.MethodPut, "deleted", http.StatusOK, 1)
+	w.wantOnMajority(primary, "deleted--app")
+	b.want(followers[0], http.MethodGet, "deleted", http.StatusOK, 1)
+}
+
+func quietTenants(t *testing.T, w *trio) {
+	primary, b := w.primary(), newTenantBrowser(t)
+	b.want(primary, http.MethodPut, "quiet", http.StatusOK, 1)
+	for rows := 1; rows < 4; rows++ {
+		primary.waitFor("no nominees", func() bool {
+			b.want(primary, http.MethodGet, "quiet", http.StatusOK, rows)
+			return len(primary.node.Load().shared.Nominees.Names()) == 0
+		})
+		b.want(primary, http.MethodPost, "quiet", http.StatusOK, rows+1)
+		w.wantOnMajority(primary, "quiet--app")
+	}
+}
+
+func troubledTenants(t *testing.T, w *trio) {
+	primary, b := w.primary(), newTenantBrowser(t)
+	b.want(primary, http.MethodPut, "healthy", http.StatusOK, 1)
+	b.want(primary, http.MethodPut, strings.Repeat("x", 70), http.StatusBadGateway, 0)
+	b.want(primary, http.MethodPost, "healthy", http.StatusOK, 2)
+
+	dbtest.Must(t, os.WriteFile(filepath.Join(primary.path, "corrupt.db"), []byte(strings.Repeat("garbage ", 1000)), 0o644))
+	dbtest.Must(t, os.WriteFile(filepath.Join(primary.path, "empty.db"), nil, 0o644))
+	primary.waitFor("a refusal", func() bool { return primary.state("corrupt") == api.StateRefused })
+	b.want(primary, http.MethodPost, "healthy", http.StatusOK, 3)
+
+	b.want(primary, http.MethodPut, "leaving", http.StatusOK, 1)
+	unregistered := make(chan error, 1)
+	go func() { unregistered <- w.client(primary).Unregister(t.Context(), "leaving--app", dbtest.Soon) }()
+	rows := 4
+	for ; len(unregistered) == 0 || primary.node.Load().databases.Known("leaving--app") != nil; rows++ {
+		b.want(primary, http.MethodPost, "healthy", http.StatusOK, rows)
+		if rows == 10_000 {
+			t.Fatal("the database is still replicated")
+		}
+	}
+	dbtest.Must(t, <-unregistered)
+	b.want(primary, http.MethodPost, "healthy", http.StatusOK, rows)
+}
+
+func tenantBookmarks(t *testing.T, w *trio) {
+	old, b := w.primary(), newTenantBrowser(t)
+	b.want(old, http.MethodPut, "moving", http.StatusOK, 1)
+	_, err := w.client(old).Switchover(t.Context(), "", dbtest.Soon)
+	dbtest.Must(t, err)
+	primary := w.primary(old)
+	for _, n := range w.others(primary) {
+		n.waitFor("a read on the follower", func() bool {
+			return b.want(n, http.MethodGet, "moving", http.StatusOK, 1).Get("Lsnode-Node") == n.cfg.Name
+		})
+	}
+	// A follower resolves another follower's mark, accepts a released bookmark, and passes on one that it can never reach.
+	epoch := primary.node.Load().roles.Session().Epoch
+	encode := func(m ledger.Mark) string {
+		name, pos := m.Encode()
+		return name + "=" + pos.Bookmark()
+	}
+	for bookmark, server := range map[string]*trioNode{
+		encode(ledger.Mark{Epoch: epoch, Number: 1, Ahead: true, Issuer: 1}): old,
+		"moving--app=" + primary.database("moving--app").Bookmark:            old,
+		encode(ledger.Mark{Epoch: epoch, Number: 1 << 40}):                   primary,
+		encode(ledger.Mark{Epoch: epoch + 100, Number: 1}):                   primary,
+	} {
+		old.waitFor(bookmark+" to be served by "+server.cfg.Name, func() bool {
+			req, err := http.NewRequest(http.MethodGet, "http://"+old.proxyAddr+"/moving", nil)
+			dbtest.Must(t, err)
+			req.Header.Set(proxy.HeaderBookmark, bookmark)
+			resp, err := newTenantBrowser(t).Do(req)
+			dbtest.Must(t, err)
+			defer resp.Body.Close()
+			return resp.Header.Get("Lsnode-Node") == server.cfg.Name
+		})
+	}
+}

@@ -1,0 +1,272 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+// tenants checks that the proxy's cost does not grow with the number of tenants, and that signups are durable and
+// do not disturb other tenants.
+func (b *bench) tenants(ctx context.Context) error {
+	single, err := b.startSite(ctx, 1)
+	if err != nil {
+		return err
+	}
+	base, err := b.requestCosts(ctx, single)
+	if single.close(); err != nil || b.Tenants < 2 {
+		return err
+	}
+	s, err := b.startSite(ctx, b.Tenants)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	costs, err := b.requestCosts(ctx, s)
+	if err != nil {
+		return err
+	}
+	for i, c := range costs {
+		b.add(medianFigure(c.name+", 1 tenant", c.unit, base[i].rounds))
+		b.add(medianFigure(fmt.Sprintf("%s, %d tenants", c.name, s.tenants), c.unit, c.rounds))
+		b.add(ratioFigure(fmt.Sprintf("%s, %d tenants ÷ 1 tenant", c.name, s.tenants), c.rounds, base[i].rounds, atMost("ratio", 2)))
+	}
+	for _, measure := range []func(context.Context, *tenantSite) error{b.followerReads, b.signups, b.signupFailures} {
+		if err := measure(ctx, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// requestCost is the CPU time or the number of system calls of all nodes per request, in each round.
+type requestCost struct {
+	name, unit string
+	rounds     []float64
+}
+
+// requestCosts measures three kinds of requests, from one client to one tenant. The results include the nodes'
+// background work.
+func (b *bench) requestCosts(ctx context.Context, s *tenantSite) (costs []requestCost, err error) {
+	primary, err := s.WaitPrimary(ctx)
+	if err != nil {
+		return nil, err
+	}
+	awaitIdle(ctx, s.pids())
+	v, follower := s.newVisitor(), s.followers(primary)[0]
+	for _, kind := range []struct {
+		name, method string
+		node         *testcluster.Node
+	}{
+		{"a GET on the primary", http.MethodGet, primary},
+		{"a synced POST through a follower", http.MethodPost, follower},
+		{"a GET on a follower", http.MethodGet, follower},
+	} {
+		load := func(d time.Duration) (requests float64, err error) {
+			for began := time.Now(); err == nil && (requests == 0 || time.Since(began) < d); requests++ {
+				_, err = v.request(ctx, kind.node, kind.method, tenantName(0))
+			}
+			return requests, err
+		}
+		if _, err := load(0); err != nil { // the first request of a term checks every database
+			return nil, err
+		}
+		cpu, calls := requestCost{name: "CPU for " + kind.name, unit: "ms"}, requestCost{name: "system calls for " + kind.name}
+		for range b.Rounds {
+			before := readUsage(s.pids()...)
+			requests, err := load(b.Time)
+			if err != nil {
+				return nil, err
+			}
+			cpu.rounds = append(cpu.rounds, (readUsage(s.pids()...).cpu-before.cpu).Seconds()*1000/requests)
+		}
+		requests := 0.0
+		count, traceErr := countSyscalls(s.pids(), b.partPath("strace.txt"), func() { requests, err = load(b.Time) })
+		if err != nil {
+			return nil, err
+		}
+		if traceErr != nil {
+			b.skip(calls.name, traceErr.Error())
+		} else {
+			calls.rounds = []float64{count / requests}
+		}
+		costs = append(costs, cpu, calls)
+	}
+	return costs, nil
+}
+
+// awaitIdle waits up to two minutes for the processes to use less than a fifth of a core. A node checkpoints each
+// database once after its start.
+func awaitIdle(ctx context.Context, pids []int) {
+	const sample = 2 * time.Second
+	for range 2 * time.Minute / sample {
+		before := readUsage(pids...)
+		if !pause(ctx, sample) || percent(before, readUsage(pids...), sample) < 20 {
+			return
+		}
+	}
+}
+
+// countSyscalls returns the number of system calls that the processes make while work runs. It leaves strace's
+// summary in a file.
+func countSyscalls(pids []int, summary string, work func()) (float64, error) {
+	args := []string{"-f", "-c", "-U", "calls,name", "-o", summary}
+	for _, pid := range pids {
+		args = append(args, "-p", strconv.Itoa(pid))
+	}
+	cmd := exec.Command("strace", args...)
+	stderr, err := cmd.StderrPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		return 0, err
+	}
+	lines := bufio.NewScanner(stderr)
+	for range pids {
+		if !lines.Scan() || !strings.Contains(lines.Text(), "attached") {
+			return 0, errors.Join(fmt.Errorf("run strace: %s", lines.Text()), cmd.Process.Kill(), cmd.Wait())
+		}
+	}
+	go io.Copy(io.Discard, stderr) // ends with the process
+	work()
+	_ = cmd.Process.Signal(os.Interrupt) // a failure shows as a missing summary
+	_ = cmd.Wait()                       // reports the signal
+	for line := range strings.Lines(read(summary)) {
+		if count, ok := strings.CutSuffix(strings.TrimSpace(line), " total"); ok {
+			return strconv.ParseFloat(count, 64)
+		}
+	}
+	return 0, errors.New("run strace: it wrote no summary")
+}
+
+// writeInBackground writes to random ones of the first tenants until stop is called.
+func (s *tenantSite) writeInBackground(ctx context.Context, through *testcluster.Node) (stop func() (writes, failed int)) {
+	v, tenants, done := s.newVisitor(), s.tenants, make(chan struct{})
+	running, cancel := context.WithCancel(ctx)
+	writes, failed := 0, 0
+	go func() {
+		defer close(done)
+		for ; pause(running, 5*time.Millisecond); writes++ {
+			if _, err := v.request(ctx, through, http.MethodPost, tenantName(rand.IntN(tenants))); err != nil {
+				logf("tenants: %v", err)
+				failed++
+			}
+		}
+	}()
+	return func() (int, int) {
+		cancel()
+		<-done
+		return writes, failed
+	}
+}
+
+// followerReads measures how many reads the followers serve themselves while other tenants write. The visitor
+// alternates between the followers, and every tenth request is a write.
+func (b *bench) followerReads(ctx context.Context, s *tenantSite) error {
+	primary, err := s.WaitPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	defer s.writeInBackground(ctx, primary)()
+	v, followers := s.newVisitor(), s.followers(primary)
+	reads, local := 0, 0
+	for i, began := 0, time.Now(); reads == 0 || time.Since(began) < b.Time; i++ {
+		n, method := followers[i%2], http.MethodGet
+		if i%10 == 0 {
+			method = http.MethodPost
+		}
+		server, err := v.request(ctx, n, method, tenantName(rand.IntN(s.tenants)))
+		if err != nil {
+			return err
+		}
+		if method == http.MethodGet {
+			if reads++; server == n.Name {
+				local++
+			}
+		}
+	}
+	b.add(figure{Name: "reads that a follower serves itself", Unit: "%", Count: reads,
+		Values: values{"share": 100 * float64(local) / float64(reads)}, Aims: []aim{atLeast("share", 99)}})
+	b.add(figure{Name: "bytes that the proxy adds to a response's header", Unit: "bytes", Count: reads,
+		Values: values{"max": float64(v.mostAdded)}, Aims: []aim{atMost("max", 600)}})
+	return nil
+}
+
+// signups creates tenants while others write, and reads each new tenant's first page on another follower.
+func (b *bench) signups(ctx context.Context, s *tenantSite) error {
+	primary, err := s.WaitPrimary(ctx)
+	if err != nil || b.Signups == 0 {
+		return err
+	}
+	followers := s.followers(primary)
+	stop := s.writeInBackground(ctx, followers[0])
+	var took []int64
+	for i := 0; i < b.Signups && err == nil; i++ {
+		v, tenant, began := s.newVisitor(), tenantName(s.tenants), time.Now()
+		if _, err = v.request(ctx, followers[0], http.MethodPut, tenant); err == nil {
+			took = append(took, int64(time.Since(began)))
+			s.tenants++
+			_, err = v.request(ctx, followers[1], http.MethodGet, tenant)
+		}
+	}
+	writes, failed := stop()
+	b.add(figure{Name: "time for a signup", Unit: "ms", Count: len(took), Values: percentiles(took, time.Millisecond)})
+	b.add(figure{Name: fmt.Sprintf("other tenants' failed writes during %d signups", len(took)), Count: writes,
+		Values: values{"failed": float64(failed)}, Aims: []aim{atMost("failed", 0)}})
+	return err
+}
+
+// signupFailures kills the primary and its guard as soon as a signup is confirmed, and counts the lost tenants.
+func (b *bench) signupFailures(ctx context.Context, s *tenantSite) error {
+	runs, lost := 0, 0
+	// After a loss, the nodes no longer agree on the number of tenants.
+	for ; runs < b.Failures && lost == 0; runs++ {
+		old, err := b.settledMany(ctx, s.Cluster, s.tenants)
+		if err != nil {
+			return err
+		}
+		tenant := tenantName(s.tenants)
+		if _, err := s.newVisitor().request(ctx, s.followers(old)[runs%2], http.MethodPut, tenant); err != nil {
+			return err
+		}
+		old.Crash()
+		s.tenants++
+		electing, cancel := context.WithTimeout(ctx, 5*time.Minute)
+		primary, err := s.WaitPrimary(electing, old)
+		if cancel(); err == nil {
+			_, err = s.newVisitor().request(ctx, primary, http.MethodGet, tenant)
+		}
+		if errors.Is(err, errNoTenant) {
+			lost++
+		} else if err = errors.Join(err, s.StartNode(old)); err != nil {
+			return err
+		}
+	}
+	if runs > 0 {
+		b.add(figure{Name: fmt.Sprintf("confirmed signups lost in %d host failures", runs), Count: runs,
+			Values: values{"lost": float64(lost)}, Aims: []aim{atMost("lost", 0)}})
+	}
+	return nil
+}
+
+// pause sleeps for d. It returns false if ctx is done first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
