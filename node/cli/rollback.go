@@ -99,8 +99,8 @@ func reportUndone(a *app, r *api.Undone) {
 		a.messagef("warning: lsnode once will not notice this rollback, so repeat a migration with another --id: %s\n",
 			printableLines(r.Unrecorded))
 	case partly:
-		a.messagef("Without --retry, lsnode once fails for a partly undone migration, until all databases that it " +
-			"changed are rolled back to before it.\n")
+		a.messagef("With --every-deploy or --retry, lsnode once runs a partly undone migration again: run lsnode restart-app. " +
+			"Otherwise it fails until all databases that the migration changed are rolled back to before it.\n")
 	default:
 		a.messagef("lsnode once runs an undone migration again when its release next starts on the primary. " +
 			"Run lsnode restart-app, or deploy another release if the migration was wrong.\n")
