@@ -272,7 +272,7 @@ await() {
 with_role() { for n in $all; do load "$n" && if [ "$role" = "$1" ]; then echo "$n"; fi; done; }
 
 # Inspect all hosts.
-peers='' members='' joining='' others='' deployed='' configured='' inherited='' cluster_token=''
+peers='' members='' joining='' others='' deployed='' reported='' configured='' inherited='' cluster_token=''
 for i in $all; do
 	load "$i"
 	inspect
@@ -328,6 +328,7 @@ for i in $running; do
 	[ "$output$upgrade" != unchanged ] || [ -z "$deploying" ] || continue
 	[ "$output" != unchanged ] || [ -z "$upgrade" ] || output='installed; settings unchanged'
 	report "$host" "$output"
+	reported="$reported $i "
 	await
 done
 
@@ -340,7 +341,7 @@ if [ -n "$deploying" ]; then
 	for i in $order $others; do
 		load "$i"
 		setup
-		report "$host" "$output"
+		case $output$reported in unchanged*" $i "*) ;; *) report "$host" "$output" ;; esac
 		deployed="$deployed ${host#*@}"
 	done
 fi

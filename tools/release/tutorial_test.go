@@ -57,7 +57,8 @@ func buildS3Server(t *testing.T) {
 
 // The tutorial's commands produce the documented output on three fresh hosts with a real S3 server. The
 // tutorial deploys two application updates, one with a failing migration. The test runs both under load and
-// checks that no request fails and no failover occurs. It ends with testdata/recovery.sh.
+// checks that no request fails and no failover occurs. Between the steps, it checks the job worker and changes the
+// environment (testdata/application.sh). It ends with testdata/recovery.sh.
 func TestTutorial(t *testing.T) {
 	long(t)
 	steps := tutorial(t, strings.NewReplacer(
@@ -71,6 +72,11 @@ func TestTutorial(t *testing.T) {
 	buildS3Server(t)
 	script := &strings.Builder{}
 	script.WriteString("set +e\nmkdir tutorial && cd tutorial\nstart_s3\nSECONDS=0\n")
+	checks, err := os.ReadFile(filepath.Join("testdata", "application.sh"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	script.Write(checks)
 	deploys := 0
 	for _, s := range steps {
 		// Shell commands to run before and after the tutorial's step, such as generating load or waiting.
@@ -78,10 +84,12 @@ func TestTutorial(t *testing.T) {
 		switch {
 		case strings.Contains(s.commands, "hosts.sh") && strings.Contains(s.commands, "--exec-dir") && !strings.Contains(s.commands, "--db"):
 			deploys++
-			before, after = "start_load\n", "stop_load notes\n"
+			before, after = "start_load\n", fmt.Sprintf("stop_load notes\njobs_run deploy%d\n", deploys)
 		case strings.Contains(s.commands, "reboot"):
+			before = "change_environment\n"
 			after = "until_true ssh $PRIMARY lsnode health\n" +
-				`[ "root@$(primary)" != "$PRIMARY" ] || fail "the reboot caused no failover"` + "\n"
+				`[ "root@$(primary)" != "$PRIMARY" ] || fail "the reboot caused no failover"` + "\n" +
+				"until_true worker_is_on_primary\nwarns_of_sandbox ${PRIMARY#root@}\n"
 		case strings.Contains(s.commands, "--archive"):
 			after = "archived=$SECONDS\n"
 		case strings.Contains(s.commands, "-X DELETE"):

@@ -3,7 +3,7 @@
 start='lsnode once -- python3 app.py migrate.sql && exec python3 app.py'
 query() { ssh root@$1 "runuser -u app -- sqlite3 $db \"$2\""; }
 shows() { curl -fsS -m 10 http://$1/ | grep -qF "<p>$2</p>"; }
-# works NOTE writes a note, and checks each host's page and migrations.
+# works NOTE writes a note, and checks each host's page and migrations, and the job worker.
 works() {
 	curl -fsS -m 30 -o /dev/null -d text=$1 http://$HOST2/ || fail "$1: cannot write"
 	for host in $HOST1 $HOST2 $HOST3; do
@@ -11,6 +11,8 @@ works() {
 		got=$(query $host "SELECT (SELECT count(*) FROM pragma_table_info('notes') WHERE name = 'author'), * FROM prices")
 		[ "$got" = '1|500' ] || fail "$1: $host has '$got' instead of the column from v2 and one price in cents"
 	done
+	until_true worker_is_on_primary
+	until_true has_author $1
 }
 
 echo "== a migration that must not be repeated"
@@ -46,6 +48,7 @@ each 'systemctl kill --signal=STOP lsnode'
 each 'systemctl kill --signal=KILL lsnode; systemctl stop lsnode'
 each "rm -r /var/lib/lsnode $db* && dpkg --purge lsnode >/dev/null && rm -rf /etc/lsnode"
 sh dist/hosts.sh --token "$token" --archive "$ARCHIVE" --env credentials \
-	--db app=$db --user app --port 3000 --exec-dir /srv/app/v5 --exec "$start" $HOSTS || fail "the recovery failed"
+	--db app=$db --user app --port 3000 --exec-dir /srv/app/v5 --exec "$start" \
+	--exec-primary 'exec python3 worker.py' $HOSTS || fail "the recovery failed"
 until_true shows $HOST3 rolled-back
 works recovered
