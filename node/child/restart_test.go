@@ -106,3 +106,15 @@ func TestTailRetainsWholeLines(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// Kill does not wait for the grace period, and the exit does not count as a failure.
+func TestKillSkipsTheGracePeriod(t *testing.T) {
+	b := newFixture(t, time.Hour, "trap '' TERM; echo up >> $notes; sleep 1000")
+	b.c.Want(Life{Runs: true})
+	b.awaitLine("up")
+	b.c.Kill()
+	b.eventually("the exit", func() bool { up, _ := b.c.isUp(); return !up })
+	if s, _ := b.c.State(); s.Wanted || s.Failures != 0 {
+		t.Errorf("%+v", s)
+	}
+}

@@ -122,7 +122,7 @@ type Config struct {
 	ExecEnvUpdate string
 	// ExecHealth is the URL of the application's health check, which must return a status below 400. A bare
 	// path is relative to the application behind the first proxy. By default, any HTTP response from that
-	// application counts as healthy.
+	// application counts as healthy, except for a server error that a deploy introduces.
 	ExecHealth string
 	// ExecSupervise restarts the application with back-off when it exits, instead of stopping the node. A primary
 	// whose application keeps failing hands its role over. Default false.

@@ -37,6 +37,16 @@ func TestPrepareExec(t *testing.T) {
 	if env, err := (Config{Exec: "app", ExecDir: dir, ExecEnvFile: file}).PrepareExec(); err != nil || !slices.Equal(env, []string{"A=b c"}) {
 		t.Errorf("got %q, %v", env, err)
 	}
+	// The service's new variables come first, so that the application's own file overrides them.
+	update := Config{ExecPrimary: "jobs", ExecEnvFile: file, ExecEnvUpdate: filepath.Join(dir, "update")}
+	for _, want := range [][]string{{"A=b c"}, {"A=$x", "A=b c"}} {
+		if env, err := update.PrepareExec(); err != nil || !slices.Equal(env, want) {
+			t.Errorf("got %q, %v; want %q", env, err, want)
+		}
+		if err := os.WriteFile(update.ExecEnvUpdate, []byte(`A="\$x"`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for _, bad := range []Config{{ExecDir: file}, {ExecDir: file + "x"}, {ExecEnvFile: dir}, {ExecEnvFile: file + "x"}} {
 		bad.Exec = "app"
 		if _, err := bad.PrepareExec(); err == nil || !strings.Contains(err.Error(), "--exec-") {
