@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -45,10 +46,12 @@ func TestKubernetes(t *testing.T) {
 	})
 	k.delete(last)
 	k.start(last, broken)
-	if status := strings.TrimSpace(k.docker("wait", k.prefix+last.name)); status != "1" {
-		t.Fatalf("%s exited with status %s after a failing migration, want 1", last.name, status)
-	}
-	k.docker("start", k.prefix+last.name)
+	k.wait("the failing migration to stop its pod", func() error {
+		if k.docker("inspect", "--format", "{{.RestartCount}}", k.prefix+last.name) == "0\n" {
+			return errors.New("the container has not restarted")
+		}
+		return nil
+	})
 	k.checkSite("broken", slices.Concat(voters[:2], replicas), "")
 	k.docker("rm", "--force", k.prefix+last.name)
 	k.start(last, second)
@@ -61,7 +64,12 @@ func TestKubernetes(t *testing.T) {
 	k.checkSite("second", all, `"author": null`)
 
 	k.delete(replicas[1])
-	k.waitStatus(observer, "the read replica to leave", func(st api.Status) bool { return len(st.Nodes) == len(all)-1 })
+	st := k.waitStatus(observer, "the read replica to leave", func(st api.Status) bool { return len(st.Nodes) == len(all)-1 })
+	for _, n := range st.Nodes {
+		if n.Address == n.Name+":7400" {
+			t.Errorf("%s advertises its host name, which Docker resolves but Kubernetes does not", n.Name)
+		}
+	}
 
 	killed := k.waitPrimary(observer, voters[0].name, voters[1].name, voters[2].name)
 	k.docker("kill", k.prefix+killed)
@@ -71,7 +79,7 @@ func TestKubernetes(t *testing.T) {
 // newKubelet builds the example with Kustomize.
 func newKubelet(t *testing.T) kubelet {
 	t.Helper()
-	k := kubelet{recipe: newRecipe(t)}
+	k := kubelet{recipe: newRecipe(t), published: map[string]int{}}
 	testenv.Tool(t, "/usr/bin/python3")
 	k.token = k.newToken()
 	kustomize, err := program.Build(k.ctx, filepath.Join(root, "tools", "kustomize"), "sigs.k8s.io/kustomize/kustomize/v5")

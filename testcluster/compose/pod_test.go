@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
 // object holds the fields of Kubernetes objects that the test reads. deploy's TestKustomization validates the
@@ -103,8 +105,9 @@ func (o object) selects(workload object) bool {
 // kubelet runs the single-container pods of a manifest as Docker containers on one network.
 type kubelet struct {
 	recipe
-	objects []object
-	token   string
+	objects   []object
+	token     string
+	published map[string]int // see hostPort
 }
 
 // pod is one replica of a StatefulSet or Deployment.
@@ -174,9 +177,8 @@ func (k kubelet) environment(p pod) map[string]string {
 		maps.Copy(env, k.object("ConfigMap", from.ConfigMap.Name).Data)
 	}
 	for _, v := range c.Env {
-		if env[v.Name] = v.Value; v.From.Field.Path == "metadata.name" {
-			env[v.Name] = p.name
-		}
+		// The container's name stands in for the pod's address, which Docker assigns only at the start.
+		env[v.Name] = map[string]string{"": v.Value, "metadata.name": p.name, "status.podIP": k.prefix + p.name}[v.From.Field.Path]
 	}
 	return env
 }
@@ -186,6 +188,7 @@ func (k kubelet) start(p pod, image string) {
 	k.t.Helper()
 	c, user := p.spec().Containers[0], p.spec().SecurityContext
 	flags := []string{"run", "--detach", "--name", k.prefix + p.name, "--hostname", p.name, "--network", k.prefix + "pods",
+		"--restart", "on-failure",
 		"--user", fmt.Sprintf("%d:%d", user.User, user.Group), "--group-add", strconv.Itoa(user.FSGroup),
 		"--stop-timeout", strconv.Itoa(p.spec().GraceSeconds), fmt.Sprintf("--read-only=%t", c.SecurityContext.ReadOnlyRoot),
 		fmt.Sprintf("--security-opt=no-new-privileges:%t", !c.SecurityContext.Escalation)}
@@ -200,7 +203,7 @@ func (k kubelet) start(p pod, image string) {
 	}
 	for _, port := range c.Ports {
 		if port.Name == "http" || port.Name == "web" {
-			flags = append(flags, "--publish", fmt.Sprintf("127.0.0.1::%d", port.Port))
+			flags = append(flags, "--publish", fmt.Sprintf("127.0.0.1:%d:%d", k.hostPort(p, port.Name), port.Port))
 		}
 	}
 	args := slices.Clone(c.Args)
@@ -213,16 +216,23 @@ func (k kubelet) start(p pod, image string) {
 	k.docker(slices.Concat(flags, []string{image}, args)...)
 }
 
+// hostPort returns the loopback port on which a pod's named port is published. It survives restarts.
+func (k kubelet) hostPort(p pod, name string) int {
+	k.t.Helper()
+	key := p.name + "/" + name
+	if k.published[key] == 0 {
+		free, err := ports.Free(1)
+		if err != nil {
+			k.t.Fatal(err)
+		}
+		k.published[key] = free[0]
+	}
+	return k.published[key]
+}
+
 // portURL returns the URL of a pod's named port.
 func (k kubelet) portURL(p pod, name string) string {
-	k.t.Helper()
-	for _, port := range p.spec().Containers[0].Ports {
-		if port.Name == name {
-			return k.url(k.prefix+p.name, strconv.Itoa(port.Port))
-		}
-	}
-	k.t.Fatalf("%s has no port %q", p.name, name)
-	return ""
+	return fmt.Sprintf("http://127.0.0.1:%d", k.hostPort(p, name))
 }
 
 // waitReady waits until all probes of the pods succeed.

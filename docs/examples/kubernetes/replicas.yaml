@@ -26,14 +26,18 @@ spec:
       containers:
         - name: lsnode
           image: ghcr.io/lsnode/lsnode # replaced in kustomization.yaml
-          args: # the node takes the pod's name and address
+          args: # the node takes the pod's name, which other pods cannot resolve
             - join
             - --ephemeral
+            - --advertise=$(POD_IP):7400 # with IPv6: [$(POD_IP)]:7400
             - --peers=dns:lsnode:7400
             - --data-dir=/var/lib/lsnode
             - --db=app=/srv/app/app.db
             - --http=0.0.0.0:7480
             - --token-file=/run/lsnode/cluster.token
+          env:
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
           envFrom:
             - configMapRef: {name: lsnode}
           ports:
