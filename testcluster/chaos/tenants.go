@@ -120,11 +120,12 @@ func (v *visitors) end() {
 // visit sends requests of one kind to a node's proxy until ctx is done. Like a browser, it returns the proxy's cookies.
 func (v *visitors) visit(ctx context.Context, n *testcluster.Node, kind requestKind, rng *rand.Rand) {
 	jar, _ := cookiejar.New(nil) // never fails
+	pause := kind.pause
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(time.Duration(rng.Int64N(2 * int64(kind.pause)))):
+		case <-time.After(time.Duration(rng.Int64N(2 * int64(pause)))):
 		}
 		r := history.Request{ID: v.lastID.Add(1), Kind: kind.method + " " + kind.path, Node: n.Name, From: app.Clock()}
 		if kind.tenants == 0 {
@@ -150,6 +151,8 @@ func (v *visitors) visit(ctx context.Context, n *testcluster.Node, kind requestK
 		v.requests = append(v.requests, r)
 		if kind.tenants == 0 && r.Confirmed() {
 			v.tenants = append(v.tenants, r.Tenants...)
+			// Each tenant adds to the work of a failover, so a slow run would otherwise become ever slower.
+			pause = kind.pause * time.Duration(1+len(v.tenants)/20)
 		}
 		v.mu.Unlock()
 	}
