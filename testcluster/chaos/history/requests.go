@@ -5,7 +5,11 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"time"
 )
+
+// syncTimeout is how long the proxy waits for a majority.
+const syncTimeout = 5 * time.Second
 
 // Request is a client's record of one HTTP request that went through the proxy, with --proxy-sync. The application
 // inserts the request's ID into each of its tenants' databases.
@@ -60,6 +64,9 @@ func (c *checker) checkRequests() {
 			}
 		}
 		calm := slices.ContainsFunc(c.Calms, func(p Calm) bool { return p.From <= r.From && r.Until <= p.Until })
+		if c.Run.Crowded && time.Duration(r.Until-r.From) >= syncTimeout {
+			calm = false // a busy machine explains a timeout, but not a prompt failure
+		}
 		for rule, violated := range map[string]bool{
 			"were confirmed, but are missing from a replica":          r.Confirmed() && slices.Min(counts) == 0,
 			"were executed more than once":                            slices.Max(counts) > 1,

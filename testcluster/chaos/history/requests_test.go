@@ -7,12 +7,14 @@ import (
 
 func TestCheckRequests(t *testing.T) {
 	for want, change := range map[string]func(*History){
-		"":                       func(*History) {},
+		"": func(h *History) { // a timeout on a busy machine
+			h.Run.Crowded, h.Requests[1].Until, h.Calms[0].Until = true, 6e9, 7e9
+		},
 		"missing from a replica": func(h *History) { h.TenantCopies[3].IDs = nil },
 		"more than once":         func(h *History) { h.TenantCopies[0].IDs = []int64{1, 2, 2} },
 		"responded with 503":     func(h *History) { h.Requests[1].Status = 503 },
 		"next read missed":       func(h *History) { h.Requests[0].Unseen = "n2" },
-		"all nodes were fine":    func(h *History) { h.Calms[0].Until = 40 },
+		"all nodes were fine":    func(h *History) { h.Run.Crowded, h.Calms[0].Until = true, 40 },
 		"was ever confirmed":     func(h *History) { h.Requests[1].Kind = "GET /write" },
 	} {
 		h := &History{
