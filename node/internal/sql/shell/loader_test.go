@@ -56,6 +56,7 @@ func TestLoadVirtualTables(t *testing.T) {
 		CREATE VIRTUAL TABLE "it's" USING fts4(
 			body);
 		CREATE VIRTUAL TABLE external USING fts4(body, content=posts);
+		CREATE VIRTUAL TABLE nothing4 USING fts4(body, content=''); INSERT INTO nothing4(docid, body) VALUES(1, 'word');
 		CREATE VIRTUAL TABLE box USING rtree(id, x0, x1);
 		CREATE TRIGGER indexer AFTER INSERT ON posts BEGIN
 			INSERT INTO "it's" VALUES(new.body); INSERT INTO external(docid, body) VALUES(new.id, new.body); END;
