@@ -106,6 +106,10 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 		if err := cmp.Or(checkProcess("application", st.Application), checkProcess("job worker", st.JobWorker)); err != nil {
 			return "", err
 		}
+		// A job worker has no health check, so in a crash loop it counts as running for part of the time.
+		if w := st.JobWorker; w != nil && w.State == api.ApplicationRunning && w.Failures >= maxRestarts {
+			return "", fmt.Errorf("the job worker has failed %d times in a row: %s", w.Failures, w.Error)
+		}
 	}
 	for _, route := range cfg.Proxies {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", route.Target)
