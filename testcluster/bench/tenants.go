@@ -112,7 +112,7 @@ func awaitIdle(ctx context.Context, pids []int) {
 	const sample = 2 * time.Second
 	for range 2 * time.Minute / sample {
 		before := readUsage(pids...)
-		if !sleepFor(ctx, sample) || percent(before, readUsage(pids...), sample) < 20 {
+		if pause(ctx, sample); ctx.Err() != nil || percent(before, readUsage(pids...), sample) < 20 {
 			return
 		}
 	}
@@ -158,7 +158,8 @@ func (s *tenantSite) writeInBackground(ctx context.Context, through *testcluster
 	writes, failed := 0, 0
 	go func() {
 		defer close(done)
-		for ; sleepFor(running, 5*time.Millisecond); writes++ {
+		for ; running.Err() == nil; pause(running, 5*time.Millisecond) {
+			writes++
 			if _, err := v.request(ctx, through, http.MethodPost, tenantName(rand.IntN(tenants))); err != nil {
 				logf("tenants: %v", err)
 				failed++
@@ -259,14 +260,4 @@ func (b *bench) signupFailures(ctx context.Context, s *tenantSite) error {
 			Values: values{"lost": float64(lost)}, Aims: []aim{atMost("lost", 0)}})
 	}
 	return nil
-}
-
-// sleepFor sleeps for d. It returns false if ctx is done first.
-func sleepFor(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
