@@ -102,7 +102,7 @@ func (b *bench) startSite(ctx context.Context, tenants int) (_ *tenantSite, err 
 		s.apps, s.proxies[n] = append(s.apps, httptest.NewServer(dir)), addresses[i]
 		n.Args = append(n.Args, "--db-dir", string(dir), "--db-dir-nested", "--proxy-sync", "--proxy", addresses[i]+"="+s.apps[i].URL)
 	}
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Minute)
 	defer cancel()
 	if err == nil {
 		err = c.Start(ctx)
