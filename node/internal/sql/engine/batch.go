@@ -25,7 +25,7 @@ func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 		if r.cursor != nil {
 			r.cursor.step = i
 		}
-		done, err := r.execute(&b.Steps[i].Stmt)
+		done, err := r.executeCharged(&b.Steps[i].Stmt, stepSize)
 		if errors.Is(err, errNeedsPrimary) {
 			return nil, err
 		}
@@ -111,6 +111,7 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 			all.Results, all.Errors = append(all.Results, nil), append(all.Errors, r.clientError(err))
 			return all, nil
 		case q.WantRows:
+			r.chargeResult(result, stepSize)
 			all.Results, all.Errors = append(all.Results, result), append(all.Errors, nil)
 		}
 	}

@@ -112,10 +112,7 @@ func (r *request) clientError(err error) *hrana.Error {
 	default:
 		e = &hrana.Error{Code: "SQLITE_ERROR", Message: err.Error()}
 	}
-	// Memory for a short error message was reserved in advance, but a long message needs more. If the message
-	// exceeds the response's size limit or the available memory, send a short notice instead.
-	const around = len(`{"type":"step_error","step":65000,"error":{"message":"","code":""}},`)
-	if excess := around + len(e.Code) + escapedLen(e.Message) - resultSize; excess > 0 && r.charge(excess) != nil {
+	if !r.chargeError(e) {
 		return &hrana.Error{Code: e.Code, Message: "the error message does not fit in the response"}
 	}
 	return e

@@ -11,14 +11,12 @@ import (
 // count.
 const (
 	maxResponse = 16 << 20 // bytes in one buffered response
-	// maxStatements limits the results of one request. Each counts as resultSize bytes of its response.
-	maxStatements = 65_000
-	// envelopeSize covers the part of a response that surrounds the results, including the baton.
-	envelopeSize = 2 << 10
-	maxValue     = 16 << 20
-	maxTexts     = 100 // SQL texts that one client session may save with store_sql
-	maxText      = 64 << 10
-	maxRunning   = 16 // read requests that may run concurrently
+	// maxStatements limits the results of one request. Each counts as at least minResultSize bytes of its response.
+	maxStatements = 100_000
+	maxValue      = 16 << 20
+	maxTexts      = 100 // SQL texts that one client session may save with store_sql
+	maxText       = 64 << 10
+	maxRunning    = 16 // read requests that may run concurrently
 	// maxWaiting limits the read requests that are waiting to run. It also limits the writers that are queued
 	// for one database.
 	maxWaiting = 256
@@ -56,8 +54,8 @@ const (
 	// freeResponse is the number of bytes that a response may use without reserving memory from the budget, so
 	// that small requests never wait for memory.
 	freeResponse = 16 << 10
-	// resultSize is the number of bytes reserved in advance for each statement's result. It covers a result without
-	// columns, or an error with a short message. A COMMIT or ROLLBACK thus always fits in the response.
+	// resultSize is the memory reserved in advance for each statement's result. It covers a result without columns,
+	// or an error with a short message.
 	resultSize = 256
 	// memoryWait is the longest that one attempt to reserve memory waits for other responses to release theirs.
 	memoryWait = 10 * time.Second

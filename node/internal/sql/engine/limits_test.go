@@ -197,11 +197,38 @@ func TestResponseIsChargedInFull(t *testing.T) {
 				t.Fatal(err)
 			}
 			body, err := task.Form.Write(out.Answer, out.Entries)
-			if charged := (results+1)*resultSize + maxResponse - r.bytesLeft; err != nil || len(body) > charged {
+			if charged := (results+1)*minResultSize + maxResponse - r.bytesLeft; err != nil || len(body) > charged {
 				t.Errorf("%.40s, request %d: %d bytes, charged as %d: %v", sql, i, len(body), charged, err)
 			}
 			out.Release()
 		}
+	}
+}
+
+// A long batch succeeds if its response fits. Otherwise the statements that do not fit fail, and the client can still
+// end its transaction.
+func TestBatchFillsResponse(t *testing.T) {
+	c := newClient(t)
+	c.want("", "CREATE TABLE u(v)")
+	const n = 1000
+	step := func(sql string) []hrana.Step { return []hrana.Step{{Stmt: hrana.Stmt{SQL: &sql}}} }
+	batch := &hrana.Batch{Steps: slices.Concat(step("BEGIN"), slices.Repeat(step("INSERT INTO u VALUES(1)"), n), step("ROLLBACK"))}
+	for _, test := range []struct {
+		limit int
+		fits  bool
+	}{{n * 200, true}, {n*minResultSize + 5000, false}} {
+		out := &Outcome{memory: reservation{budget: &c.server.budget, limit: budgetFor(c.task)}}
+		r := &request{server: c.server, ctx: t.Context(), task: c.task, memory: &out.memory,
+			bytesLeft: test.limit - spareSize - n*minResultSize}
+		if err := r.serve(&hrana.Pipeline{Requests: []hrana.Request{{Type: "batch", Batch: batch}}}, nil, out); err != nil {
+			t.Fatal(err)
+		}
+		body, err := hrana.FormPipeline.Write(out.Answer, nil)
+		failed := out.Answer.Results[0].Response.Result.(*hrana.BatchResult).Errors
+		if err != nil || len(body) > test.limit+envelopeSize || (failed[n] == nil) != test.fits || failed[n+1] != nil {
+			t.Errorf("limit %d: %d bytes, %v; last INSERT: %v; ROLLBACK: %v", test.limit, len(body), err, failed[n], failed[n+1])
+		}
+		out.Release()
 	}
 }
 

@@ -26,6 +26,7 @@ type request struct {
 	stopWatch func()        // stops ctx from interrupting the connection; nil if no connection is being watched
 	memory    *reservation
 	bytesLeft int // bytes left before the response size limit
+	discarded int // bytes that were charged for the rows of failed statements, which the response omits
 	results   int // number of results for which memory is reserved
 	commits   int
 	oldTxn    bool // a transaction that an earlier request started on this node is still open
@@ -71,7 +72,7 @@ func (r *request) dispatch(q *hrana.Request) (*hrana.Response, error) {
 		if q.Stmt == nil {
 			break
 		}
-		result, err := r.execute(q.Stmt)
+		result, err := r.executeCharged(q.Stmt, len(`{"type":"ok","response":{"type":"execute","result":}},`))
 		return &hrana.Response{Result: result}, err
 	case "batch":
 		if q.Batch == nil {
@@ -188,7 +189,7 @@ func (r *request) disconnect() {
 // against its size limit.
 func (r *request) charge(n int) error {
 	limited := !r.cursor.streaming()
-	if limited && n > r.bytesLeft {
+	if limited && n > max(r.bytesLeft, 0) {
 		return errTooLarge
 	}
 	if !r.reserve(n) {
@@ -207,7 +208,10 @@ func (r *request) addResult() error {
 		return &hrana.Error{Code: hrana.ResponseTooLarge,
 			Message: "the script has too many statements, and this one was not run; split it, or raise --sql-memory"}
 	}
-	return r.charge(resultSize)
+	if !r.reserve(resultSize - minResultSize) {
+		return errNoMemory
+	}
+	return r.charge(minResultSize)
 }
 
 // reserve reserves n bytes of the server's memory, and reports whether they became available in time.

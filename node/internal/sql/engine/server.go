@@ -86,7 +86,7 @@ func (s *Server) Execute(ctx context.Context, t worker.Task, p *hrana.Pipeline, 
 		return nil, fmt.Errorf("%w: %d, and at most %d fit in memory; split it, or raise --sql-memory", errTooLong, results, most)
 	}
 	r := &request{server: s, ctx: ctx, task: t, memory: &out.memory, results: results,
-		bytesLeft: maxResponse - envelopeSize - results*resultSize}
+		bytesLeft: maxResponse - envelopeSize - spareSize - results*minResultSize}
 	if err := r.serve(p, rows, out); err != nil {
 		out.Release()
 		return nil, err
