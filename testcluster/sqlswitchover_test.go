@@ -56,6 +56,34 @@ func TestSwitchoverFailsNoSQL(t *testing.T) {
 	w.checkSQL(w.primary(), fmt.Sprint("n\n", written.Load()), "SELECT count(*) AS n FROM notes")
 }
 
+// TestStreamOnLaggingFollower checks that a read sees the writes that its node has acknowledged, even if the node
+// forwards it to a follower that lags. A stream that has written stays on its node after a switchover.
+func TestStreamOnLaggingFollower(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
+	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
+	old, stream := w.primary(), &sqlStream{w: w}
+	w.checkSQL(old, "", "CREATE TABLE notes(n)")
+	if got := stream.run(old, "INSERT INTO notes VALUES(1)"); got != done {
+		t.Fatal(got)
+	}
+	_, err := old.Run(w.ctx, "switchover")
+	w.must(err)
+	w.must(w.WaitSettled(w.ctx))
+	primary := w.primary()
+	// Start the follower's worker now, or the follower would catch up while it starts.
+	if got := stream.run(primary, "SELECT * FROM notes"); got != done {
+		t.Fatal(got)
+	}
+	w.must(old.Stop())
+	w.checkSQL(primary, "", "INSERT INTO notes VALUES(randomblob(8000000))")
+	answer := stream.begin(primary, "SELECT json('fails if the row is missing' || count(*)) FROM notes HAVING count(*) < 2")
+	w.must(old.Cont())
+	if got := <-answer; got != done {
+		t.Errorf("the read missed an acknowledged write: %s", got)
+	}
+}
+
 // TestLargeSQLResponse checks that a 1 MB SQL response, which the nodes stream, arrives complete through
 // every node. It covers both a read and a write.
 func TestLargeSQLResponse(t *testing.T) {

@@ -81,56 +81,56 @@ func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64, t
 }
 
 // awaitVisible waits until the local replica has applied a write that this node is about to acknowledge. The write
-// has already succeeded, so a timeout is no error. The node then remembers the write, and forwards reads until the
-// replica has it, because many clients send neither a bookmark nor a baton.
+// has already succeeded, so a timeout is no error. The node remembers the write for later reads, because many clients
+// send neither a bookmark nor a baton.
 func (s *Service) awaitVisible(ctx context.Context, q api.SQLRequest, at walstream.Position) {
 	if at.IsZero() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(q.Visible, visibleTimeout))
 	defer cancel()
-	if s.Databases.Wait(ctx, q.Database, at) != nil {
-		s.unapplied.add(q.Database, at)
+	_ = s.Databases.Wait(ctx, q.Database, at)
+	s.acknowledged.add(q.Database, at)
+}
+
+// owedWrite returns the position of the last write that this node has acknowledged, if the node that runs the request
+// may lack it. It returns zero if that is this node and its replica has the write, or if a failover or a deletion has
+// discarded the write.
+func (s *Service) owedWrite(name string, local bool) (none walstream.Position) {
+	at := s.acknowledged.get(name)
+	if at.IsZero() {
+		return none
 	}
-}
-
-// unappliedWrite returns the position of the last write that this node has acknowledged, if the local replica lacks
-// it. It returns zero otherwise, and if a failover or a deletion has discarded the write.
-func (s *Service) unappliedWrite(name string) walstream.Position {
-	return s.unapplied.get(name, func(at walstream.Position) bool {
-		if d := s.Databases.Known(name); d != nil {
-			if shown, _ := d.Progress.Position(); shown.Compare(at) >= 0 {
-				return true
-			}
+	if d := s.Databases.Known(name); d != nil && local {
+		if shown, _ := d.Progress.Position(); shown.Compare(at) >= 0 {
+			return none
 		}
-		// An epoch that this node has not heard of yet is not on its timeline either.
-		line := s.Cluster.State().Line()
-		return uint64(at.Epoch) <= line.Newest() && !line.OnLine(name, at)
-	})
+	}
+	// An epoch that this node has not heard of yet is not on its timeline either.
+	if line := s.Cluster.State().Line(); uint64(at.Epoch) <= line.Newest() && !line.OnLine(name, at) {
+		return none
+	}
+	return at
 }
 
-// unappliedWrites holds, for each database, the last write that was acknowledged before the local replica had it.
-// It is safe for concurrent use.
-type unappliedWrites struct {
+// lastWrites holds the position of the last write of each database. It is safe for concurrent use.
+type lastWrites struct {
 	mu   sync.Mutex
 	last map[string]walstream.Position
 }
 
-func (u *unappliedWrites) add(name string, at walstream.Position) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.last == nil {
-		u.last = map[string]walstream.Position{}
+func (w *lastWrites) add(name string, at walstream.Position) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.last == nil {
+		w.last = map[string]walstream.Position{}
 	}
-	u.last[name] = later(u.last[name], at)
+	w.last[name] = later(w.last[name], at)
 }
 
-// get returns a database's write, or zero if there is none. It first forgets the write if settled returns true.
-func (u *unappliedWrites) get(name string, settled func(walstream.Position) bool) walstream.Position {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if at, found := u.last[name]; found && settled(at) {
-		delete(u.last, name)
-	}
-	return u.last[name]
+// get returns a database's write, or zero if there is none.
+func (w *lastWrites) get(name string) walstream.Position {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.last[name]
 }

@@ -43,6 +43,30 @@ func (s *Service) termActive(t *role.Session) bool {
 // It returns errRefused if the request had no effect and the caller should try another node. For example, the
 // worker may be unavailable, the request may need the primary, or a follower may lack the database.
 func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
+	out, err := s.runInWorker(ctx, q, open)
+	if err == nil && out.confirm != nil && out.at.IsZero() && !q.NoWait {
+		s.locate(ctx, q.Database, out)
+	}
+	return out, err
+}
+
+// locate finds a position for commits whose term ended before they were captured, as in a switchover. Without a
+// position, the client could not read its own write. Confirming the commits yields one, so locate does that early.
+func (s *Service) locate(ctx context.Context, name string, out *outcome) {
+	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
+	defer cancel()
+	bookmark, err := s.host.Confirm(ctx, name, out.begun)
+	if err == nil {
+		out.at, err = walstream.ParseBookmark(bookmark)
+	}
+	if err != nil {
+		out.confirm = func(context.Context) error { return err }
+	}
+}
+
+// runInWorker is like [Service.runLocal], but may leave the position of a commit unknown. A switchover waits for it,
+// so it must not wait for the switchover.
+func (s *Service) runInWorker(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
 	term, d := s.writable(open), s.Databases.Known(q.Database)
 	if d == nil && term != nil {
 		return nil, &api.SQLError{Status: http.StatusNotFound, Code: "NO_DATABASE",
@@ -94,7 +118,7 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 		}
 		return out, nil
 	}
-	out.after, out.at = after, s.capturedPosition(ctx, d, term)
+	out.begun, out.after, out.at = begun, after, s.capturedPosition(ctx, d, term)
 	out.confirm = func(ctx context.Context) error {
 		if q.NoWait {
 			return nil

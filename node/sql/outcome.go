@@ -25,6 +25,7 @@ type outcome struct {
 	// after is a TXID that precedes the request's commits, if it made any. They are among the commits from there up
 	// to the position at.
 	after walstream.TXID
+	begun int64 // timestamp for [Host.Confirm]; set only on the node that made the commits
 	// confirm blocks until the commit is as durable as requested. It is nil if nothing was committed.
 	confirm func(ctx context.Context) error
 }

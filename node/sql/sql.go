@@ -70,7 +70,7 @@ type Service struct {
 	// briefly for it to reach zero.
 	writing atomic.Int64
 
-	unapplied unappliedWrites
+	acknowledged lastWrites // writes that this node has reported to its clients as successful
 
 	mu           sync.Mutex
 	peerRequests map[string]*peerRequest // forwarded requests by request number; guarded by mu
@@ -243,7 +243,7 @@ func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summar
 			}
 		}
 	}
-	owed := s.unappliedWrite(q.Database)
+	owed := s.owedWrite(q.Database, first == self)
 	q.Seen = later(q.Seen, owed)
 	ready := first != self // Another node checks its own replica.
 	switch {
