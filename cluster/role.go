@@ -281,7 +281,7 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	}
 	d.record.Advanced = state.Wall(time.Now())
 	command := state.Promote{Record: &d.record, Epoch: d.epoch, Node: c.Self(), Start: start, At: state.Wall(time.Now()),
-		FirstEpoch: c.State().Began()}
+		FirstEpoch: c.State().Began(), RewindTasks: true}
 	if _, err := c.Apply(ctx, state.Command{Promote: &command}); err != nil {
 		return nil, fmt.Errorf("commit term %d: %w", d.epoch, err)
 	}

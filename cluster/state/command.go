@@ -138,6 +138,9 @@ type Promote struct {
 	Record *Failover `json:"record,omitempty"`
 	// FirstEpoch is the candidate's [State.Began]. It restores the value on nodes where an older binary dropped it.
 	FirstEpoch uint64 `json:"firstEpoch,omitempty"`
+	// RewindTasks makes the first promotion after a recovery record which tasks have lost their commits. Older
+	// binaries do not set it, so that replaying their log after an upgrade does not make a task run again.
+	RewindTasks bool `json:"rewindTasks,omitempty"`
 }
 
 // RaiseEpoch raises the epoch counter to at least Floor.
@@ -430,7 +433,7 @@ func (s *State) promote(c Promote) error {
 		s.FirstEpoch = min(s.FirstEpoch, c.FirstEpoch)
 	}
 	s.History = trimHistory(append(s.History, Term{Epoch: c.Epoch, Node: c.Node, Start: start}))
-	if s.Recovered > s.Primary.Epoch { // only a recovery can discard commits that a quorum had
+	if c.RewindTasks && s.Recovered > s.Primary.Epoch { // only a recovery can discard commits that a quorum had
 		s.truncateTasks(start)
 	}
 	s.recordFailover(c, s.Primary)

@@ -46,7 +46,7 @@ func (w *taskWorld) do(commands ...Command) {
 
 func (w *taskWorld) promote(start map[string]Position) {
 	w.do(Command{Candidacy: &Candidacy{Node: "n"}})
-	w.do(Command{Promote: &Promote{Node: "n", Epoch: w.s.Epoch, Start: start}})
+	w.do(Command{Promote: &Promote{Node: "n", Epoch: w.s.Epoch, Start: start, RewindTasks: true}})
 }
 
 func (w *taskWorld) run(from, to txids) {
@@ -119,6 +119,19 @@ func TestEffectOfTaskFromOlderVersion(t *testing.T) {
 	if undone, _ := w.s.UndoneBy("a", 2); len(undone) != 0 || w.s.FeatureLevel() != feature.Reported {
 		t.Errorf("another rollback undoes %v; feature level %d", undone, w.s.FeatureLevel())
 	}
+}
+
+// The operator may have repeated by hand a task that an older version's recovery had discarded.
+func TestRecoveryByOlderVersionUndoesNoTask(t *testing.T) {
+	w := newTaskWorld(t)
+	w.run(txids{"a": 2}, txids{"a": 4})
+	var err error
+	if w.s, err = w.s.Recover("n", 0); err != nil {
+		t.Fatal(err)
+	}
+	w.do(Command{Candidacy: &Candidacy{Node: "n"}})
+	w.do(Command{Promote: &Promote{Node: "n", Epoch: w.s.Epoch, Start: map[string]Position{"a": {Epoch: 1, TXID: 2}}}})
+	w.want("after replaying the older version's log", EffectApplied)
 }
 
 func TestEffectOnDeletedDatabase(t *testing.T) {
