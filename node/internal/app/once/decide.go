@@ -69,6 +69,8 @@ func decideOnState(v view) (action, string) {
 	case !tried:
 	case failedElsewhere(v, t):
 		return done, "already run for this directory"
+	case reapplied(v, t):
+		return done, "already run; a rollback has restored its changes"
 	case t.InDoubt && !v.req.Retry:
 		return fail, fmt.Sprintf("%q began on %s (%s), but the archive from which the cluster was recovered does not "+
 			"show that it finished", t.Command, t.Name, formatTime(t.Began))

@@ -40,8 +40,16 @@ type localFile struct {
 // use records the working directories in which a task was reported as done on this host. Hosts may keep a release
 // at different paths, so only this record shows that a host's directory has changed.
 type use struct {
-	Dirs    []string `json:"dirs"`    // the first directory, followed by the most recent others
-	Attempt uint64   `json:"attempt"` // the task's attempt when the last of them was added
+	Dirs   []string `json:"dirs"`   // the first directory, followed by the most recent others
+	Newest string   `json:"newest"` // the result of newestDir when the last of them was added
+}
+
+// newestDir returns the last directory in which the task succeeded for the first time, on any host.
+func newestDir(t state.Task) string {
+	if len(t.Dirs) == 0 {
+		return ""
+	}
+	return t.Dirs[len(t.Dirs)-1]
 }
 
 // OpenLocal reads the record in dataDir. It ignores a record that is damaged or belongs to another cluster.
@@ -108,7 +116,7 @@ func (l *Local) update(h Host, id, dir string) {
 		if f.Uses == nil {
 			f.Uses = map[string]use{}
 		}
-		f.Uses[id], changed = use{Dirs: dirs, Attempt: t.Attempt}, true
+		f.Uses[id], changed = use{Dirs: dirs, Newest: newestDir(t)}, true
 	}
 	if !changed && (!l.unsaved || id == "") { // after a failure, each request retries the write
 		return

@@ -76,7 +76,8 @@ type reclaimWatch struct {
 	// The since field is the time at which [mayReclaim] began to allow a switchover to this node. The
 	// switchover is requested reclaimDelay later. The field is zero while that delay is not running.
 	since time.Time
-	asked bool // true once a switchover has been requested
+	epoch uint64 // of the primary for which the delay is running
+	asked bool   // true once a switchover has been requested
 }
 
 // The step method is polled while a migration waits for the primary to run it. It requests a switchover, so
@@ -92,8 +93,9 @@ func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report fu
 		w.since = time.Time{}
 		return nil
 	}
-	if w.since.IsZero() {
-		w.since = time.Now()
+	// A new primary may have requested the role for the same release, so it gets the full delay too.
+	if epoch := h.State().Primary.Epoch; w.since.IsZero() || epoch != w.epoch {
+		w.since, w.epoch = time.Now(), epoch
 	}
 	if time.Since(w.since) < reclaimDelay {
 		return nil

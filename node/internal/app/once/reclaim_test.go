@@ -100,6 +100,23 @@ func TestReclaim(t *testing.T) {
 	}
 }
 
+// Hosts that get a release together must not take the role from each other, which would interrupt its migration.
+func TestPromoteGivesNewPrimaryTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeCluster(t, "a", "b", "c")
+		r := &restarted{node: node{w, "a"}, t: t, req: api.Once{ID: "new", Digest: "d", UnderExec: true, Promote: true}}
+		w.promote(t, "b")
+		time.AfterFunc(reclaimDelay-time.Second, func() { w.promote(t, "c") })
+		time.AfterFunc(reclaimDelay+time.Second, func() { r.begin("new") })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_ = Run(ctx, r, r.req, func(api.OnceStep) error { return nil }) // returns when ctx is done
+		if len(r.requests) != 0 {
+			t.Error("the node took the role from a primary that was about to run the release")
+		}
+	})
+}
+
 func TestHandoverRecord(t *testing.T) {
 	dir := t.TempDir()
 	if err := RecordHandover(dir, "c", 7); err != nil || ReadHandover(dir, "c") != 7 || ReadHandover(dir, "another") != 0 {

@@ -39,11 +39,12 @@ func decideAfterSuccess(v view, t state.Task) (action, string) {
 // newDeploy returns the reason why an applied task must run again for a request with --every-deploy, or "".
 //
 // The primary decides what counts as a deploy. A follower waits only if its own directory is new and the command has
-// not run since it last moved, because nothing else makes the primary's host call "lsnode once" again.
+// not run in a new directory since the follower last moved, because nothing else makes the primary's host call
+// "lsnode once" again. A run in an earlier directory, as after a restart-app, lacks the new release's migrations.
 func newDeploy(v view, t state.Task) string {
 	const moved = "the working directory has changed"
 	if !v.mayLead {
-		if v.inNewDir(t) && !slices.Contains(v.use.Dirs, v.req.Dir) && t.Attempt <= v.use.Attempt {
+		if v.inNewDir(t) && !slices.Contains(v.use.Dirs, v.req.Dir) && newestDir(t) == v.use.Newest {
 			return moved
 		}
 		return ""
@@ -77,6 +78,16 @@ func (v view) inNewDir(t state.Task) bool {
 func failedElsewhere(v view, t state.Task) bool {
 	if !v.req.EveryDeploy || v.mayLead || t.Dir == v.req.Dir ||
 		!slices.Contains(t.Dirs, v.req.Dir) && !slices.Contains(v.use.Dirs, v.req.Dir) {
+		return false
+	}
+	effect, _ := v.state.Effect(t)
+	return effect == state.EffectApplied
+}
+
+// reapplied reports whether a rollback has brought back the changes of an earlier success, after an attempt to repeat
+// the task has failed. Another attempt would apply them twice.
+func reapplied(v view, t state.Task) bool {
+	if v.req.EveryDeploy || len(t.Changes) == 0 || t.Rewinds == v.state.Rewinds {
 		return false
 	}
 	effect, _ := v.state.Effect(t)

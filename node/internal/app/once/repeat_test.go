@@ -49,6 +49,17 @@ func TestOnceAfterRollback(t *testing.T) {
 		w.rollBack(t, "app", 2) // to the result of the first run
 		w.call(t, "n1", api.Once{}).want(api.OnceDone, "")
 	})
+	runCase(t, "undoing the rollback supersedes a failed repetition", func(t *testing.T, w *fakeCluster) {
+		w.migrate(t, api.Once{}, "app")
+		w.rollBack(t, "app", 1)
+		w.call(t, "n1", api.Once{}).finish(1)
+		w.call(t, "n2", api.Once{}).want(api.OnceFailed, "status 1")
+		w.rollBack(t, "app", 2)
+		for _, name := range []string{"n1", "n2"} {
+			w.call(t, name, api.Once{Retry: true}).want(api.OnceDone, "")
+			w.call(t, name, api.Once{}).want(api.OnceDone, "")
+		}
+	})
 	runCase(t, "a partly undone command needs --retry", func(t *testing.T, w *fakeCluster) {
 		w.write("shop")
 		w.migrate(t, api.Once{}, "app", "shop")
@@ -150,6 +161,18 @@ func TestEveryDeploy(t *testing.T) {
 			}
 		})
 	}
+	runCase(t, "a run in an earlier directory does not cover a follower's new one", func(t *testing.T, w *fakeCluster) {
+		for _, dir := range []string{"/v1", "/v2", "/v1"} {
+			w.migrate(t, in(dir))
+			w.call(t, "n2", in(dir)).want(api.OnceDone, "")
+		}
+		w.restartApp()
+		w.migrate(t, in("/v1"))
+		early := w.call(t, "n2", in("/v3"))
+		early.want(api.OnceWaiting, "the working directory has changed")
+		w.migrate(t, in("/v3"))
+		early.want(api.OnceDone, "")
+	})
 	runCase(t, "a failed deploy leaves the previous release usable", func(t *testing.T, w *fakeCluster) {
 		w.migrate(t, in("/v1"))
 		failed := w.call(t, "n1", in("/v2"))
