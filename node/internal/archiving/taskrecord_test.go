@@ -1,13 +1,19 @@
 package archiving
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"testing"
 
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 func TestDeposedPrimaryCannotReplaceTaskRecord(t *testing.T) {
@@ -18,6 +24,28 @@ func TestDeposedPrimaryCannotReplaceTaskRecord(t *testing.T) {
 	late := writeTaskRecord(t.Context(), st, taskRecord{Epoch: 1, Revision: 9})
 	if r, _, err := readTaskRecord(t.Context(), st); late == nil || err != nil || r.Epoch != 2 {
 		t.Errorf("the late write returned %v, and the record is %+v, %v", late, r, err)
+	}
+}
+
+// A destination that lags behind does not know the migrations in the other destination's databases.
+func TestRecoveryNeedsTaskRecordOfItsSource(t *testing.T) {
+	var sources []restore.Place
+	var stores []store.Store
+	for range 2 {
+		st := namedStore{store.NewMemory(nil), rand.Text()}
+		stores = append(stores, st)
+		sources = append(sources, restore.Place{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
+	}
+	_, err := stores[0].Replace(t.Context(), layout.TasksKey, "", []byte("damaged"), nil)
+	if err := errors.Join(err, writeTaskRecord(t.Context(), stores[1], taskRecord{Epoch: 1, Revision: 1})); err != nil {
+		t.Fatal(err)
+	}
+	b := &Bootstrap{Roles: &role.Roles{Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}}
+	for i, want := range []error{errTaskRecordUnreadable, nil} {
+		r := &bootstrapRestore{bootstrap: b, sources: sources, planned: []plannedRestore{{point: &restore.Point{Store: stores[i]}}}}
+		if err := r.readTasks(t.Context()); !errors.Is(err, want) {
+			t.Errorf("restoring from destination %d: %v, want %v", i, err, want)
+		}
 	}
 }
 

@@ -153,11 +153,13 @@ func (a *Archives) FlushTasks(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// readTasks finds the newest history of "lsnode once" in the destinations. It fails if the only records are
-// unreadable or no destination responds, because the recovered cluster would then run its migrations again.
+// readTasks finds the newest history of "lsnode once" in the destinations. It fails if it cannot read the record
+// of a destination that supplies a database, because the others may lag behind and not know that database's
+// migrations. It also fails if the only records are unreadable or no destination responds.
 func (r *bootstrapRestore) readTasks(ctx context.Context) error {
 	var errs []error
 	r.tasks = taskRecord{}
+	essential := false // one of errs is from a destination that supplies a database
 	for _, p := range r.sources {
 		var found taskRecord
 		st, err := p.Open(ctx)
@@ -166,21 +168,26 @@ func (r *bootstrapRestore) readTasks(ctx context.Context) error {
 		}
 		if errors.Is(err, errTaskRecordUnreadable) {
 			err = fmt.Errorf("%w; to recover without it, delete that object, "+
-				"but lsnode once then runs its commands again", err)
+				"but lsnode once then repeats the commands that no other destination records", err)
 		}
 		if err != nil {
-			errs = append(errs, err)
+			errs, essential = append(errs, err), essential || r.restoresFrom(p.URL)
 		} else if found.compare(r.tasks) > 0 {
 			r.tasks = found
 		}
 	}
 	err := errors.Join(errs...)
 	unreadable := errors.Is(err, errTaskRecordUnreadable) || errors.Is(err, layout.ErrVersion)
-	if err == nil || ctx.Err() != nil || len(errs) == len(r.sources) || unreadable && r.tasks.Epoch == 0 {
+	if err == nil || ctx.Err() != nil || essential || len(errs) == len(r.sources) || unreadable && r.tasks.Epoch == 0 {
 		return err
 	}
 	r.bootstrap.Shared.Logger.Warn("relying on the other destinations for the record of lsnode once", "reason", err)
 	return nil
+}
+
+// restoresFrom reports whether a database is restored from the destination, or may have been by an earlier attempt.
+func (r *bootstrapRestore) restoresFrom(url string) bool {
+	return slices.ContainsFunc(r.planned, func(b plannedRestore) bool { return b.point == nil || b.point.Store.URL() == url })
 }
 
 // taskHistory returns the history of "lsnode once" that matches the restored databases.
