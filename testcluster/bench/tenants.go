@@ -56,8 +56,8 @@ type requestCost struct {
 	rounds     []float64
 }
 
-// requestCosts measures three kinds of requests, from one client to one tenant. The results include the nodes'
-// background work.
+// requestCosts measures three kinds of requests, from one client to one tenant. It subtracts what the nodes use
+// in the same time without requests, which the part "idle" measures.
 func (b *bench) requestCosts(ctx context.Context, s *tenantSite) (costs []requestCost, err error) {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {
@@ -84,22 +84,26 @@ func (b *bench) requestCosts(ctx context.Context, s *tenantSite) (costs []reques
 		}
 		cpu, calls := requestCost{name: "CPU for " + kind.name, unit: "ms"}, requestCost{name: "system calls for " + kind.name}
 		for range b.Rounds {
+			idle := readUsage(s.pids()...)
+			pause(ctx, b.Time)
 			before := readUsage(s.pids()...)
 			requests, err := load(b.Time)
 			if err != nil {
 				return nil, err
 			}
-			cpu.rounds = append(cpu.rounds, (readUsage(s.pids()...).cpu-before.cpu).Seconds()*1000/requests)
+			used := readUsage(s.pids()...).cpu - before.cpu - (before.cpu - idle.cpu)
+			cpu.rounds = append(cpu.rounds, used.Seconds()*1000/requests)
 		}
 		requests := 0.0
+		idle, idleErr := countSyscalls(s.pids(), b.partPath("strace.txt"), func() { pause(ctx, b.Time) })
 		count, traceErr := countSyscalls(s.pids(), b.partPath("strace.txt"), func() { requests, err = load(b.Time) })
 		if err != nil {
 			return nil, err
 		}
-		if traceErr != nil {
+		if traceErr = errors.Join(idleErr, traceErr); traceErr != nil {
 			b.skip(calls.name, traceErr.Error())
 		} else {
-			calls.rounds = []float64{count / requests}
+			calls.rounds = []float64{(count - idle) / requests}
 		}
 		costs = append(costs, cpu, calls)
 	}
