@@ -99,7 +99,7 @@ func TestOnceFollowsTheDatabase(t *testing.T) {
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
 	dbtest.Must(t, err)
 	r.stop()
-	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "a", layout.TasksKey), record[:len(record)-1], 0o600))
+	dbtest.Must(t, os.RemoveAll(filepath.Join(dir, "a", layout.TasksKey))) // as advised for a damaged record
 	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "b", layout.TasksKey), record, 0o600))
 	path = filepath.Join(dir, "restored.db")
 	cfg.DataDir, cfg.Databases = filepath.Join(dir, "new"), []Database{{Name: "app", Path: path}}
@@ -109,8 +109,10 @@ func TestOnceFollowsTheDatabase(t *testing.T) {
 	if step := callOnce(t, r, "v2", nil); step.Step != api.OnceFailed || !strings.Contains(step.Text, "does not show that it finished") {
 		t.Errorf("an unfinished migration gets %+v", step)
 	}
-	dbtest.Must(t, r.node.Load().archives.FlushTasks(t.Context())) // replaces the damaged record
+	dbtest.Must(t, r.node.Load().archives.FlushTasks(t.Context()))
+	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "a", layout.TasksKey), record[:len(record)-1], 0o600))
 	rollBack(before)
+	dbtest.Must(t, r.node.Load().archives.FlushTasks(t.Context())) // the rollback's record replaces the damaged one
 	wantOnce("after a rollback past the recovery")
 }
 
