@@ -2,6 +2,7 @@ package cli
 
 import (
 	"io"
+	stdlog "log"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -53,10 +54,20 @@ func (a *app) unblockStderr() {
 	// than Ignore, because children inherit ignored signals.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	var log *slog.Logger
+	own := a.err == io.Writer(os.Stderr)
 	a.err = logwriter.New(a.err, func(lines int) {
 		log.Warn("log lines were dropped because the output was blocked or could not be written", "lines", lines)
 	})
-	log = a.logger()
+	if log = a.logger(); own {
+		redirectStandardLog(log)
+	}
+}
+
+// redirectStandardLog turns the lines of package log into warnings. Libraries write to it directly, as net/http does
+// when an application sends bytes on an idle connection.
+func redirectStandardLog(to *slog.Logger) {
+	stdlog.SetFlags(0)
+	stdlog.SetOutput(slog.NewLogLogger(to.Handler(), slog.LevelWarn).Writer())
 }
 
 // restoreStderr undoes unblockStderr. It waits briefly for buffered messages to be written.

@@ -2,7 +2,10 @@ package cli
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
+	"io"
+	"log"
 	"log/slog"
 	"strings"
 	"testing"
@@ -47,4 +50,20 @@ func TestLogThrottleKeepsDistinctRecords(t *testing.T) {
 	if got := strings.Count(out.String(), "\n"); got != 20 {
 		t.Errorf("%d lines of 20:\n%s", got, out.String())
 	}
+}
+
+func TestStandardLogBecomesJSON(t *testing.T) {
+	defer log.SetFlags(log.Flags())
+	defer log.SetOutput(log.Writer())
+	var out bytes.Buffer
+	redirectStandardLog((&app{err: &out}).logger())
+	log.Print("Unsolicited response")
+	log.SetOutput(io.Discard) // waits for other goroutines' writes
+	for line := range strings.Lines(out.String()) {
+		var record struct{ Level, Msg string }
+		if json.Unmarshal([]byte(line), &record) == nil && record.Level == "WARN" && record.Msg == "Unsolicited response" {
+			return
+		}
+	}
+	t.Errorf("the log is %q", out.String())
 }
