@@ -40,6 +40,9 @@ type record struct {
 	name      string
 	number    uint64 // of the last change
 	committed uint64 // number of the last change that altered the database's content
+	// served is the last position that was inherited, or recorded while the database was not down. A position that
+	// is first recorded as down, as after a failed adoption, thus counts as a commit once it is served.
+	served walstream.Position
 }
 
 // firstNumber is the number of an epoch's inherited positions.
@@ -50,7 +53,7 @@ const firstNumber = 1
 func New(epoch walstream.Epoch, inherited map[string]walstream.Position) *Ledger {
 	l := &Ledger{epoch: epoch, number: firstNumber, byName: map[string]*list.Element{}}
 	for name, pos := range inherited {
-		l.byName[name] = l.order.PushBack(&record{Entry: Entry{pos, true}, name: name, number: firstNumber})
+		l.byName[name] = l.order.PushBack(&record{Entry: Entry{pos, true}, name: name, number: firstNumber, served: pos})
 	}
 	return l
 }
@@ -72,8 +75,11 @@ func (l *Ledger) Record(name string, e Entry) {
 		return
 	}
 	l.number++
-	if !e.Down && (e.Position.TXID != r.Position.TXID || e.Position.Checksum != r.Position.Checksum) {
-		r.committed = l.number
+	if !e.Down {
+		if e.Position.TXID != r.served.TXID || e.Position.Checksum != r.served.Checksum {
+			r.committed = l.number
+		}
+		r.served = e.Position
 	}
 	r.Entry, r.number = e, l.number
 	l.order.MoveToBack(element)

@@ -357,3 +357,13 @@ func TestLedgerListsOnlyChanges(t *testing.T) {
 		t.Errorf("the databases with commits are %v", got)
 	}
 }
+
+func TestInterruptedAdoptionCountsAsCommit(t *testing.T) {
+	l := New(1, nil)
+	before := l.Mark().Number
+	l.Record("new", Entry{Position: at(1), Down: true})
+	l.Record("new", Entry{Position: at(1)})
+	if got, _ := l.CommittedAfter(before); !slices.Equal(got, []string{"new"}) {
+		t.Errorf("the databases with commits are %v", got)
+	}
+}
