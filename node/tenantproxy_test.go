@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"database/sql"
 	"fmt"
 	"io"
@@ -11,9 +12,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/node/proxy"
@@ -25,6 +29,17 @@ import (
 func serveTenants(dir string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		path, mode, statement := filepath.Join(dir, r.URL.Path, "app.db"), "rw", "SELECT 1"
+		if r.URL.Query().Has("upload") { // signal the start, and commit only after the body has ended
+			_ = os.WriteFile(filepath.Join(dir, ".uploading"), nil, 0o644) // the test waits for the file
+			_, _ = io.Copy(io.Discard, r.Body)
+		}
+		if r.URL.Query().Has("prepared") {
+			if err := os.Rename(filepath.Join(dir, ".prepared"), filepath.Dir(path)); err != nil {
+				http.Error(w, err.Error(), http.StatusInternalServerError)
+			}
+			fmt.Fprint(w, 0)
+			return
+		}
 		switch r.Method {
 		case http.MethodPut:
 			_ = os.MkdirAll(filepath.Dir(path), 0o755) // opening the database fails too
@@ -118,9 +133,11 @@ func TestProxyWithTenants(t *testing.T) {
 	t.Parallel()
 	w := newTenantTrio(t)
 	w.subtest("signups are durable and readable everywhere", tenantSignups)
+	w.subtest("a signup outlasts a host that hangs", signupWithHungHost)
 	w.subtest("a quiet tenant is not visited", quietTenants)
 	w.subtest("trouble affects only its tenant", troubledTenants)
 	w.subtest("bookmarks survive a switchover", tenantBookmarks)
+	w.subtest("a switchover waits for a slow write", slowWriteInSwitchover)
 }
 
 func tenantSignups(t *testing.T, w *trio) {
@@ -139,12 +156,68 @@ func tenantSignups(t *testing.T, w *trio) {
 			w.wantOnMajority(primary, tenant+"--app")
 		}
 	}
+	dbtest.Must(t, os.Mkdir(filepath.Join(primary.path, ".prepared"), 0o755))
+	dbtest.CreateTable(t, filepath.Join(primary.path, ".prepared", "app.db"))
+	catalog.NextFileTick()
+	b.want(primary, http.MethodPut, "moved?prepared", http.StatusOK, 0)
+	w.wantOnMajority(primary, "moved--app")
+
 	b.want(primary, http.MethodPut, "deleted", http.StatusOK, 1)
 	_, err := w.client(primary).Delete(t.Context(), "deleted--app", dbtest.Soon)
 	dbtest.Must(t, err)
 	b.want(primary, http.MethodPut, "deleted", http.StatusOK, 1)
 	w.wantOnMajority(primary, "deleted--app")
 	b.want(followers[0], http.MethodGet, "deleted", http.StatusOK, 1)
+}
+
+func signupWithHungHost(t *testing.T, w *trio) {
+	primary := w.primary()
+	var asked atomic.Bool
+	w.others(primary)[0].node.Load().cluster.Server.Handle("node.initial.report", func(ctx context.Context, _ string, _ []byte) (any, error) {
+		if !asked.Swap(true) {
+			<-ctx.Done()
+		}
+		return struct{}{}, nil
+	})
+	newTenantBrowser(t).want(primary, http.MethodPut, "patient", http.StatusOK, 1)
+	w.wantOnMajority(primary, "patient--app")
+	if !asked.Load() {
+		t.Error("the adoption did not query the host")
+	}
+}
+
+func slowWriteInSwitchover(t *testing.T, w *trio) {
+	old, b := w.primary(), newTenantBrowser(t)
+	b.want(old, http.MethodPut, "slow", http.StatusOK, 1)
+	body, upload := io.Pipe()
+	defer upload.Close()
+	status, switched := make(chan string, 1), make(chan error, 1)
+	go func() {
+		resp, err := b.Post("http://"+old.proxyAddr+"/slow?upload", "text/plain", body)
+		if err != nil {
+			status <- err.Error()
+			return
+		}
+		defer resp.Body.Close()
+		status <- resp.Status
+	}()
+	old.waitFor("the upload", func() bool {
+		_, err := os.Stat(filepath.Join(old.path, ".uploading"))
+		return err == nil
+	})
+	term, client := old.node.Load().roles.Session(), w.client(old)
+	go func() {
+		_, err := client.Switchover(t.Context(), "", dbtest.Soon)
+		switched <- err
+	}()
+	old.waitFor("the switchover to start", term.Leaving.Load)
+	time.Sleep(3 * time.Second) // the write's duration, which exceeds the shortest wait of a switchover
+	dbtest.Must(t, upload.Close())
+	if got := <-status; got != "200 OK" {
+		t.Errorf("the slow write got %s", got)
+	}
+	dbtest.Must(t, <-switched)
+	b.want(w.primary(old), http.MethodGet, "slow", http.StatusOK, 2)
 }
 
 func quietTenants(t *testing.T, w *trio) {

@@ -31,7 +31,7 @@ const (
 
 // The primary's proxy adds the latest commit positions to a response, so that the client can later read its own
 // writes. markTimeout limits the wait for those positions, including the optional wait for a quorum after a
-// write.
+// write, unless a [ChangeTracker] performs that wait.
 const markTimeout = 5 * time.Second
 
 // applicationHost is the host name that denotes the local application in outgoing URLs.

@@ -66,8 +66,9 @@ type Cluster interface {
 // request does not grow with their number. It finds the databases that a request has changed by itself.
 type ChangeTracker interface {
 	// TrackChanges is called on the primary before the application receives a request. The returned function blocks
-	// until every database that was changed or created since then is durable on a quorum. It may be called
-	// repeatedly, but not concurrently. Its error wraps ErrDeposed if this node is no longer primary.
+	// until every database that was changed or created since then is durable on a quorum, or until its own
+	// timeout. It may be called repeatedly, but not concurrently. Its error wraps ErrDeposed if this node is no longer
+	// primary.
 	TrackChanges() (sync func(context.Context) error)
 
 	// SoleDatabase returns the name of the only proxied database, or "" if there is not exactly one.

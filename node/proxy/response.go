@@ -96,13 +96,13 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	if t.writable == 0 {
 		return t.p.cfg.Cluster.Seen(), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, markTimeout)
-	defer cancel()
 	if t.syncChanges != nil { // first, because a new database has no position until it is synced
 		if err := t.syncChanges(ctx); err != nil {
 			return Marks{}, fmt.Errorf("%w: %w", errUnconfirmed, err)
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, markTimeout)
+	defer cancel()
 	marks, err := t.p.cfg.Cluster.Committed(ctx, t.writable)
 	switch {
 	case err != nil && !t.class.mayWrite():

@@ -32,6 +32,11 @@ const (
 	// troubleWindow is how long commits to a database that the primary has refused keep bookmarks unknown. After
 	// that, the trouble is likely to last, and must not send everyone's reads to the primary.
 	troubleWindow = 10 * time.Second
+	// syncTimeout limits a sync's wait for a quorum, and its wait for a modified database that cannot be captured.
+	syncTimeout = 5 * time.Second
+	// adoptionTimeout limits the wait for a database that is being adopted. An adoption queries every host, and waits
+	// five seconds, up to twice, for one that has failed but still counts as alive.
+	adoptionTimeout = 15 * time.Second
 	// adoptionPoll is how often a sync checks whether a modified database is being captured.
 	adoptionPoll = 5 * time.Millisecond
 	// maxConcurrentSyncs limits how many databases one request syncs at a time.
@@ -195,6 +200,8 @@ func (w *syncWindow) sync(ctx context.Context) (err error) {
 	if err := w.flushModified(ctx); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
 	names, number := w.term.Ledger.CommittedAfter(w.synced)
 	names = slices.DeleteFunc(names, func(name string) bool { return !w.proxied(name) })
 	if len(names) == 1 { // the usual case needs no goroutine
@@ -227,21 +234,33 @@ func (w *syncWindow) flushModified(ctx context.Context) error {
 		slices.Sort(names)
 		names = slices.Compact(names)
 	}
+	began := time.Now()
 	for _, name := range names {
-		err := w.tryFlush(ctx, name, true)
-		if err == nil || !w.Databases.ModifiedSince(name, w.since) {
-			continue
-		}
-		for err = w.flush(ctx, name, true); err != nil; err = w.flush(ctx, name, true) {
-			if d := w.Databases.Known(name); d != nil && d.Progress.NotCreated() {
-				nudge.Send(d.Retry)
-			}
-			if w.checkTerm(w.term) != nil || !backoff.Sleep(ctx, adoptionPoll) {
+		if w.tryFlush(ctx, name, true) != nil {
+			if err := w.awaitFlush(ctx, name, began); err != nil {
 				return fmt.Errorf("capture %s: %w", name, err)
 			}
-			if !w.Databases.ModifiedSince(name, w.since) { // the application has removed the file
-				break
-			}
+		}
+	}
+	return nil
+}
+
+// awaitFlush retries the flush of a database if it was modified in the window. The timeouts count from began.
+func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Time) error {
+	timeout := syncTimeout
+	for w.Databases.ModifiedSince(name, w.since) { // the application may remove the file meanwhile
+		if d := w.Databases.Known(name); d != nil && d.Progress.NotCreated() {
+			timeout = adoptionTimeout
+			nudge.Send(d.Retry)
+		} else if d != nil && d.Progress.Opening() {
+			timeout = adoptionTimeout
+		}
+		limited, cancel := context.WithDeadline(ctx, began.Add(timeout))
+		err := w.flush(limited, name, true)
+		retry := err != nil && w.checkTerm(w.term) == nil && backoff.Sleep(limited, adoptionPoll)
+		cancel()
+		if !retry {
+			return err
 		}
 	}
 	return nil

@@ -33,8 +33,9 @@ func NextFileTick() time.Time {
 	}
 }
 
-// ModifiedSince reports whether a database was created or written to at or after a time of [FileClock]. It is the
-// evidence for databases whose WAL lsnode does not read. The fencing of an unregistered database does not count.
+// ModifiedSince reports whether a database was created, moved into place or written to at or after a time of
+// [FileClock]. It is the evidence for databases whose WAL lsnode does not read. The fencing of an unregistered database
+// does not count.
 func (s *Set) ModifiedSince(name string, since time.Time) bool {
 	s.mu.Lock()
 	if fenced := s.fencedAt[name]; fenced.After(since) && s.Cluster.State().IsUnregistered(name) {
@@ -42,11 +43,18 @@ func (s *Set) ModifiedSince(name string, since time.Time) bool {
 	}
 	s.mu.Unlock()
 	path, placed := s.Registry.Lookup(name)
-	return placed && modifiedSince(path, since)
+	return placed && modifiedSince(path, s.Registry.appearedAt(path), since)
+}
+
+// appearedAt returns when a path appeared in the watched directory, or the zero time.
+func (r *Registry) appearedAt(path string) time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.appeared[path]
 }
 
 // modifiedSince implements [Set.ModifiedSince] for a path. Missing and empty files hold no commits.
-func modifiedSince(path string, since time.Time) bool {
+func modifiedSince(path string, appeared, since time.Time) bool {
 	// Check the WAL first, because the last connection copies it into the database and removes it. Ignore the WAL's
 	// change time, which readers update. The database's change time also shows a rename.
 	if wal, err := os.Stat(path + "-wal"); err == nil && wal.Size() > 0 && recent(wal.ModTime(), since) {
@@ -56,7 +64,8 @@ func modifiedSince(path string, since time.Time) bool {
 	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
 		return false
 	}
-	return recent(time.Unix(info.Sys().(*syscall.Stat_t).Ctim.Unix()), since) && !apply.IsPlaceholder(path)
+	changed := time.Unix(info.Sys().(*syscall.Stat_t).Ctim.Unix())
+	return (recent(changed, since) || recent(appeared, since)) && !apply.IsPlaceholder(path)
 }
 
 // recent reports whether a file's timestamp lies between since and now. Some file systems store only seconds. A
@@ -88,20 +97,21 @@ func (r *Registry) ModifiedRejected(since time.Time) (modified string) {
 	r.mu.Lock()
 	rejected := slices.Collect(maps.Keys(r.rejected))
 	r.mu.Unlock()
-	check := func(path string) {
-		if config.DatabaseFile(filepath.Base(path)) && modifiedSince(path, since) && !r.coveredElsewhere(path) {
+	check := func(path string, appeared time.Time) {
+		if config.DatabaseFile(filepath.Base(path)) && modifiedSince(path, appeared, since) && !r.coveredElsewhere(path) {
 			modified = path
 		}
 	}
 	for _, path := range rejected {
+		appeared := r.appearedAt(path)
 		if config.DatabaseFile(filepath.Base(path)) {
-			check(path)
+			check(path, appeared)
 			continue
 		}
 		left := maxRejectedEntries
 		// The trailing slash follows a symbolic link. Unreadable directories are skipped.
 		_ = filepath.WalkDir(path+"/", func(path string, _ fs.DirEntry, _ error) error {
-			if check(path); left == 0 {
+			if check(path, appeared); left == 0 {
 				return fs.SkipAll
 			}
 			left--

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
@@ -58,6 +59,9 @@ type Registry struct {
 	refused map[string]string
 	// rejected holds the paths of those files and directories. Guarded by mu.
 	rejected map[string]bool
+	// appeared holds the time at which each file or rejected directory was discovered, unless the first scan found
+	// it. Moving a directory into place changes no timestamp of the files in it. Guarded by mu.
+	appeared map[string]time.Time
 	unsaved  atomic.Bool // set while newly discovered database paths have yet to be stored
 	// Notified when a database is registered or discovered, is added by [Registry.Declare], or is removed by
 	// [Registry.Forget]. Also notified when a directory scan finds that a database file has disappeared or
@@ -92,6 +96,7 @@ func Open(cfg config.Config) (*Registry, error) {
 		detached:    map[string]bool{},
 		purged:      map[string]Purged{},
 		found:       map[string]string{},
+		appeared:    map[string]time.Time{},
 		log:         cmp.Or(cfg.Logger, slog.Default()),
 		watch:       folderWatch{due: make(chan struct{}, 1)},
 		onFile:      func(string) {},

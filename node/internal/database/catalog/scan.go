@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 )
 
 // scanScope selects what a scan examines. The zero value selects the whole watched directory.
@@ -61,7 +62,18 @@ func (r *Registry) scanLocked(in scanScope) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	known, was := maps.Clone(r.refused), maps.Clone(r.gone)
+	known, was, rejected := maps.Clone(r.refused), maps.Clone(r.gone), r.rejected
+	appear := func(path string) {
+		if in.entry != "" || r.watch.scans.Load() > 1 {
+			r.appeared[path] = time.Now()
+		}
+	}
+	reject := func(path string) {
+		if !rejected[path] {
+			appear(path)
+		}
+		r.rejected[path] = true
+	}
 	if in.entry == "" {
 		r.refused, r.rejected, r.gone = map[string]string{}, map[string]bool{}, map[string]bool{}
 		for name := range r.found {
@@ -69,7 +81,8 @@ func (r *Registry) scanLocked(in scanScope) error {
 		}
 	}
 	for relPath, why := range refused {
-		r.refused[relPath], r.rejected[filepath.Join(r.watched, relPath)] = why, true
+		r.refused[relPath] = why
+		reject(filepath.Join(r.watched, relPath))
 	}
 	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one in the list
 	// wins. If this node has used one of them before, sort it first so that it keeps the name.
@@ -82,8 +95,9 @@ func (r *Registry) scanLocked(in scanScope) error {
 			r.unsaved.Store(true)
 		}
 		if fresh = fresh || added; r.found[f.name] != f.path {
-			r.rejected[f.path] = true
+			reject(f.path)
 		} else if added || was[f.name] || in.entry != "" {
+			appear(f.path)
 			r.onFile(f.name)
 		}
 	}

@@ -83,6 +83,36 @@ func TestOverflowNominatesEveryDatabase(t *testing.T) {
 	}
 }
 
+func TestMovedDirectoryCountsAsModified(t *testing.T) {
+	for _, watched := range []bool{true, false} {
+		dir, outside := t.TempDir(), t.TempDir()
+		r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir, DBDirNested: true})
+		if mustScan(t, r); watched {
+			watch(t, r)
+		}
+		long := strings.Repeat("x", 70)
+		for _, tenant := range []string{"acme", long} {
+			write(t, filepath.Join(outside, tenant, "app.db"))
+		}
+		want := func(modified bool, since time.Time) {
+			t.Helper()
+			dbtest.Must(t, r.Discover())
+			path := filepath.Join(dir, "acme", "app.db")
+			if got, rejected := modifiedSince(path, r.appearedAt(path), since), r.ModifiedRejected(since); got != modified || (rejected != "") != modified {
+				t.Errorf("watched=%v: modified is %v, and the modified rejected file is %q; want %v", watched, got, rejected, modified)
+			}
+		}
+		since := NextFileTick()
+		for _, tenant := range []string{"acme", long} {
+			dbtest.Must(t, os.Rename(filepath.Join(outside, tenant), filepath.Join(dir, tenant)))
+		}
+		want(true, since)
+		since = NextFileTick()
+		mustScan(t, r)
+		want(false, since)
+	}
+}
+
 func TestModifiedRejected(t *testing.T) {
 	dir, outside := t.TempDir(), t.TempDir()
 	long := filepath.Join(dir, strings.Repeat("x", 70), "app.db")
