@@ -29,7 +29,7 @@
 set -eu
 
 # switches lists the flags of "lsnode setup" that take no value.
-switches='archive-votes db-dir-nested ephemeral exec-supervise extension no-promote nonvoter proxy-sync replace witness'
+switches='archive-votes db-dir-nested ephemeral exec-supervise extension metrics-summary no-promote nonvoter proxy-sync replace witness'
 # stage is the directory on each host that holds a package until it is installed.
 stage=/var/cache/lsnode-setup
 ssh=${SSH:-ssh -o ConnectTimeout=10}

@@ -70,6 +70,8 @@ func TestOnceFollowsTheDatabase(t *testing.T) {
 	}
 	rollBack := func(to string) (back api.RolledBack) {
 		t.Helper()
+		// A finished release is reported as done before the node becomes primary.
+		r.waitFor("the primary", func() bool { return r.state("app") == api.StatePrimary })
 		var point api.Point
 		dbtest.Must(t, point.TXID.UnmarshalText([]byte(to)))
 		back, err := r.node.Load().Rollback(t.Context(), "app", point, false)

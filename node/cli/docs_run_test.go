@@ -78,6 +78,11 @@ func TestPagesRun(t *testing.T) {
 			if b.lang != "sh" {
 				continue
 			}
+			// Other programs could change the host or reach the network.
+			if first := b.lines[0]; !strings.HasPrefix(first, "lsnode ") && !strings.HasPrefix(first, "sqlite3 ") {
+				t.Errorf(`%s, line %d: mark the block as "shell", so that this test does not run it`, p.path, b.line)
+				continue
+			}
 			ran++
 			out, err := h.run(t, b)
 			// One shell example in the user manual writes copy.db and is meant to run every night. Check that

@@ -426,7 +426,7 @@ func metricNames(t *testing.T) map[string]bool {
 	m := metrics.New(metrics.Sources{
 		Status: func() api.Status {
 			archived := []api.ArchiveDatabase{{Name: "app", TXID: "0000000000000001", ProvenAt: "2026-05-06T07:08:09Z", TestedAt: "2026-05-06T07:08:09Z"}}
-			return api.Status{Timing: &api.Timing{}, Settings: &api.Settings{Compared: []string{"archive"}}, Databases: []api.Database{{Name: "app", SyncedTXID: "0000000000000001", Changes: &api.ChangesList{TXID: "0000000000000001",
+			return api.Status{Application: &api.Application{}, Timing: &api.Timing{}, Settings: &api.Settings{Compared: []string{"archive"}}, Databases: []api.Database{{Name: "app", SyncedTXID: "0000000000000001", Changes: &api.ChangesList{TXID: "0000000000000001",
 				Receivers: []api.ChangesReceiver{{Name: "crm", TXID: "0000000000000001"}}}}}, Disks: []api.Disk{{Path: "/"}}, Archive: api.Archive{
 				Retention: &api.ArchiveRetention{Seconds: 1}, Databases: archived, Places: []api.ArchivePlace{{URL: "file:///a", Databases: archived}},
 			}}
@@ -436,6 +436,7 @@ func metricNames(t *testing.T) map[string]bool {
 		LogBytes:  func() int64 { return 0 },
 	})
 	m.Database("app")
+	m.ProxyRequests.WithLabelValues("local")
 	m.SQLRequests.WithLabelValues("read")
 	m.ArchiveRequests.Count(store.Request{Kind: store.KindList})
 	answer := httptest.NewRecorder()

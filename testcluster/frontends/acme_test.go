@@ -105,7 +105,7 @@ func TestNginxRenewsOnEveryHost(t *testing.T) {
 		reload := strings.Join(nginx(t, dir, relays[i]), " ") + " -s reload"
 		local := fmt.Sprintf(" --config-dir %[1]s/etc --work-dir %[1]s/work --logs-dir %[1]s/log", dir)
 		ca.resolve((i + 1) % len(hosts))
-		obtain := replace(t, snippet(t, "address.md", "sh", 0), "10.0.0.1", host, "/usr/sbin/nginx -s reload", reload)
+		obtain := replace(t, snippet(t, "address.md", "shell", 0), "10.0.0.1", host, "/usr/sbin/nginx -s reload", reload)
 		run(t, "sh", "-c", strings.TrimSpace(obtain)+" --server "+directory+local)
 		nginx(t, dir, relays[i]+replace(t, snippet(t, "address.md", "nginx", 0), "listen 443", "listen "+host+":443", "/etc/letsencrypt", dir+"/etc"))
 		run(t, "sh", "-c", reload)

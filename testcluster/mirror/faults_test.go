@@ -122,10 +122,11 @@ func (w *world) rebuildExcluded(d *database) {
 	w.reload(plain, private)
 	c := w.service.consumer(private, d.name)
 	w.awaitCount(c, "complete", 1)
-	w.exec(d, []string{"CREATE TABLE new_users(id INTEGER PRIMARY KEY, email NOT NULL, hash)", "INSERT INTO new_users SELECT * FROM users",
-		"DROP TABLE users", "ALTER TABLE new_users RENAME TO users", "UPDATE users SET email = 'b'"})
+	w.exec(d, []string{"CREATE TABLE new_users(id INTEGER PRIMARY KEY, email NOT NULL, hash)", "INSERT INTO new_users SELECT * FROM users"})
 	const advice = "exclude-column-if-exists=new_users.hash"
 	w.awaitSink(private, "pause", func(r api.ChangesReceiver) bool { return strings.Contains(r.Error, advice) })
+	// The rebuild ends only now, because a busy primary could capture all of it as one transaction without new_users.
+	w.exec(d, []string{"DROP TABLE users", "ALTER TABLE new_users RENAME TO users", "UPDATE users SET email = 'b'"})
 	fixed := private
 	fixed.options += "&" + advice
 	w.reload(plain, fixed)
