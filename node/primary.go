@@ -132,6 +132,9 @@ func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 	if err := n.databases.CheckNameSupported(ctx, d.Name); err != nil {
 		return err
 	}
+	if err := n.databases.CheckFileUnused(d.Name); err != nil {
+		return err
+	}
 	holder, err := n.initial.Compare(ctx, d)
 	if err != nil || holder.ID == "" {
 		return err

@@ -244,6 +244,14 @@ func troubledTenants(t *testing.T, w *trio) {
 	primary.waitFor("a refusal", func() bool { return primary.state("corrupt") == api.StateRefused })
 	b.want(primary, http.MethodPost, "healthy", http.StatusOK, 3)
 
+	b.want(primary, http.MethodPut, "original", http.StatusOK, 1)
+	alias := filepath.Join(primary.path, "alias.db")
+	dbtest.Must(t, os.Link(filepath.Join(primary.path, "original", "app.db"), alias))
+	primary.waitFor("the refusal of a file's second name", func() bool {
+		return strings.Contains(primary.database("alias").Error, "file of database original--app")
+	})
+	dbtest.Must(t, os.Remove(alias))
+
 	b.want(primary, http.MethodPut, "leaving", http.StatusOK, 1)
 	unregistered := make(chan error, 1)
 	go func() { unregistered <- w.client(primary).Unregister(t.Context(), "leaving--app", dbtest.Soon) }()

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/dbname"
@@ -35,6 +37,23 @@ func (s *Set) CheckNameSupported(ctx context.Context, name string) error {
 	}
 	if err := s.Cluster.AllSupport(ctx, feature.Reported); err != nil {
 		return fmt.Errorf("replicate %s under an escaped name: %w", path, err)
+	}
+	return nil
+}
+
+// CheckFileUnused returns an error if a new database's file is being replicated under another name, as after its
+// directory was renamed. A switchover would lock such a file twice, and block all writers until it times out.
+func (s *Set) CheckFileUnused(name string) error {
+	path, _ := s.Registry.Lookup(name)
+	var file unix.Stat_t
+	if unix.Stat(path, &file) != nil { // opening the database reports the error
+		return nil
+	}
+	for _, other := range s.All() {
+		if other.CapturesFile(file.Dev, file.Ino) {
+			return fmt.Errorf("replicate %s: it is the file of database %s (%s), renamed or linked; "+
+				"copy a database with VACUUM INTO instead", path, other.Name, other.Path)
+		}
 	}
 	return nil
 }

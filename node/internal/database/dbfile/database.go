@@ -106,6 +106,8 @@ type Database struct {
 	// the content mutex.
 	capture *capture.Capture
 	running atomic.Pointer[capture.Capture] // the same value, for callers that must not wait for the mutex
+	// capturedFile identifies the file that the running capture reads, and is nil without one.
+	capturedFile atomic.Pointer[sqlitedb.Identity]
 	// reportedStats holds the statistics that were already added to the metrics. Guarded by the content mutex.
 	reportedStats reportedStats
 	// captureEnd is closed when the running capture ends. Guarded by the content mutex.
@@ -447,6 +449,12 @@ func (d *Database) SetCapture(c *capture.Capture) {
 	}
 	d.capture, d.reportedStats.capture, d.captureEnd = c, capture.Stats{}, make(chan struct{})
 	d.running.Store(c)
+	if c == nil {
+		d.capturedFile.Store(nil)
+	} else {
+		id := d.File.Identity()
+		d.capturedFile.Store(&id)
+	}
 }
 
 // LockContent blocks other goroutines from applying transactions or starting snapshots until unlock is
