@@ -166,8 +166,10 @@ func TestReservationsShareTheLimit(t *testing.T) {
 	}
 	limit.Track(connect("a"), http.StateActive)
 	connect("b")
-	if !limit.Reserve(2) || !limit.Reserve(2) || limit.Reserve(2) {
-		t.Error("want exactly two reservations")
+	for i, want := range []bool{true, true, false} {
+		if got := limit.Reserve(2); got != want {
+			t.Errorf("reservation %d: %t, want %t", i+1, got, want)
+		}
 	}
 	limit.Release()
 	connect("c")
