@@ -123,7 +123,7 @@ func (w *world) checkMessagesUsable() {
 // receive a message that it does not understand, and deltas must resume once the last old node is gone.
 func TestReadReplicasAcrossVersions(t *testing.T) {
 	t.Parallel()
-	programs := fromReleased(t)
+	programs := fromCommit(t, latestRelease)
 	for _, external := range []bool{false, true} {
 		t.Run(fmt.Sprint("external NATS: ", external), func(t *testing.T) {
 			o := testcluster.Options{Nonvoters: true, Args: calm}

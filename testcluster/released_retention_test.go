@@ -16,7 +16,7 @@ import (
 // and restores it. The record survives that, and applies again after an upgrade.
 func TestReleasedNodeUsesArchiveWithRetentionRecord(t *testing.T) {
 	t.Parallel()
-	programs, dir := fromReleased(t), t.TempDir()
+	programs, dir := fromCommit(t, released), t.TempDir()
 	url, record := "file://"+dir, filepath.Join(dir, layout.RetentionKey)
 	args := append([]string{"--archive", url}, calm...)
 	w := newWorld(t, 4*time.Minute, testcluster.Options{Size: 1, Args: append([]string{"--archive-retention", "365d"}, args...)})

@@ -128,17 +128,20 @@ func TestReleasedDataIsOpened(t *testing.T) {
 	}
 }
 
-// fromReleased builds the first supported release and the current source tree. It returns the paths of the two
-// binaries, under the keys oldVersion and newVersion.
-func fromReleased(t *testing.T) map[string]string {
+// latestRelease is the commit of the newest released version.
+const latestRelease = "35e7803"
+
+// fromCommit builds a released version and the current source tree. It returns the paths of the two binaries, under
+// the keys oldVersion and newVersion.
+func fromCommit(t *testing.T, commit string) map[string]string {
 	t.Helper()
 	if !long() {
 		t.Skip("it compiles the released version: LSNODE_LONG=1 runs it")
 	}
 	source := t.TempDir()
-	out, err := exec.Command("sh", "-c", `git -C .. archive "$0" | tar -x -C "$1"`, released, source).CombinedOutput()
+	out, err := exec.Command("sh", "-c", `git -C .. archive "$0" | tar -x -C "$1"`, commit, source).CombinedOutput()
 	if _, serr := os.Stat(filepath.Join(source, "go.mod")); serr != nil {
-		t.Skipf("this clone does not have commit %s: %v: %s", released, err, out)
+		t.Skipf("this clone does not have commit %s: %v: %s", commit, err, out)
 	}
 	programs, err := versions()
 	if err != nil {
@@ -155,7 +158,7 @@ func fromReleased(t *testing.T) map[string]string {
 // must interoperate, and no commit may be lost.
 func TestUpgradeFromReleased(t *testing.T) {
 	t.Parallel()
-	u := newUpgradeClusterOf(t, fromReleased(t))
+	u := newUpgradeClusterOf(t, fromCommit(t, released))
 	first := u.ready(u.banks)
 	for _, n := range append(u.others(first), first) {
 		u.replace(n, newVersion)
@@ -178,7 +181,7 @@ func TestUpgradeFromReleased(t *testing.T) {
 // are upgraded, the archive must vote.
 func TestArchiveVotesAfterReleased(t *testing.T) {
 	t.Parallel()
-	programs := fromReleased(t)
+	programs := fromCommit(t, released)
 	w := newWorld(t, 4*time.Minute, testcluster.Options{Size: 2, Args: append([]string{"--archive", "file://" + t.TempDir()}, calm...)})
 	u := &upgradeCluster{world: w, programs: programs}
 	for _, n := range u.Nodes {
