@@ -149,6 +149,12 @@ func TestBootstrapWithDifferentFiles(t *testing.T) {
 	t.Parallel()
 	f := startFounders(t, 1, 1, 2)
 	f.awaitConflict()
+	// The other two hosts are a majority only once all three vote.
+	for _, n := range f.nodes {
+		(&testNode{t: t}).waitFor("three voters", func() bool {
+			return !slices.ContainsFunc(n.Status(t.Context()).Nodes, func(m api.Node) bool { return !m.Voter })
+		})
+	}
 	f.stop(2)
 	f.stop(1)
 	f.start(1)

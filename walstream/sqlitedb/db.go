@@ -90,6 +90,11 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	if err := db.openMain(); err != nil {
 		return nil, err
 	}
+	if o.Convert {
+		if err := db.clearStrayMark(); err != nil {
+			return nil, err
+		}
+	}
 	c, err := dial(db.realPath, db.busyTimeout)
 	if err != nil {
 		return nil, db.refuseSQLite(err)

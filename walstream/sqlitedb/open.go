@@ -1,6 +1,7 @@
 package sqlitedb
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -75,6 +76,27 @@ func (db *DB) readHeader(size int64) error {
 		return db.refuse(TooNew, fmt.Errorf("its read version is %d", h.ReadVersion))
 	}
 	db.pageSize = h.PageSize
+	return nil
+}
+
+// clearStrayMark removes the fence mark from a file in rollback mode, which SQLite could otherwise never convert. A
+// file gets that mark if it is copied over a database that is being fenced. The placeholder keeps its mark.
+func (db *DB) clearStrayMark() error {
+	const rollback = 1
+	page := make([]byte, sqlitefile.MinPageSize)
+	n, _ := db.main.ReadAt(page, 0) // a failed read does not parse
+	h, err := sqlitefile.ParseDBHeader(page[:n])
+	if err != nil || h.WriteVersion != sqlitefile.MarkFenced || h.ReadVersion != rollback ||
+		bytes.Equal(page, sqlitefile.ReadonlyPage()) {
+		return nil
+	}
+	// If a WAL exists, SQLite uses it regardless of the header.
+	if st, err := os.Stat(db.walPath()); err == nil && st.Size() > 0 {
+		return nil
+	}
+	if err := sqlitefile.WriteMark(db.main, rollback); err != nil {
+		return db.refuse(NoWAL, err)
+	}
 	return nil
 }
 

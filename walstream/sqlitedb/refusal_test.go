@@ -15,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // startShell runs script in a sqlite3 shell that stays open, with its locks, until the test ends.
@@ -219,5 +220,27 @@ func TestOpenFenced(t *testing.T) {
 	}
 	if err := c.BeginRead(); err != nil {
 		t.Error(err)
+	}
+}
+
+// A fence that races with a file being copied over the database can mark a file that is not in WAL mode.
+func TestConvertFencedFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a.db")
+	shell(t, path, "create table t(a)", "insert into t values(1)")
+	content, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sqlitefile.SetMark(content, sqlitefile.MarkFenced)
+	if err := os.WriteFile(path, content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	db, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{Convert: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if got := shell(t, path, "pragma journal_mode", "select a from t"); got != "wal\n1" {
+		t.Errorf("got %q", got)
 	}
 }
