@@ -44,6 +44,11 @@ func TestSourceIsMeasuredAcrossDatabases(t *testing.T) {
 	}
 }
 
+// shortReads limits the size of each read, so that a single read cannot return the whole database.
+type shortReads struct{ net.Conn }
+
+func (c shortReads) Read(b []byte) (int, error) { return c.Conn.Read(b[:min(len(b), 4096)]) }
+
 // A copy from a source that stalls continues at the next source, and keeps the pages received so far.
 func TestCopyLeavesASlowSource(t *testing.T) {
 	t.Parallel()
@@ -60,7 +65,7 @@ func TestCopyLeavesASlowSource(t *testing.T) {
 		return func(ctx context.Context) (net.Conn, error) {
 			conn, err := p.primary.dial()(ctx)
 			closed, cancel := context.WithCancel(t.Context())
-			return &cancelingConn{cancel: cancel, Conn: &watchedConn{Conn: conn, onRead: func(n int) {
+			return &cancelingConn{cancel: cancel, Conn: &watchedConn{Conn: shortReads{conn}, onRead: func(n int) {
 				if slow.Add(int64(n)) > hotSize/3 {
 					select {
 					case <-closed.Done():
