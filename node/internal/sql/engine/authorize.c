@@ -74,6 +74,8 @@ static int authorize_pragma(struct connection *c, const char *name, const char *
 	/* Values of data_version are comparable only on one connection, and a client changes connections. FTS5 needs the
 	** pragma. Unlike the table pragma_data_version, it always names the schema. */
 	if (strcasecmp(name, "data_version") == 0) return nested && schema ? OK : DENY;
+	/* The count starts again if a client drops its temporary objects and then changes connections. */
+	if (strcasecmp(name, "schema_version") == 0 && is_temp(schema)) return DENY;
 	if (among(ignored, name)) return value ? IGNORE : OK;
 	if (among(read_only, name)) {
 		return !value || (strcasecmp(name, "journal_mode") == 0 && strcasecmp(value, "wal") == 0) ? OK : DENY;

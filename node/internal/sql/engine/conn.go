@@ -104,6 +104,9 @@ func (c *conn) autocommit() bool { return c.c.autocommit != 0 }
 // hasTemp reports whether a client may have changed the temp database, even if it has undone the change since.
 func (c *conn) hasTemp() bool { return c.c.has_temp != 0 }
 
+// tempOpen reports whether SQLite has opened the temp database. It stays open until the connection is closed.
+func (c *conn) tempOpen() bool { return c.c.temp_open != 0 }
+
 // holdsTemp reports whether the temp database contains anything that a client would miss. If in doubt, it returns
 // true. SQLite's own tables do not count, because they cannot be dropped.
 func (c *conn) holdsTemp() bool {
@@ -171,6 +174,11 @@ func (c *conn) ownChanges() { c.c.inherit_changes = 0 }
 func (c *conn) restore(s session) error {
 	c.schemaChecked = false
 	C.connection_begin_client(c.c, C.int64_t(s.rowID), C.int64_t(s.changes), C.int64_t(s.total))
+	if s.tempOpen && !c.tempOpen() {
+		if err := c.exec("PRAGMA temp.user_version"); err != nil {
+			return err
+		}
+	}
 	if len(c.settings) == 0 && len(s.settings) == 0 {
 		return nil
 	}

@@ -74,6 +74,7 @@ static void observe(struct connection *c) {
 	if (changes != c->changes || total != c->total) c->inherit_changes = 0;
 	c->autocommit = sqlite3_get_autocommit(c->db);
 	c->writing = sqlite3_txn_state(c->db, "main") == TXN_WRITE;
+	c->temp_open = c->temp_open || sqlite3_db_readonly(c->db, "temp") >= 0;
 	c->rowid = sqlite3_last_insert_rowid(c->db);
 	c->changes = changes;
 	c->total = total;

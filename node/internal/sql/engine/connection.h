@@ -30,6 +30,7 @@ struct connection {
 	/* SQLite's transaction state and change counters, copied after a statement is prepared or reset and after
 	** the engine runs its own SQL. */
 	int autocommit, writing;
+	int temp_open; /* a statement has referred to the temp database, so PRAGMA database_list shows it */
 	int64_t rowid, changes, total;
 
 	/* The current row. The version field is the number of times that SQLite has recompiled its statement. */

@@ -80,15 +80,16 @@ func (p *pool) observe(path string, arrival uint64) fileIDs {
 }
 
 // The get method returns a read-only or writable connection to the database at path. It reuses an idle
-// connection if possible, but first checks that the database's files have not been replaced.
+// connection if possible, but first checks that the database's files have not been replaced. Unless tempOpen is
+// set, the connection's temp database has never been opened.
 //
 // The last argument numbers the client's SQL request in order of arrival, or is zero if unknown. Requests that
 // one socket read delivered get the same number, so they can share one check.
-func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
+func (p *pool) get(path string, write, tempOpen bool, arrival uint64) (*conn, error) {
 	files := p.observe(path, arrival)
 	p.mu.Lock()
 	for i, c := range slices.Backward(p.idle) {
-		if c.path == path && c.files == files && c.readonly != write {
+		if c.path == path && c.files == files && c.readonly != write && (tempOpen || !c.tempOpen()) {
 			p.idle = slices.Delete(p.idle, i, i+1)
 			p.mu.Unlock()
 			return c, nil

@@ -129,9 +129,21 @@ func TestPragmasDoNotLeak(t *testing.T) {
 			}
 		}
 	}
-	for _, sql := range []string{"PRAGMA data_version", "PRAGMA main.DATA_VERSION", "SELECT * FROM pragma_data_version"} {
+	for _, sql := range []string{"PRAGMA data_version", "PRAGMA main.DATA_VERSION", "SELECT * FROM pragma_data_version",
+		"PRAGMA temp.schema_version"} {
 		c.fails("SQLITE_AUTH", "data_version", sql)
 	}
+}
+
+// The list of databases includes temp once the client itself has referred to it, on whichever connection.
+func TestDatabaseListFollowsTheClient(t *testing.T) {
+	const list = "SELECT group_concat(name) FROM pragma_database_list"
+	c := newClient(t)
+	c.want("0", "SELECT count(*) FROM temp.sqlite_schema")
+	c.another().want("main", list)
+	c.want("main,temp", list)
+	c.server = NewServer()
+	c.want("main,temp", list)
 }
 
 // A stream that loses its temporary objects fails from then on, instead of using the tables that they hid.

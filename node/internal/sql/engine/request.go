@@ -150,7 +150,7 @@ func (r *request) connect(write bool) error {
 	if write {
 		arrival = 0
 	}
-	c, err := r.server.pool.get(r.path, write, arrival)
+	c, err := r.server.pool.get(r.path, write, r.tempOpen, arrival)
 	if err != nil {
 		return r.prepareError(err)
 	}

@@ -21,6 +21,8 @@ type session struct {
 	// temp is set if the client has committed temporary objects. They exist only in the stream's connection, so
 	// a stream that has this flag and no connection has lost them.
 	temp bool
+	// tempOpen is set once the client has referred to the temp database, which PRAGMA database_list then shows.
+	tempOpen bool
 }
 
 // counters holds the values of last_insert_rowid(), changes() and total_changes().
@@ -82,13 +84,14 @@ func parseBusyTimeout(value string) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// Keys under which [hrana.Baton.State] stores last_insert_rowid(), changes(), total_changes() and session.temp.
-// Its other keys are pragma names.
+// Keys under which [hrana.Baton.State] stores last_insert_rowid(), changes(), total_changes(), session.temp and
+// session.tempOpen. Its other keys are pragma names.
 const (
 	keyRowID   = "r"
 	keyChanges = "c"
 	keyTotal   = "t"
 	keyTemp    = "temp"
+	keyOpen    = "o"
 )
 
 // baton returns a new baton, the token that the client sends back with its next request. The token encodes the
@@ -106,6 +109,9 @@ func (s session) baton(node string, transaction bool) hrana.Baton {
 	add(keyTotal, s.total)
 	if s.temp {
 		add(keyTemp, 1)
+	}
+	if s.tempOpen {
+		add(keyOpen, 1)
 	}
 	for name, value := range s.settings {
 		pairs = append(pairs, name+"="+value)
@@ -128,6 +134,8 @@ func sessionOf(b hrana.Baton) (s session) {
 			s.total = parseCount(value)
 		case keyTemp:
 			s.temp = true
+		case keyOpen:
+			s.tempOpen = true
 		// A foreign_keys entry in the baton shows only that the client has set that pragma. Ignore the entry's
 		// value and assume ON. For compatibility with older releases, OFF is stored separately in b.NoKeys,
 		// which overrides this value after the loop.

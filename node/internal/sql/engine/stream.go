@@ -61,6 +61,7 @@ func (st *stream) markLost(code, why string) {
 func (st *stream) save() {
 	if st.conn != nil {
 		st.counters, st.settings = st.conn.save()
+		st.tempOpen = st.conn.tempOpen()
 	}
 }
 
