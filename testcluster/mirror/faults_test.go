@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 	"syscall"
@@ -149,6 +151,13 @@ func (w *world) createLatin1Tables(d *database) {
 	w.awaitSink(plain, "report the stall", func(r api.ChangesReceiver) bool {
 		return r.Since != "" && strings.Contains(r.Error, "cannot distinguish")
 	})
+	first := w.waitingSeconds(plain)
+	w.await("see the waiting time grow", func() error {
+		if now := w.waitingSeconds(plain); now <= first {
+			return fmt.Errorf("%v s, and then %v s", first, now)
+		}
+		return nil
+	})
 	err := w.client(w.primary).Changes(w.ctx, d.name, since, nil, func(api.Change) error { return nil })
 	if !strings.Contains(fmt.Sprint(err), "cannot distinguish") {
 		w.t.Errorf("the stream ended with %v", err)
@@ -158,6 +167,19 @@ func (w *world) createLatin1Tables(d *database) {
 	w.check(d, unaffected)
 	w.exec(d, []string{"ALTER TABLE z\xf6ge RENAME TO zoege; ALTER TABLE z\xfcge RENAME TO zuege"})
 	w.check(d, w.service.consumer(plain, d.name))
+}
+
+// waitingSeconds returns the primary's metric lsnode_changes_waiting_seconds for a sink.
+func (w *world) waitingSeconds(k sink) (seconds float64) {
+	resp, err := http.Get("http://" + w.primary.HTTP + "/metrics")
+	w.must(err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	w.must(err)
+	_, value, _ := strings.Cut(string(text), fmt.Sprintf("lsnode_changes_waiting_seconds{database=%q,receiver=%q}", testcluster.DatabaseName, k.name))
+	_, err = fmt.Sscan(value, &seconds)
+	w.must(err)
+	return seconds
 }
 
 // reload gives all nodes the given sinks.

@@ -1,5 +1,7 @@
 package changelog
 
+import "github.com/lsnode/lsnode/walstream/rows"
+
 // Columns returns each table's column names, as of the last transaction that f has processed. All names are
 // converted to lower case by [Fold]. Columns returns [ErrNoLog] if the schema cannot be read at the
 // moment.
@@ -11,11 +13,14 @@ func (f *Feed) Columns() (map[string][]string, error) {
 	}
 	tables := map[string][]string{}
 	for _, t := range f.tracker.Tables() {
-		var names []string
-		for _, c := range t.Columns {
-			names = append(names, Fold(c.Name))
-		}
-		tables[Fold(t.Name)] = names
+		tables[Fold(t.Name)] = foldedColumns(t)
 	}
 	return tables, nil
+}
+
+func foldedColumns(t *rows.Table) (names []string) {
+	for _, c := range t.Columns {
+		names = append(names, Fold(c.Name))
+	}
+	return names
 }

@@ -86,6 +86,8 @@ type Feed struct {
 	copy    *privateCopy  // the feed's private copy of the database, or nil while unavailable; guarded by mu
 	tracker *rows.Tracker // derives row changes from page changes; guarded by mu
 	tables  []*rows.Table // the schema before the transaction in progress; guarded by mu
+	// ambiguous holds the result of checkDistinct for each folded table name. Readers use it without mu.
+	ambiguous atomic.Pointer[map[string]error]
 	// at is the position of the last transaction applied to the feed's private copy of the database. Guarded by
 	// mu.
 	at walstream.Position
@@ -276,7 +278,7 @@ func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walst
 	}
 	f.mu.Lock()
 	f.copy, f.tracker, f.at, f.time = c, tracker, at, when
-	f.tables = tracker.Tables()
+	f.setTables(tracker.Tables())
 	f.mu.Unlock()
 	f.pendingSince, f.unsynced = time.Time{}, 0
 	if f.store == nil {

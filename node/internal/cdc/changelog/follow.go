@@ -10,7 +10,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
@@ -348,10 +347,13 @@ func (r *reader) sendPart(data []byte) error {
 		if err := r.checkCopies(table[0], table[1], table[2:]); err != nil {
 			return err
 		}
-		dropped := string(kind) == Schema && debezium.IsDrop(event)
+		var schema []byte
+		if string(kind) == Schema {
+			schema = event
+		}
 		event, err := r.route(string(kind), table[0], table[1], event)
 		if err == nil {
-			err = r.checkMangled(table[0], table[1], dropped)
+			err = r.checkMangled(table[0], table[1], schema)
 		}
 		if errors.Is(err, errRestart) {
 			// The current event forces the client to start over with all rows. Do not send the event itself. A

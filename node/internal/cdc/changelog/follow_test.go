@@ -153,6 +153,25 @@ func TestIndistinguishableNames(t *testing.T) {
 	}
 }
 
+// Columns whose names differ only in such bytes would be duplicate keys in an event.
+func TestIndistinguishableColumns(t *testing.T) {
+	w := newFixture(t)
+	w.Commit("CREATE TABLE t(gr\xfc\xdfe)", false)
+	f, _ := w.startFeed(t.TempDir())
+	w.awaitLogged(f)
+	since := w.At().Bookmark()
+	w.Commit("CREATE TABLE verbs(z\xf6ge, z\xfcge); INSERT INTO verbs VALUES('o', 'u'); INSERT INTO t VALUES('other')", false)
+	linesThrough(t, followAsync(t, f, since, Filter{Tables: []string{"t"}}), `"other"`)
+	for _, since := range []string{since, Start} {
+		linesThrough(t, followAsync(t, f, since, Filter{}), "error events cannot distinguish the columns")
+	}
+	w.Commit("ALTER TABLE verbs RENAME z\xfcge TO zuege", false)
+	w.awaitLogged(f)
+	if all := linesThrough(t, followAsync(t, f, since, Filter{}), Complete); !strings.Contains(all, `"zuege":"u"`) {
+		t.Errorf("the row was not resent:\n%s", all)
+	}
+}
+
 func TestCopiesAreReported(t *testing.T) {
 	w := newFixture(t)
 	w.Commit("CREATE TABLE users(id, email, hash, created_at, updated_at); CREATE TABLE tokens(token)", false)

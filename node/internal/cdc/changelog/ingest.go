@@ -100,7 +100,7 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	f.copy.advance(after)
 	f.stall.Store(nil) // Readers need not wait for the rest of the backlog.
 	if w.schemaChanged {
-		f.tables = f.tracker.Tables()
+		f.setTables(f.tracker.Tables())
 	}
 	f.at, f.time = txn.Post, txn.Time
 	return nil

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
+	"github.com/lsnode/lsnode/walstream/rows"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
@@ -24,40 +26,64 @@ func sameName(a, b string) bool {
 // mangled reports whether events may have replaced bytes of a name.
 func mangled(name string) bool { return strings.ContainsRune(name, utf8.RuneError) }
 
-// checkDistinct returns an error if events give the named table the same name as another table, so that a consumer
-// would mix their rows. The caller must hold f.mu.
-func (f *Feed) checkDistinct(table string) error {
-	if !mangled(table) {
-		return nil
-	}
-	var names []string
-	for _, t := range f.tables {
-		if sameName(t.Name, table) {
-			names = append(names, t.Name)
+// collision returns two of the names that events cannot distinguish.
+func collision(names []string) (a, b string, found bool) {
+	seen := map[string]string{}
+	for _, name := range names {
+		if other, ok := seen[Fold(name)]; ok {
+			return other, name, true
 		}
+		seen[Fold(name)] = name
 	}
-	if len(names) < 2 {
-		return nil
-	}
-	return fmt.Errorf("events cannot distinguish the tables %q and %q, whose names are not valid UTF-8; "+
-		"rename one, or select other tables", names[0], names[1])
+	return "", "", false
 }
 
-// checkMangled protects the consumer from tables whose names differ only in bytes that are not valid UTF-8. It is
-// called for each event, after routing.
-//
-// While two such tables exist, checkMangled returns an error. Once one is renamed or dropped, the consumer gets
-// their earlier events under one name, so checkMangled then resends the tables involved.
-func (r *reader) checkMangled(table, was string, dropped bool) error {
-	if mangled(table) && r.filter.Wants(table) {
-		r.feed.mu.Lock()
-		err := r.feed.checkDistinct(table)
-		r.feed.mu.Unlock()
-		if err != nil {
-			return err
+// setTables records the current schema. The caller must hold f.mu.
+func (f *Feed) setTables(tables []*rows.Table) {
+	ambiguous, names := map[string]error{}, map[string]string{}
+	const advice = "whose names are not valid UTF-8; rename one, or select other tables"
+	for _, t := range tables {
+		var columns []string
+		for _, c := range t.Columns {
+			if mangled(c.Name) {
+				columns = append(columns, c.Name)
+			}
 		}
+		key := Fold(t.Name)
+		if other, ok := names[key]; ok {
+			ambiguous[key] = fmt.Errorf("events cannot distinguish the tables %q and %q, %s", other, t.Name, advice)
+		} else if a, b, ok := collision(columns); ok {
+			ambiguous[key] = fmt.Errorf("events cannot distinguish the columns %q and %q of table %q, %s", a, b, t.Name, advice)
+		}
+		names[key] = t.Name
 	}
-	if !mangled(was) && !(dropped && mangled(table)) {
+	f.tables = tables
+	f.ambiguous.Store(&ambiguous)
+}
+
+// checkDistinct returns an error if events give the named table the same name as another table, or give two of its
+// columns the same name. A consumer would mix their values.
+func (f *Feed) checkDistinct(table string) error {
+	if ambiguous := f.ambiguous.Load(); ambiguous != nil && len(*ambiguous) > 0 {
+		return (*ambiguous)[Fold(table)]
+	}
+	return nil
+}
+
+// checkMangled protects the consumer from tables and columns whose names differ only in bytes that are not valid
+// UTF-8. It is called for each event, after routing; schema is the event if it changes the schema.
+//
+// While two such names exist, checkMangled returns an error. Once one is renamed or dropped, the consumer gets
+// the earlier events under one name, so checkMangled then resends the tables involved.
+func (r *reader) checkMangled(table, was string, schema []byte) error {
+	if err := r.feed.checkDistinct(table); err != nil && r.filter.Wants(table) {
+		return err
+	}
+	if schema == nil {
+		return nil
+	}
+	_, _, renamedColumn := collision(debezium.FormerColumns(schema))
+	if !renamedColumn && !mangled(was) && !(mangled(table) && debezium.IsDrop(schema)) {
 		return nil
 	}
 	for _, name := range []string{table, was} {

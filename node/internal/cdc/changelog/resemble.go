@@ -22,12 +22,9 @@ func sourcesOf(e *rows.Event, earlier []*rows.Table) (names []string) {
 	if e.Op != rows.TableCreated {
 		return nil
 	}
-	columns := map[string]bool{}
-	for _, c := range e.Table.Columns {
-		columns[Fold(c.Name)] = true
-	}
+	columns := foldedColumns(e.Table)
 	for _, t := range earlier {
-		if !t.Internal && resembles(columns, t) {
+		if !t.Internal && Resembles(columns, foldedColumns(t)) {
 			names = append(names, t.Name)
 		}
 	}
@@ -37,17 +34,18 @@ func sourcesOf(e *rows.Event, earlier []*rows.Table) (names []string) {
 // conventionalColumns are added to nearly every table by frameworks, so they alone are no sign of a copy.
 var conventionalColumns = []string{"id", "created_at", "updated_at", "inserted_at", "createdat", "updatedat"}
 
-// resembles reports whether a new table with the given folded column names shares most of them with t, or has all
-// of t's columns.
-func resembles(columns map[string]bool, t *rows.Table) bool {
+// Resembles reports whether a new table shares most of its columns with a source table, or has all of the source's
+// columns. The arguments are folded column names.
+func Resembles(columns, source []string) bool {
+	columns = slices.Sorted(slices.Values(columns))
 	shared, distinctive := 0, false
-	for _, c := range t.Columns {
-		if name := Fold(c.Name); columns[name] {
+	for _, name := range source {
+		if _, found := slices.BinarySearch(columns, name); found {
 			shared++
 			distinctive = distinctive || !slices.Contains(conventionalColumns, name)
 		}
 	}
-	return distinctive && (2*shared > len(columns) || shared == len(t.Columns))
+	return distinctive && (2*shared > len(columns) || shared == len(source))
 }
 
 // checkCopies passes a new table's possible sources to [Filter.CheckCopy].

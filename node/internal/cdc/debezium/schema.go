@@ -38,6 +38,22 @@ func IsDrop(event []byte) bool {
 	return bytes.Contains(event, []byte(`"tableChanges":[{"type":"DROP"`))
 }
 
+// FormerColumns returns the names that an altered table's remaining columns had before the schema event.
+func FormerColumns(event []byte) (names []string) {
+	var e struct {
+		TableChanges []struct{ From struct{ Columns []*string } }
+	}
+	_ = json.Unmarshal(event, &e) // Any other event has no former columns.
+	for _, change := range e.TableChanges {
+		for _, name := range change.From.Columns {
+			if name != nil {
+				names = append(names, *name)
+			}
+		}
+	}
+	return names
+}
+
 // DropInstead turns a schema event into a DROP TABLE event with the same database, transaction and time. It is
 // used, for example, when a table is renamed to a name that a client does not subscribe to.
 func DropInstead(event []byte, table string) ([]byte, error) {

@@ -65,6 +65,29 @@ func TestRebuildHoldsDelivery(t *testing.T) {
 	}
 }
 
+// A sink that has missed the creation of copies pauses at the next snapshot, for each copy in turn. A similar table
+// that existed before causes no pause.
+func TestCopyBehindGapHoldsDelivery(t *testing.T) {
+	w, m, shop, receiver := newSetup(t, hiddenRows+"; CREATE TABLE older(id, status, note)")
+	receiver += "&from=start&exclude-table=orders"
+	_, end := send(t, m, receiver)
+	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	end()
+	w.Commit("CREATE TABLE copy1 AS SELECT * FROM orders; CREATE TABLE copy2 AS SELECT * FROM orders", false)
+	m = m.newMember(t, w) // Its change log starts after the copies.
+	for _, advice := range []string{"exclude-table-if-exists=copy1", "exclude-table-if-exists=copy2"} {
+		s, end := send(t, m, receiver)
+		wantHeld(t, s, shop, advice)
+		end()
+		receiver += "&" + advice
+	}
+	send(t, m, receiver)
+	waitFor(t, "the second snapshot", func() bool { return shop.received(" complete ") == 2 })
+	if shop.received("hidden") > 0 {
+		t.Errorf("received:\n%s", strings.Join(shop.copy.Stream, "\n"))
+	}
+}
+
 // Retries that fail at the same event do not reset the time since which a sink has been waiting.
 func TestWaitingTimeSurvivesRetries(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "")

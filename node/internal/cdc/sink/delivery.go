@@ -88,8 +88,7 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 // The offset also holds values that go into message IDs, such as a random tag. The method first saves the
 // offset in the cluster state, so that the next primary resends messages with the same IDs after a failover.
 func (d *delivery) follow(ctx context.Context, at offset) error {
-	// Stay paused even if the event that caused the pause has expired. The snapshot that would follow cannot tell
-	// new tables from old ones.
+	// Stay paused even if the event that caused the pause has expired, and its source table is gone.
 	if err := d.to.selection.checkCopy(at.held); err != nil {
 		return err
 	}
@@ -143,6 +142,10 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 	}
 	return func(e changelog.Event) (err error) {
 		first := at.id == "" // A new receiver has no position yet. Its first position is saved immediately, below.
+		known := at.known
+		if at.known, err = d.checkSnapshot(ctx, e, known); err != nil {
+			return err
+		}
 		switch e.Type {
 		case changelog.Begin:
 			at.id, at.tagEpoch, at.complete = changelog.Start, 0, false
@@ -181,7 +184,7 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 			d.recordResult(nil)
 		}
 		at.id, at.complete = e.ID, false
-		if first || e.Type == changelog.Begin || e.Type == changelog.Schema {
+		if first || at.known != known || e.Type == changelog.Begin || e.Type == changelog.Schema {
 			return d.persistOffset(ctx, at)
 		}
 		d.setOffset(at)

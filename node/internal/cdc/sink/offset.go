@@ -14,7 +14,7 @@ import (
 // An offset records how far a database's row changes have been delivered to one receiver. The cluster state
 // stores it as a string of the struct's fields:
 //
-//	id[/begins[/tag;tagEpoch;selection[&held=table,source,renamed]][/complete]]
+//	id[/begins[/tag;tagEpoch;selection[&known=digests][&held=table,source,renamed]][/complete]]
 //
 // The text "/complete" is literal, and is present if the complete field is true.
 //
@@ -45,20 +45,29 @@ type offset struct {
 	selection string
 	// held is the new table at which delivery has paused, or zero; see [selection.checkCopy].
 	held changelog.Copy
+	// known lists the tables that already resembled a table with an exclusion when the sink got its selection. It
+	// is empty until the sink has read the schema.
+	known tableSet
 }
 
-// heldMark precedes the held field of an encoded offset. Older lsnode versions ignore it as an unknown option.
-const heldMark = "&held="
+// These marks precede fields of an encoded offset. Older lsnode versions ignore them as unknown options.
+const (
+	knownMark = "&known="
+	heldMark  = "&held="
+)
 
 // String encodes the offset for storage in the cluster state.
 func (p offset) String() string {
-	hasOptions := p.tag != "" || p.selection != "" // A held table implies a selection.
+	hasOptions := p.tag != "" || p.selection != "" // Known and held tables imply a selection.
 	if p.id == "" || p.begins == 0 && !p.complete && !hasOptions {
 		return p.id
 	}
 	s := p.id + "/" + strconv.Itoa(p.begins)
 	if hasOptions {
 		s += "/" + p.tag + ";" + strconv.FormatUint(p.tagEpoch, 10) + ";" + p.selection
+	}
+	if p.known != "" {
+		s += knownMark + string(p.known)
 	}
 	if p.held.Table != "" {
 		s += fmt.Sprintf("%s%s,%s,%t", heldMark, url.QueryEscape(p.held.Table), url.QueryEscape(p.held.Source), p.held.Renamed)
@@ -78,6 +87,8 @@ func parseOffset(s string) (p offset) {
 		p.held.Source, _ = url.QueryUnescape(fields[1])
 		p.held.Renamed = fields[2] == "true"
 	}
+	s, known, _ := strings.Cut(s, knownMark)
+	p.known = tableSet(known)
 	p.id, s, _ = strings.Cut(s, "/")
 	begins, s, _ := strings.Cut(s, "/")
 	p.tag, s, _ = strings.Cut(s, ";")
@@ -140,6 +151,11 @@ type resumeFacts struct {
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
 	at.selection = r.selection.String()
+	// A new exclusion can make existing tables suspect, so read the schema again. During a pause, however, the schema
+	// may have more new tables than the one that the changed options deal with.
+	if at.selection != f.saved.selection && at.held.Table == "" || len(r.selection.sources()) == 0 {
+		at.known = ""
+	}
 	if r.selection.checkCopy(at.held) == nil {
 		at.held = changelog.Copy{}
 	}

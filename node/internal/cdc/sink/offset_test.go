@@ -98,8 +98,8 @@ func TestOffsetEncoding(t *testing.T) {
 		"id/2":                               {id: "id", begins: 2},
 		"id/0/complete":                      {id: "id", complete: true},
 		"id/0/tag;0;":                        {id: "id", tag: "tag"},
-		"id/1/tag;7;" + filter + "/complete": {"id", 1, true, "tag", 7, filter, changelog.Copy{}},
-		"id/0/tag;0;x=a&held=b%2C%2F,a,true": {id: "id", tag: "tag", selection: "x=a",
+		"id/1/tag;7;" + filter + "/complete": {"id", 1, true, "tag", 7, filter, changelog.Copy{}, ""},
+		"id/0/tag;0;x=a&known=.Ab-_c&held=b%2C%2F,a,true": {id: "id", tag: "tag", selection: "x=a", known: ".Ab-_c",
 			held: changelog.Copy{Table: "b,/", Source: "a", Renamed: true}},
 	} {
 		if got := parseOffset(text); got != want || want.String() != text {
