@@ -126,7 +126,7 @@ func (g generator) sharedRead() statement {
 	return g.stmt(pick(g, "SELECT changes(), total_changes(), last_insert_rowid()", "SELECT * FROM ~tally ORDER BY page",
 		"SELECT * FROM ~plain", "SELECT * FROM ~seen ORDER BY rowid DESC LIMIT 9", "SELECT * FROM latest", "SELECT 'a' LIKE 'A'",
 		"SELECT count(*) FROM ~search('1 OR 2')", "SELECT name FROM temp.sqlite_schema ORDER BY name", "PRAGMA temp.user_version",
-		"PRAGMA temp.application_id", setting, setting+pick(g, " = 0", " = 1", " = none")))
+		"PRAGMA temp.application_id", "SELECT name FROM pragma_database_list", setting, setting+pick(g, " = 0", " = 1", " = none")))
 }
 
 // checkInterleaved lets several clients take turns with one statement each. They share the nodes' pooled

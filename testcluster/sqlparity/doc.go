@@ -2,7 +2,8 @@
 // runs them in the sqlite3 shell and through each entry point on a follower, and compares the rows, the
 // errors and the final databases.
 //
-// It also interleaves several Hrana streams and compares each with a private SQLite connection.
+// It also interleaves several Hrana streams and compares each with a private SQLite connection, also on a follower
+// that lags and across a failover.
 //
 // By default it runs one fixed seed. LSNODE_LONG=1 adds random seeds, and -seed N repeats one.
 //

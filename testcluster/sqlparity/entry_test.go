@@ -25,9 +25,9 @@ type client struct {
 	setup    string // shell commands that set the foreign key mode of the current script
 }
 
-// request sends an HTTP request to /db/NAME/ followed by path, and returns the status and the response body. It
-// uses GET if body is nil, and otherwise POSTs body as JSON.
-func (c client) request(path string, body any) (status int, response []byte) {
+// newRequest returns an HTTP request for /db/NAME/ followed by path. It uses GET if body is nil, and otherwise POSTs
+// body as JSON.
+func (c client) newRequest(path string, body any) *http.Request {
 	c.t.Helper()
 	method, text := http.MethodGet, []byte(nil)
 	if body != nil {
@@ -39,7 +39,13 @@ func (c client) request(path string, body any) (status int, response []byte) {
 	r, err := http.NewRequestWithContext(c.t.Context(), method, "http://"+c.node.HTTP+"/db/"+c.database+"/"+path, bytes.NewReader(text))
 	must(c.t, err)
 	r.Header.Set("Authorization", "Bearer "+c.token)
-	resp, err := http.DefaultClient.Do(r)
+	return r
+}
+
+// request sends the result of [client.newRequest], and returns the status and the response body.
+func (c client) request(path string, body any) (status int, response []byte) {
+	c.t.Helper()
+	resp, err := http.DefaultClient.Do(c.newRequest(path, body))
 	must(c.t, err)
 	defer resp.Body.Close()
 	response, err = io.ReadAll(resp.Body)

@@ -84,16 +84,15 @@ func needFeatures(t *testing.T) {
 	}
 }
 
-// startCluster starts a primary and a follower. It creates a separate database for each way of sending SQL that
-// the tests cover.
-func startCluster(t *testing.T) *testcluster.Cluster {
+// startCluster starts a cluster whose first node is the primary, and returns it with its token. It creates a separate
+// database for each way of sending SQL that the tests cover.
+func startCluster(t *testing.T, size int) (_ *testcluster.Cluster, token string) {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
 	testenv.Tool(t, "sqlite3")
-	needFeatures(t)
 	// The one-minute --sql-idle and --sql-time limits keep lsnode from aborting transactions on a slow machine.
-	o := testcluster.Options{Size: 2, Dir: t.TempDir(), Accounts: 2, Databases: []string{interleavedDatabase},
+	o := testcluster.Options{Size: size, Dir: t.TempDir(), Accounts: 2, Databases: []string{interleavedDatabase},
 		Args: []string{"--extension", "--timing", "wan", "--sql-idle", "1m", "--sql-time", "1m"}}
 	for _, e := range entryPoints {
 		o.Databases = append(o.Databases, e.name)
@@ -114,16 +113,18 @@ func startCluster(t *testing.T) *testcluster.Cluster {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	must(t, c.Start(ctx))
-	return c
+	token, err = api.ReadToken(filepath.Join(c.Nodes[0].DataDir, api.TokenFile))
+	must(t, err)
+	return c, token
 }
 
 func TestSameAsSQLite(t *testing.T) {
-	cluster := startCluster(t)
+	t.Parallel()
+	needFeatures(t)
+	cluster, token := startCluster(t, 2)
 	primary, follower := cluster.Nodes[0], cluster.Nodes[1]
-	token, err := api.ReadToken(filepath.Join(primary.DataDir, api.TokenFile))
-	must(t, err)
 	library := filepath.Join(cluster.Dir, "lsnode.so")
-	_, err = primary.Exec(t.Context(), "extension", "-o", library)
+	_, err := primary.Exec(t.Context(), "extension", "-o", library)
 	must(t, err)
 	all := seeds()
 	t.Run(interleavedDatabase, func(t *testing.T) {
@@ -135,6 +136,8 @@ func TestSameAsSQLite(t *testing.T) {
 			t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { checkInterleaved(via(t, primary), via(t, follower), seed) })
 		}
 		checkRebuild(via(t, follower))
+		checkLagging(via(t, follower))
+		checkLongBatch(via(t, follower))
 	})
 	for _, e := range entryPoints {
 		t.Run(e.name, func(t *testing.T) {

@@ -1,0 +1,181 @@
+package sqlparity
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// checkLagging keeps a follower from applying commits, by holding the write lock of its replica. Clients that use
+// only this follower and send no bookmark must still get the results of private connections.
+func checkLagging(follower client) {
+	t := follower.t
+	g := generator{rand.New(rand.NewPCG(1, 2)), "lagging_"}
+	reference := openReference(t)
+	writer, reader := newTwin(t, reference), newTwin(t, reference)
+	writer.run(follower, g.stmt("CREATE TABLE ~notes(v)"))
+	replica := follower.node.DB(follower.database)
+	index, err := os.OpenFile(replica+"-shm", os.O_RDWR, 0)
+	must(t, err)
+	defer index.Close()
+	const writeLockOffset = 120 // see SQLite's description of the WAL file format
+	must(t, unix.FcntlFlock(index.Fd(), unix.F_OFD_SETLKW, &unix.Flock_t{Type: unix.F_WRLCK, Start: writeLockOffset, Len: 1}))
+	for _, write := range []string{"INSERT INTO ~notes VALUES(1)", "ALTER TABLE ~notes ADD added DEFAULT 2"} {
+		writer.run(follower, g.stmt(write))
+		writer.run(follower, g.stmt("SELECT *, changes() FROM ~notes"))
+		reader = reader.reconnect(follower)
+		reader.run(follower, g.stmt("SELECT * FROM ~notes"))
+	}
+	if local := runShell(t, replica, "", unit{g.stmt("SELECT * FROM ~notes")}); len(local.results) == 1 && len(local.results[0].rows) > 0 {
+		t.Error("the follower did not lag")
+	}
+}
+
+// checkLongBatch sends a batch whose results exceed the response limit although they have no rows. Each step must
+// have SQLite's result, or fail explicitly without running.
+func checkLongBatch(c client) {
+	const steps, limit = 100_000, 16 << 20
+	empty := statement{sql: "SELECT 1 AS a, 2 AS b, 3 AS c WHERE 0"}
+	b := &hrana.Batch{Steps: slices.Repeat([]hrana.Step{{Stmt: *empty.hrana()}}, steps-1)}
+	_, body := c.request("v1/batch", map[string]any{"batch": b})
+	var response struct{ Result hrana.BatchResult }
+	must(c.t, json.Unmarshal(body, &response))
+	results, failures := response.Result.Results, response.Result.Errors
+	if len(body) > limit || len(results) != len(b.Steps) || results[0] == nil {
+		c.t.Fatalf("got %d results in %d bytes: %.200s", len(results), len(body), body)
+	}
+	want := newTwin(c.t, openReference(c.t)).runPrivately(empty)
+	for i, r := range results {
+		if r != nil && compare(unit{empty}, outcome{results: []result{c.resultOf(r)}}, want, false) != "" ||
+			r == nil && (failures[i] == nil || failures[i].Code != hrana.ResponseTooLarge) {
+			c.t.Fatalf("step %d: got %+v and %v", i, r, failures[i])
+		}
+	}
+}
+
+// TestRetriesMatchOneRun lets a failover keep only the first commit of a request. A client that follows the manual's
+// rules for retries must end up with the rows that SQLite has after running the request once.
+func TestRetriesMatchOneRun(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "waits for a failover")
+	cluster, token := startCluster(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	old, others := cluster.Nodes[0], cluster.Nodes[1:]
+	c := client{t: t, node: old, database: interleavedDatabase, token: token}
+	w := newTwin(t, openReference(t))
+	w.run(c, statement{sql: "CREATE TABLE notes(v)"})
+	request, response, resume := pauseBetweenCommits(c)
+	_, err := old.Run(ctx, "sync", c.database)
+	must(t, err)
+	for _, n := range others {
+		n.Crash()
+	}
+	resume()
+	for len(response) == 0 && count(c, "second") == 0 && ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+	}
+	must(t, old.Stop())
+	for _, n := range others {
+		must(t, cluster.StartNode(n))
+	}
+	c.node, err = cluster.WaitPrimary(ctx, old)
+	must(t, err)
+	must(t, old.Cont())
+
+	var got struct {
+		hrana.Error // if the whole request failed
+		Results     []struct{ Error *hrana.Error }
+	}
+	body := <-response
+	t.Logf("the response is %s", body)
+	must(t, json.Unmarshal(body, &got))
+	for i, s := range request {
+		failure := &got.Error
+		if i < len(got.Results) {
+			failure = got.Results[i].Error
+		}
+		if !s.changesRows() {
+			continue
+		}
+		w.runPrivately(s)
+		if failure != nil && (failure.Code != hrana.OutcomeUnknown || count(c, s.args[0].(string)) == 0) {
+			c.pipeline(unit{s})
+		}
+	}
+	w.run(c, statement{sql: "SELECT v FROM notes ORDER BY v"})
+}
+
+// pauseBetweenCommits sends a request with two INSERT statements to the primary, and takes the write lock after the
+// first one. The second one runs when resume is called.
+func pauseBetweenCommits(c client) (request unit, response chan []byte, resume func()) {
+	t := c.t
+	db, err := sql.Open("sqlite3", c.node.DB(c.database)+"?_txlock=immediate&_busy_timeout=60000")
+	must(t, err)
+	t.Cleanup(func() { db.Close() })
+	// A query between the statements leaves time to take the lock. A slow machine needs a longer query.
+	for rows := 500_000; rows < 100_000_000; rows *= 4 {
+		request = unit{{sql: "PRAGMA busy_timeout = 60000"}, {"INSERT INTO notes VALUES(?)", []any{"first"}},
+			{sql: fmt.Sprintf("WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT count(*) FROM n", rows)},
+			{"INSERT INTO notes VALUES(?)", []any{"second"}}}
+		response = c.start(request)
+		for inserted := 0; inserted == 0 && len(response) == 0; time.Sleep(time.Millisecond) {
+			must(t, db.QueryRow("SELECT count(*) FROM notes").Scan(&inserted))
+		}
+		tx, err := db.Begin()
+		must(t, err)
+		var inserted string
+		if must(t, tx.QueryRow("SELECT group_concat(v) FROM notes").Scan(&inserted)); inserted == "first" {
+			return request, response, func() { must(t, tx.Rollback()) }
+		}
+		_, err = tx.Exec("DELETE FROM notes")
+		must(t, err)
+		must(t, tx.Commit())
+		<-response
+	}
+	t.Fatal("the request could not be paused between its commits")
+	return
+}
+
+// start sends the statements as one pipeline in the background. The channel receives the response's body, or the
+// reason why there is none.
+func (c client) start(u unit) chan []byte {
+	var p hrana.Pipeline
+	for _, s := range u {
+		p.Requests = append(p.Requests, hrana.Request{Type: "execute", Stmt: s.hrana()})
+	}
+	r, response := c.newRequest("v3/pipeline", p), make(chan []byte, 1)
+	go func() {
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			response <- []byte(err.Error())
+			return
+		}
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body) // A truncated body fails to decode.
+		response <- body
+	}()
+	return response
+}
+
+// count returns the number of rows with the given value in the node's own file.
+func count(c client, v string) int {
+	found := runShell(c.t, c.node.DB(c.database), "", unit{{"SELECT v FROM notes WHERE v = ?", []any{v}}})
+	if found.failure != "" {
+		c.t.Fatal(found.failure)
+	}
+	return len(found.results[0].rows)
+}
