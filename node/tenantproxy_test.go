@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/database/release"
 	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -264,6 +265,10 @@ func troubledTenants(t *testing.T, w *trio) {
 	}
 	dbtest.Must(t, <-unregistered)
 	b.want(primary, http.MethodPost, "healthy", http.StatusOK, rows)
+
+	// A released database is exempt, although no other host gets the commit.
+	dbtest.Must(t, release.Release(t.Context(), filepath.Join(primary.path, "leaving", "app.db")))
+	b.want(primary, http.MethodPost, "leaving", http.StatusOK, 2)
 }
 
 func tenantBookmarks(t *testing.T, w *trio) {

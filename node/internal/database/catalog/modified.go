@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -88,37 +87,46 @@ func (s *Set) KeptLocal(name string) bool {
 	return marked || !supported || s.Shared.TXLog.Last(name).IsZero()
 }
 
-// maxRejectedEntries limits how many entries of a rejected directory are searched for databases.
-const maxRejectedEntries = 1000
-
 // ModifiedRejected returns the path of a database in the watched directory that cannot be replicated because of its
 // name or location, and was modified at or after a time of [FileClock]. It returns "" if there is none.
-func (r *Registry) ModifiedRejected(since time.Time) (modified string) {
+func (r *Registry) ModifiedRejected(since time.Time) string {
 	r.mu.Lock()
 	rejected := slices.Collect(maps.Keys(r.rejected))
 	r.mu.Unlock()
-	check := func(path string, appeared time.Time) {
-		if config.DatabaseFile(filepath.Base(path)) && modifiedSince(path, appeared, since) && !r.coveredElsewhere(path) {
-			modified = path
-		}
-	}
-	for _, path := range rejected {
-		appeared := r.appearedAt(path)
-		if config.DatabaseFile(filepath.Base(path)) {
-			check(path, appeared)
-			continue
-		}
-		left := maxRejectedEntries
-		// The trailing slash follows a symbolic link. Unreadable directories are skipped.
-		_ = filepath.WalkDir(path+"/", func(path string, _ fs.DirEntry, _ error) error {
-			if check(path, appeared); left == 0 {
-				return fs.SkipAll
+	for _, root := range rejected {
+		appeared := r.appearedAt(root)
+		for _, path := range databasesAt(root) {
+			if modifiedSince(path, appeared, since) && !r.coveredElsewhere(path) {
+				return path
 			}
-			left--
-			return nil
-		})
+		}
 	}
-	return modified
+	return ""
+}
+
+// maxPlainEntries limits the search of a directory tree that appears to hold no databases, such as a link to uploads.
+const maxPlainEntries = 1000
+
+// databasesAt returns the database files at or below a path. It searches the shallowest directories first, and gives
+// up only if it has read maxPlainEntries entries without finding a database.
+func databasesAt(root string) (paths []string) {
+	if config.DatabaseFile(filepath.Base(root)) {
+		return []string{root}
+	}
+	for dirs, read := []string{root}, 0; len(dirs) > 0 && (read < maxPlainEntries || len(paths) > 0); dirs = dirs[1:] {
+		entries, _ := os.ReadDir(dirs[0]) // An unreadable directory is skipped.
+		for _, e := range entries {
+			if path := filepath.Join(dirs[0], e.Name()); e.IsDir() {
+				dirs = append(dirs, path)
+			} else if config.DatabaseFile(e.Name()) {
+				paths = append(paths, path)
+			}
+		}
+		if len(dirs[0]) > len(root) { // The root may hold thousands of tenants' directories.
+			read += 1 + len(entries)
+		}
+	}
+	return paths
 }
 
 // coveredElsewhere reports whether a rejected path leads to a file that is released, or is known by another path.
