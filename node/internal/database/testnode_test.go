@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/clock"
 	"github.com/lsnode/lsnode/node/internal/metrics"
 	"github.com/lsnode/lsnode/node/quarantine"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/filewatch"
@@ -25,6 +26,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
+
+func TestMain(m *testing.M) {
+	testenv.Parallel(4) // the tests mostly wait for periodic checks of the files
+	os.Exit(m.Run())
+}
 
 // testNode is a node without a cluster. It has one database, "app", with a real log and real files. The
 // test acts as the cluster.
