@@ -1,14 +1,12 @@
 package main
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -83,27 +81,20 @@ func (b *bench) requestCosts(ctx context.Context, s *tenantSite) (costs []reques
 			return nil, err
 		}
 		cpu, calls := requestCost{name: "CPU for " + kind.name, unit: "ms"}, requestCost{name: "system calls for " + kind.name}
+		var countErr error
 		for range b.Rounds {
-			idle := readUsage(s.pids()...)
-			pause(ctx, b.Time)
-			before := readUsage(s.pids()...)
-			requests, err := load(b.Time)
+			var requests float64
+			idle, idleErr := measureWork(s.pids(), func() { pause(ctx, b.Time) })
+			busy, busyErr := measureWork(s.pids(), func() { requests, err = load(b.Time) })
 			if err != nil {
 				return nil, err
 			}
-			used := readUsage(s.pids()...).cpu - before.cpu - (before.cpu - idle.cpu)
-			cpu.rounds = append(cpu.rounds, used.Seconds()*1000/requests)
+			cpu.rounds = append(cpu.rounds, (busy.cpu-idle.cpu).Seconds()*1000/requests)
+			calls.rounds, countErr = append(calls.rounds, (busy.calls-idle.calls)/requests), cmp.Or(countErr, idleErr, busyErr)
 		}
-		requests := 0.0
-		idle, idleErr := countSyscalls(s.pids(), b.partPath("strace.txt"), func() { pause(ctx, b.Time) })
-		count, traceErr := countSyscalls(s.pids(), b.partPath("strace.txt"), func() { requests, err = load(b.Time) })
-		if err != nil {
-			return nil, err
-		}
-		if traceErr = errors.Join(idleErr, traceErr); traceErr != nil {
-			b.skip(calls.name, traceErr.Error())
-		} else {
-			calls.rounds = []float64{(count - idle) / requests}
+		if countErr != nil {
+			b.skip(calls.name, countErr.Error())
+			calls.rounds = nil
 		}
 		costs = append(costs, cpu, calls)
 	}
@@ -122,37 +113,47 @@ func awaitIdle(ctx context.Context, pids []int) {
 	}
 }
 
-// countSyscalls returns the number of system calls that the processes make while work runs. It leaves strace's
-// summary in a file.
-func countSyscalls(pids []int, summary string, work func()) (float64, error) {
-	args := []string{"-f", "-c", "-U", "calls,name", "-o", summary}
+// processWork is what processes have used during a measurement.
+type processWork struct {
+	cpu   time.Duration
+	calls float64 // system calls
+}
+
+// measureWork returns what the processes use while work runs. After an error, only the CPU time is valid.
+//
+// perf counts the system calls in the kernel. A tracer such as strace would slow a node with thousands of databases
+// until it loses its lease.
+func measureWork(pids []int, work func()) (used processWork, err error) {
+	var ids []string
 	for _, pid := range pids {
-		args = append(args, "-p", strconv.Itoa(pid))
+		ids = append(ids, strconv.Itoa(pid))
 	}
-	cmd := exec.Command("strace", args...)
-	stderr, err := cmd.StderrPipe()
-	if err == nil {
+	// perf counts while its child runs. The child reports its start, and exits when its input is closed.
+	cmd := exec.Command("perf", "stat", "-x", " ", "-e", "raw_syscalls:sys_enter", "-p", strings.Join(ids, ","),
+		"--", "sh", "-c", "echo; cat")
+	var report strings.Builder
+	cmd.Stderr = &report
+	stop, inErr := cmd.StdinPipe()
+	started, outErr := cmd.StdoutPipe()
+	if err = errors.Join(inErr, outErr); err == nil {
 		err = cmd.Start()
 	}
-	if err != nil {
-		return 0, err
+	if err == nil {
+		_, _ = started.Read(make([]byte, 1)) // Wait reports a failure.
 	}
-	lines := bufio.NewScanner(stderr)
-	for range pids {
-		if !lines.Scan() || !strings.Contains(lines.Text(), "attached") {
-			return 0, errors.Join(fmt.Errorf("run strace: %s", lines.Text()), cmd.Process.Kill(), cmd.Wait())
-		}
-	}
-	go io.Copy(io.Discard, stderr) // ends with the process
+	before := readUsage(pids...)
 	work()
-	_ = cmd.Process.Signal(os.Interrupt) // a failure shows as a missing summary
-	_ = cmd.Wait()                       // reports the signal
-	for line := range strings.Lines(read(summary)) {
-		if count, ok := strings.CutSuffix(strings.TrimSpace(line), " total"); ok {
-			return strconv.ParseFloat(count, 64)
-		}
+	used.cpu = readUsage(pids...).cpu - before.cpu
+	if err == nil {
+		err = errors.Join(stop.Close(), cmd.Wait())
 	}
-	return 0, errors.New("run strace: it wrote no summary")
+	if err == nil {
+		_, err = fmt.Sscan(report.String(), &used.calls)
+	}
+	if err != nil {
+		return used, fmt.Errorf("count system calls with perf, which needs root: %w: %.200s", err, report.String())
+	}
+	return used, nil
 }
 
 // writeInBackground writes to random ones of the first tenants until stop is called.
@@ -246,6 +247,7 @@ func (b *bench) signupFailures(ctx context.Context, s *tenantSite) error {
 		if _, err := s.newVisitor().request(ctx, s.followers(old)[runs%2], http.MethodPut, tenant); err != nil {
 			return err
 		}
+		logf("tenants: host failure %d of %d", runs+1, b.Failures)
 		old.Crash()
 		s.tenants++
 		electing, cancel := context.WithTimeout(ctx, 5*time.Minute)
