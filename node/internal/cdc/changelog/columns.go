@@ -3,8 +3,8 @@ package changelog
 import "github.com/lsnode/lsnode/walstream/rows"
 
 // Columns returns each table's column names, as of the last transaction that f has processed. All names are
-// converted to lower case by [Fold]. Columns returns [ErrNoLog] if the schema cannot be read at the
-// moment.
+// converted to lower case by [Fold]. Tables that produce no events, such as shadow tables, have no columns. Columns
+// returns [ErrNoLog] if the schema cannot be read at the moment.
 func (f *Feed) Columns() (map[string][]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -13,7 +13,9 @@ func (f *Feed) Columns() (map[string][]string, error) {
 	}
 	tables := map[string][]string{}
 	for _, t := range f.tracker.Tables() {
-		tables[Fold(t.Name)] = foldedColumns(t)
+		if tables[Fold(t.Name)] = nil; !t.Internal {
+			tables[Fold(t.Name)] = foldedColumns(t)
+		}
 	}
 	return tables, nil
 }

@@ -170,6 +170,11 @@ func TestIndistinguishableColumns(t *testing.T) {
 	if all := linesThrough(t, followAsync(t, f, since, Filter{}), Complete); !strings.Contains(all, `"zuege":"u"`) {
 		t.Errorf("the row was not resent:\n%s", all)
 	}
+	since = w.At().Bookmark()
+	w.Commit("ALTER TABLE verbs ADD z\xfcge; UPDATE verbs SET z\xfcge = 'again'", false)
+	w.Commit("ALTER TABLE verbs DROP z\xfcge", false)
+	w.awaitLogged(f)
+	linesThrough(t, followAsync(t, f, since, Filter{}), `"op":"r"`)
 }
 
 func TestCopiesAreReported(t *testing.T) {

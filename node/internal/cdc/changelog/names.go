@@ -2,6 +2,7 @@ package changelog
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -82,8 +83,8 @@ func (r *reader) checkMangled(table, was string, schema []byte) error {
 	if schema == nil {
 		return nil
 	}
-	_, _, renamedColumn := collision(debezium.FormerColumns(schema))
-	if !renamedColumn && !mangled(was) && !(mangled(table) && debezium.IsDrop(schema)) {
+	// The event does not name dropped columns, so any mangled column may have had a twin.
+	if !slices.ContainsFunc(debezium.FormerColumns(schema), mangled) && !mangled(was) && !(mangled(table) && debezium.IsDrop(schema)) {
 		return nil
 	}
 	for _, name := range []string{table, was} {

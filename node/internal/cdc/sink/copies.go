@@ -2,10 +2,7 @@ package sink
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/base64"
 	"fmt"
-	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -72,83 +69,4 @@ func (d *delivery) holdCopy(ctx context.Context, c changelog.Copy) error {
 		_ = d.persistOffset(ctx, at) // Without the record, each retry still stops at the same event.
 	}
 	return err
-}
-
-// checkSnapshot applies [delivery.holdCopy] to the tables whose creation the sink has missed, for example in an
-// oversized transaction. Such a gap ends with a Begin event.
-//
-// It returns the tables that are exempt. If none have been recorded yet, they are the tables that exist now.
-func (d *delivery) checkSnapshot(ctx context.Context, e changelog.Event, known tableSet) (tableSet, error) {
-	if known != "" && e.Type != changelog.Begin || len(d.to.selection.sources()) == 0 {
-		return known, nil
-	}
-	tables, err := d.sender.cfg.Node.Columns(d.database)
-	if err != nil {
-		return known, fmt.Errorf("check the sink's exclusions: %w", err)
-	}
-	copies := d.to.selection.copiesAmong(tables)
-	if known == "" {
-		return newTableSet(copies), nil
-	}
-	for _, c := range copies {
-		if !known.contains(c.Table) {
-			return known, d.holdCopy(ctx, c)
-		}
-	}
-	return known, nil
-}
-
-// sources returns the tables that an exclusion names.
-func (s selection) sources() []string {
-	names := slices.Clone(s.excluded)
-	for _, key := range s.columns {
-		if table, _, _ := strings.Cut(key, "\x00"); table != anyTable {
-			names = append(names, table)
-		}
-	}
-	return sorted(names)
-}
-
-// copiesAmong returns the tables that [selection.checkCopy] would reject if they were new. The argument maps folded
-// table names to their columns.
-func (s selection) copiesAmong(tables map[string][]string) (copies []changelog.Copy) {
-	sources := s.sources()
-	for _, table := range slices.Sorted(maps.Keys(tables)) {
-		for _, source := range sources {
-			if c := (changelog.Copy{Table: table, Source: source}); changelog.Resembles(tables[table], tables[source]) && s.checkCopy(c) != nil {
-				copies = append(copies, c)
-				break
-			}
-		}
-	}
-	return copies
-}
-
-// tableSet is a set of tables that fits into an offset: a dot, followed by short digests of their names.
-type tableSet string
-
-const (
-	// maxSetTables is the capacity of a tableSet. A larger set becomes allTables.
-	maxSetTables          = 16
-	allTables    tableSet = "*"
-)
-
-func newTableSet(copies []changelog.Copy) tableSet {
-	if len(copies) > maxSetTables {
-		return allTables
-	}
-	set := "."
-	for _, c := range copies {
-		set += tableDigest(c.Table)
-	}
-	return tableSet(set)
-}
-
-func (s tableSet) contains(table string) bool {
-	return s == allTables || strings.Contains(string(s), tableDigest(table))
-}
-
-func tableDigest(table string) string {
-	sum := sha256.Sum256([]byte(table))
-	return base64.RawURLEncoding.EncodeToString(sum[:])[:5]
 }

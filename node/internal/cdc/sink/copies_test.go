@@ -75,6 +75,7 @@ func TestCopyBehindGapHoldsDelivery(t *testing.T) {
 	end()
 	w.Commit("CREATE TABLE copy1 AS SELECT * FROM orders; CREATE TABLE copy2 AS SELECT * FROM orders", false)
 	m = m.newMember(t, w) // Its change log starts after the copies.
+	receiver += "&exclude-table-if-exists=unrelated"
 	for _, advice := range []string{"exclude-table-if-exists=copy1", "exclude-table-if-exists=copy2"} {
 		s, end := send(t, m, receiver)
 		wantHeld(t, s, shop, advice)

@@ -143,7 +143,7 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 	return func(e changelog.Event) (err error) {
 		first := at.id == "" // A new receiver has no position yet. Its first position is saved immediately, below.
 		known := at.known
-		if at.known, err = d.checkSnapshot(ctx, e, known); err != nil {
+		if at.known, err = d.trackTables(ctx, e, known); err != nil {
 			return err
 		}
 		switch e.Type {

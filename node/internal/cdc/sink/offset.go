@@ -45,8 +45,8 @@ type offset struct {
 	selection string
 	// held is the new table at which delivery has paused, or zero; see [selection.checkCopy].
 	held changelog.Copy
-	// known lists the tables that already resembled a table with an exclusion when the sink got its selection. It
-	// is empty until the sink has read the schema.
+	// known lists the tables that cannot pause a snapshot; see [delivery.trackTables]. It is empty until a sink with
+	// exclusions has read the schema.
 	known tableSet
 }
 
@@ -151,9 +151,7 @@ type resumeFacts struct {
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
 	at.selection = r.selection.String()
-	// A new exclusion can make existing tables suspect, so read the schema again. During a pause, however, the schema
-	// may have more new tables than the one that the changed options deal with.
-	if at.selection != f.saved.selection && at.held.Table == "" || len(r.selection.sources()) == 0 {
+	if len(r.selection.sources()) == 0 {
 		at.known = ""
 	}
 	if r.selection.checkCopy(at.held) == nil {

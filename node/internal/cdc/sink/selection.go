@@ -124,13 +124,16 @@ func (s selection) redact(e changelog.Event) ([]byte, error) {
 
 // tableChange is one element of the "tableChanges" array in a schema event.
 type tableChange struct {
-	Type string `json:"type"`
-	ID   string `json:"id"`
-	From *struct {
-		ID      string    `json:"id"`
-		Columns []*string `json:"columns"` // previous name of each column; nil for a new column
-	} `json:"from,omitempty"`
+	Type  string                     `json:"type"`
+	ID    string                     `json:"id"`
+	From  *tableOrigin               `json:"from,omitempty"`
 	Table map[string]json.RawMessage `json:"table,omitempty"`
+}
+
+// tableOrigin describes an altered table before the change.
+type tableOrigin struct {
+	ID      string    `json:"id"`
+	Columns []*string `json:"columns"` // previous name of each column; nil for a new column
 }
 
 // redactSchema removes the excluded columns from the column lists of a schema event, so that they match the
