@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -104,29 +105,45 @@ func (r *Registry) ModifiedRejected(since time.Time) string {
 	return ""
 }
 
-// maxPlainEntries limits the search of a directory tree that appears to hold no databases, such as a link to uploads.
-const maxPlainEntries = 1000
+// maxPlainFiles limits the search of a directory tree that appears to hold no databases, such as a link to uploads.
+const maxPlainFiles = 1000
 
-// databasesAt returns the database files at or below a path. It searches the shallowest directories first, and gives
-// up only if it has read maxPlainEntries entries without finding a database.
-func databasesAt(root string) (paths []string) {
-	if config.DatabaseFile(filepath.Base(root)) {
-		return []string{root}
-	}
-	for dirs, read := []string{root}, 0; len(dirs) > 0 && (read < maxPlainEntries || len(paths) > 0); dirs = dirs[1:] {
-		entries, _ := os.ReadDir(dirs[0]) // An unreadable directory is skipped.
-		for _, e := range entries {
-			if path := filepath.Join(dirs[0], e.Name()); e.IsDir() {
-				dirs = append(dirs, path)
-			} else if config.DatabaseFile(e.Name()) {
-				paths = append(paths, path)
+// databasesAt returns the database files at or below a path, except hidden ones. It follows links and searches one
+// depth at a time. It goes no deeper once it has seen maxPlainFiles files since the last depth with a database.
+func databasesAt(root string) (found []string) {
+	seen, plain := map[[2]uint64]bool{}, 0
+	for paths := []string{root}; len(paths) > 0; {
+		var dirs []string
+		before := len(found)
+		for _, path := range paths {
+			var st unix.Stat_t
+			if unix.Stat(path, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR {
+				if id := [2]uint64{uint64(st.Dev), st.Ino}; !seen[id] {
+					seen[id], dirs = true, append(dirs, path)
+				}
+			} else if config.DatabaseFile(filepath.Base(path)) {
+				found = append(found, path)
 			}
 		}
-		if len(dirs[0]) > len(root) { // The root may hold thousands of tenants' directories.
-			read += 1 + len(entries)
+		if len(found) > before {
+			plain = 0
+		}
+		if plain >= maxPlainFiles {
+			break
+		}
+		paths = nil
+		for _, dir := range dirs {
+			entries, _ := os.ReadDir(dir) // An unreadable directory is skipped.
+			for _, e := range entries {
+				if strings.HasPrefix(e.Name(), ".") || e.Type().IsRegular() && !config.DatabaseFile(e.Name()) {
+					plain++
+				} else {
+					paths = append(paths, filepath.Join(dir, e.Name()))
+				}
+			}
 		}
 	}
-	return paths
+	return found
 }
 
 // coveredElsewhere reports whether a rejected path leads to a file that is released, or is known by another path.

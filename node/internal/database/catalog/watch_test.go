@@ -119,21 +119,27 @@ func TestModifiedRejected(t *testing.T) {
 	write(t, long)
 	write(t, filepath.Join(dir, "acme", "app.db"))
 	write(t, filepath.Join(outside, "named.db"))
-	for i := range maxPlainEntries + 1 {
+	for i := range maxPlainFiles + 1 {
 		write(t, filepath.Join(outside, "attachments", fmt.Sprint(i)))
 	}
 	dbtest.Must(t, os.Symlink(outside, filepath.Join(dir, "linked")))
+	dbtest.Must(t, os.Symlink(t.TempDir(), filepath.Join(dir, "directory.db")))
+	dbtest.Must(t, os.Symlink(t.TempDir(), filepath.Join(outside, "current")))
+	dbtest.Must(t, os.Symlink(outside, filepath.Join(outside, "cycle")))
 	dbtest.Must(t, os.Symlink("acme", filepath.Join(dir, "alias")))
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir, DBDirNested: true,
 		Databases: []config.Database{{Name: "named", Path: filepath.Join(outside, "named.db")}}})
 	for path, want := range map[string]bool{
 		long: true, long + "-wal": true, long + "-shm": false,
-		filepath.Join(dir, "acme", "app.sqlite"):         true, // the name is taken
-		filepath.Join(dir, "linked", "app.db"):           true,
-		filepath.Join(dir, "linked", "named.db"):         false,
-		filepath.Join(dir, "linked", "tenant", "app.db"): true, // behind many other files
-		filepath.Join(dir, "alias", "app.db"):            false,
-		filepath.Join(dir, ".local", "app.db"):           false,
+		filepath.Join(dir, "acme", "app.sqlite"):          true, // the name is taken
+		filepath.Join(dir, "linked", "app.db"):            true,
+		filepath.Join(dir, "linked", "named.db"):          false,
+		filepath.Join(dir, "linked", "tenant", "app.db"):  true, // behind many other files
+		filepath.Join(dir, "linked", "current", "app.db"): true,
+		filepath.Join(dir, "linked", ".cache", "app.db"):  false,
+		filepath.Join(dir, "directory.db", "app.db"):      true,
+		filepath.Join(dir, "alias", "app.db"):             false,
+		filepath.Join(dir, ".local", "app.db"):            false,
 	} {
 		mustScan(t, r)
 		since := NextFileTick()
