@@ -101,11 +101,11 @@ func (b *bench) requestCosts(ctx context.Context, s *tenantSite) (costs []reques
 	return costs, nil
 }
 
-// awaitIdle waits up to two minutes for the processes to use less than a fifth of a core. A node checkpoints each
+// awaitIdle waits up to a minute for the processes to use less than a fifth of a core. A node checkpoints each
 // database once after its start.
 func awaitIdle(ctx context.Context, pids []int) {
 	const sample = 2 * time.Second
-	for range 2 * time.Minute / sample {
+	for range time.Minute / sample {
 		before := readUsage(pids...)
 		if pause(ctx, sample); ctx.Err() != nil || percent(before, readUsage(pids...), sample) < 20 {
 			return
@@ -239,7 +239,7 @@ func (b *bench) signupFailures(ctx context.Context, s *tenantSite) error {
 	runs, lost := 0, 0
 	// After a loss, the nodes no longer agree on the number of tenants.
 	for ; runs < b.Failures && lost == 0; runs++ {
-		old, err := b.settledMany(ctx, s.Cluster, s.tenants)
+		old, err := s.settle(ctx, nil)
 		if err != nil {
 			return err
 		}
@@ -250,14 +250,13 @@ func (b *bench) signupFailures(ctx context.Context, s *tenantSite) error {
 		logf("tenants: host failure %d of %d", runs+1, b.Failures)
 		old.Crash()
 		s.tenants++
-		electing, cancel := context.WithTimeout(ctx, 5*time.Minute)
-		primary, err := s.WaitPrimary(electing, old)
-		if cancel(); err == nil {
+		primary, err := s.settle(ctx, old)
+		if err == nil {
 			_, err = s.newVisitor().request(ctx, primary, http.MethodGet, tenant)
 		}
 		if errors.Is(err, errNoTenant) {
 			lost++
-		} else if err = errors.Join(err, s.StartNode(old)); err != nil {
+		} else if err != nil {
 			return err
 		}
 	}

@@ -108,13 +108,41 @@ func (b *bench) startSite(ctx context.Context, tenants int) (_ *tenantSite, err 
 		err = c.Start(ctx)
 	}
 	if err == nil {
-		_, err = b.settledMany(ctx, c, tenants)
+		_, err = s.settle(ctx, nil)
 	}
 	if err != nil {
 		s.close()
 		return nil, err
 	}
 	return s, nil
+}
+
+// settle returns the primary once it serves all its databases, and the followers have all tenants. If a node is down,
+// only the primary counts. Like a service manager, settle starts any other node that is not running.
+func (s *tenantSite) settle(ctx context.Context, down *testcluster.Node) (*testcluster.Node, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	// A status lists every database, so frequent polling would take a quarter of the machine.
+	for ; ctx.Err() == nil; pause(ctx, time.Duration(100+s.tenants/2)*time.Millisecond) {
+		behind := false
+		for _, n := range s.Nodes {
+			if n != down && !n.Running() {
+				if err := s.StartNode(n); err != nil {
+					return nil, err
+				}
+			}
+			if down == nil && !behind {
+				status, err := n.Status(ctx)
+				behind = err != nil || served(status) != s.tenants
+			}
+		}
+		if !behind {
+			if primary, _ := s.PrimaryNow(ctx); primary != nil {
+				return primary, nil
+			}
+		}
+	}
+	return nil, fmt.Errorf("wait for the cluster to serve %d tenants: %w", s.tenants, ctx.Err())
 }
 
 func (s *tenantSite) close() {
