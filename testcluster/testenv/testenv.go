@@ -27,6 +27,8 @@ const (
 	Stacks Need = "stacks" // languages and frameworks of docs/applications.md, and memory checkers
 	Node   Need = "node"   // Node.js with its SQLite driver, which cannot be installed beside every Node.js
 	Root   Need = "root"   // root, with the right to mount and to create network namespaces
+	Kernel Need = "kernel" // common features, such as pseudoterminals, seccomp and extended attributes
+	Fuse   Need = "fuse"   // /dev/fuse
 	Loop   Need = "loop"   // loop devices
 	UserNS Need = "userns" // user namespaces with overlay mounts
 	Docker Need = "docker" // a running Docker engine
@@ -85,4 +87,19 @@ func Tool(t testing.TB, names ...string) {
 			Missing(t, Tools, "needs %s", name)
 		}
 	}
+}
+
+// PublicDir is like [testing.T.TempDir], but returns a directory that other users can enter, and whose path is short
+// enough for a Unix socket. It ignores TMPDIR and the umask.
+func PublicDir(t testing.TB) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("/tmp", "lsnode-test-")
+	if err == nil {
+		t.Cleanup(func() { _ = os.RemoveAll(dir) }) // A leftover does not fail the test.
+		err = os.Chmod(dir, 0o755)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }

@@ -110,10 +110,25 @@ func (u User) EnsureDir(dir string) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return u.CheckDir(dir)
 	}
+	if err := createParents(dir); err != nil {
+		return fmt.Errorf("create directory %s: %w", dir, err)
+	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 	return os.Chown(dir, int(u.uid), int(u.gid))
+}
+
+// createParents creates the missing directories above path. They ignore the umask, so that any user can enter them.
+func createParents(path string) error {
+	parent := filepath.Dir(filepath.Clean(path))
+	if _, err := os.Stat(parent); !errors.Is(err, fs.ErrNotExist) || parent == filepath.Clean(path) {
+		return err
+	}
+	if err := errors.Join(createParents(parent), os.Mkdir(parent, 0o755)); err != nil {
+		return err
+	}
+	return os.Chmod(parent, 0o755)
 }
 
 // CheckWritable returns an error if the file exists and the user cannot write to it.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -74,17 +75,11 @@ func TestFolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, err := os.MkdirTemp("/tmp", "lsnode-setup-") // under /tmp, so that other users can reach it
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	dir := testenv.PublicDir(t)
 	if err := nobody.CheckDir(dir + "/a/b"); err != nil || nobody.CanAccess("-e", dir+"/a") {
 		t.Errorf("CheckDir rejected or created a missing directory: %v", err)
 	}
+	defer syscall.Umask(syscall.Umask(0o077))
 	for range 2 {
 		if err := nobody.EnsureDir(dir + "/a/b"); err != nil || !nobody.CanAccess("-w", dir+"/a/b") || nobody.CanAccess("-w", dir+"/a") {
 			t.Errorf("its own folder: %v", err)
