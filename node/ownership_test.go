@@ -27,8 +27,8 @@ func TestRunSuggestsChown(t *testing.T) {
 		testenv.Missing(t, testenv.Root, "changing the user needs root")
 	}
 	t.Parallel()
-	dir := t.TempDir()
-	dbtest.Must(t, os.Chmod(filepath.Dir(dir), 0o755))
+	dir := testenv.PublicDir(t)
+	dbtest.Must(t, os.Chmod("/proc/self/exe", 0o755)) // The linker applies the umask.
 	n1, _ := startPrimary(t, dir)
 	n1.stop()
 	child := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^TestRunSuggestsChown$")

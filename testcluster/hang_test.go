@@ -20,7 +20,7 @@ func TestStatHangs(t *testing.T) {
 	t.Parallel()
 	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
-		t.Skipf("needs /dev/fuse: %v", err)
+		testenv.Missing(t, testenv.Fuse, "needs /dev/fuse: %v", err)
 	}
 	defer fuse.Close() // This ends the blocked calls.
 	w := started(t, time.Minute, testcluster.Options{Args: calm})

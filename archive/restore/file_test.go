@@ -200,7 +200,7 @@ func TestFileLeavesNothingAfterAnError(t *testing.T) {
 
 func TestFileOnAFullDisk(t *testing.T) {
 	if err := unix.Access("/dev/full", unix.W_OK); err != nil {
-		t.Skip("needs /dev/full")
+		testenv.Missing(t, testenv.Kernel, "needs /dev/full")
 	}
 	st, _, plan := smallArchive(t)
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)

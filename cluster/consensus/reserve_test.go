@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"golang.org/x/sys/unix"
 )
 
@@ -19,7 +20,7 @@ func TestLogKeepsAReserve(t *testing.T) {
 	defer store.Close()
 	log := reservedLog{store, filepath.Join(dir, logFile)}
 	if err := reserve(log.path); errors.Is(err, unix.EOPNOTSUPP) {
-		t.Skip("the file system cannot allocate space in advance")
+		testenv.Missing(t, testenv.Kernel, "needs a file system that allocates space in advance")
 	}
 	for index := range uint64(4) {
 		if err := log.StoreLog(&raft.Log{Index: index + 1, Data: make([]byte, reserveBytes/2)}); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/sql/engine"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // sqlNode is a fake node that runs statements in the test process.
@@ -181,7 +182,7 @@ func TestMayWrite(t *testing.T) {
 // pair returns the two ends of a Unix socket connection.
 func pair(t *testing.T) (near, far net.Conn, err error) {
 	t.Helper()
-	l, err := net.Listen("unix", filepath.Join(t.TempDir(), "s"))
+	l, err := net.Listen("unix", filepath.Join(testenv.PublicDir(t), "s"))
 	if err != nil {
 		return nil, nil, err
 	}

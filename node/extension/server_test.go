@@ -50,7 +50,7 @@ func serve(t *testing.T, limiter *ConnLimiter) (path string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 40))
 	path = filepath.Join(dir, "app.db")
-	if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(path, nil, 0o640)); err != nil {
+	if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(path, nil, 0o600), os.Chmod(path, 0o640)); err != nil {
 		t.Fatal(err)
 	}
 	s, err := Listen(stubNode{}, "app", path, limiter)

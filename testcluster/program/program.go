@@ -119,7 +119,8 @@ func trackInputs(ctx context.Context, module, pkg string) error {
 
 // inputs returns the files and directories in module that pkg is built from.
 func inputs(ctx context.Context, module, pkg string) ([]string, error) {
-	out, err := goCommand(ctx, module, "list", "-deps", "-f", sources, pkg)
+	// Reading the VCS status fails in a clone that another user owns.
+	out, err := goCommand(ctx, module, "list", "-buildvcs=false", "-deps", "-f", sources, pkg)
 	if err != nil {
 		return nil, err
 	}

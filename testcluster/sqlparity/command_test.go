@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"golang.org/x/sys/unix"
 )
 
@@ -90,7 +91,7 @@ var shownResults = regexp.MustCompile(`(?s)\[\s+\{\s+"columns".*?\n\]`)
 func (c client) openTerminal() (screen, device *os.File) {
 	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
-		c.t.Skip("no pseudoterminals: ", err)
+		testenv.Missing(c.t, testenv.Kernel, "needs pseudoterminals: %v", err)
 	}
 	must(c.t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
 	must(c.t, unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: 50, Col: 200}))

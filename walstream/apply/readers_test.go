@@ -240,17 +240,14 @@ func TestReaderWithoutRightsToIndex(t *testing.T) {
 	if os.Getuid() != 0 {
 		testenv.Missing(t, testenv.Root, "only root can read as another user")
 	}
-	dir, err := os.MkdirTemp("", "readers-") // not t.TempDir, which other users cannot enter
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
 	s, first := newSource(t, 4096, "create table t(a)")
-	c := open(t, create(t, dir, first), func(*apply.Config) {})
+	c := open(t, create(t, testenv.PublicDir(t), first), func(*apply.Config) {})
 	c.mustApply(t, s.step(t, "insert into t values(1)"))
+	for _, suffix := range []string{"", "-wal", "-shm"} { // whatever the umask
+		if err := os.Chmod(c.path+suffix, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
 	cmd := exec.Command("sqlite3", "-readonly", c.path, "select count(*) from t")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534, NoSetGroups: true}}
 	if out, err := cmd.CombinedOutput(); err != nil || strings.TrimSpace(string(out)) != "1" {

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/filewatch"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -20,7 +21,7 @@ func TestQuietDatabaseAnnouncesItsNextCommit(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = watcher.Close() })
 	if watcher.Deaf() {
-		t.Skip("no inotify instance is available")
+		testenv.Missing(t, testenv.Kernel, "needs an inotify instance")
 	}
 	var announced atomic.Bool
 	w := newFixture(t, newDatabase(t))

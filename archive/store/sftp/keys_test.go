@@ -6,12 +6,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // An SSH agent that never responds is reported as unusable and does not block the connection attempt.
 func TestHungAgent(t *testing.T) {
 	dir := t.TempDir()
-	socket := filepath.Join(dir, "agent")
+	socket := filepath.Join(testenv.PublicDir(t), "agent")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

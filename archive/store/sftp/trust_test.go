@@ -123,7 +123,8 @@ func TestKeysFound(t *testing.T) {
 	run("ssh-keygen", "-q", "-p", "-N", "sesame", "-f", key)
 	wantErrorContains(t, try(), key+" has a passphrase", "ssh-add")
 
-	agent := exec.Command("ssh-agent", "-D", "-a", filepath.Join(home, "agent"))
+	socket := filepath.Join(testenv.PublicDir(t), "agent")
+	agent := exec.Command("ssh-agent", "-D", "-a", socket)
 	out, err := agent.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +139,7 @@ func TestKeysFound(t *testing.T) {
 	if _, err := out.Read(make([]byte, 1)); err != nil { // the agent prints a line once it is listening
 		t.Fatal(err)
 	}
-	t.Setenv("SSH_AUTH_SOCK", filepath.Join(home, "agent"))
+	t.Setenv("SSH_AUTH_SOCK", socket)
 	run("ssh-add", "-q", server.KeyFile())
 	if err := try(); !errors.Is(err, store.ErrNotFound) {
 		t.Errorf("with the key in an agent: %v", err)

@@ -183,7 +183,7 @@ func TestReleaseWithoutCommits(t *testing.T) {
 		s.close()
 		dbtest.Must(t, errors.Join(release.Release(t.Context(), s.path), release.Release(t.Context(), s.path)))
 		if _, ok := release.Recorded(s.path); !ok {
-			t.Skip("the file system has no extended attributes")
+			testenv.Missing(t, testenv.Kernel, "needs extended attributes")
 		}
 		s.open()
 		if repair, err := s.settle(timelineOf(), false); err != nil || repair {

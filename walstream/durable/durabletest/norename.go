@@ -9,6 +9,7 @@ import (
 	"testing"
 	"unsafe"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"golang.org/x/sys/unix"
 )
 
@@ -31,7 +32,7 @@ func WithoutRenameFlags(t *testing.T, tests string) {
 	}()
 	<-done
 	if filterErr != nil {
-		t.Skipf("needs seccomp: %v", filterErr)
+		testenv.Missing(t, testenv.Kernel, "needs seccomp: %v", filterErr)
 	}
 	if runErr != nil || !strings.Contains(string(text), "--- PASS") {
 		t.Errorf("without flags of renameat2: %v\n%s", runErr, text)
