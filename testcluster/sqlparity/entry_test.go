@@ -42,10 +42,15 @@ func (c client) newRequest(path string, body any) *http.Request {
 	return r
 }
 
+// do sends a request from the node's network namespace.
+func (c client) do(r *http.Request) (*http.Response, error) {
+	return (&http.Transport{DialContext: c.node.Dial, DisableKeepAlives: true}).RoundTrip(r)
+}
+
 // request sends the result of [client.newRequest], and returns the status and the response body.
 func (c client) request(path string, body any) (status int, response []byte) {
 	c.t.Helper()
-	resp, err := http.DefaultClient.Do(c.newRequest(path, body))
+	resp, err := c.do(c.newRequest(path, body))
 	must(c.t, err)
 	defer resp.Body.Close()
 	response, err = io.ReadAll(resp.Body)

@@ -86,14 +86,14 @@ func needFeatures(t *testing.T) {
 
 // startCluster starts a cluster whose first node is the primary, and returns it with its token. It creates a separate
 // database for each way of sending SQL that the tests cover.
-func startCluster(t *testing.T, size int) (_ *testcluster.Cluster, token string) {
+func startCluster(t *testing.T, o testcluster.Options) (_ *testcluster.Cluster, token string) {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
 	testenv.Tool(t, "sqlite3")
+	o.Dir, o.Accounts, o.Databases = t.TempDir(), 2, []string{interleavedDatabase}
 	// The one-minute --sql-idle and --sql-time limits keep lsnode from aborting transactions on a slow machine.
-	o := testcluster.Options{Size: size, Dir: t.TempDir(), Accounts: 2, Databases: []string{interleavedDatabase},
-		Args: []string{"--extension", "--timing", "wan", "--sql-idle", "1m", "--sql-time", "1m"}}
+	o.Args = []string{"--extension", "--timing", "wan", "--sql-idle", "1m", "--sql-time", "1m"}
 	for _, e := range entryPoints {
 		o.Databases = append(o.Databases, e.name)
 	}
@@ -121,7 +121,7 @@ func startCluster(t *testing.T, size int) (_ *testcluster.Cluster, token string)
 func TestSameAsSQLite(t *testing.T) {
 	t.Parallel()
 	needFeatures(t)
-	cluster, token := startCluster(t, 2)
+	cluster, token := startCluster(t, testcluster.Options{Size: 2})
 	primary, follower := cluster.Nodes[0], cluster.Nodes[1]
 	library := filepath.Join(cluster.Dir, "lsnode.so")
 	_, err := primary.Exec(t.Context(), "extension", "-o", library)
@@ -136,7 +136,6 @@ func TestSameAsSQLite(t *testing.T) {
 			t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { checkInterleaved(via(t, primary), via(t, follower), seed) })
 		}
 		checkRebuild(via(t, follower))
-		checkLagging(via(t, follower))
 		checkLongBatch(via(t, follower))
 	})
 	for _, e := range entryPoints {
