@@ -248,6 +248,10 @@ func (s *testNode) following(primary *testNode, epoch walstream.Epoch, line stat
 			return primary.d.TXLog.FindChecksum(db, sum)
 		},
 	})
+	// A test that waits for the state "streaming" must not see that of an earlier follower.
+	if s.status().State == api.StateStreaming {
+		s.d.Progress.SetState(api.StateCatchingUp, nil)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); f.Run(ctx) }()
