@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -237,7 +238,7 @@ func (w *fenceRound) supervise() (superseded bool) {
 			continue
 		}
 		g.log.Error("node is hung and prevents fencing of a database; killing it",
-			"database", j.Name, "pid", g.node.pid, "lease_ended", (now - w.v.deadline).Round(time.Millisecond))
+			"database", j.Name, "pid", g.node.pid, "lease_ended", (now - cmp.Or(w.v.deadline, w.began)).Round(time.Millisecond))
 		if err := g.node.kill(); err != nil {
 			g.log.Error("cannot kill node", "error", err)
 		}
