@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // writeSelfSignedCert writes a self-signed certificate for host, and its key.
@@ -192,6 +193,7 @@ func TestClientCertificate(t *testing.T) {
 // No secret appears in logs, command output, HTTP responses, process arguments, or any file other than
 // those meant to hold it.
 func TestSecretsStaySecret(t *testing.T) {
+	testenv.Extended(t, "waits for many commands to time out")
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	data, cert, key := at("data"), at("http.crt"), at("http.key")
