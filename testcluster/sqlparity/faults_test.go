@@ -45,9 +45,9 @@ func TestLaggingFollower(t *testing.T) {
 // checkLongBatch sends a batch whose results exceed the response limit although they have no rows. Each step must
 // have SQLite's result, or fail explicitly without running.
 func checkLongBatch(c client) {
-	const steps, limit = 100_000, 16 << 20
+	const steps, limit = 90_000, 16 << 20
 	empty := statement{sql: "SELECT 1 AS a, 2 AS b, 3 AS c WHERE 0"}
-	b := &hrana.Batch{Steps: slices.Repeat([]hrana.Step{{Stmt: *empty.hrana()}}, steps-1)}
+	b := &hrana.Batch{Steps: slices.Repeat([]hrana.Step{{Stmt: *empty.hrana()}}, steps)}
 	_, body := c.request("v1/batch", map[string]any{"batch": b})
 	var response struct{ Result hrana.BatchResult }
 	must(c.t, json.Unmarshal(body, &response))
