@@ -91,17 +91,20 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	if err == nil {
 		err = keyed.Flush()
 	}
+	before := f.tables
 	if err == nil {
+		// Readers check events against the schema without f.mu, so it must be current before they see the transaction.
+		if w.schemaChanged {
+			f.setTables(f.tracker.Tables())
+		}
 		err = w.end()
 	}
 	if err != nil {
+		f.setTables(before)
 		return errors.Join(err, f.store.rollback())
 	}
 	f.copy.advance(after)
 	f.stall.Store(nil) // Readers need not wait for the rest of the backlog.
-	if w.schemaChanged {
-		f.setTables(f.tracker.Tables())
-	}
 	f.at, f.time = txn.Post, txn.Time
 	return nil
 }
