@@ -72,7 +72,8 @@ func TestSwitchoverAvoidsFullDisks(t *testing.T) {
 func TestFailoverAvoidsFullDisks(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)
-	w.timing = cluster.TimingLAN()
+	// A node does not repeat a handover that timed out, so a short stall must not end the first attempt.
+	w.timing = cluster.TimingWAN()
 	_, full, _ := withFullFavourite(w)
 	w.primary().kill()
 	w.neverPrimary(full)
