@@ -255,6 +255,7 @@ func TestStartedAlike(t *testing.T) {
 			})
 			if err != nil {
 				t.Error(err)
+				stop() // The other nodes would wait for this one forever.
 				return
 			}
 			mu.Lock()

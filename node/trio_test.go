@@ -4,7 +4,6 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
@@ -19,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
 // trio is a cluster of three voters in the test process. Each runs the same application behind its proxy.
@@ -100,10 +100,9 @@ func (w *trio) restart(n *trioNode) {
 
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	address, err := ports.Address()
 	dbtest.Must(t, err)
-	defer l.Close()
-	return l.Addr().String()
+	return address
 }
 
 // serve is the test application. POST inserts a row. A successful response contains the node's name and the

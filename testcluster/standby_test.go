@@ -1,7 +1,6 @@
 package testcluster_test
 
 import (
-	"net"
 	"os/exec"
 	"path/filepath"
 	"syscall"
@@ -28,10 +27,7 @@ func TestCopyFollowsArchive(t *testing.T) {
 	a.waitMore(banks[primary], 20)
 	a.waitArchived(primary)
 
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	a.must(err)
-	client := &api.Client{Address: listener.Addr().String()}
-	a.must(listener.Close())
+	client := &api.Client{Address: unusedAddress(a.world)}
 	url, path := a.url+"/"+testcluster.DatabaseName, filepath.Join(a.Dir, "standby.db")
 	cmd := exec.CommandContext(a.ctx, a.Binary, "restore", url, "-o", path, "--follow", "--follow-interval", "100ms", "--http", client.Address)
 	cmd.Stderr = t.Output()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
+	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
 // stranger returns a new node, not yet started, that will try to join the cluster with the token in tokenFile.
@@ -32,10 +33,9 @@ func (w *world) stranger(name, tokenFile string) *testcluster.Node {
 // unusedAddress returns a loopback address that is currently free.
 func unusedAddress(w *world) string {
 	w.t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	address, err := ports.Address()
 	w.must(err)
-	w.must(l.Close())
-	return l.Addr().String()
+	return address
 }
 
 // TestStrangersGetNothing checks that a client without the cluster's secret token gets no data from the

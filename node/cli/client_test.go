@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -20,6 +21,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/testcluster/ports"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -447,20 +449,19 @@ func TestTokenNewForHTTP(t *testing.T) {
 }
 
 func TestNodeIsNotRunning(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	address, err := ports.Address()
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := api.WriteAddress(dir, ln.Addr()); err != nil {
+	if err := api.WriteAddress(dir, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(address))); err != nil {
 		t.Fatal(err)
 	}
-	_ = ln.Close()
 	got := call(t, nil, nil, "status", "--data-dir", dir)
 	if got.code != 1 || !strings.HasSuffix(got.err, "connection refused; the node of "+dir+" is not running\n") {
 		t.Errorf("%+v", got)
 	}
-	got = call(t, nil, nil, "status", "--http", ln.Addr().String())
+	got = call(t, nil, nil, "status", "--http", address)
 	if got.code != 1 || !strings.HasSuffix(got.err, "no node is listening there, so pass the node's --data-dir or its --http address\n") {
 		t.Errorf("%+v", got)
 	}

@@ -4,10 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
+
+	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
 // rqlite is a cluster of three rqlited processes.
@@ -96,12 +97,11 @@ func (b *bench) startRqlited(i int, addresses []string) (*server, error) {
 // freeAddresses returns n loopback addresses that are currently unused.
 func freeAddresses(n int) (all []string, err error) {
 	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		address, err := ports.Address()
 		if err != nil {
-			return nil, fmt.Errorf("find free port: %w", err)
+			return nil, err
 		}
-		defer l.Close() // Keep each listener open until the function returns, so that all ports differ.
-		all = append(all, l.Addr().String())
+		all = append(all, address)
 	}
 	return all, nil
 }

@@ -81,6 +81,16 @@ func Free(n int) (ports []int, err error) {
 	return nil, fmt.Errorf("find %d free ports: %w", n, err)
 }
 
+// Address returns a loopback address with a port from [Free]. A port that the kernel chose for ":0" is unsuitable
+// for a server that starts later, because any outgoing connection can take it first.
+func Address() (string, error) {
+	free, err := Free(1)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("127.0.0.1:%d", free[0]), nil
+}
+
 // checkUnused returns an error if port cannot be bound for both TCP and UDP.
 func checkUnused(port int) error {
 	at := fmt.Sprintf("127.0.0.1:%d", port)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/oracle"
+	"github.com/lsnode/lsnode/testcluster/ports"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -84,14 +84,14 @@ func (f freshness) check(db api.Database, asked time.Time) (claimed time.Time, e
 // archive is still empty at that time, so the process has to wait for the first snapshot.
 func (l *life) startReplica(ctx context.Context) (err error) {
 	dir := filepath.Join(l.dir, "replica")
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	address, err := ports.Address()
 	if err != nil {
 		return err
 	}
-	r := &replica{client: &api.Client{Address: listener.Addr().String()}, path: filepath.Join(dir, "replica.db"),
+	r := &replica{client: &api.Client{Address: address}, path: filepath.Join(dir, "replica.db"),
 		main:   &view{link: filepath.Join(dir, "main"), archive: l.archive()},
 		mirror: &view{link: filepath.Join(dir, "mirror"), archive: l.archive()}}
-	if err := errors.Join(listener.Close(), os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
+	if err := errors.Join(os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
 		return err
 	}
 	// The replica reads from two archive destinations, r.main and r.mirror. The test sometimes makes r.mirror
