@@ -107,7 +107,7 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 	if err := c.timeoutNow(raft.ServerID(target.ID)); err != nil {
 		return err
 	}
-	again := time.NewTicker(timeout / 4)
+	again := time.NewTicker(min(timeout/4, time.Second))
 	defer again.Stop()
 	for expired := time.After(timeout); ; {
 		select {
