@@ -76,7 +76,7 @@ func (w *world) runVerify(args ...string) (string, error) {
 // the tests never corrupt.
 type accountReader struct {
 	w    *world
-	read chan struct{} // unbuffered; signals a completed read to waitReads
+	read chan struct{} // unbuffered; signals a completed read to waitReads; closed when the reader exits
 	end  func()
 }
 
@@ -90,6 +90,7 @@ func (w *world) startAccountReader(n *testcluster.Node) *accountReader {
 	l.end = func() { stop(); wg.Wait() }
 	w.t.Cleanup(l.end)
 	wg.Go(func() {
+		defer close(l.read)
 		for ctx.Err() == nil {
 			if err := l.readBatch(ctx, n); err != nil {
 				w.t.Errorf("read on %s: %v", n.Name, err)
@@ -102,7 +103,8 @@ func (w *world) startAccountReader(n *testcluster.Node) *accountReader {
 
 // readBatch opens a connection and checks the sum of balances 100 times.
 func (l *accountReader) readBatch(ctx context.Context, n *testcluster.Node) (err error) {
-	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{})
+	// Every other client locks the file briefly when it closes its connection.
+	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{Busy: 5 * time.Second})
 	if err != nil {
 		return err
 	}
@@ -131,10 +133,8 @@ func (l *accountReader) readBatch(ctx context.Context, n *testcluster.Node) (err
 func (l *accountReader) waitReads() {
 	l.w.t.Helper()
 	for range 5 {
-		select {
-		case <-l.read:
-		case <-l.w.ctx.Done():
-			l.w.t.Fatal("nobody reads any more")
+		if _, ok := <-l.read; !ok {
+			l.w.t.Fatal("the reader has stopped")
 		}
 	}
 }

@@ -273,7 +273,7 @@ func TestRollbackRefuses(t *testing.T) {
 func (w *world) changePageSize(n *testcluster.Node) {
 	w.t.Helper()
 	w.must(n.Terminate(20 * time.Second))
-	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{})
+	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{Busy: 5 * time.Second})
 	w.must(err)
 	for _, sql := range []string{"PRAGMA journal_mode=DELETE", "PRAGMA page_size=8192", "VACUUM", "PRAGMA journal_mode=WAL"} {
 		w.must(c.Exec(sql))

@@ -118,7 +118,7 @@ func (m *sqlCluster) checkOutcome(key, got string, want ...string) {
 
 // withConn opens n's database file directly, bypassing lsnode, and returns the result of do.
 func (m *sqlCluster) withConn(n *testcluster.Node, do func(*app.Conn) bool) bool {
-	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{})
+	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{Busy: 5 * time.Second})
 	m.must(err)
 	defer c.Close()
 	return do(c)

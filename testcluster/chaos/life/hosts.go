@@ -83,7 +83,7 @@ func (l *life) leave(ctx context.Context) error {
 	if _, err := n.Exec(ctx, "release", path); err != nil {
 		return err
 	}
-	c, err := app.Open(path, app.Settings{})
+	c, err := app.Open(path, app.Settings{Busy: 5 * time.Second})
 	if err != nil {
 		return err
 	}
