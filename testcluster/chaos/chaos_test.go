@@ -41,11 +41,9 @@ func TestMain(m *testing.M) {
 var shortRuns = []string{"bank/kill-host/three", "sync/cut-primary/three", "databases/stop-primary/three",
 	"checkpoints/full-follower/three", "register/several/three", "sql/terminate/three"}
 
-// TestChaos runs the first of shortRuns, all of them if LSNODE_CI=1, or every combination if LSNODE_LONG=1.
+// TestChaos runs shortRuns if LSNODE_CI=1, or every combination if LSNODE_LONG=1.
 func TestChaos(t *testing.T) {
-	if testing.Short() {
-		t.Skip("real processes take their time")
-	}
+	testenv.Extended(t, "keeps clusters under load")
 	if why := testcluster.NetworkMissing(); why != "" {
 		testenv.Missing(t, testenv.Root, "%s", why)
 	}
@@ -60,7 +58,7 @@ func TestChaos(t *testing.T) {
 	}
 	seed := uint64(time.Now().UnixNano())
 	var plans []Plan
-	for i, only := range shortRuns[:testenv.ByTier(1, len(shortRuns), 0)] {
+	for i, only := range shortRuns {
 		one, err := Plans(seed+uint64(i), 1, only)
 		if err != nil {
 			t.Fatal(err)
