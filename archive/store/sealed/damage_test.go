@@ -161,7 +161,7 @@ func TestKeys(t *testing.T) {
 	recipient, file := newKey(t)
 	other, otherFile := newKey(t)
 	open := filepath.Join(t.TempDir(), "open")
-	if err := os.WriteFile(open, []byte(readFile(t, file)), 0o644); err != nil {
+	if err := errors.Join(os.WriteFile(open, []byte(readFile(t, file)), 0o600), os.Chmod(open, 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	ed, edFile := sshKey(t, "ed25519", "")
