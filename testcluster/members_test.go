@@ -67,7 +67,7 @@ func TestDataDirIsLocked(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 1})
 	second := testcluster.NewNode(w.Nodes[0].NodeConfig)
-	second.Listen, second.HTTP, second.LogFile = unusedAddress(w), unusedAddress(w), second.LogFile+".second"
+	second.Listen, second.HTTP, second.LogFile = w.address(), w.address(), second.LogFile+".second"
 	t.Cleanup(second.Kill)
 	w.must(second.Start())
 	ctx, cancel := context.WithTimeout(w.ctx, 15*time.Second)
@@ -88,7 +88,7 @@ func TestAddressChanges(t *testing.T) {
 	bank := w.writer(w.Nodes[0], "bank", "--rate", "200")
 	moved := w.Nodes[1]
 	w.must(moved.Terminate(20 * time.Second))
-	moved.Listen = unusedAddress(w)
+	moved.Listen = w.address()
 	w.must(w.StartNode(moved))
 	w.must(w.WaitSettled(w.ctx))
 	for _, n := range w.Nodes {

@@ -1,7 +1,6 @@
 package testcluster_test
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -76,9 +75,9 @@ func installed(t *testing.T, program string) string {
 // address returns a free loopback address for a server to listen on.
 func (w *world) address() string {
 	w.t.Helper()
-	free, err := ports.Free(1)
+	address, err := ports.Address()
 	w.must(err)
-	return fmt.Sprintf("127.0.0.1:%d", free[0])
+	return address
 }
 
 // httpPort returns the port of n's HTTP API, which serves health checks.

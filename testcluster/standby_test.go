@@ -27,7 +27,7 @@ func TestCopyFollowsArchive(t *testing.T) {
 	a.waitMore(banks[primary], 20)
 	a.waitArchived(primary)
 
-	client := &api.Client{Address: unusedAddress(a.world)}
+	client := &api.Client{Address: a.address()}
 	url, path := a.url+"/"+testcluster.DatabaseName, filepath.Join(a.Dir, "standby.db")
 	cmd := exec.CommandContext(a.ctx, a.Binary, "restore", url, "-o", path, "--follow", "--follow-interval", "100ms", "--http", client.Address)
 	cmd.Stderr = t.Output()

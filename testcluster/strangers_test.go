@@ -14,28 +14,19 @@ import (
 
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
-	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
 // stranger returns a new node, not yet started, that will try to join the cluster with the token in tokenFile.
 func (w *world) stranger(name, tokenFile string) *testcluster.Node {
 	n := testcluster.NewNode(w.Nodes[1].NodeConfig)
 	n.Name, n.TokenFile = name, tokenFile
-	n.Listen, n.HTTP = unusedAddress(w), unusedAddress(w)
+	n.Listen, n.HTTP = w.address(), w.address()
 	dir := filepath.Join(w.Dir, name)
 	n.DataDir, n.LogFile = filepath.Join(dir, "data"), filepath.Join(dir, "lsnode.log")
 	n.Databases = []string{testcluster.DatabaseName + "=" + filepath.Join(dir, "app", "app.db")}
 	w.must(os.MkdirAll(filepath.Dir(n.DB(testcluster.DatabaseName)), 0o755))
 	w.t.Cleanup(n.Kill)
 	return n
-}
-
-// unusedAddress returns a loopback address that is currently free.
-func unusedAddress(w *world) string {
-	w.t.Helper()
-	address, err := ports.Address()
-	w.must(err)
-	return address
 }
 
 // TestStrangersGetNothing checks that a client without the cluster's secret token gets no data from the

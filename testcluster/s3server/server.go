@@ -51,11 +51,11 @@ type process struct {
 // Start runs binary on a free port of 127.0.0.1 with one bucket, and waits until it is ready. Data and logs
 // go under dir. The server is killed if this process dies.
 func Start(ctx context.Context, binary, dir string) (*Server, error) {
-	free, err := ports.Free(1)
+	address, err := ports.Address()
 	if err != nil {
 		return nil, fmt.Errorf("start S3 server: %w", err)
 	}
-	s := &Server{binary: binary, dir: dir, address: fmt.Sprintf("127.0.0.1:%d", free[0])}
+	s := &Server{binary: binary, dir: dir, address: address}
 	if err := MakeBucket(dir); err != nil {
 		return nil, err
 	}

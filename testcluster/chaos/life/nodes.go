@@ -126,18 +126,10 @@ func (l *life) readdress(ctx context.Context) error {
 	if err := n.Terminate(stopTimeout); err != nil {
 		return err
 	}
-	if n.Listen, err = address(); err != nil {
+	if n.Listen, err = ports.Address(); err != nil {
 		return err
 	}
 	return l.start(n)
-}
-
-func address() (string, error) {
-	free, err := ports.Free(1)
-	if err != nil {
-		return "", err
-	}
-	return loopback(free[0]), nil
 }
 
 func (l *life) switchover(ctx context.Context) error {
