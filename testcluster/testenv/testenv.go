@@ -1,4 +1,4 @@
-// Package testenv decides which tests run on this machine.
+// Package testenv decides which tests run on this machine, and lets tests wait for conditions.
 //
 // There are three tiers. "go test" runs the default tier. LSNODE_CI=1, which .ci/run sets, adds the extended
 // tests, and LSNODE_LONG=1 selects everything.
