@@ -102,7 +102,7 @@ type Config struct {
 // Timing groups the settings that determine how fast a cluster fails over.
 type Timing = member.Timing
 
-// TimingAuto starts with the values of [TimingLAN] and adapts them, up to those of [TimingWAN].
+// TimingAuto starts with a lease of two seconds and adapts to delays, up to the values of [TimingWAN].
 func TimingAuto() Timing { return member.TimingAuto() }
 
 // TimingLAN is for hosts a few milliseconds apart.

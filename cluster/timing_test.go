@@ -61,7 +61,7 @@ func (w *stallable) changed(cause state.TimingCause) bool {
 func (w *stallable) stallUntil(cause state.TimingCause, length, interval time.Duration) {
 	var last time.Time
 	w.eventually("a change of level because of "+string(cause), func() bool {
-		if time.Since(last) > interval && w.nodes[0].c.Timing().Level() == lease.LevelLAN {
+		if time.Since(last) > interval && w.nodes[0].c.Timing().Level() == lease.LevelMedium {
 			last = time.Now()
 			w.stall.Store(int64(length))
 		}
@@ -71,13 +71,21 @@ func (w *stallable) stallUntil(cause state.TimingCause, length, interval time.Du
 
 func TestTimingRisesAfterStallAndFalls(t *testing.T) {
 	t.Parallel()
-	w := newStallable(t, 2*time.Second)
-	w.stallUntil(state.TimingStall, 700*time.Millisecond, 5*time.Second)
-	w.eventually("a deadline with a longer margin", func() bool { return w.margin.Load() > int64(w.timing.Margin) })
-	w.eventually("all nodes are back at lan", func() bool {
+	testenv.Extended(t, "outlasts a lease and several quiet periods")
+	w := newStallable(t, time.Second)
+	medium := w.timing.At(lease.LevelMedium)
+	w.stallUntil(state.TimingStall, medium.Lease+100*time.Millisecond, 8*time.Second)
+	w.eventually("a deadline with a longer margin", func() bool { return w.margin.Load() > int64(medium.Margin) })
+	w.eventually("all nodes are back at medium", func() bool {
 		return w.changed(state.TimingQuiet) &&
-			!slices.ContainsFunc(w.nodes, func(n *node) bool { return n.c.Timing() != w.timing })
+			!slices.ContainsFunc(w.nodes, func(n *node) bool { return n.c.Timing() != medium })
 	})
+	time.Sleep(3 * time.Second) // long enough for another step down
+	for _, change := range w.primary().c.State().TimingChanges {
+		if change.Level == lease.LevelLAN {
+			t.Errorf("the level fell below the floor: %+v", change)
+		}
+	}
 	w.checkAcked(w.primary())
 }
 
@@ -85,7 +93,7 @@ func TestTimingRisesAfterSlowRenewals(t *testing.T) {
 	t.Parallel()
 	testenv.Extended(t, "waits for many slow renewals")
 	w := newStallable(t, 2*time.Second)
-	w.stallUntil(state.TimingSlow, 330*time.Millisecond, 800*time.Millisecond)
+	w.stallUntil(state.TimingSlow, 1100*time.Millisecond, 1800*time.Millisecond)
 }
 
 // A node with automatic timing becomes a voter in a cluster with --timing wan, and adopts that timing from
@@ -113,6 +121,7 @@ func TestAutoNodeAdoptsFixedTiming(t *testing.T) {
 // replica has no effect, and a member that is too old blocks the change.
 func TestTimingSuitsDistantHost(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "measures several long round trips")
 	w := newTestCluster(t)
 	w.timing = cluster.TimingAuto()
 	first := w.add("n1", nil)
@@ -130,7 +139,7 @@ func TestTimingSuitsDistantHost(t *testing.T) {
 	join("replica", true, 500*time.Millisecond)
 	old := join("old", true, 0)
 	old.downgrade(feature.Sinks)
-	join("far", false, 110*time.Millisecond)
+	join("far", false, 380*time.Millisecond)
 	first.pinAddress()
 	first.kill()
 	first.start() // a new leader polls immediately, and knows the dead member only from its file
@@ -141,7 +150,26 @@ func TestTimingSuitsDistantHost(t *testing.T) {
 	old.kill()
 	old.start() // upgrade
 	w.eventually("a change of level", func() bool { return len(first.c.State().TimingChanges) > 0 })
-	if got := first.c.State().TimingChanges[0]; got.Level == lease.LevelLAN || !strings.Contains(got.Reason, "n1 and far") {
+	if got := first.c.State().TimingChanges[0]; got.Level != lease.LevelWAN || !strings.Contains(got.Reason, "n1 and far") {
 		t.Errorf("got %+v, want a level that suits the distant host", got)
 	}
+}
+
+// A binary without timing levels rejects a lease of the medium level, so the floor waits for its upgrade.
+func TestAutoTimingStartsAtMediumUnlessMemberIsTooOld(t *testing.T) {
+	t.Parallel()
+	w := newTestCluster(t)
+	w.timing = cluster.TimingAuto()
+	first := w.add("n1", nil)
+	bootstrapApp(w, first)
+	if got := first.c.Timing().Level(); got != lease.LevelMedium {
+		t.Fatalf("a new cluster runs at %v", got)
+	}
+	old := w.add("old", func(c *cluster.Config) { c.Nonvoter = true })
+	old.start(first.c.Address())
+	old.downgrade(feature.Sinks)
+	w.eventually("the level is lan", func() bool { return first.c.Timing().Level() == lease.LevelLAN })
+	old.kill()
+	old.start() // upgrade
+	w.eventually("the level is medium", func() bool { return first.c.Timing().Level() == lease.LevelMedium })
 }

@@ -132,7 +132,7 @@ func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	w.must(n.Stop())
 	// While lsnode is suspended, the application keeps writing directly to the database file. No other node can
 	// take over, so the writes must keep succeeding for longer than a lease would last.
-	w.waitMore(bank, 300)
+	w.waitMore(bank, 500)
 	w.must(n.Cont())
 	n.Kill()
 	w.waitMore(bank, 300)

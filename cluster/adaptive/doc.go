@@ -1,7 +1,7 @@
 // Package adaptive implements --timing auto, which lengthens the primary's lease when renewals are late and
 // shortens it when they are fast again. The lease duration and related timeouts come in three presets, called
 // timing levels: lan, medium and wan. Each change of level is committed through Raft, and every node then
-// adjusts its timers.
+// adjusts its timers. A cluster starts at medium, and uses lan only if a member requires it.
 //
 // The primary, which is also the Raft leader, measures its lease renewals and changes the level. A late renewal
 // can cost the primary its role. The former primary then reports the delay to the new Raft leader.

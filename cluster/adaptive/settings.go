@@ -89,8 +89,11 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:
-		return &state.TimingChange{Level: newest.Level, Cause: state.TimingSetting,
+		return &state.TimingChange{Level: max(newest.Level, pacing.Floor), Cause: state.TimingSetting,
 			Reason: "all voters run with --timing auto"}, nil
+	case recorded && newest.Level < pacing.Floor && wanted == nil: // recorded by a version without the floor
+		return &state.TimingChange{Level: pacing.Floor, Cause: state.TimingSetting,
+			Reason: fmt.Sprintf("--timing auto uses at least %s", pacing.Floor)}, nil
 	}
 	return wanted, nil
 }

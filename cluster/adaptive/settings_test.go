@@ -63,3 +63,14 @@ func TestRestartedQuorumIsNoStall(t *testing.T) {
 		t.Error("one restarted voter hides a stall")
 	}
 }
+
+func TestRecordedLANRisesToFloor(t *testing.T) {
+	for _, fixed := range []bool{false, true} {
+		s := &state.State{TimingChanges: []state.TimingChange{{Level: lease.LevelLAN, Fixed: fixed}},
+			Nodes: map[string]state.Node{"a": {ID: "a"}}}
+		change, err := decide(s, map[string]setting{"a": {Auto: true}}, nil)
+		if err != nil || change == nil || change.Level != lease.LevelMedium || change.Fixed {
+			t.Errorf("fixed %v: got %+v, %v; want a change to medium", fixed, change, err)
+		}
+	}
+}

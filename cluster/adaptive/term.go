@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
+	"github.com/lsnode/lsnode/cluster/internal/pacing"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/state"
 )
@@ -64,7 +65,7 @@ func (t *Term) wanted() (lease.Level, *state.TimingChange) {
 	level := t.c.member.Timing().Level()
 	next, delay := t.adapter.Next(clock.Now(), level)
 	switch newest, _ := t.c.member.State().Timing(); {
-	case next == level || newest.Fixed || !t.c.config.Timing.Auto:
+	case next == level || next < pacing.Floor || newest.Fixed || !t.c.config.Timing.Auto:
 		return level, nil
 	case next < level:
 		return level, &state.TimingChange{Level: next, Cause: state.TimingQuiet,

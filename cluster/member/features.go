@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/aligned"
@@ -47,6 +48,7 @@ type featureTable struct {
 type features struct {
 	wake   notify.Notifier // signaled when an exchange or a save may be due
 	saveMu sync.Mutex      // held while the file is written
+	legacy atomic.Bool     // a member is known to be below feature.Timing
 
 	mu      sync.Mutex // guards the fields below
 	table   feature.Table
@@ -240,6 +242,7 @@ func (m *Member) ShareFeatureLevels(ctx context.Context) {
 				}
 			})
 		}
+		m.updateLegacy()
 		m.saveFeatures()
 		select {
 		case <-wake:
@@ -247,6 +250,18 @@ func (m *Member) ShareFeatureLevels(ctx context.Context) {
 		case <-aligned.After(exchangeRetry):
 		case <-ctx.Done():
 		}
+	}
+}
+
+// updateLegacy records whether a member predates timing levels, which affects [Member.Timing].
+func (m *Member) updateLegacy() {
+	legacy := false
+	for id := range m.State().Nodes {
+		level := m.FeatureLevel(id)
+		legacy = legacy || level > 0 && level < feature.Timing
+	}
+	if m.features.legacy.Swap(legacy) != legacy {
+		m.changed.Notify()
 	}
 }
 

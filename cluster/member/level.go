@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/cluster/internal/pacing"
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
@@ -11,7 +12,7 @@ import (
 // the configured values. With automatic timing, they follow the preset ([lease.Level]) that the cluster
 // currently uses, and [Member.ExtendRaftTimers] can lengthen the Raft timeout.
 func (m *Member) Timing() Timing {
-	level := lease.Level(m.adopted.Load())
+	level := pacing.Unrecorded(lease.Level(m.adopted.Load()), m.features.legacy.Load())
 	if newest, ok := m.State().Timing(); ok {
 		level = newest.Level
 	}

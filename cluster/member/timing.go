@@ -38,8 +38,8 @@ func (t Timing) At(level lease.Level) Timing {
 	return t
 }
 
-// TimingAuto returns a timing that starts with the values of [TimingLAN] and adapts to network delays, up to
-// the values of [TimingWAN].
+// TimingAuto returns a timing that starts at the medium level and adapts to delays, up to the values of [TimingWAN].
+// Its fields hold the values of [TimingLAN], which apply only if another member requires that level.
 func TimingAuto() Timing {
 	t := TimingLAN()
 	t.Auto = true

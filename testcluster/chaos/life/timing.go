@@ -54,8 +54,7 @@ func (l *life) raiseTiming(ctx context.Context) error {
 	return fmt.Errorf("the timing level is still %s after %d stalls of the primary", before.Level, maxStalls)
 }
 
-// resetTiming switches the cluster to the timing level "lan", which has the shortest timeouts, and returns the
-// new timing.
+// resetTiming returns the cluster to the lowest level of automatic timing, and returns the new timing.
 //
 // A cluster normally adjusts its level automatically. resetTiming restarts a follower with "--timing lan",
 // which pins the whole cluster to that level. A second restart without the flag turns automatic adjustment back
