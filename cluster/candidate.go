@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/cluster/succession"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // errHandedOver ends this node's attempt to become primary after it has transferred Raft leadership to another
@@ -204,7 +205,7 @@ type positionResult struct {
 // voter rejects this epoch ([promise.ErrPromised]), or ctx is done. It sends the outcome of each attempt to the
 // results channel.
 func (d *candidate) retryPositionRequest(ctx context.Context, node string, results chan<- positionResult) {
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+	for retry := (backoff.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Millisecond}); ; {
 		answer, err := d.requestPositions(ctx, node)
 		if err != nil {
 			d.c.logger.Debug("ask for positions", "epoch", d.epoch, "node", d.c.NameOf(node), "error", err)
@@ -214,12 +215,7 @@ func (d *candidate) retryPositionRequest(ctx context.Context, node string, resul
 		case <-ctx.Done():
 			return
 		}
-		if err == nil || errors.Is(err, promise.ErrPromised) {
-			return
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if err == nil || errors.Is(err, promise.ErrPromised) || !retry.Wait(ctx) {
 			return
 		}
 	}

@@ -8,13 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/reconfig"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/cluster/succession"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // Role is a node's current function in the cluster.
@@ -73,7 +73,7 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	c.setData(data)
 	defer c.setData(nil)
 
-	var p retry.Backoff
+	p := backoff.Backoff{Max: time.Second}
 	var err error
 	for ctx.Err() == nil {
 		err = c.runRole(ctx, data)

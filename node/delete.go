@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -186,7 +186,7 @@ func (n *Node) handleDeletions() {
 // learnDeletions sets n.caughtUp once this node's cluster state has every deletion that the primary's has. A
 // node that was down can know the primary before it has caught up with Raft.
 func (n *Node) learnDeletions(ctx context.Context, primary string) {
-	for wait := backoff.MinDelay; n.caughtUp.Load() == nil && ctx.Err() == nil; {
+	for retry := new(backoff.Backoff); n.caughtUp.Load() == nil && ctx.Err() == nil; {
 		var count uint64
 		call, cancel := context.WithTimeout(ctx, purgeTimeout)
 		err := n.cluster.Call(call, primary, methodDeletions, member.Empty{}, &count)
@@ -198,7 +198,7 @@ func (n *Node) learnDeletions(ctx context.Context, primary string) {
 			n.caughtUp.CompareAndSwap(nil, n.cluster.State())
 			return
 		}
-		wait = backoff.Wait(ctx, wait)
+		retry.Wait(ctx)
 	}
 }
 

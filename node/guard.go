@@ -7,10 +7,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/database/guard"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // errGuardFenced ends this node's term as primary. It means that the node's guard process considered the node
@@ -89,7 +90,7 @@ func (n *Node) updateGuardVoters(ctx context.Context) {
 // then returns errGuardFenced. It returns nil if ctx is done first.
 func (n *Node) watchGuard(ctx context.Context, epoch uint64) error {
 	for !n.shared.Guard.Fenced(epoch) {
-		if !backoff.SleepAligned(ctx, guardPollInterval) {
+		if !backoff.Until(ctx, aligned.After(guardPollInterval)) {
 			return nil
 		}
 	}

@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
@@ -26,7 +27,7 @@ const (
 func (n *Node) housekeeping(ctx context.Context) error {
 	var moves uint64
 	var movedAt time.Time
-	for round := 0; backoff.SleepAligned(ctx, housekeepingInterval); round++ {
+	for round := 0; backoff.Until(ctx, aligned.After(housekeepingInterval)); round++ {
 		if now := n.shared.TXLog.Moves(); now != moves {
 			moves, movedAt = now, time.Now()
 		}

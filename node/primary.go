@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/disk"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/host/maxprocs"
 	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
@@ -151,7 +152,7 @@ func (n *Node) watchDisks(ctx context.Context, abandon func(context.Context) boo
 		if err := n.disks.Err(); err != nil && abandon != nil && abandon(ctx) {
 			return err
 		}
-		if !backoff.SleepAligned(ctx, disk.ProbeInterval) {
+		if !backoff.Until(ctx, aligned.After(disk.ProbeInterval)) {
 			return nil
 		}
 	}
@@ -256,7 +257,7 @@ func (n *Node) endTerm() error {
 
 // flushTables writes each database's page checksums to disk every flushInterval until ctx is done.
 func (n *Node) flushTables(ctx context.Context) {
-	for backoff.SleepAligned(ctx, flushInterval) {
+	for backoff.Until(ctx, aligned.After(flushInterval)) {
 		for _, d := range n.databases.All() {
 			if err := d.FlushTable(ctx); err != nil && ctx.Err() == nil {
 				n.log.Warn("cannot flush page checksums", "database", d.Name, "error", err)

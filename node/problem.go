@@ -5,8 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 // announceProblems publishes this read replica's problem by gossip until ctx is done. Every node can thus pick
 // out the few replicas that need attention without querying them all.
 func (n *Node) announceProblems(ctx context.Context) error {
-	for backoff.SleepAligned(ctx, problemInterval) {
+	for backoff.Until(ctx, aligned.After(problemInterval)) {
 		n.cluster.AnnounceProblem(string(n.problem()))
 	}
 	return nil

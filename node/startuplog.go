@@ -6,8 +6,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // logStartup logs whether this node resumes, joins a cluster or bootstraps one.
@@ -26,8 +26,8 @@ func (n *Node) logStartup() {
 // URL of the status page. If the node is the only member and is not embedded, it also logs the command with
 // which another host can join.
 func (n *Node) logWhenReady(ctx context.Context) error {
-	for wait := backoff.MinDelay; !n.settled(); {
-		if wait = backoff.Wait(ctx, wait); ctx.Err() != nil {
+	for retry := new(backoff.Backoff); !n.settled(); {
+		if !retry.Wait(ctx) {
 			return nil
 		}
 	}

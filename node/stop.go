@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -111,8 +111,8 @@ func (n *Node) handOverBeforeStop() error {
 func (n *Node) handOverToAny() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepDownBudget)
 	defer cancel()
-	wait := backoff.MinDelay
-	for began := time.Now(); ; wait = backoff.Wait(ctx, wait) {
+	var retry backoff.Backoff
+	for began := time.Now(); ; retry.Wait(ctx) {
 		err := n.cluster.StepDown(ctx)
 		alone := errors.Is(err, cluster.ErrUnreachable) && !errors.Is(err, cluster.ErrNotCaughtUp) &&
 			time.Since(began) > unreachableTimeout

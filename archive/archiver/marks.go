@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -162,7 +163,7 @@ func (a *Archiver) runMarks(ctx context.Context) {
 	jobs.Go(func() { a.checkMarks(ctx) })
 	var seen map[string]Registration
 	pending := map[string]bool{}
-	for retry := markRetry; ; {
+	for retry := (backoff.Backoff{Min: markRetry, Max: markRetryMax}); ; {
 		began := time.Now()
 		names, changed := a.cfg.Registry.Names()
 		current := make(map[string]Registration, len(names))
@@ -179,9 +180,9 @@ func (a *Archiver) runMarks(ctx context.Context) {
 		maps.DeleteFunc(pending, func(name string, _ bool) bool { return a.tryMark(ctx, name) })
 		var again <-chan time.Time
 		if len(pending) == 0 {
-			retry = markRetry
+			retry.Reset()
 		} else {
-			again, changed, retry = time.After(retry), nil, min(2*retry, markRetryMax)
+			again, changed = time.After(retry.Next()), nil
 		}
 		if store.Pause(ctx, rest) != nil {
 			return
@@ -207,17 +208,19 @@ func (a *Archiver) tryMark(ctx context.Context, name string) bool {
 // checkMarks checks the marks of every name that the archive has.
 func (a *Archiver) checkMarks(ctx context.Context) {
 	var names []string
-	for err, retry := errors.ErrUnsupported, proveFirst; err != nil; retry = min(2*retry, markRetryMax) {
-		if store.Pause(ctx, retry) != nil {
+	retry := backoff.Backoff{Min: proveFirst, Max: markRetryMax}
+	for err := errors.ErrUnsupported; err != nil; {
+		if store.Pause(ctx, retry.Next()) != nil {
 			return
 		}
 		names, err = a.archivedNames(ctx) // the uploads and checks report a store that fails
 	}
-	for retry := markRetry; len(names) > 0; retry = min(2*retry, markRetryMax) {
+	retry = backoff.Backoff{Min: markRetry, Max: markRetryMax}
+	for len(names) > 0 {
 		names = slices.DeleteFunc(names, func(name string) bool {
 			return store.Pause(ctx, markPace) != nil || a.tryMark(ctx, name)
 		})
-		if store.Pause(ctx, retry) != nil {
+		if store.Pause(ctx, retry.Next()) != nil {
 			return
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -487,7 +488,7 @@ func (s *planner) failed(l lane, j job, err error, now time.Time) {
 		s.proveBy(now.Add(retryFirst))
 	}
 	f := &s.failures[j]
-	*f = failure{err: err, count: f.count + 1, retry: now.Add(min(retryFirst<<min(f.count, 16), retryLongest))}
+	*f = failure{err: err, count: f.count + 1, retry: now.Add(backoff.Delay(retryFirst, retryLongest, f.count))}
 }
 
 // succeeded records that job j of lane l succeeded.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -181,7 +182,7 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 // and then with exponential backoff.
 func (s *planner) broken(now time.Time) {
 	s.healAt = now.Add(s.healWait)
-	s.healWait = min(max(2*s.healWait, healFirst), healLongest)
+	s.healWait = backoff.Double(s.healWait, healFirst, healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)
 	if s.archived.IsZero() {
 		// A new snapshot will repair the archive, but it cannot start until the last archived position is

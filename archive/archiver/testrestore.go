@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/pace"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -59,7 +60,7 @@ func (t *testState) passed(p Proof) { *t = testState{last: p} }
 
 // failed records that a test restore could not run or found damage, and backs off.
 func (t *testState) failed(now time.Time, damaged bool) {
-	t.wait = min(max(2*t.wait, testRetryFirst), testRetryLongest)
+	t.wait = backoff.Double(t.wait, testRetryFirst, testRetryLongest)
 	t.after, t.damaged, t.wanted = now.Add(t.wait), damaged, false
 }
 

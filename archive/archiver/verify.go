@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -41,7 +42,7 @@ func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	if err := a.Flush(ctx, name); err != nil || uploads || goal == 0 {
 		return err
 	}
-	for wait := recheckFirst; ; wait = min(2*wait, recheckLongest) {
+	for retry := (backoff.Backoff{Min: recheckFirst, Max: recheckLongest}); ; {
 		err := a.verify(ctx, name, goal)
 		if err == nil {
 			return nil
@@ -49,9 +50,7 @@ func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 		if !Unusable(err) {
 			return fmt.Errorf("check the archive of %s: %w", name, err)
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !retry.Wait(ctx) {
 			return fmt.Errorf("wait for the repair of the archive of %s: %w: %w", name, ctx.Err(), err)
 		}
 	}

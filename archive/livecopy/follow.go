@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/notify"
@@ -248,10 +249,10 @@ func (f *Follower) catchUp(ctx context.Context, l *live) error {
 // nextDelay returns the delay before the next poll, given the previous delay and whether the last poll
 // found new data.
 func nextDelay(before, interval time.Duration, moved bool) time.Duration {
-	if moved || before == 0 {
+	if moved {
 		return interval
 	}
-	return min(2*before, MaxPauses*interval)
+	return backoff.Double(before, interval, MaxPauses*interval)
 }
 
 // The evaluate method assesses how fresh the replica is and which archive destinations have problems. Each

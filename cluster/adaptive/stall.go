@@ -7,12 +7,12 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
-	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // A stall is a former primary's report that it lost its role while waiting for a late lease renewal. The Raft
@@ -63,7 +63,7 @@ func (c *Controller) reportStalls(ctx context.Context) {
 func (c *Controller) report(ctx context.Context, s stall) {
 	ctx, cancel := context.WithTimeout(ctx, max(c.config.Quiet, time.Minute))
 	defer cancel()
-	for p := new(retry.Backoff); ctx.Err() == nil; {
+	for p := (backoff.Backoff{Max: time.Second}); ctx.Err() == nil; {
 		changed := c.member.Raft.Changed()
 		s.Age = clock.Now() - s.began
 		_, err := member.Attempt(ctx, c.member, methodStalled, s, c.raiseAfter)
@@ -73,7 +73,7 @@ func (c *Controller) report(ctx context.Context, s stall) {
 			c.config.Logger.Debug("reported a stall to the leader", "delay", s.Delay, "error", err)
 			return
 		}
-		p.Wait(ctx, changed)
+		p.WaitOr(ctx, changed)
 	}
 }
 

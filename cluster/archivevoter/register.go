@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // Store is the object storage that holds the archive voter's state, a [Record]. Its methods must be safe for
@@ -96,7 +98,7 @@ func (r *register) update(ctx context.Context,
 				return nil, 0, 0, errors.Join(cmp.Or(err, ctx.Err()), failed)
 			} else if err != nil {
 				failed = err
-				sleep(ctx, retryDelay)
+				backoff.Sleep(ctx, retryDelay)
 				continue
 			}
 			if writeID != "" && r.record.Write == writeID {
@@ -126,21 +128,11 @@ func (r *register) update(ctx context.Context,
 		}
 		if !errors.Is(err, ErrChanged) {
 			failed = err
-			sleep(ctx, retryDelay)
+			backoff.Sleep(ctx, retryDelay)
 		}
 	}
 	failed = cmp.Or(failed, errors.New("too many concurrent updates"))
 	return nil, 0, 0, fmt.Errorf("update archive voter record: %w", failed)
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // write replaces the [Record] in the object store by compare-and-swap. It fails if the object has changed since
@@ -200,7 +192,7 @@ func (r *register) read(ctx context.Context) error {
 			r.lost = ErrLost
 			return r.lost
 		}
-		sleep(ctx, retryDelay)
+		backoff.Sleep(ctx, retryDelay)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // BusyError reports that the store rejected a write because of a rate limit. The write did not take effect.
@@ -67,6 +69,6 @@ func (p *throttle) Await(ctx context.Context, now func() time.Duration) (waited 
 	if wait <= 0 {
 		return false
 	}
-	sleep(ctx, wait)
+	backoff.Sleep(ctx, wait)
 	return true
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // Config holds the settings that a host needs to use the archive as a Raft voter.
@@ -203,7 +204,7 @@ func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
 	keepWaiting func() bool) (verdict Verdict, term uint64, err error) {
 	for {
 		verdict, term, err = v.Vote(ctx, c)
-		if err != nil || verdict != Claimed && verdict != Electing || !keepWaiting() || !sleep(ctx, voteRetryInterval) {
+		if err != nil || verdict != Claimed && verdict != Electing || !keepWaiting() || !backoff.Sleep(ctx, voteRetryInterval) {
 			return verdict, term, err
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/discover"
-	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -111,7 +111,7 @@ func (g *Founding) Begin(expect int) error {
 // retries until that is decided or ctx is done. Begin must be called first.
 func (g *Founding) Run(ctx context.Context, peers []string) (begin bool, err error) {
 	f := g.founder.Load()
-	var p retry.Backoff
+	p := backoff.Backoff{Max: time.Second}
 	for {
 		begin, joined, err := f.round(ctx, peers)
 		if err == nil && (begin || joined) {
@@ -121,7 +121,7 @@ func (g *Founding) Run(ctx context.Context, peers []string) (begin bool, err err
 			err = member.ErrNoPrimary
 		}
 		g.config.Logger.Info("cannot bootstrap the cluster yet; retrying", "expect", f.expect, "error", err)
-		if p.Wait(ctx); ctx.Err() != nil {
+		if !p.Wait(ctx) {
 			return false, fmt.Errorf("bootstrap cluster of %d nodes: %w (%w)", f.expect, err, ctx.Err())
 		}
 	}

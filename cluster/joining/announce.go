@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/feature"
-	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // Run announces this node's address and settings to the leader, retrying until it succeeds. If the leader
@@ -20,7 +20,7 @@ import (
 // its own removal learns of it. Run returns when ctx is done or this node is no longer a member.
 func (j *Joining) Run(ctx context.Context) {
 	var (
-		p      retry.Backoff
+		p      = backoff.Backoff{Max: time.Second}
 		warned time.Time
 		// failed is when attempts to reach the leader began to fail with retryable errors. A success resets it
 		// to zero.
@@ -73,7 +73,7 @@ func (j *Joining) Run(ctx context.Context) {
 				time.Since(failed), "error",
 				err)
 		}
-		p.Wait(ctx, changed)
+		p.WaitOr(ctx, changed)
 	}
 }
 

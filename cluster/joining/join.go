@@ -10,11 +10,11 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/discover"
 	"github.com/lsnode/lsnode/cluster/feature"
-	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // joinAdviceAfter is how long Join retries before it logs advice about unreachable peers. Nodes that start
@@ -27,7 +27,7 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 	self := j.nodeRecord()
 	self.Joined = time.Now().UTC()
 	var (
-		p       retry.Backoff
+		p       = backoff.Backoff{Max: time.Second}
 		lastErr error // error of the last attempt that ctx did not interrupt
 		advised bool
 	)
@@ -65,7 +65,7 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 				`If all nodes are permanently lost, restore from the archive: start one node with "lsnode run --archive URL" `+
 				"and the cluster's token, then join the others to it", "peers", peers)
 		}
-		if p.Wait(ctx); ctx.Err() != nil {
+		if !p.Wait(ctx) {
 			return fmt.Errorf("join cluster: %w (%w)", err, ctx.Err())
 		}
 	}

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/feature"
-	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // methodPropose is the RPC method that submits a command to the Raft leader. A node that is not the leader
@@ -128,14 +129,14 @@ func AnswerAtLeader[In, Out any](m *Member, name string, do func(context.Context
 // request must be idempotent.
 func Lead[In, Out any](ctx context.Context, m *Member, name string, in In,
 	do func(context.Context, In) (Out, error)) (Out, error) {
-	var p retry.Backoff
+	p := backoff.Backoff{Max: time.Second}
 	for {
 		changed := m.Raft.Changed()
 		out, err := Attempt(ctx, m, name, in, do)
 		if err == nil || !Retryable(err) {
 			return out, err
 		}
-		p.Wait(ctx, changed)
+		p.WaitOr(ctx, changed)
 		if ctx.Err() != nil {
 			return out, fmt.Errorf("%w (%w)", err, ctx.Err())
 		}

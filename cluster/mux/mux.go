@@ -17,6 +17,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/internal/dialing"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream/rawio"
 )
 
@@ -164,11 +165,11 @@ func (m *Mux) protocols() []string {
 // acceptLoop accepts connections until the listener is closed. It treats other errors, such as running out
 // of file descriptors, as temporary and retries with backoff.
 func (m *Mux) acceptLoop() {
-	var delay time.Duration
+	retry := backoff.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
 	for {
 		conn, err := m.tcp.Accept()
 		if err == nil {
-			delay = 0
+			retry.Reset()
 			done := m.pending.add(conn)
 			m.wg.Go(func() { m.serveConn(conn.(*net.TCPConn), done) })
 			continue
@@ -176,12 +177,8 @@ func (m *Mux) acceptLoop() {
 		if m.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 			return
 		}
-		delay = min(max(2*delay, 5*time.Millisecond), time.Second)
-		m.config.Logger.Warn("accept node connection", "error", err, "retry_in", delay)
-		select {
-		case <-time.After(delay):
-		case <-m.ctx.Done():
-		}
+		m.config.Logger.Warn("accept node connection", "error", err, "retry_in", retry.Peek())
+		retry.Wait(m.ctx)
 	}
 }
 

@@ -13,11 +13,11 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/gossip"
-	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // methodTokens names a no-op RPC method. A successful call shows that the peer's version supports token
@@ -143,7 +143,7 @@ func (k *Keys) loadToken(create bool) (secure.Token, error) {
 
 // Run performs this node's part of every token rotation, until ctx is done.
 func (k *Keys) Run(ctx context.Context) {
-	var p retry.Backoff
+	p := backoff.Backoff{Max: time.Second}
 	for ctx.Err() == nil {
 		changed := k.member.Changed()
 		err := k.followTokens(ctx)
@@ -158,7 +158,7 @@ func (k *Keys) Run(ctx context.Context) {
 		if ctx.Err() == nil && !member.Retryable(err) {
 			k.logger.Error("cannot rotate the cluster token", "error", err)
 		}
-		p.Wait(ctx, changed)
+		p.WaitOr(ctx, changed)
 	}
 }
 

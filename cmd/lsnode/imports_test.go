@@ -132,6 +132,9 @@ func importViolation(dir, path string) string {
 	if !ours || target == "testcluster/testenv" && strings.HasSuffix(dir, "test") { // test fixtures such as dbtest
 		return ""
 	}
+	if within(target, "internal") { // utilities below all layers
+		return ""
+	}
 	if target == "node/internal/sql/engine" && dir != "node/cli" && dir != "node" {
 		return "it is for the main function of the process that runs SQL"
 	}
@@ -172,7 +175,9 @@ func TestImportViolation(t *testing.T) {
 		{"node/internal/replication", module + "node/internal/archiving", true},
 		{"node/internal/cdc", module + "node/internal/archiving", true},
 		{"node/internal/app", module + "node/internal/status", true},
-		{"node/internal/host/backoff", module + "node/api", true},
+		{"node/internal/host/clock", module + "node/api", true},
+		{"walstream/capture", module + "internal/backoff", false},
+		{"internal/backoff", module + "walstream", true},
 		{"node/unlisted", module + "node/api", true},
 		{"node", module + "node/cli", true},
 		{"node/cli", module + "testcluster/demo", true},

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"syscall"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 const (
@@ -146,7 +148,7 @@ func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
 // retryDelay returns the back-off after the given number of consecutive failures. failures must be at least
 // 1.
 func retryDelay(failures int) time.Duration {
-	return min(minRetryDelay<<min(failures-1, 16), maxRetryDelay)
+	return backoff.Delay(minRetryDelay, maxRetryDelay, failures-1)
 }
 
 // forwardedSignals records when each signal was last forwarded to the running application.

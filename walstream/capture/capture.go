@@ -41,7 +41,7 @@ type Capture struct {
 	// is cleared once capture has added the checksums.
 	unsealed      bool
 	load          bulkLoad
-	forceBackoff  backoff
+	forceBackoff  forceSchedule
 	lastSizeCheck time.Time // when shrinkWALLocked last checked the size of the -wal file
 	// lastFileState is the last observed state of the database file. A change since then that no checkpoint
 	// explains means that a program has bypassed SQLite.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream/filewatch"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -126,21 +127,23 @@ func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
 	}
 }
 
-// backoff schedules the next attempt to force a WAL restart. The delay grows exponentially after failures.
-type backoff struct {
+// forceSchedule times the next attempt to force a WAL restart. The delay grows exponentially after failures.
+type forceSchedule struct {
 	next  time.Time
 	pause time.Duration
 }
 
-func (b *backoff) ready() bool { return !time.Now().Before(b.next) }
+func (b *forceSchedule) ready() bool { return !time.Now().Before(b.next) }
 
 // succeeded resets the backoff after a successful WAL restart. The argument is how long writers were
 // blocked. The next attempt is delayed in proportion to that time, which limits the fraction of time that
 // writers are blocked.
-func (b *backoff) succeeded(held time.Duration) { *b = backoff{next: time.Now().Add(holdShare * held)} }
+func (b *forceSchedule) succeeded(held time.Duration) {
+	*b = forceSchedule{next: time.Now().Add(holdShare * held)}
+}
 
-func (b *backoff) failed() {
-	b.pause = min(max(2*b.pause, minForceBackoff), maxForceBackoff)
+func (b *forceSchedule) failed() {
+	b.pause = backoff.Double(b.pause, minForceBackoff, maxForceBackoff)
 	b.next = time.Now().Add(b.pause)
 }
 

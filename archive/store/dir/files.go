@@ -15,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store/files"
 	"github.com/lsnode/lsnode/archive/store/internal/checkkey"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -49,7 +50,7 @@ func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, er
 	if err != nil {
 		return nil, classify(err)
 	}
-	for wait := time.Millisecond; ; wait = min(2*wait, 20*time.Millisecond) {
+	for retry := (backoff.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}); ; {
 		// Poll, because a blocking flock could not be canceled through ctx.
 		locked, err := durable.Flock(f, false)
 		if locked {
@@ -58,9 +59,7 @@ func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, er
 		if err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
-		select {
-		case <-time.After(wait/2 + rand.N(wait)):
-		case <-ctx.Done():
+		if wait := retry.Next(); !backoff.Sleep(ctx, wait/2+rand.N(wait)) {
 			return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), context.Cause(ctx)), f.Close())
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // Part is the response to a range request.
@@ -102,7 +103,7 @@ func (r *Reader) resume(readErr error) error {
 	if r.failures++; r.failures >= r.retries.Attempts {
 		return readErr
 	}
-	if err := store.Pause(r.ctx, min(r.retries.MaxBackoff, 100*time.Millisecond<<r.failures)); err != nil {
+	if err := store.Pause(r.ctx, backoff.Delay(100*time.Millisecond, r.retries.MaxBackoff, r.failures)); err != nil {
 		return err
 	}
 	part, err := r.fetch(r.ctx, r.object.Key, r.at, r.end)

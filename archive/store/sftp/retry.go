@@ -13,6 +13,7 @@ import (
 	"github.com/pkg/sftp"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // withRetry calls f with an SFTP session. It retries with backoff, up to Options.Attempts attempts in total, if
@@ -33,7 +34,7 @@ func withRetry[T any](ctx context.Context, s *Store, f func(*session) (T, error)
 		if err == nil || !transient(err) || failed >= s.options.Attempts {
 			return v, err
 		}
-		if err := store.Pause(ctx, min(s.options.MaxBackoff, 100*time.Millisecond<<failed)); err != nil {
+		if err := store.Pause(ctx, backoff.Delay(100*time.Millisecond, s.options.MaxBackoff, failed)); err != nil {
 			return v, err
 		}
 	}

@@ -5,8 +5,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // announceInterval is how often a node checks whether the state of its application has changed.
@@ -17,7 +18,7 @@ const announceInterval = time.Second
 func (a *Supervisor) Announce(ctx context.Context) error {
 	for {
 		a.Cluster.AnnounceApplication(a.announcement())
-		if !backoff.SleepAligned(ctx, announceInterval) {
+		if !backoff.Until(ctx, aligned.After(announceInterval)) {
 			return nil
 		}
 	}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/app/rollout"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // RPC methods for "lsnode restart-app". Versions of lsnode without that command respond with

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/app/once"
 	"github.com/lsnode/lsnode/node/internal/app/rollout"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // restartPollInterval is how often a restart checks on the application.

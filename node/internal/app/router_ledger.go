@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/node/proxy"
 )
@@ -71,7 +71,7 @@ func (r *router) handleLedger(ctx context.Context, _ string, body []byte) (any, 
 
 // followLedger passes the primary's updates to the tracker until ctx is done.
 func (r *router) followLedger(ctx context.Context) error {
-	wait := backoff.MinDelay
+	var delay backoff.Backoff
 	for ctx.Err() == nil {
 		changed, primary := r.Cluster.Changed(), r.Roles.Primary()
 		var retry <-chan time.Time
@@ -80,9 +80,10 @@ func (r *router) followLedger(ctx context.Context) error {
 		case primary == "" || r.form() != byNumber:
 			retry = aligned.After(time.Second)
 		case r.streamLedger(ctx, primary):
-			wait, retry = backoff.MinDelay, time.After(ledgerInterval)
+			delay.Reset()
+			retry = time.After(ledgerInterval)
 		default:
-			wait, retry = min(2*wait, backoff.MaxDelay), time.After(wait)
+			retry = time.After(delay.Next())
 		}
 		select {
 		case <-ctx.Done():

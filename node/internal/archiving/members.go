@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -37,15 +38,16 @@ const ownerRetryDelay = 2 * time.Second
 // archiver with nothing to upload would not notice that the destination is failing.
 func (a *Archives) maintainOwnerRecord(ctx context.Context, dest *destination) error {
 	var recorded []owner.Member
-	epoch, retry := a.Cluster.State().Primary.Epoch, ownerRetryDelay
+	epoch, retry := a.Cluster.State().Primary.Epoch, backoff.Backoff{Min: ownerRetryDelay, Max: ownershipTTL}
 	for {
 		changed, wait := a.Cluster.Changed(), ownershipTTL
 		if members := a.members(); !slices.Equal(recorded, members) {
 			if _, err := a.storeForEpoch(ctx, dest, epoch); err == nil {
-				recorded, retry = members, ownerRetryDelay
+				recorded = members
+				retry.Reset()
 			} else if ctx.Err() == nil {
 				a.accesses[dest.index].Store(&access{epoch: epoch, err: err})
-				recorded, changed, wait, retry = nil, nil, retry, min(2*retry, ownershipTTL)
+				recorded, changed, wait = nil, nil, retry.Next()
 			}
 		}
 		select {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // maxObserveInterval is the longest pause between two polls while a node waits for the primary to create the
@@ -28,7 +29,7 @@ func (a *Archives) ObserveDirectories(ctx context.Context) {
 // observe implements ObserveDirectories for one destination.
 func (s *destination) observe(ctx context.Context) {
 	var st store.Store
-	for pause := 250 * time.Millisecond; ; pause = min(2*pause, maxObserveInterval) {
+	for retry := (backoff.Backoff{Min: 250 * time.Millisecond, Max: maxObserveInterval}); ; {
 		var err error
 		if st == nil {
 			st, err = s.archives.OpenStore(ctx, s.url)
@@ -41,7 +42,7 @@ func (s *destination) observe(ctx context.Context) {
 			return
 		}
 		s.archives.Shared.Logger.Debug("the archive is not at this destination yet", "archive", s.url, "reason", err)
-		if store.Pause(ctx, pause) != nil {
+		if store.Pause(ctx, retry.Next()) != nil {
 			return
 		}
 	}

@@ -15,10 +15,11 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving/retention"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/internal/settings"
 	"github.com/lsnode/lsnode/walstream"
@@ -72,7 +73,7 @@ func (a *Archives) MaintainRetention(ctx context.Context, term *role.Session) er
 		for _, r := range retainers {
 			r.decide()
 		}
-		if !backoff.SleepAligned(ctx, retentionInterval) {
+		if !backoff.Until(ctx, aligned.After(retentionInterval)) {
 			return nil
 		}
 	}
@@ -154,7 +155,7 @@ func (r *retainer) logChange(was, now retention.Record) {
 // record once per term, which encrypts it to the current recipients, and before a lifecycle rule could delete it.
 func (r *retainer) maintainRecord(ctx context.Context) {
 	reload := true
-	for pause := retentionInterval; ; {
+	for pause := (backoff.Backoff{Min: retentionInterval, Max: ownershipTTL}); ; {
 		attempt, cancel := context.WithTimeout(ctx, recordTimeout)
 		var err error
 		if r.dest.replaced.Swap(false) || reload {
@@ -164,15 +165,13 @@ func (r *retainer) maintainRecord(ctx context.Context) {
 			err = r.save(attempt)
 		}
 		cancel()
-		if reload = err != nil; reload {
-			pause = min(2*pause, ownershipTTL)
-		} else {
-			pause = retentionInterval
+		if reload = err != nil; !reload {
+			pause.Reset()
 		}
 		r.mu.Lock()
 		r.err = err
 		r.mu.Unlock()
-		if !backoff.SleepAligned(ctx, pause) {
+		if !backoff.Until(ctx, aligned.After(pause.Next())) {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/notify"
@@ -81,7 +82,7 @@ func (a *Archives) maintainTaskRecord(ctx context.Context, term *role.Session, d
 				a.Shared.Logger.Warn("cannot archive the record of lsnode once; retrying", "archive", dest.url, "error", err)
 			}
 			if tried = r.Revision; err != nil {
-				delay = min(max(2*delay, time.Second/4), maxTaskRetryDelay)
+				delay = backoff.Double(delay, time.Second/4, maxTaskRetryDelay)
 				due = time.After(delay)
 			} else {
 				delay, due = 0, time.After(max(min(dest.retention()/2, recordRefresh), time.Second))

@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -104,7 +105,7 @@ func (a *Archives) vouch(ctx context.Context, dest *destination) {
 		pause    time.Duration
 		failures int
 	)
-	for backoff.SleepAligned(ctx, verdictPollInterval) {
+	for backoff.Until(ctx, aligned.After(verdictPollInterval)) {
 		if a.Roles.Session() != nil {
 			dest.reading.Store(nil)
 			last = claim{}
@@ -127,11 +128,11 @@ func (a *Archives) vouch(ctx context.Context, dest *destination) {
 		if err == nil {
 			err = a.checkClaim(ctx, st, dest, c, was == nil || was.epoch != c.epoch || was.err != nil || c.key == "")
 		}
-		last, lastAt, pause = c, time.Now(), min(max(2*pause, verdictPollInterval), vouchBusy)
+		last, lastAt, pause = c, time.Now(), backoff.Double(pause, verdictPollInterval, vouchBusy)
 		now := &reading{c.epoch, err}
 		if err == nil {
 			failures = 0
-		} else if failures, pause = failures+1, min(verdictPollInterval<<min(failures, 4), vouchRetry); failures == 1 {
+		} else if failures, pause = failures+1, backoff.Delay(verdictPollInterval, vouchRetry, failures); failures == 1 {
 			continue // the claim may be outdated, so read a newer one before reporting
 		}
 		if dest.reading.Store(now); now.mismatch() && !was.mismatch() {

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
@@ -137,8 +137,8 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 // stepDown gives up after a timeout, or if those commits may be corrupt. It then returns err with details
 // added, and the caller must stop acting as primary.
 func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) error {
-	d, wait := r.Database, backoff.MinDelay
-	for began := time.Now(); ctx.Err() == nil; wait = backoff.Wait(ctx, wait) {
+	d, retry := r.Database, backoff.Backoff{}
+	for began := time.Now(); ctx.Err() == nil; retry.Wait(ctx) {
 		failed := r.Session.HandOver(ctx)
 		if failed == nil {
 			break
@@ -163,7 +163,7 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 			}
 			return fmt.Errorf("%w; no other node could take over: %w", err, failed)
 		}
-		d.Logger.Warn("no other node can take over yet", "database", d.Name, "error", failed, "retry_in", wait)
+		d.Logger.Warn("no other node can take over yet", "database", d.Name, "error", failed, "retry_in", retry.Peek())
 	}
 	return context.Cause(ctx)
 }

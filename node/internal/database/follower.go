@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -121,7 +121,7 @@ func (f *Follower) Nudge() { f.inbox.missAll() }
 // stops retrying and just waits until ctx is done.
 func (f *Follower) Run(ctx context.Context) {
 	defer f.inbox.close()
-	wait := backoff.MinDelay
+	var retry backoff.Backoff
 	for ctx.Err() == nil {
 		started := time.Now()
 		err := f.runOnce(ctx)
@@ -134,7 +134,7 @@ func (f *Follower) Run(ctx context.Context) {
 			f.Database.Progress.SetState(api.StateCatchingUp, err)
 		}
 		if time.Since(started) > backoff.MaxDelay {
-			wait = backoff.MinDelay
+			retry.Reset()
 		}
 		if f.Database.Gate.Refuses(f.Upstream.Epoch) {
 			// This node has taken part in electing a newer primary, so it must accept nothing more from this
@@ -148,8 +148,8 @@ func (f *Follower) Run(ctx context.Context) {
 			continue
 		}
 		f.Database.Logger.Warn("replication was interrupted", "database", f.Database.Name, "primary", f.Upstream.Primary,
-			"error", err, "retry_in", wait)
-		wait = backoff.Wait(ctx, wait)
+			"error", err, "retry_in", retry.Peek())
+		retry.Wait(ctx)
 	}
 }
 

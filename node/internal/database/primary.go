@@ -9,10 +9,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
@@ -108,7 +108,7 @@ func NewPrimary(d *Database, term *Session) *Primary { return &Primary{Database:
 // may still be writable afterward, so the caller is responsible for making it read-only. Run retries after
 // transient errors. A returned error means that this node can no longer be primary.
 func (r *Primary) Run(ctx context.Context) error {
-	wait, last := backoff.MinDelay, ""
+	retry, last := backoff.Backoff{}, ""
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := r.runOnce(ctx)
@@ -145,9 +145,8 @@ func (r *Primary) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 		case <-r.Database.Retry:
-			wait = backoff.MinDelay
-		case <-time.After(wait):
-			wait = min(2*wait, backoff.MaxDelay)
+			retry.Reset()
+		case <-time.After(retry.Next()):
 		}
 	}
 	return nil
@@ -237,7 +236,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 		r.Database.SetCapture(nil)
 		err = errors.Join(err, c.Close())
 	}()
-	wait := backoff.MinDelay
+	var retry backoff.Backoff
 	for {
 		r.Database.Progress.SetVisible(c.Position())
 		r.Database.Progress.SetState(api.StatePrimary, nil)
@@ -261,12 +260,12 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			return err
 		}
 		if time.Since(started) > backoff.MaxDelay {
-			wait = backoff.MinDelay
+			retry.Reset()
 		}
 		r.Database.Progress.SetState(api.StatePrimary, err)
 		r.Database.Logger.Error("commit capture is interrupted; no commits will be missed", "database", r.Database.Name,
-			"error", err, "retry_in", wait)
-		wait = backoff.Wait(ctx, wait)
+			"error", err, "retry_in", retry.Peek())
+		retry.Wait(ctx)
 	}
 }
 

@@ -6,10 +6,11 @@ import (
 	"errors"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -85,7 +86,7 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 		}
 		emitted = pos
 		// Align the sleep across databases, so that they wake together and one fsync can cover them all.
-		if !backoff.SleepAligned(ctx, every) {
+		if !backoff.Until(ctx, aligned.After(every)) {
 			return nil
 		}
 	}
@@ -99,15 +100,15 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 //   - At least one follower is up.
 //   - The hasReaders callback reports that no client is reading the database's change log.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
-	wait := backoff.MinDelay
+	var retry backoff.Backoff
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := c.watchCommittedOnce(ctx, name, hasReaders)
 		if time.Since(began) > time.Second && err == nil {
-			wait = backoff.MinDelay
+			retry.Reset()
 			continue
 		}
-		wait = backoff.Wait(ctx, wait)
+		retry.Wait(ctx)
 	}
 }
 

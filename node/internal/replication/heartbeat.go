@@ -6,8 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
@@ -95,7 +96,7 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 				h.send(ctx, r, id, own, sampled)
 			})
 		}
-		if !backoff.SleepAligned(ctx, heartbeatInterval) {
+		if !backoff.Until(ctx, aligned.After(heartbeatInterval)) {
 			return
 		}
 	}

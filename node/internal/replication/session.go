@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
@@ -119,7 +119,7 @@ func (l *FollowerSession) Each(do func(*database.Follower)) {
 func (l *FollowerSession) receive(ctx context.Context) {
 	troubles, end := l.follower.link.TrackErrors()
 	defer end()
-	wait := backoff.MinDelay
+	var retry backoff.Backoff
 	for ctx.Err() == nil {
 		started := time.Now()
 		err := l.subscribe(ctx, troubles)
@@ -127,10 +127,10 @@ func (l *FollowerSession) receive(ctx context.Context) {
 			return
 		}
 		if time.Since(started) > backoff.MaxDelay {
-			wait = backoff.MinDelay
+			retry.Reset()
 		}
-		l.follower.Shared.Logger.Debug("live stream ended", "primary", l.upstream.Primary, "error", err, "retry_in", wait)
-		wait = backoff.Wait(ctx, wait)
+		l.follower.Shared.Logger.Debug("live stream ended", "primary", l.upstream.Primary, "error", err, "retry_in", retry.Peek())
+		retry.Wait(ctx)
 	}
 }
 

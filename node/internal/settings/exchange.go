@@ -10,9 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
@@ -143,7 +144,7 @@ func (e *Exchange) Run(ctx context.Context) error {
 			e.logNew(s.Differences, logged)
 			logged = s.Differences
 		}
-		if !backoff.SleepAligned(ctx, tick) {
+		if !backoff.Until(ctx, aligned.After(tick)) {
 			return nil
 		}
 	}

@@ -6,10 +6,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream/nudge"
@@ -65,7 +66,7 @@ func worstLag(databases []*database.Database, now time.Time) float64 {
 
 // SampleLag records this node's lag every lagStep until ctx is done.
 func (o *Overviews) SampleLag(ctx context.Context) error {
-	for backoff.SleepAligned(ctx, lagStep) {
+	for backoff.Until(ctx, aligned.After(lagStep)) {
 		o.lags.add(worstLag(o.Databases.All(), time.Now()))
 	}
 	return nil

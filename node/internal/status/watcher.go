@@ -7,10 +7,10 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/archiving"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // Watcher observes the cluster and emits an event for each change. Set all fields before calling Run.

@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pull"
@@ -146,7 +146,7 @@ func (f *Feed) checkpointPath() string { return filepath.Join(f.cfg.Dir, "copy.j
 // Run maintains the change log until ctx is canceled. It logs errors, reports them in [Feed.State], and
 // retries with backoff.
 func (f *Feed) Run(ctx context.Context) {
-	wait := backoff.MinDelay
+	var retry backoff.Backoff
 	for ctx.Err() == nil {
 		begun := time.Now()
 		err := f.run(ctx)
@@ -161,9 +161,9 @@ func (f *Feed) Run(ctx context.Context) {
 		f.publishState(err)
 		f.cfg.Logger.Warn("the change log is stalled", "database", f.cfg.Name, "error", err)
 		if time.Since(begun) > time.Minute {
-			wait = backoff.MinDelay
+			retry.Reset()
 		}
-		wait = backoff.Wait(ctx, wait)
+		retry.Wait(ctx)
 	}
 	f.publishState(nil)
 }

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 const (
@@ -241,13 +241,13 @@ func (d *delivery) deliver(ctx context.Context, messages []message) error {
 // waitToRetry sleeps after an attempt that failed with err. The delay grows with the given number of earlier
 // failures.
 func (d *delivery) waitToRetry(ctx context.Context, failed int, err error) {
-	backoff.Wait(ctx, retryDelay(d.sender.cfg.Wait, failed, err))
+	backoff.Sleep(ctx, retryDelay(d.sender.cfg.Wait, failed, err))
 }
 
 // retryDelay returns how long to wait before the next attempt: an exponential backoff with jitter. If err
 // carries a server's request to wait longer, retryDelay honors it, up to maxRetryAfter.
 func retryDelay(first time.Duration, failed int, err error) time.Duration {
-	wait := min(first<<min(failed, 20), maxBackoff)
+	wait := backoff.Delay(first, maxBackoff, failed)
 	wait += rand.N(wait/5 + 1) // jitter, so that deliveries do not all retry together
 	if later := (*retryAfterError)(nil); errors.As(err, &later) {
 		wait = max(wait, min(later.after, maxRetryAfter))

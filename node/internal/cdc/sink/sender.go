@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
@@ -105,7 +105,7 @@ func (s *Sender) Run(ctx context.Context) {
 		if s.saveOffsets(ctx) == nil {
 			s.syncDeliveries(targets, &deliveries)
 		}
-		backoff.Wait(ctx, aligned.Later(saveInterval))
+		backoff.Sleep(ctx, aligned.Later(saveInterval))
 	}
 	deliveries.Wait()
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveInterval)

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/metrics"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -206,7 +206,7 @@ func (s *Set) Drop(d *database.Database) {
 	defer cancel()
 	// Try to make the database read-only, retrying for up to FenceWait. Skip this if the transaction log is
 	// empty: such a database was never replicated, so it may stay writable.
-	for wait := backoff.MinDelay; !s.Shared.TXLog.Last(d.Name).IsZero(); {
+	for retry := new(backoff.Backoff); !s.Shared.TXLog.Last(d.Name).IsZero(); {
 		// Make the database read-only before closing it, because later writes would not be replicated.
 		err := d.Fence(ctx)
 		if err == nil || errors.Is(err, dbfile.ErrForeign) || ctx.Err() != nil {
@@ -216,7 +216,7 @@ func (s *Set) Drop(d *database.Database) {
 			}
 			break
 		}
-		wait = backoff.Wait(ctx, wait)
+		retry.Wait(ctx)
 	}
 	if err := d.Close(ctx); err != nil {
 		s.Shared.Logger.Warn("cannot close a database that is no longer replicated", "database", d.Name, "error", err)

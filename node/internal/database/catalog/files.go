@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/cluster/feature"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/dbname"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // FileName returns the file name for replicas of a database: the database's name plus the extension of its path

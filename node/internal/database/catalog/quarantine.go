@@ -6,7 +6,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // quarantinePollInterval is how often to check the quarantine directory for changes.
@@ -47,7 +48,7 @@ func (s *Set) WatchQuarantine(ctx context.Context) error {
 				d.RefreshQuarantined()
 			}
 		}
-		if !backoff.SleepAligned(ctx, quarantinePollInterval) {
+		if !backoff.Until(ctx, aligned.After(quarantinePollInterval)) {
 			return nil
 		}
 	}

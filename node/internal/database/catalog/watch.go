@@ -15,8 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
@@ -63,7 +64,7 @@ func (r *Registry) Watch(ctx context.Context, log *slog.Logger) error {
 			log.Warn("cannot scan for databases", "directory", r.watched, "error", err)
 		}
 		if !r.watch.complete() {
-			if !backoff.SleepAligned(ctx, directoryPoll) {
+			if !backoff.Until(ctx, aligned.After(directoryPoll)) {
 				return nil
 			}
 			continue

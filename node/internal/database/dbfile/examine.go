@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -30,7 +30,7 @@ func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.
 		started := time.Now()
 		after, err := d.examinePart(ctx, next, e)
 		if errors.Is(err, ErrUnsettled) && ctx.Err() == nil && time.Since(waited) < SettleWait {
-			backoff.Wait(ctx, backoff.MinDelay)
+			backoff.Sleep(ctx, backoff.MinDelay)
 			continue
 		}
 		if err != nil {
@@ -130,7 +130,7 @@ const prefetchChunks = 3
 
 // AtHalfSpeed throttles [Database.Examine] to half speed: after each chunk, it sleeps as long as that chunk
 // took.
-func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Wait(ctx, took) }
+func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Sleep(ctx, took) }
 
 // mustBeFenced reports whether the database is expected to carry the fence mark, as a replica does. The fence
 // mark is a read-only flag in the database header.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -35,7 +35,7 @@ func (d *Database) OpenIfExists(ctx context.Context) error {
 func (d *Database) Flush(ctx context.Context) (walstream.Position, error) {
 	pos, file, err := d.flush(ctx)
 	for errors.Is(err, capture.ErrRewritten) && ctx.Err() == nil {
-		backoff.Wait(ctx, capturePollInterval)
+		backoff.Sleep(ctx, capturePollInterval)
 		pos, file, err = d.flush(ctx)
 	}
 	if errors.Is(err, capture.ErrNotResumed) { // capture was closed concurrently

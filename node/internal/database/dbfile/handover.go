@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database/guard"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -24,7 +24,7 @@ const capturePollInterval = 20 * time.Millisecond
 // transaction log, or nil if none is running. If the database is writable, AwaitCapture waits up to captureWait
 // for one to start.
 func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
-	for end := time.Now().Add(captureWait); ; backoff.Wait(ctx, capturePollInterval) {
+	for end := time.Now().Add(captureWait); ; backoff.Sleep(ctx, capturePollInterval) {
 		d.content.Lock()
 		c := d.capture
 		d.content.Unlock()

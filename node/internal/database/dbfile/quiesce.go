@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 

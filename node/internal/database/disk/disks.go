@@ -21,8 +21,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 const (
@@ -75,7 +76,7 @@ func (d *Disks) Run(ctx context.Context) error {
 		if d.Announce != nil {
 			d.Announce(d.Full())
 		}
-		backoff.SleepAligned(ctx, ProbeInterval)
+		backoff.Until(ctx, aligned.After(ProbeInterval))
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/lease"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 const (
@@ -295,7 +295,7 @@ func (c *Client) Run(ctx context.Context) error {
 	}
 	group := newCgroup()
 	defer group.remove()
-	pause := minRestartDelay
+	retry := backoff.Backoff{Min: minRestartDelay, Max: maxRestartDelay}
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := c.runGuard(ctx, group)
@@ -303,14 +303,13 @@ func (c *Client) Run(ctx context.Context) error {
 			return nil
 		}
 		if time.Since(began) > maxRestartDelay {
-			pause = minRestartDelay
+			retry.Reset()
 		}
 		c.config.Logger.Warn("the guard exited and is being restarted; if this node dies before then, "+
 			"failover waits for its lease to expire",
-			"error", err, "retry_in", pause)
+			"error", err, "retry_in", retry.Peek())
 		c.setStatus(func(s *Status) { s.PID, s.Err = 0, err.Error(); s.Restarts++ })
-		backoff.Sleep(ctx, pause)
-		pause = min(2*pause, maxRestartDelay)
+		retry.Wait(ctx)
 	}
 	return nil
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // pollInterval is how often to check whether the file that the operator chose has become the cluster's

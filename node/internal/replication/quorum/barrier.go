@@ -10,8 +10,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/majority"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -374,7 +374,10 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 // limits the number of responses. The more commits callers waited for during the previous request, the higher
 // that limit.
 func (b *Barrier) requestLoop(ctx context.Context, id string) {
-	wait, recent := backoff.MinDelay, uint64(1)
+	retry, recent := backoff.Backoff{}, uint64(1)
+	if archivevoter.Is(id) {
+		retry.Max = maxArchiveBackoff
+	}
 	for {
 		b.mu.Lock()
 		if !b.neededLocked(id, len(b.missingLocked(id)) > 0, recent > 0) || ctx.Err() != nil {
@@ -403,16 +406,14 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 		}
 		switch {
 		case err == nil:
-			wait = backoff.MinDelay
+			retry.Reset()
 			b.MarkDurable(id, missing)
 		// The request made progress for some databases before it failed. Retry immediately, so that one failing
 		// database does not delay the others.
 		case grown.Load():
-			wait = backoff.MinDelay
+			retry.Reset()
 		case call.Err() == nil:
-			if wait = backoff.Wait(ctx, wait); archivevoter.Is(id) {
-				wait = min(wait, maxArchiveBackoff)
-			}
+			retry.Wait(ctx)
 		}
 		cancel()
 		b.mu.Lock()

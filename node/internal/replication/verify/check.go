@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // repairAttempts is how many times one integrity check tries to repair a damaged database file before it gives
@@ -38,7 +38,7 @@ func (v *Verifier) Check(ctx context.Context, d *database.Database,
 		Type: events.Repair, Change: events.ChangeDamaged, Database: d.Name, Pages: found.Count(),
 		Reason: found.Damaged[first],
 	})
-	remaining, wait := found, backoff.MinDelay
+	remaining, retry := found, backoff.Backoff{}
 	for range repairAttempts {
 		err = v.repair(ctx, d, remaining)
 		now, lerr := d.Recheck(ctx, remaining)
@@ -51,7 +51,7 @@ func (v *Verifier) Check(ctx context.Context, d *database.Database,
 			d.Events.Add(events.Event{Type: events.Repair, Change: events.ChangeDone, Database: d.Name, Pages: found.Count()})
 			return found, true, nil
 		}
-		wait = backoff.Wait(ctx, wait)
+		retry.Wait(ctx)
 		if err = errors.Join(err, lerr); ctx.Err() != nil {
 			return found, false, ctx.Err()
 		}

@@ -13,10 +13,10 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
@@ -250,7 +250,7 @@ func (v *Verifier) verifyLocal(ctx context.Context, request verifyRequest) verif
 	resp, err := v.collectState(ctx, request)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, dbfile.ErrUnsettled):
-		backoff.Wait(ctx, backoff.MinDelay)
+		backoff.Sleep(ctx, backoff.MinDelay)
 		return verifyResponse{}
 	case err != nil:
 		return verifyResponse{Done: true, Error: err.Error()}

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
