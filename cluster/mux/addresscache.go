@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/atomicfile"
 )
 
 // headStart is the longest that Dial tries the given address alone, before it also tries the node's cached
@@ -58,8 +59,8 @@ func (w *addressCache) saveLocked() {
 		return
 	}
 	text, err := json.Marshal(addressFile{Version: addressFileVersion, Calls: w.outbound, Hosts: w.inbound})
-	if err == nil && os.WriteFile(w.path+".tmp", text, 0o600) == nil {
-		_ = os.Rename(w.path+".tmp", w.path)
+	if err == nil && atomicfile.Clean(w.path) == nil {
+		_ = atomicfile.WriteFile(w.path, text, 0o600)
 	}
 }
 

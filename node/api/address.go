@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/lsnode/lsnode/internal/atomicfile"
 )
 
 // Files in the data directory: addressFile records the running node's HTTP address, and TokenFile holds the
@@ -47,30 +49,12 @@ func WriteEndpoint(dataDir string, e Endpoint) error {
 	e.Version = addressVersion
 	body, err := json.Marshal(e)
 	if err == nil {
-		err = replaceFile(filepath.Join(dataDir, addressFile), append(body, '\n'), 0o644)
+		err = atomicfile.WriteFile(filepath.Join(dataDir, addressFile), append(body, '\n'), 0o644)
 	}
 	if err != nil {
 		return fmt.Errorf("write http address: %w", err)
 	}
 	return nil
-}
-
-// replaceFile atomically replaces a file's content by renaming a temporary file. It does not fsync.
-func replaceFile(path string, body []byte, mode fs.FileMode) (err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, os.Remove(f.Name()))
-		}
-	}()
-	_, writeErr := f.Write(body)
-	if err := errors.Join(writeErr, f.Chmod(mode), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
 }
 
 // ReadAddress is like [ReadEndpoint] but returns only the address.

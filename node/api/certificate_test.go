@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/atomicfile"
 	"github.com/lsnode/lsnode/node/api/certificate"
 )
 
@@ -75,7 +76,7 @@ func (a *authority) issue(name string, c *x509.Certificate) (*x509.Certificate, 
 
 func mustWriteFile(t *testing.T, path string, body []byte) {
 	t.Helper()
-	if err := replaceFile(path, body, 0o600); err != nil {
+	if err := atomicfile.WriteFile(path, body, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }

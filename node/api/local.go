@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/atomicfile"
 	"github.com/lsnode/lsnode/node/api/certificate"
 )
 
@@ -100,7 +101,7 @@ func pinnedTLS(dataDir string) *tls.Config {
 func MakeLocalCertificate(dataDir string) (*x509.Certificate, error) {
 	cert, body, err := selfSigned("lsnode on this host", time.Now())
 	if err == nil {
-		err = replaceFile(filepath.Join(dataDir, clientFile), body, 0o600)
+		err = atomicfile.WriteFile(filepath.Join(dataDir, clientFile), body, 0o600)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("create a client certificate for this host: %w", err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/atomicfile"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/walstream"
@@ -61,7 +62,7 @@ func newRotatingNode(t *testing.T, statementGrace time.Duration) *rotatingNode {
 // rotate replaces the cluster token. Like a real node, it first writes the token file that clients read, and
 // then makes the server accept only the new token.
 func (n *rotatingNode) rotate(token string) {
-	if err := replaceFile(n.file, []byte(token), 0o600); err != nil {
+	if err := atomicfile.WriteFile(n.file, []byte(token), 0o600); err != nil {
 		n.t.Error(err)
 	}
 	n.token.Store(token)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/lsnode/lsnode/internal/atomicfile"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -96,38 +97,29 @@ func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 
 // rewrite atomically and durably replaces the file with one that holds the given events. The new file also
 // stores an upper bound on event IDs, so that IDs are not reused after a restart.
-func (f *file) rewrite(events []Event) (err error) {
-	tmp, err := os.CreateTemp(filepath.Dir(f.path), filepath.Base(f.path)+".*")
+func (f *file) rewrite(events []Event) error {
+	err := atomicfile.Write(f.path, 0o600, func(tmp *os.File) error {
+		out := bufio.NewWriter(tmp)
+		enc := json.NewEncoder(out)
+		if err := enc.Encode(reservation{Version: fileVersion, Reserved: f.reserved}); err != nil {
+			return err
+		}
+		for _, e := range events {
+			if err := enc.Encode(e); err != nil {
+				return err
+			}
+		}
+		return errors.Join(out.Flush(), tmp.Sync())
+	})
+	if err != nil {
+		return fmt.Errorf("rewrite %s: %w", f.path, err)
+	}
+	next, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(fmt.Errorf("rewrite %s: %w", f.path, err), tmp.Close(), os.Remove(tmp.Name()))
-		}
-	}()
-	out := bufio.NewWriter(tmp)
-	enc := json.NewEncoder(out)
-	if err := enc.Encode(reservation{Version: fileVersion, Reserved: f.reserved}); err != nil {
-		return err
-	}
-	for _, e := range events {
-		if err := enc.Encode(e); err != nil {
-			return err
-		}
-	}
-	if err := errors.Join(out.Flush(), tmp.Sync()); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp.Name(), f.path); err != nil {
-		return err
-	}
-	if f.f != nil {
-		if err := f.f.Close(); err != nil {
-			return err
-		}
-	}
-	f.f, f.lines = tmp, len(events)+1
+	_ = f.f.Close() // nil, or the replaced file
+	f.f, f.lines = next, len(events)+1
 	return durable.SyncDir(filepath.Dir(f.path))
 }
 

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/lsnode/lsnode/internal/atomicfile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -45,41 +46,27 @@ type Branch struct {
 // that were lost in a failover, and b describes the database just before those commits.
 func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	dir := filepath.Join(q.Path, entry)
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("save the branch point: %w", err)
+	err = atomicfile.Write(filepath.Join(dir, "branch"), 0o600, func(f *os.File) error {
+		w := bufio.NewWriter(f)
+		b.Version = branchVersion
+		if err := json.NewEncoder(w).Encode(b); err != nil {
+			return err
 		}
-	}()
-	f, err := os.CreateTemp(dir, ".branch-*")
+		if b.Images != nil {
+			err := walstream.Encode(b.Images, func(record []byte) error {
+				_, err := w.Write(record)
+				return err
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return errors.Join(w.Flush(), f.Sync())
+	})
 	if err != nil {
-		return err
+		return fmt.Errorf("save the branch point: %w", err)
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, f.Close(), os.Remove(f.Name()))
-		}
-	}()
-	w := bufio.NewWriter(f)
-	b.Version = branchVersion
-	if err := json.NewEncoder(w).Encode(b); err != nil {
-		return err
-	}
-	if b.Images != nil {
-		err := walstream.Encode(b.Images, func(record []byte) error {
-			_, err := w.Write(record)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	if err := errors.Join(w.Flush(), f.Sync()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), filepath.Join(dir, "branch")); err != nil {
-		return err
-	}
-	return errors.Join(f.Close(), durable.SyncDir(dir))
+	return durable.SyncDir(dir)
 }
 
 // BranchPoint undoes the commits in a quarantine entry and writes the resulting database to a new SQLite file

@@ -6,7 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
+
+	"github.com/lsnode/lsnode/internal/atomicfile"
 )
 
 // Write creates or truncates a file, writes data, and fsyncs the file. It is not atomic and does not sync
@@ -32,12 +33,12 @@ func Replace(path string, data []byte) error { return WriteFile(path, data, 0o60
 // of the directory failed, in which case the file may have either content. Calls for the same path must not
 // run concurrently.
 func WriteFile(path string, data []byte, perm fs.FileMode) error {
-	temp, err := writeTemp(path, data, perm)
+	err := atomicfile.Clean(path)
+	if err == nil {
+		err = atomicfile.Write(path, perm, synced(data))
+	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
-	}
-	if err := os.Rename(temp, path); err != nil {
-		return fmt.Errorf("write %s: %w", path, errors.Join(err, os.Remove(temp)))
 	}
 	return SyncDir(filepath.Dir(path))
 }
@@ -45,7 +46,10 @@ func WriteFile(path string, data []byte, perm fs.FileMode) error {
 // CreateFile is like [WriteFile], but if the file exists, it leaves it unchanged and returns an error that
 // wraps [fs.ErrExist].
 func CreateFile(path string, data []byte, perm fs.FileMode) error {
-	temp, err := writeTemp(path, data, perm)
+	if err := atomicfile.Clean(path); err != nil {
+		return fmt.Errorf("create %s: %w", path, err)
+	}
+	temp, err := atomicfile.Temp(path, perm, synced(data))
 	if err != nil {
 		return fmt.Errorf("create %s: %w", path, err)
 	}
@@ -57,40 +61,14 @@ func CreateFile(path string, data []byte, perm fs.FileMode) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// writeTemp writes and syncs a temporary file next to path and returns its name. It first removes any
-// temporary files for path that crashes left behind.
-func writeTemp(path string, data []byte, perm fs.FileMode) (name string, err error) {
-	dir, base := filepath.Dir(path), filepath.Base(path)
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return "", err
-	}
-	for _, e := range entries {
-		// Match only names of the form .BASE.DIGITS.tmp, so that the temporary files of other paths are left
-		// alone.
-		rest, ok := strings.CutPrefix(e.Name(), "."+base+".")
-		if !ok || strings.TrimLeft(rest, "0123456789") != ".tmp" {
-			continue
+// synced returns a function that writes data to a file and fsyncs it.
+func synced(data []byte) func(*os.File) error {
+	return func(f *os.File) error {
+		if _, err := f.Write(data); err != nil {
+			return err
 		}
-		if err := os.Remove(filepath.Join(dir, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return "", err
-		}
+		return f.Sync()
 	}
-	f, err := os.CreateTemp(dir, "."+base+".*.tmp")
-	if err != nil {
-		return "", err
-	}
-	_, err = f.Write(data)
-	if err == nil {
-		err = f.Chmod(perm)
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return "", errors.Join(err, os.Remove(f.Name()))
-	}
-	return f.Name(), nil
 }
 
 // MkdirAll creates dir and any missing parents with permissions 0700, making each durable before it creates

@@ -3,7 +3,6 @@ package filewatch
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/internal/inotify"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
@@ -178,43 +178,18 @@ func (w *Watcher) Drain() error {
 	if w.mu.closed {
 		return fmt.Errorf("read inotify: %w", os.ErrClosed)
 	}
-	for w.f != nil {
-		n, err := unix.Read(w.fd, w.mu.buf[:])
-		switch {
-		case errors.Is(err, unix.EINTR):
-			continue
-		case errors.Is(err, unix.EAGAIN):
-			return nil
-		case err != nil:
-			return fmt.Errorf("read inotify: %w", err)
-		}
-		w.dispatchLocked(w.mu.buf[:n])
-		if n < len(w.mu.buf) { // the events of files have no names, so only an empty queue leaves room
-			break
-		}
+	if w.f == nil {
+		return nil
 	}
-	return nil
-}
-
-// dispatchLocked parses and handles inotify events. Each consists of a watch descriptor, mask, cookie and name
-// length, followed by the name.
-func (w *Watcher) dispatchLocked(b []byte) {
-	for len(b) >= unix.SizeofInotifyEvent {
-		wd := int32(binary.NativeEndian.Uint32(b))
-		mask := binary.NativeEndian.Uint32(b[4:])
-		skip := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(b[12:]))
-		if skip > len(b) {
+	return inotify.Drain(w.fd, w.mu.buf[:], func(wd int32, mask uint32, _ string) {
+		if mask&unix.IN_Q_OVERFLOW == 0 {
+			w.handleEventLocked(wd, mask)
 			return
 		}
-		b = b[skip:]
-		if mask&unix.IN_Q_OVERFLOW != 0 {
-			for wd := range w.mu.watches {
-				w.handleEventLocked(wd, 0)
-			}
-			continue
+		for wd := range w.mu.watches {
+			w.handleEventLocked(wd, 0)
 		}
-		w.handleEventLocked(wd, mask)
-	}
+	})
 }
 
 // handleEventLocked handles one inotify event. IN_IGNORED means that the kernel has dropped the watch along

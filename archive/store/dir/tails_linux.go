@@ -1,9 +1,6 @@
 package dir
 
 import (
-	"bytes"
-	"encoding/binary"
-	"errors"
 	"maps"
 	"os"
 	"runtime"
@@ -14,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/internal/inotify"
 )
 
 const (
@@ -30,7 +28,7 @@ const (
 type tails struct {
 	mu      sync.Mutex
 	large   map[string]bool // paths of the directories that were found to be large
-	inotify *inotify        // nil until the first watch, or if inotify is unavailable
+	events  *eventQueue     // nil until the first watch, or if inotify is unavailable
 	byWatch map[int]*tail   // the cached names of each directory, by its inotify watch descriptor
 }
 
@@ -76,17 +74,17 @@ func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, 
 	if !t.large[dir] || !reportsAllChanges(f) {
 		return nil, false, nil
 	}
-	if t.inotify != nil && (len(t.byWatch) > maxTails || !t.inotify.drain(t.apply)) {
-		t.inotify.close()
-		t.inotify = nil
+	if t.events != nil && (len(t.byWatch) > maxTails || !t.events.drain(t.apply)) {
+		t.events.close()
+		t.events = nil
 	}
-	if t.inotify == nil {
-		if t.inotify = newInotify(); t.inotify == nil {
+	if t.events == nil {
+		if t.events = newEventQueue(); t.events == nil {
 			return nil, false, nil
 		}
 		t.byWatch = map[int]*tail{}
 	}
-	watch, ok := t.inotify.watch(f)
+	watch, ok := t.events.watch(f)
 	if !ok {
 		return nil, false, nil
 	}
@@ -139,54 +137,44 @@ func reportsAllChanges(f *os.File) bool {
 	return false
 }
 
-// inotify is a non-blocking inotify instance. A store has no Close method, so a runtime cleanup closes the
+// eventQueue is a non-blocking inotify instance. A store has no Close method, so a runtime cleanup closes the
 // descriptor when the instance is garbage collected.
-type inotify struct {
+type eventQueue struct {
 	fd      int
 	cleanup runtime.Cleanup
 	buf     [16 << 10]byte
 }
 
-// newInotify creates an inotify instance. It returns nil on failure, for example if the per-user limit on
+// newEventQueue creates an inotify instance. It returns nil on failure, for example if the per-user limit on
 // instances is reached.
-func newInotify() *inotify {
+func newEventQueue() *eventQueue {
 	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
 	if err != nil {
 		return nil
 	}
-	n := &inotify{fd: fd}
+	n := &eventQueue{fd: fd}
 	n.cleanup = runtime.AddCleanup(n, func(fd int) { _ = unix.Close(fd) }, fd)
 	return n
 }
 
-func (n *inotify) close() {
+func (n *eventQueue) close() {
 	n.cleanup.Stop()
 	_ = unix.Close(n.fd) // nothing was written, so nothing can be lost
 }
 
 // watch returns the watch descriptor of the open directory f, adding a watch if there is none.
-func (n *inotify) watch(f *os.File) (watch int, ok bool) {
+func (n *eventQueue) watch(f *os.File) (watch int, ok bool) {
 	watch, err := unix.InotifyAddWatch(n.fd, "/proc/self/fd/"+strconv.Itoa(int(f.Fd())),
 		unix.IN_CREATE|unix.IN_MOVED_TO|unix.IN_DELETE|unix.IN_MOVED_FROM|unix.IN_ONLYDIR)
 	return watch, err == nil
 }
 
 // drain passes all queued events to apply, in order. It returns false if events were lost.
-func (n *inotify) drain(apply func(watch int, mask uint32, name string)) bool {
-	for {
-		size, err := unix.Read(n.fd, n.buf[:])
-		if err != nil || size == 0 {
-			return errors.Is(err, unix.EAGAIN)
-		}
-		// Each event is a struct inotify_event (wd, mask, cookie, len), followed by len bytes of padded name.
-		for b := n.buf[:size]; len(b) > 0; {
-			watch, mask := int32(binary.NativeEndian.Uint32(b)), binary.NativeEndian.Uint32(b[4:])
-			end := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(b[12:]))
-			if mask&unix.IN_Q_OVERFLOW != 0 {
-				return false
-			}
-			apply(int(watch), mask, string(bytes.TrimRight(b[unix.SizeofInotifyEvent:end], "\x00")))
-			b = b[end:]
-		}
-	}
+func (n *eventQueue) drain(apply func(watch int, mask uint32, name string)) bool {
+	complete := true
+	err := inotify.Drain(n.fd, n.buf[:], func(wd int32, mask uint32, name string) {
+		complete = complete && mask&unix.IN_Q_OVERFLOW == 0
+		apply(int(wd), mask, name)
+	})
+	return complete && err == nil
 }

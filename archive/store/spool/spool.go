@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/atomicfile"
 )
 
 // Store wraps another store and caches downloads on disk. A download is cached once the caller has read all the
@@ -33,7 +34,9 @@ func Open(s store.Store, dir string) (*Store, error) {
 		return nil, fmt.Errorf("open spool: %w", err)
 	}
 	partial, err := fs.Glob(os.DirFS(dir), "*/part-*") // partial files left by a crash
-	for _, path := range partial {
+	temps, tempsErr := fs.Glob(os.DirFS(dir), "*/"+atomicfile.TempPattern)
+	err = errors.Join(err, tempsErr)
+	for _, path := range append(partial, temps...) {
 		err = errors.Join(err, os.Remove(filepath.Join(dir, path)))
 	}
 	if err != nil {
@@ -130,18 +133,7 @@ func writeIfChanged(path string, text []byte) error {
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
-	tmp, err := os.CreateTemp(filepath.Dir(path), "part-*")
-	if err != nil {
-		return err
-	}
-	_, err = tmp.Write(text)
-	if err = errors.Join(err, tmp.Close()); err == nil {
-		err = os.Rename(tmp.Name(), path)
-	}
-	if err != nil {
-		err = errors.Join(err, os.Remove(tmp.Name()))
-	}
-	return err
+	return atomicfile.WriteFile(path, text, 0o600)
 }
 
 // Read implements [io.Reader] and copies the data to the cache.

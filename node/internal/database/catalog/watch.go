@@ -1,9 +1,7 @@
 package catalog
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/inotify"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
@@ -134,33 +133,18 @@ func (r *Registry) handleEvents() error {
 	return errors.Join(err, r.saveFound())
 }
 
-// maxEventSize is the size of an inotify event with the longest name.
-const maxEventSize = unix.SizeofInotifyEvent + unix.NAME_MAX + 1
-
 // drainLocked handles the queued events. The caller holds r.watch.mu.
 func (r *Registry) drainLocked() error {
 	w := &r.watch
+	if !w.open {
+		return nil
+	}
 	var failed error
-	for w.open {
-		n, err := unix.Read(w.fd, w.buf)
-		switch {
-		case errors.Is(err, unix.EINTR):
-			continue
-		case errors.Is(err, unix.EAGAIN):
-			return failed
-		case err != nil:
-			return fmt.Errorf("watch %s: %w", r.watched, err)
-		}
-		for events := w.buf[:n]; len(events) > 0; {
-			end := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(events[12:]))
-			name, _, _ := bytes.Cut(events[unix.SizeofInotifyEvent:end], []byte{0})
-			wd, mask := int32(binary.NativeEndian.Uint32(events)), binary.NativeEndian.Uint32(events[4:])
-			failed = errors.Join(failed, r.handleEventLocked(wd, mask, string(name)))
-			events = events[end:]
-		}
-		if n+maxEventSize <= len(w.buf) { // the queue was empty
-			break
-		}
+	err := inotify.Drain(w.fd, w.buf, func(wd int32, mask uint32, name string) {
+		failed = errors.Join(failed, r.handleEventLocked(wd, mask, name))
+	})
+	if err != nil {
+		return fmt.Errorf("watch %s: %w", r.watched, err)
 	}
 	return failed
 }

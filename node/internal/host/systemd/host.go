@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/lsnode/lsnode/internal/atomicfile"
 )
 
 // Unit is the service's name.
@@ -177,16 +179,10 @@ func (f File) Write() (err error) {
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o755); err != nil {
 		return fmt.Errorf("write %s: %w", f.Path, err)
 	}
-	next, err := os.CreateTemp(filepath.Dir(f.Path), "."+filepath.Base(f.Path)+"-")
-	if err != nil {
-		return fmt.Errorf("write %s: %w", f.Path, err)
-	}
-	defer os.Remove(next.Name()) // fails harmlessly after a successful rename
-	_, err = next.WriteString(f.Text)
-	err = errors.Join(err, next.Chmod(f.Mode), next.Chown(int(f.Owner.uid), int(f.Owner.gid)), next.Sync(), next.Close())
-	if err == nil {
-		err = os.Rename(next.Name(), f.Path)
-	}
+	err = atomicfile.Write(f.Path, f.Mode, func(next *os.File) error {
+		_, err := next.WriteString(f.Text)
+		return errors.Join(err, next.Chown(int(f.Owner.uid), int(f.Owner.gid)), next.Sync())
+	})
 	if err != nil {
 		return fmt.Errorf("write %s: %w", f.Path, err)
 	}
