@@ -243,12 +243,8 @@ func (a *onS3) waitCommitsElsewhere(banks map[*testcluster.Node]*app.Child, exce
 // print.
 func (w *world) eventually(what string, ok func() bool, last any) {
 	w.t.Helper()
-	for !ok() {
-		select {
-		case <-w.ctx.Done():
-			w.t.Fatalf("wait for %s: %v; there is %+v", what, w.ctx.Err(), last)
-		case <-time.After(5 * time.Millisecond):
-		}
+	if !testenv.Poll(w.ctx, ok) {
+		w.t.Fatalf("wait for %s: %v; there is %+v", what, w.ctx.Err(), last)
 	}
 }
 

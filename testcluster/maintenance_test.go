@@ -198,10 +198,7 @@ func (w *world) highestEpoch(except *testcluster.Node) (highest uint64) {
 // waitUntil polls cond until it returns true, and fails the test on timeout.
 func (w *world) waitUntil(what string, cond func() bool) {
 	w.t.Helper()
-	for !cond() {
-		if w.ctx.Err() != nil {
-			w.t.Fatalf("wait for %s: %v", what, w.ctx.Err())
-		}
-		time.Sleep(20 * time.Millisecond)
+	if !testenv.Poll(w.ctx, cond) {
+		w.t.Fatalf("wait for %s: %v", what, w.ctx.Err())
 	}
 }

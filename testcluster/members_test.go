@@ -22,7 +22,7 @@ func TestLeaveRemoveRelease(t *testing.T) {
 	_, err := leaving.Run(w.ctx, "leave")
 	w.must(err)
 	dead.Kill()
-	w.must(eventually(w, func() error {
+	w.must(testenv.Retry(w.ctx, func() error {
 		_, err := first.Run(w.ctx, "remove", dead.Name)
 		return err
 	}))
@@ -45,20 +45,6 @@ func TestLeaveRemoveRelease(t *testing.T) {
 	w.waitMore(bank, 50)
 	w.finish(bank)
 	t.Logf("%+v", w.verify())
-}
-
-// eventually retries f until it succeeds or the test times out, and returns f's last result.
-func eventually(w *world, f func() error) error {
-	for {
-		err := f()
-		if err == nil || w.ctx.Err() != nil {
-			return err
-		}
-		select {
-		case <-w.ctx.Done():
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
 }
 
 // TestDataDirIsLocked checks that a second process on the same data directory exits with an error and does

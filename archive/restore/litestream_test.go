@@ -20,6 +20,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/testcluster/s3server"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // litestream runs the unmodified Litestream binary against stores that it shares with lsnode.
@@ -195,7 +196,7 @@ func TestRestoreWhatLitestreamReplicated(t *testing.T) {
 // after a minute.
 func awaitMore(t *testing.T, st store.Store, n int) {
 	t.Helper()
-	for limit := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	testenv.Eventually(t, "litestream uploads more objects", func() bool {
 		objects := 0
 		for _, err := range st.List(t.Context(), "", "", false) {
 			if err != nil {
@@ -203,13 +204,8 @@ func awaitMore(t *testing.T, st store.Store, n int) {
 			}
 			objects++
 		}
-		if objects >= n {
-			return
-		}
-		if time.Now().After(limit) {
-			t.Fatalf("litestream has made %d objects in a minute", objects)
-		}
-	}
+		return objects >= n
+	})
 }
 
 // compareBoundaries checks that lsnode and Litestream restore the same bytes for several TXIDs.

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // fixture runs a command and gives access to what the command writes to the file $notes.
@@ -37,11 +39,7 @@ func newFixture(t *testing.T, grace time.Duration, command string) *fixture {
 
 func (b *fixture) eventually(what string, ok func() bool) {
 	b.t.Helper()
-	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			b.t.Fatalf("never: %s; notes: %q", what, b.notes())
-		}
-	}
+	testenv.Eventually(b.t, what, ok, func() any { return b.notes() })
 }
 
 func (b *fixture) notes() string {

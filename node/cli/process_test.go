@@ -82,16 +82,8 @@ func await(t *testing.T, what string, try func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	for {
-		err := try(ctx)
-		if err == nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, err)
-		case <-time.After(20 * time.Millisecond):
-		}
+	if err := testenv.Retry(ctx, func() error { return try(ctx) }); err != nil {
+		t.Fatalf("%s: %v", what, err)
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // open opens a log and closes it when the test ends.
@@ -184,18 +186,12 @@ func TestDiskFails(t *testing.T) {
 // waitForContent waits until the file contains part and ends with a newline, and returns its content.
 func waitForContent(t *testing.T, path, part string) []byte {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if bytes.Contains(text, []byte(part)) && bytes.HasSuffix(text, []byte("\n")) {
-			return text
-		}
-		if time.Now().After(end) {
-			t.Fatalf("no %s in\n%s", part, text)
-		}
-	}
+	var text []byte
+	testenv.Eventually(t, "the file has "+part, func() bool {
+		text, _ = os.ReadFile(path)
+		return bytes.Contains(text, []byte(part)) && bytes.HasSuffix(text, []byte("\n"))
+	}, func() any { return string(text) })
+	return text
 }
 
 func TestConcurrent(t *testing.T) {

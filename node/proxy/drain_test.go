@@ -2,20 +2,20 @@ package proxy
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // awaitHeld blocks until count requests are waiting for a retry in the node's proxy.
 func (n *fakeNode) awaitHeld(t *testing.T, count int64) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); n.proxy.held.Load() != count; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s holds %d requests, want %d", n.name, n.proxy.held.Load(), count)
-		}
-	}
+	testenv.Eventually(t, fmt.Sprintf("%s holds %d requests", n.name, count), func() bool { return n.proxy.held.Load() == count },
+		func() any { return n.proxy.held.Load() })
 }
 
 // async sends a request in the background.

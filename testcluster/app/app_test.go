@@ -1,6 +1,7 @@
 package app
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -53,19 +54,13 @@ func bank(t *testing.T) (db, record string) {
 	return db, filepath.Join(dir, "commits")
 }
 
-// waitFor blocks until c's latest report satisfies ok. It fails the test if c exits or 30 seconds pass.
+// waitFor blocks until c's latest report satisfies ok. It fails the test if c exits or on timeout.
 func waitFor(t *testing.T, c *Child, ok func(Report) bool) {
 	t.Helper()
-	limit := time.After(30 * time.Second)
-	for !ok(c.Last()) {
-		select {
-		case <-c.Exited():
-			_, err := c.Wait()
-			t.Fatalf("ended early: %v", err)
-		case <-limit:
-			t.Fatalf("waited in vain; last: %+v", c.Last())
-		case <-time.After(5 * time.Millisecond):
-		}
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	defer cancel()
+	if _, err := c.WaitFor(ctx, "the expected report", ok); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -311,11 +306,7 @@ func TestReaderOfMissingFile(t *testing.T) {
 		}
 		return slices.ContainsFunc(looks, func(l Look) bool { return l.Seq < 0 })
 	}
-	for limit := time.Now().Add(20 * time.Second); !gone(); time.Sleep(time.Millisecond) {
-		if time.Now().After(limit) {
-			t.Fatal("the reader has not missed its file")
-		}
-	}
+	testenv.Eventually(t, "the reader misses its file", gone)
 	if err := os.Rename(db+".away", db); err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/oracle"
 	"github.com/lsnode/lsnode/testcluster/s3server"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // standby is a replica of the first database that is fed only from the archive. Its reader checks that the
@@ -47,7 +48,7 @@ func (s *scenario) startStandby(ctx context.Context) (err error) {
 			return err
 		}
 		part, cancel := context.WithTimeout(ctx, 3*time.Second)
-		there = await(part, func() bool { _, err := os.Stat(s.standby.path); return err == nil })
+		there = testenv.Poll(part, func() bool { _, err := os.Stat(s.standby.path); return err == nil })
 		cancel()
 		if ctx.Err() != nil {
 			return fmt.Errorf("wait for a copy that follows the archive: %w", ctx.Err())
@@ -56,18 +57,6 @@ func (s *scenario) startStandby(ctx context.Context) (err error) {
 	s.standby.reader, err = s.Apps.Start("reader", "--db", s.standby.path, "--looks",
 		filepath.Join(s.dir, "looks-standby"), "--rate", s.rate(50), "--fresh", "50")
 	return err
-}
-
-// await polls the condition until it is true or ctx is done, and reports whether it became true.
-func await(ctx context.Context, holds func() bool) bool {
-	for !holds() {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
-	return true
 }
 
 // finishStandby waits until the replica that follows the archive, if any, has the same rows as the first node.
@@ -82,7 +71,7 @@ func (s *scenario) finishStandby(ctx context.Context) error {
 		return err
 	}
 	var have map[oracle.Key]uint32
-	if !await(ctx, func() bool {
+	if !testenv.Poll(ctx, func() bool {
 		have, err = oracle.Rows(ctx, s.standby.path)
 		return err == nil && maps.Equal(have, want)
 	}) {

@@ -169,20 +169,10 @@ func without(all []string, one string) []string {
 // wait calls the callback, with backoff, until it returns nil. It fails the test after waitTimeout.
 func (e engine) wait(what string, try func() error) {
 	e.t.Helper()
-	end := time.Now().Add(waitTimeout)
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		err := try()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			e.t.Fatalf("waited %s for %s: %v", waitTimeout, what, err)
-		}
-		select {
-		case <-time.After(pause):
-		case <-e.ctx.Done():
-			e.t.Fatalf("wait for %s: %v: %v", what, context.Cause(e.ctx), err)
-		}
+	ctx, cancel := context.WithTimeout(e.ctx, waitTimeout)
+	defer cancel()
+	if err := testenv.Retry(ctx, try); err != nil {
+		e.t.Fatalf("wait for %s: %v: %v", what, context.Cause(ctx), err)
 	}
 }
 

@@ -69,7 +69,7 @@ func (a *authority) awaitCertificate(host, old string) (serial string) {
 	a.t.Helper()
 	transport := dialing(host + ":443")
 	transport.TLSClientConfig = &tls.Config{RootCAs: a.roots}
-	eventually(a.t, func() error {
+	testenv.Succeeds(a.t, "the check passes", func() error {
 		resp, err := (&http.Client{Transport: transport, Timeout: 20 * time.Second}).Get("https://" + site)
 		if err != nil {
 			return fmt.Errorf("%s: %w", host, err)

@@ -16,7 +16,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -70,20 +69,9 @@ func run(t *testing.T, argv ...string) {
 	}
 }
 
-// eventually polls until check succeeds.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		if err := check(); err == nil || time.Now().After(end) {
-			must(t, err)
-			return
-		}
-	}
-}
-
 func awaitPort(t *testing.T, address string) {
 	t.Helper()
-	eventually(t, func() error {
+	testenv.Succeeds(t, "the check passes", func() error {
 		conn, err := net.Dial("tcp", address)
 		if err == nil {
 			conn.Close()

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // noCluster is the part of a cluster that a proxy uses for passthrough paths.
@@ -111,7 +112,7 @@ func checkTraffic(t *testing.T, address string, breakStream chan<- struct{}) (co
 	must(t, err)
 	r.Header = http.Header{"X-Forwarded-Host": {"other.example"}, "Forwarded": {"host=other.example"}}
 	var resp *http.Response
-	eventually(t, func() (err error) { // Caddy listens before it has loaded its certificate
+	testenv.Succeeds(t, "the check passes", func() (err error) { // Caddy listens before it has loaded its certificate
 		resp, err = client.Do(r)
 		return err
 	})

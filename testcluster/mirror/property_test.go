@@ -371,11 +371,8 @@ func (w *world) read(d *database) tables {
 // await calls the callback until it returns nil. It fails the test if the step times out first.
 func (w *world) await(what string, try func() error) {
 	w.t.Helper()
-	for err := try(); err != nil; err = try() {
-		if w.ctx.Err() != nil {
-			w.t.Fatalf("%s: %v", what, err)
-		}
-		time.Sleep(20 * time.Millisecond)
+	if err := testenv.Retry(w.ctx, try); err != nil {
+		w.t.Fatalf("%s: %v", what, err)
 	}
 }
 

@@ -177,7 +177,7 @@ func TestKilledApplier(t *testing.T) {
 			time.Sleep(time.Duration(rng.IntN(5000)) * time.Microsecond)
 		} else { // kill the applier while it applies transactions
 			at := from + 1 + rng.IntN(until-from-1)
-			eventually(t, fmt.Sprintf("the applier is at transaction %d", at), func() bool { return log.end() >= at })
+			testenv.Eventually(t, fmt.Sprintf("the applier is at transaction %d", at), func() bool { return log.end() >= at })
 		}
 		p.cmd.Process.Kill()
 		rest, _ := io.ReadAll(p.out)

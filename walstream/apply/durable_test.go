@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -67,7 +68,7 @@ func TestCheckpointWaitsForLog(t *testing.T) {
 	g.c, g.salt = c, h.Salt
 	g.mu.Unlock()
 	stop := c.run(t)
-	eventually(t, "10 checkpoints under load", func() bool {
+	testenv.Eventually(t, "10 checkpoints under load", func() bool {
 		c.mustApply(t, s.step(t, transfer(rng)))
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -124,9 +125,9 @@ func TestRecordsWhenIdle(t *testing.T) {
 	c := open(t, create(t, t.TempDir(), first), nil)
 	c.run(t)
 	c.mustApply(t, s.step(t, "insert into t values(1)"))
-	eventually(t, "the position is recorded", func() bool { return c.Durable() == s.pos })
+	testenv.Eventually(t, "the position is recorded", func() bool { return c.Durable() == s.pos })
 	if got := c.table.Position(); got != s.pos {
 		t.Fatalf("the table is flushed at %s, not %s", got, s.pos)
 	}
-	eventually(t, "the WAL is empty", func() bool { return c.Stats().Frames == 0 })
+	testenv.Eventually(t, "the WAL is empty", func() bool { return c.Stats().Frames == 0 })
 }

@@ -266,18 +266,6 @@ func assertSameRows(t testing.TB, s *source, path string, queries ...string) {
 	}
 }
 
-// eventually polls ok until it returns true, and fails the test after 30 seconds.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited 30 s for: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
-
 // TestMain runs the tests. If APPLY_TEST_ROLE is set, the process is instead a helper that a test started,
 // such as a reader or an applier.
 func TestMain(m *testing.M) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -46,7 +47,7 @@ func TestLockBytePage(t *testing.T) {
 				t.Fatal(got)
 			}
 			c.mustApply(t, s.step(t, "delete from t where k>2"), s.step(t, "vacuum"))
-			eventually(t, "the file is short again", func() bool {
+			testenv.Eventually(t, "the file is short again", func() bool {
 				st, err := c.db.Main().Stat()
 				return err == nil && st.Size() < 400e6
 			})
@@ -87,7 +88,7 @@ func TestApplyLarge(t *testing.T) {
 	if got := shell(t, c.path, "pragma integrity_check; select length(v) from t"); got != "ok\n50000000" {
 		t.Fatal(got)
 	}
-	eventually(t, "the WAL is short again", func() bool { n, err := c.db.WALBytes(); return err == nil && n < 40<<20 })
+	testenv.Eventually(t, "the WAL is short again", func() bool { n, err := c.db.WALBytes(); return err == nil && n < 40<<20 })
 	stop()
 }
 

@@ -167,14 +167,14 @@ func TestLongReader(t *testing.T) {
 	if got := shell(t, c.path, "select seq from meta"); got != "1001" {
 		t.Fatalf("others see %s", got)
 	}
-	eventually(t, "a checkpoint was kept from restarting the WAL", func() bool { return c.Stats().Kept > 0 })
+	testenv.Eventually(t, "a checkpoint was kept from restarting the WAL", func() bool { return c.Stats().Kept > 0 })
 	if got := c.Stats(); got.Restarts != before || got.KeptSince.IsZero() || got.Frames < 1000 {
 		t.Fatalf("a reader holds the WAL: %+v", got)
 	}
 	if got := reader.stop(t); got != "1" {
 		t.Fatalf("the long reader sees %s", got)
 	}
-	eventually(t, "the WAL is short again", func() bool {
+	testenv.Eventually(t, "the WAL is short again", func() bool {
 		n, err := c.db.WALBytes()
 		return err == nil && n <= 8*100*1100 && c.Stats().Frames == 0
 	})
@@ -221,7 +221,7 @@ func testOverlappingReaders(t *testing.T, mode string, restarts uint64) {
 	for range 4 {
 		readers = append(readers, role(t, "reader", c.path, mode))
 	}
-	eventually(t, fmt.Sprintf("the WAL restarts %d times beside overlapping readers", restarts), func() bool {
+	testenv.Eventually(t, fmt.Sprintf("the WAL restarts %d times beside overlapping readers", restarts), func() bool {
 		c.mustApply(t, s.step(t, transfer(rng)))
 		return c.Stats().Restarts >= restarts
 	})

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
@@ -78,7 +79,7 @@ func TestWrittenOverIsLeftAlone(t *testing.T) {
 			c.Distrust()
 		}
 		stop := c.run(t)
-		eventually(t, "a time for a checkpoint", func() bool { return rounds.Load() > 0 })
+		testenv.Eventually(t, "a time for a checkpoint", func() bool { return rounds.Load() > 0 })
 		stop()
 		if now, err := os.ReadFile(c.path); err != nil || !bytes.Equal(now, other) {
 			t.Errorf("noticed %t: the other file was changed; error %v", noticed, err)

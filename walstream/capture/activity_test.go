@@ -28,7 +28,7 @@ func TestQuietDatabaseAnnouncesItsNextCommit(t *testing.T) {
 	w.start(func(c *capture.Config) { c.Watcher, c.OnActivity = watcher, func() { announced.Store(true) } })
 	quiet := func() bool { return watcher.Drain() == nil && w.c.Activity() == capture.Quiet }
 	for range 3 {
-		eventually(t, "the database is quiet", quiet)
+		testenv.Eventually(t, "the database is quiet", quiet)
 		announced.Store(false)
 		shell(t, w.path, "insert into log values(null)")
 		if err := watcher.Drain(); err != nil || !announced.Load() {
@@ -37,7 +37,7 @@ func TestQuietDatabaseAnnouncesItsNextCommit(t *testing.T) {
 	}
 
 	// A writer may have written its frames already, and then commits without an event.
-	eventually(t, "the database is quiet", quiet)
+	testenv.Eventually(t, "the database is quiet", quiet)
 	shm, err := os.OpenFile(w.path+"-shm", os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestQuietDatabaseAnnouncesItsNextCommit(t *testing.T) {
 	if err := unix.FcntlFlock(shm.Fd(), unix.F_OFD_SETLKW, &lock); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "everything is shipped", func() bool {
+	testenv.Eventually(t, "everything is shipped", func() bool {
 		if quiet() {
 			t.Fatal("the database is quiet although it has a writer")
 		}

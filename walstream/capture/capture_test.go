@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
@@ -66,7 +67,7 @@ func TestMixed(t *testing.T) {
 			// In the "rests" case, the application pauses between commits, and the Capture frees its resources
 			// when it finds the database idle. Let the application run until that has happened ten times.
 			if c.name == "rests" {
-				eventually(t, "it rests ten times", func() bool { return w.c.Stats().Rests >= 10 })
+				testenv.Eventually(t, "it rests ten times", func() bool { return w.c.Stats().Rests >= 10 })
 			}
 			r := wait()
 			w.finish(r.IDs)
@@ -98,7 +99,7 @@ func TestSaturated(t *testing.T) {
 		waits = append(waits, startApp(t, appSpec{Path: w.path, Workload: "small", Auto: -1, Seed: int64(i), Writer: i + 1}))
 	}
 	restarts := uint64(scale(5, 50))
-	eventually(t, "the WAL restarts", func() bool { return w.c.Stats().Restarts >= restarts })
+	testenv.Eventually(t, "the WAL restarts", func() bool { return w.c.Stats().Restarts >= restarts })
 	var ids []int64
 	rate := 0.0
 	for _, wait := range waits {

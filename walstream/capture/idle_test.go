@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
@@ -28,15 +29,6 @@ func openFiles(t *testing.T, path string) (n int) {
 // testTimeout limits waits in tests. It is generous to allow for a busy machine.
 const testTimeout = 2 * time.Minute
 
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testTimeout); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 // An idle Capture has no SQLite connection open, but it still protects the WAL with a read lock. New commits
 // stay in the WAL until they are captured, however often other processes checkpoint.
 func TestRest(t *testing.T) {
@@ -46,7 +38,7 @@ func TestRest(t *testing.T) {
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")
 	w.awaitCaptured()
 	rested := func() bool { return openFiles(t, w.path) == 3 }
-	eventually(t, "only the three files are open", rested)
+	testenv.Eventually(t, "only the three files are open", rested)
 
 	block()
 	// Commit and checkpoint repeatedly while shipping is blocked. No checkpoint may copy the new frames, or a
@@ -58,7 +50,7 @@ func TestRest(t *testing.T) {
 	}
 	unblock()
 	w.awaitCaptured()
-	eventually(t, "it rests again", rested)
+	testenv.Eventually(t, "it rests again", rested)
 	w.finish([]int64{1, 2, 3, 4})
 }
 
@@ -70,7 +62,7 @@ func TestRestEnds(t *testing.T) {
 	w.start(rest)
 	for range 3 {
 		shell(t, w.path, "pragma wal_checkpoint(truncate)")
-		eventually(t, "only the three files are open", func() bool { return openFiles(t, w.path) == 3 })
+		testenv.Eventually(t, "only the three files are open", func() bool { return openFiles(t, w.path) == 3 })
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
@@ -13,10 +14,10 @@ func TestLoad(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
 	wait := startApp(t, appSpec{Path: w.path, Workload: "large", PauseMicros: 5000, Seed: newSeed(t)})
-	eventually(t, "checkpoints are left to lsnode", w.db.HoldsCheckpoints)
+	testenv.Eventually(t, "checkpoints are left to lsnode", w.db.HoldsCheckpoints)
 	r := wait()
 	w.awaitCaptured()
-	eventually(t, "a checkpoint of somebody else succeeds", func() bool {
+	testenv.Eventually(t, "a checkpoint of somebody else succeeds", func() bool {
 		return strings.HasPrefix(shell(t, w.path, "pragma wal_checkpoint(truncate)"), "0|")
 	})
 	t.Logf("%.0f/s, %+v", r.Rate, w.c.Stats())
@@ -29,7 +30,7 @@ func TestLoadOutlastsCapture(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
 	wait := startApp(t, appSpec{Path: w.path, Workload: "large", PauseMicros: 5000, Seed: newSeed(t)})
-	eventually(t, "checkpoints are left to lsnode", w.db.HoldsCheckpoints)
+	testenv.Eventually(t, "checkpoints are left to lsnode", w.db.HoldsCheckpoints)
 	if err := w.stop(); err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/superfly/ltx"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -259,7 +260,7 @@ func (w *fixture) sinkBlocker() (block, unblock func()) {
 func (w *fixture) awaitCommits() {
 	w.t.Helper()
 	from := w.oracle.position().TXID
-	eventually(w.t, "the application commits", func() bool { return w.oracle.position().TXID >= from+5 })
+	testenv.Eventually(w.t, "the application commits", func() bool { return w.oracle.position().TXID >= from+5 })
 }
 
 // awaitCaptured waits until every commit has been shipped. No application may write meanwhile.

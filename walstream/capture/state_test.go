@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/filewatch"
@@ -167,7 +168,7 @@ func TestFlushAtRestart(t *testing.T) {
 		done <- nil
 	}()
 	for n := 100; n <= scale(300, 20000); n += 100 {
-		eventually(t, "flushes and restarts of the WAL", func() bool {
+		testenv.Eventually(t, "flushes and restarts of the WAL", func() bool {
 			return len(done) > 0 || flushes.Load() >= int64(n) && w.c.Stats().Restarts >= uint64(n)
 		})
 	}
@@ -188,7 +189,7 @@ func TestAllMarksInUse(t *testing.T) {
 	w.start(nil)
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")
 	w.awaitCaptured()
-	eventually(t, "the WAL may restart", func() bool {
+	testenv.Eventually(t, "the WAL may restart", func() bool {
 		_, held, err := sqlitefile.Holder(w.db.Shm(), sqlitefile.LockRead(4))
 		return err == nil && !held && w.uncaptured() == 0
 	})
@@ -259,7 +260,7 @@ func TestForeignReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	wait := startApp(t, appSpec{Path: path, Workload: "small", Auto: -1, Writer: 1, PauseMicros: 200})
-	eventually(t, "the WAL is short again", func() bool { return w.c.Stats().WALFrames <= 2000 })
+	testenv.Eventually(t, "the WAL is short again", func() bool { return w.c.Stats().WALFrames <= 2000 })
 	ids := append(r.IDs, wait().IDs...)
 	w.finish(ids)
 }
@@ -452,7 +453,7 @@ func TestMixtureIsNotShipped(t *testing.T) {
 		t.Fatal(err)
 	}
 	wait := startApp(t, appSpec{Path: w.path, Workload: "small", PauseMicros: 1000, Writer: 1, Seed: newSeed(t)})
-	eventually(t, "it is noticed", func() bool {
+	testenv.Eventually(t, "it is noticed", func() bool {
 		lock, err := w.c.Drain(t.Context())
 		if err == nil {
 			err = lock.Release()
@@ -478,7 +479,7 @@ func TestMixtureIsNotShippedAfterWALIsRemoved(t *testing.T) {
 	header, _ := w.db.Index().Header()
 	wait := startApp(t, appSpec{Path: w.path, Workload: "small", PauseMicros: 1000, Writer: 1, Seed: newSeed(t)})
 	defer wait()
-	eventually(t, "the application commits to the old WAL", func() bool {
+	testenv.Eventually(t, "the application commits to the old WAL", func() bool {
 		now, ok := w.db.Index().Header()
 		return ok && now != header && now.MaxFrame > 0
 	})

@@ -126,7 +126,7 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 		}
 		done <- err
 	}()
-	eventually(t, "the snapshot waits for it", w.hasLockWaiter)
+	testenv.Eventually(t, "the snapshot waits for it", w.hasLockWaiter)
 	run("commit;")
 	if err := <-done; err != nil {
 		t.Fatal(err)
@@ -167,6 +167,6 @@ func TestUnsealedBeforeCapture(t *testing.T) {
 		t.Errorf("flushed, though without the wal-index a commit is lost: %v", err)
 	}
 	kill()
-	eventually(t, "checksums", func() bool { return recoveredRows(t, w.path) == "0,1,2" })
+	testenv.Eventually(t, "checksums", func() bool { return recoveredRows(t, w.path) == "0,1,2" })
 	w.finish([]int64{0, 1, 2})
 }

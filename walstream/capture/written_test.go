@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
@@ -192,7 +193,7 @@ func TestLongWALIsCut(t *testing.T) {
 		t.Fatalf("the WAL has %d bytes: %v", size, err)
 	}
 	var ids []int64
-	eventually(t, "a short WAL", func() bool {
+	testenv.Eventually(t, "a short WAL", func() bool {
 		ids = append(ids, int64(len(ids)+1))
 		shell(t, w.path, "insert into log default values")
 		size, err := w.db.WALBytes()

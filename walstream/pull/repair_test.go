@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -74,7 +75,7 @@ func TestRepairSendsWhatDiffers(t *testing.T) {
 		})
 	}
 	if n := db.opened.Load(); n != 0 {
-		wiretest.Eventually(t, "snapshots closed", func() bool { return db.opened.Load() == 0 })
+		testenv.Eventually(t, "snapshots closed", func() bool { return db.opened.Load() == 0 })
 	}
 }
 

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -101,18 +101,18 @@ func waitForLockWaiter(t *testing.T, file *os.File) {
 	if err := unix.Fstat(int(file.Fd()), &st); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	testenv.Eventually(t, "a process waits for the lock", func() bool {
 		locks, err := os.ReadFile("/proc/locks")
 		if err != nil {
 			t.Fatal(err)
 		}
 		for line := range strings.Lines(string(locks)) {
 			if strings.Contains(line, " -> ") && strings.Contains(line, fmt.Sprintf(":%d ", st.Ino)) {
-				return
+				return true
 			}
 		}
-	}
-	t.Fatal("nobody waits for the lock")
+		return false
+	})
 }
 
 func TestLockWaits(t *testing.T) {

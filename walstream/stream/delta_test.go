@@ -14,6 +14,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 	"github.com/lsnode/lsnode/walstream/notify"
@@ -118,7 +119,7 @@ func (r *receiver) received() []*Message {
 // expect waits for messages of exactly the given kinds, and returns them.
 func (r *receiver) expect(t *testing.T, want ...MessageKind) []*Message {
 	t.Helper()
-	wiretest.Eventually(t, fmt.Sprint("messages of kinds ", want), func() bool { return len(r.received()) >= len(want) })
+	testenv.Eventually(t, fmt.Sprint("messages of kinds ", want), func() bool { return len(r.received()) >= len(want) })
 	got := r.received()
 	if !slices.EqualFunc(got, want, func(m *Message, k MessageKind) bool { return m.Kind == k }) || r.refused.Load() > 0 {
 		t.Fatalf("received %+v and refused %d, want kinds %v", got, r.refused.Load(), want)
@@ -196,7 +197,7 @@ func TestSelectionLimitsAndFollowsChanges(t *testing.T) {
 		replica.changed.Notify()
 		txid := walstream.TXID(2)
 		// The old subscription ends just after the new one starts. Wait for a delta that no message of eu precedes.
-		wiretest.Eventually(t, "only deltas of us", func() bool {
+		testenv.Eventually(t, "only deltas of us", func() bool {
 			txid++
 			ship(t, p, eu.change(txid, 1), eu.read)
 			ship(t, p, us.change(txid, 1), us.read)
@@ -233,7 +234,7 @@ func TestSelectedSubscriberDropsInsteadOfGrowing(t *testing.T) {
 	for txid := range walstream.TXID(10) {
 		ship(t, p, d.change(txid+2, 1), d.read)
 	}
-	wiretest.Eventually(t, "dropped messages", func() bool { return s.dropped.Load() >= 7 })
+	testenv.Eventually(t, "dropped messages", func() bool { return s.dropped.Load() >= 7 })
 }
 
 func TestSelectedSubscriberEnds(t *testing.T) {

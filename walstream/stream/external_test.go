@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 	"github.com/lsnode/lsnode/walstream/nudge"
@@ -116,7 +117,7 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 	if err := p.Standing("db", x.Post); err != nil {
 		t.Fatal(err)
 	}
-	wiretest.Eventually(t, "three messages", func() bool { return in.count() == 3 })
+	testenv.Eventually(t, "three messages", func() bool { return in.count() == 3 })
 	if m := in.all[0]; m.Kind != Whole || !bytes.Equal(m.Record, record) {
 		t.Errorf("got %v", m)
 	}
@@ -143,7 +144,7 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		rejected++
-		wiretest.Eventually(t, what+" refused", func() bool { return sub.refused.Load() == rejected })
+		testenv.Eventually(t, what+" refused", func() bool { return sub.refused.Load() == rejected })
 		if in.count() != before {
 			t.Errorf("%s was taken", what)
 		}
@@ -174,7 +175,7 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 	if err := eve.Publish(msg.Subject, msg.Data); err != nil {
 		t.Fatal(err)
 	}
-	wiretest.Eventually(t, "replay", func() bool { return in.count() == before+1 })
+	testenv.Eventually(t, "replay", func() bool { return in.count() == before+1 })
 	if h := in.last().Header; h.Pre != wiretest.At(1, 6) || h.Post != wiretest.At(1, 7) {
 		t.Errorf("a replayed message says %v to %v", h.Pre, h.Post)
 	}
@@ -188,7 +189,7 @@ func TestKeysAreRotated(t *testing.T) {
 		if err := external(t, url, s).Standing("db", wiretest.At(1, walstream.TXID(i+1))); err != nil {
 			t.Fatal(err)
 		}
-		wiretest.Eventually(t, "message", func() bool { return in.count() == i+1 })
+		testenv.Eventually(t, "message", func() bool { return in.count() == i+1 })
 	}
 }
 
@@ -207,7 +208,7 @@ func TestExternalNATSGoneAndBack(t *testing.T) {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- sub.Run(t.Context()) }()
-	wiretest.Eventually(t, "first message", func() bool { _ = p.Standing("db", wiretest.At(1, 1)); return in.count() > 0 })
+	testenv.Eventually(t, "first message", func() bool { _ = p.Standing("db", wiretest.At(1, 1)); return in.count() > 0 })
 
 	s.Shutdown()
 	s.WaitForShutdown()
@@ -218,12 +219,12 @@ func TestExternalNATSGoneAndBack(t *testing.T) {
 		// Publishing must not block while the server is down. It may or may not return an error.
 		_ = p.Standing("db", wiretest.At(1, 2))
 	}
-	wiretest.Eventually(t, "drops counted", func() bool { return p.dropped.Load() > 0 })
+	testenv.Eventually(t, "drops counted", func() bool { return p.dropped.Load() > 0 })
 
 	natsServer(t, port)
 	go func() { ended <- sub.Run(t.Context()) }()
 	n := in.count()
-	wiretest.Eventually(t, "messages again", func() bool { _ = p.Standing("db", wiretest.At(1, 3)); return in.count() > n })
+	testenv.Eventually(t, "messages again", func() bool { _ = p.Standing("db", wiretest.At(1, 3)); return in.count() > n })
 }
 
 func TestQueueDropsWhatDoesNotFit(t *testing.T) {

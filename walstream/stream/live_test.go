@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
@@ -110,7 +111,7 @@ func TestLiveMessagesArriveWholeAndInOrder(t *testing.T) {
 	}
 	for i := range followers {
 		g := &followers[i]
-		wiretest.Eventually(t, "all messages", func() bool {
+		testenv.Eventually(t, "all messages", func() bool {
 			g.mu.Lock()
 			defer g.mu.Unlock()
 			return len(g.all) == n+2
@@ -179,12 +180,12 @@ func TestStalledFollowerDisturbsNobody(t *testing.T) {
 		if err := p.Publish(&x.Header, record); err != nil {
 			t.Fatal(err)
 		}
-		wiretest.Eventually(t, "message at the other follower", func() bool { return seen.Load() == uint64(i) })
+		testenv.Eventually(t, "message at the other follower", func() bool { return seen.Load() == uint64(i) })
 	}
 	if n := b.srv.NumStalledClients(); n != 0 {
 		t.Errorf("the publisher was made to wait %d times", n)
 	}
-	wiretest.Eventually(t, "stalled connection dropped", func() bool { return served.Load() == 1 })
+	testenv.Eventually(t, "stalled connection dropped", func() bool { return served.Load() == 1 })
 }
 
 // stallConn simulates a follower that stops reading. After the test closes the stalled channel, each new Read
@@ -230,9 +231,9 @@ func TestSlowHandlerSeesAGap(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wiretest.Eventually(t, "far more at the follower than it may keep", func() bool { return m.In.Load() > 400_000 })
+	testenv.Eventually(t, "far more at the follower than it may keep", func() bool { return m.In.Load() > 400_000 })
 	close(release)
-	wiretest.Eventually(t, "a later message", func() bool {
+	testenv.Eventually(t, "a later message", func() bool {
 		_ = p.Standing("db", wiretest.At(1, n))
 		return in.count() > 0 && in.last().Kind == Standing
 	})
@@ -318,7 +319,7 @@ func TestPublisherSurvivesItsConnection(t *testing.T) {
 	}
 	var in inbox
 	follow(t, SubscriberConfig{Dial: port.Dial, Handle: in.handle})
-	wiretest.Eventually(t, "a message", func() bool { _ = p.Standing("db", wiretest.At(1, 1)); return in.count() > 0 })
+	testenv.Eventually(t, "a message", func() bool { _ = p.Standing("db", wiretest.At(1, 1)); return in.count() > 0 })
 }
 
 func TestHandlerErrorEndsRun(t *testing.T) {

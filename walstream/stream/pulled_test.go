@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 	"github.com/lsnode/lsnode/walstream/pull"
@@ -84,7 +85,7 @@ func TestGapIsFilled(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wiretest.Eventually(t, "all 60", func() bool {
+	testenv.Eventually(t, "all 60", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return have == wiretest.At(1, 60)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
@@ -118,8 +119,8 @@ func newPubSub(t *testing.T, url string, login Login) *pubSub {
 func (l *pubSub) waitHealthy() {
 	l.t.Helper()
 	n := l.in.count()
-	wiretest.Eventually(l.t, "a message gets through", func() bool { _ = l.out.Standing("db", wiretest.At(1, 1)); return l.in.count() > n })
-	wiretest.Eventually(l.t, "nothing is wrong", func() bool { return l.pubTroubles.String() == "" && l.subTroubles.String() == "" })
+	testenv.Eventually(l.t, "a message gets through", func() bool { _ = l.out.Standing("db", wiretest.At(1, 1)); return l.in.count() > n })
+	testenv.Eventually(l.t, "nothing is wrong", func() bool { return l.pubTroubles.String() == "" && l.subTroubles.String() == "" })
 }
 
 // waitForTrouble waits for each of the given strings in turn to appear in troubles.String(), which describes
@@ -127,7 +128,7 @@ func (l *pubSub) waitHealthy() {
 func (l *pubSub) waitForTrouble(troubles *Troubles, words ...string) {
 	l.t.Helper()
 	for _, word := range words {
-		wiretest.Eventually(l.t, "it is told: "+word+": "+troubles.String(), func() bool { return strings.Contains(troubles.String(), word) })
+		testenv.Eventually(l.t, "it is told: "+word+": "+troubles.String(), func() bool { return strings.Contains(troubles.String(), word) })
 	}
 }
 
@@ -174,7 +175,7 @@ func TestPasswordThatBecomesRight(t *testing.T) {
 	l := newPubSub(t, urlWithUser(s, "lsnode", "new"), Login{})
 	l.waitForTrouble(l.pubTroubles, "connect on nats://…@127.0.0.1:", "Authorization Violation", "correct the password")
 	l.waitForTrouble(l.subTroubles, "correct the password")
-	wiretest.Eventually(t, "many refusals", func() bool { return g.count("lsnode publisher") > 3 && g.count("lsnode subscriber") > 3 })
+	testenv.Eventually(t, "many refusals", func() bool { return g.count("lsnode publisher") > 3 && g.count("lsnode subscriber") > 3 })
 	if n := l.log.count("level=WARN"); n != 2 {
 		t.Errorf("it is told %d times, want once for each", n)
 	}
@@ -196,7 +197,7 @@ func TestPasswordThatBecomesRight(t *testing.T) {
 		}
 	}
 	l.waitForTrouble(l.pubTroubles, "correct the password")
-	wiretest.Eventually(t, "many refusals", func() bool { return g.count("lsnode publisher") > 3 })
+	testenv.Eventually(t, "many refusals", func() bool { return g.count("lsnode publisher") > 3 })
 	g.set("new")
 	l.waitHealthy()
 }
@@ -242,7 +243,7 @@ func TestSmallMaxPayload(t *testing.T) {
 	s := natsWith(t, server.Options{MaxPayload: 10_000})
 	l := newPubSub(t, s.ClientURL(), Login{})
 	l.waitForTrouble(l.pubTroubles, "accepts messages of at most 10000 bytes", "set max_payload of the server, and of the account if it has one, to 524360 or more")
-	wiretest.Eventually(t, "a small message gets through", func() bool { _ = l.out.Standing("db", wiretest.At(1, 1)); return l.in.count() > 0 })
+	testenv.Eventually(t, "a small message gets through", func() bool { _ = l.out.Standing("db", wiretest.At(1, 1)); return l.in.count() > 0 })
 
 	x := wiretest.Txn(wiretest.Seeded(t), "db", 7, 4096, 1, 2, 3, 4, 5, 6, 7, 8)
 	record := wiretest.Records(t, x)[0]
@@ -251,7 +252,7 @@ func TestSmallMaxPayload(t *testing.T) {
 		if err := l.out.Publish(&x.Header, record); err != nil {
 			t.Fatal(err)
 		}
-		wiretest.Eventually(t, fmt.Sprintf("the transaction as message of kind %d", kind), func() bool {
+		testenv.Eventually(t, fmt.Sprintf("the transaction as message of kind %d", kind), func() bool {
 			l.in.mu.Lock()
 			defer l.in.mu.Unlock()
 			return slices.ContainsFunc(l.in.all, func(m *Message) bool { return m.Kind == kind && m.Header.Post == x.Post })

@@ -59,7 +59,7 @@ func TestRestartComparesWithThePreviousRelease(t *testing.T) {
 		}
 	}
 	f.status.Store(200)
-	await(t, "the application recovers", f.isHealthy)
+	testenv.Eventually(t, "the application recovers", f.isHealthy)
 	f.status.Store(500)
 	if r := f.restart(time.Minute, never); r.Error != "" {
 		t.Errorf("after a release that returned 500 too: %+v", r)

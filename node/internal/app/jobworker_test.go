@@ -9,6 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // promote runs the job worker as in a term with the given epoch. The returned function ends the term.
@@ -16,7 +17,7 @@ func (f *restartFixture) promote(t *testing.T, epoch uint64) (end func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); f.runWorker(ctx, epoch) }()
-	await(t, "the term begins", func() bool {
+	testenv.Eventually(t, "the term begins", func() bool {
 		f.worker.mu.Lock()
 		defer f.worker.mu.Unlock()
 		return f.worker.facts.epoch == epoch
@@ -28,7 +29,7 @@ func withWorker(c *config.Config) { c.ExecOn, c.ExecPrimary = config.ExecAlways,
 
 func (f *restartFixture) awaitWorker(t *testing.T) (pid int) {
 	t.Helper()
-	await(t, "the job worker starts", func() bool { pid = f.WorkerStatus().PID; return pid != 0 })
+	testenv.Eventually(t, "the job worker starts", func() bool { pid = f.WorkerStatus().PID; return pid != 0 })
 	return pid
 }
 
@@ -93,7 +94,7 @@ func TestRestartDeploysTheWorker(t *testing.T) {
 	if r := f.restart(time.Minute, never); !strings.Contains(r.Error, "job worker exited with status 4") || r.Output != "no such queue\n" {
 		t.Errorf("%+v", r)
 	}
-	await(t, "the job worker is retried", func() bool { return f.WorkerStatus().Failures > 1 })
+	testenv.Eventually(t, "the job worker is retried", func() bool { return f.WorkerStatus().Failures > 1 })
 	if s := f.Status(); s.State != api.ApplicationRunning {
 		t.Errorf("the application is %+v", s)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/app/rollout"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // restartFixture runs an application without a cluster. A test server stands in for its health endpoint.
@@ -46,17 +47,8 @@ func newRestartFixture(t *testing.T, changes ...func(*config.Config)) *restartFi
 	cfg.ExecOn = on
 	t.Cleanup(func() { _ = end() })
 	f.child.Want(child.Life{Runs: true})
-	await(t, "the application runs", func() bool { return f.Status().State == api.ApplicationRunning })
+	testenv.Eventually(t, "the application runs", func() bool { return f.Status().State == api.ApplicationRunning })
 	return f
-}
-
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 func (f *restartFixture) restart(timeout time.Duration, interrupted func() error) rollout.Result {

@@ -2,14 +2,15 @@ package app
 
 import (
 	"context"
+	"fmt"
 	"testing"
-	"time"
 
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -38,11 +39,7 @@ func TestWrites(t *testing.T) {
 			if a.child.Lives() != life && a.CanWrite(life.Epoch) != c.always {
 				t.Errorf("%+v: it has writes before it lives %+v", c, life)
 			}
-			for began := time.Now(); a.child.Lives() != life; time.Sleep(time.Millisecond) {
-				if time.Since(began) > 30*time.Second {
-					t.Fatalf("it never lives %+v", life)
-				}
-			}
+			testenv.Eventually(t, fmt.Sprintf("the application runs as %+v", life), func() bool { return a.child.Lives() == life })
 			for _, epoch := range []uint64{5, 8} {
 				if got := a.CanWrite(epoch); got != (c.always || epoch == life.Epoch) {
 					t.Errorf("%+v: it lives %+v, and has the writes of term %d: %v", c, life, epoch, got)

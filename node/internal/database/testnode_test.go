@@ -172,11 +172,7 @@ func (s *testNode) status() api.Database { return s.d.Progress.Status("app", s.p
 // until polls a condition, and fails the test if it does not become true in time.
 func (s *testNode) until(what string, is func() bool) {
 	s.t.Helper()
-	for end := time.Now().Add(dbtest.Soon); !is(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			s.t.Fatalf("%s: not within %s: %+v", what, dbtest.Soon, s.status())
-		}
-	}
+	testenv.Eventually(s.t, what, is, func() any { return s.status() })
 }
 
 // reach waits until the log has at least n commits, and returns its last position.

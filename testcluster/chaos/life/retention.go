@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 const (
@@ -100,17 +101,7 @@ func (l *life) changeRetention(ctx context.Context) error {
 func poll(ctx context.Context, timeout time.Duration, problem func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for {
-		err := problem()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(4 * pollInterval):
-		}
-	}
+	return testenv.Retry(ctx, problem)
 }
 
 // primaryStatus returns the status of the current primary.

@@ -29,16 +29,6 @@ func Seeded(t testing.TB) *mathrand.Rand {
 	return mathrand.New(mathrand.NewPCG(seed, 0))
 }
 
-// Eventually polls the ok function until it returns true. It fails the test if that takes longer than Timeout.
-func Eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(Timeout); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", Timeout, what)
-		}
-	}
-}
-
 // Port is a loopback listener that uses mutual TLS 1.3, like a node's port.
 type Port struct {
 	net.Listener

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/txlog"
@@ -98,13 +99,7 @@ func TestFollow(t *testing.T) {
 func crash(t *testing.T, r *rand.Rand, f *Feed) string {
 	t.Helper()
 	dbtest.Within(t, f.ready, "a list of changes")
-	for end := time.Now().Add(dbtest.Soon); ; time.Sleep(time.Millisecond) {
-		if _, err := os.Stat(f.checkpointPath()); err == nil {
-			break
-		} else if time.Now().After(end) {
-			t.Fatal(err)
-		}
-	}
+	testenv.Succeeds(t, "a checkpoint", func() error { _, err := os.Stat(f.checkpointPath()); return err })
 	again := t.TempDir()
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
@@ -26,15 +27,6 @@ func followAsync(t *testing.T, f *Feed, since string, filter Filter) <-chan stri
 		}))
 	}()
 	return lines
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(dbtest.Soon); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
 }
 
 // linesThrough returns the lines up to the first one that contains text.
@@ -64,7 +56,7 @@ func TestNewReaderSkipsBacklog(t *testing.T) {
 				w.Commit(series(n)+"INSERT INTO t SELECT 'old' FROM c", true)
 			}
 			lines := followAsync(t, f, "", Filter{})
-			eventually(t, "the reader", f.HasReaders)
+			testenv.Eventually(t, "the reader", f.HasReaders)
 			w.MarkDurable()
 			all := linesThrough(t, lines, " ") // the first heartbeat
 			w.Commit("INSERT INTO t VALUES('new')", false)
@@ -128,7 +120,7 @@ func TestStallEndsStreams(t *testing.T) {
 	linesThrough(t, sink, Complete)
 	w.Commit("INSERT INTO t VALUES('later')", false)
 	linesThrough(t, sink, `"later"`)
-	eventually(t, "the stall to end", func() bool { _, err := f.Stalled(); return err == nil })
+	testenv.Eventually(t, "the stall to end", func() bool { _, err := f.Stalled(); return err == nil })
 }
 
 // Tables whose names differ only in bytes that are not UTF-8 affect only the readers that select them. Those

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -297,11 +298,7 @@ func TestEventsExpireWhileIdle(t *testing.T) {
 		t.Fatal("the row is not in the change log")
 	}
 	f, _ = w.startFeedKeeping(dir, time.Millisecond)
-	for deadline := time.Now().Add(dbtest.Soon); retained(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the deleted row is still in the change log")
-		}
-	}
+	testenv.Eventually(t, "the deleted row leaves the change log", func() bool { return !retained() })
 	c.followUntil(f, w.At())
 	c.expect(w, 1)
 }

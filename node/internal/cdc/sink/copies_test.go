@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestCheckCopy(t *testing.T) {
@@ -46,7 +47,7 @@ func TestRebuildHoldsDelivery(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, hiddenRows+"; CREATE TABLE older(id, status, note)")
 	receiver += "&from=start&exclude-table=orders"
 	_, end := send(t, m, receiver)
-	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	testenv.Eventually(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
 	end()
 	for _, script := range []string{"CREATE TABLE copy(id INTEGER PRIMARY KEY, status, note NOT NULL)",
 		"INSERT INTO copy SELECT * FROM orders", "DROP TABLE orders", "ALTER TABLE copy RENAME TO orders", "INSERT INTO loose VALUES('resumed')"} {
@@ -59,7 +60,7 @@ func TestRebuildHoldsDelivery(t *testing.T) {
 		end()
 	}
 	send(t, m, receiver+"&"+advice)
-	waitFor(t, "delivery to resume", func() bool { return shop.received("resumed") > 0 })
+	testenv.Eventually(t, "delivery to resume", func() bool { return shop.received("resumed") > 0 })
 	if shop.received("hidden") > 0 || shop.received(" begin ") != 1 {
 		t.Errorf("received:\n%s", strings.Join(shop.copy.Stream, "\n"))
 	}
@@ -71,7 +72,7 @@ func TestCopyBehindGapHoldsDelivery(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, hiddenRows+"; CREATE TABLE older(id, status, note)")
 	receiver += "&from=start&exclude-table=orders"
 	_, end := send(t, m, receiver)
-	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	testenv.Eventually(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
 	end()
 	w.Commit("CREATE TABLE copy1 AS SELECT * FROM orders; CREATE TABLE copy2 AS SELECT * FROM orders", false)
 	m = m.newMember(t, w) // Its change log starts after the copies.
@@ -83,7 +84,7 @@ func TestCopyBehindGapHoldsDelivery(t *testing.T) {
 		receiver += "&" + advice
 	}
 	send(t, m, receiver)
-	waitFor(t, "the second snapshot", func() bool { return shop.received(" complete ") == 2 })
+	testenv.Eventually(t, "the second snapshot", func() bool { return shop.received(" complete ") == 2 })
 	if shop.received("hidden") > 0 {
 		t.Errorf("received:\n%s", strings.Join(shop.copy.Stream, "\n"))
 	}
@@ -94,11 +95,11 @@ func TestWaitingTimeSurvivesRetries(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "")
 	attempts := &countingNode{member: m}
 	s, _ := sendWith(t, attempts, m.cluster, receiver+"&from=start")
-	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	testenv.Eventually(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
 	w.Commit("CREATE TABLE z\xf6ge(v); CREATE TABLE z\xfcge(v)", false)
-	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "cannot distinguish") })
+	testenv.Eventually(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "cannot distinguish") })
 	first, before := s.Status("app")[0], attempts.follows.Load()
-	waitFor(t, "retries", func() bool { return attempts.follows.Load() > before+2 })
+	testenv.Eventually(t, "retries", func() bool { return attempts.follows.Load() > before+2 })
 	if now := s.Status("app")[0]; now.Err == nil || !now.Since.Equal(first.Since) {
 		t.Errorf("the status changed from %+v to %+v", first, now)
 	}
@@ -123,5 +124,5 @@ func (stalledNode) Stalled(string) (time.Time, error) { return time.Unix(0, 0), 
 func TestStatusReportsStalledChangeLog(t *testing.T) {
 	_, m, _, receiver := newSetup(t, "")
 	s, _ := sendWith(t, stalledNode{m}, m.cluster, receiver)
-	waitFor(t, "the stall", func() bool { is := s.Status("app")[0]; return is.Err == changelog.ErrStalled && is.Since.Unix() == 0 })
+	testenv.Eventually(t, "the stall", func() bool { is := s.Status("app")[0]; return is.Err == changelog.ErrStalled && is.Since.Unix() == 0 })
 }

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 const hiddenRows = "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO loose VALUES('public')"
@@ -14,7 +16,7 @@ const hiddenRows = "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO lo
 // no excluded value.
 func wantHeld(t *testing.T, s *Sender, shop *shop, text string) {
 	t.Helper()
-	waitFor(t, "a hold", func() bool {
+	testenv.Eventually(t, "a hold", func() bool {
 		return shop.received("hidden") > 0 || strings.Contains(fmt.Sprint(s.Status("app")[0].Err), text)
 	})
 	if shop.received("hidden") > 0 {
@@ -48,7 +50,7 @@ func TestMigrationHoldsDelivery(t *testing.T) {
 		t.Run(c.newName, func(t *testing.T) {
 			w, m, shop, receiver := newSetup(t, hiddenRows)
 			s, end := send(t, m, receiver+"&from=start&"+c.option+"="+c.name)
-			waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+			testenv.Eventually(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
 			w.Commit(c.migration, false)
 			wantHeld(t, s, shop, errExclusion.Error())
 			if err := s.Backfill(t.Context(), shopApp, []string{"loose"}); !errors.Is(err, errExclusion) {
@@ -57,7 +59,7 @@ func TestMigrationHoldsDelivery(t *testing.T) {
 			end()
 			w.Commit("INSERT INTO loose VALUES('resumed')", false)
 			send(t, m, fmt.Sprintf("%s&from=start&%s-if-exists=%s&%[2]s=%[4]s", receiver, c.option, c.name, c.newName))
-			waitFor(t, "delivery to resume", func() bool { return shop.received("resumed") > 0 })
+			testenv.Eventually(t, "delivery to resume", func() bool { return shop.received("resumed") > 0 })
 			if shop.received("hidden") > 0 {
 				t.Error("an excluded value was delivered")
 			}
@@ -85,9 +87,9 @@ func TestRenameDuringSnapshotHoldsDelivery(t *testing.T) {
 	}
 	shop.mu.Unlock()
 	s, _ := send(t, m, receiver+"&from=start&exclude-column=orders.note")
-	waitFor(t, "the begin event", func() bool { return len(started) > 0 })
+	testenv.Eventually(t, "the begin event", func() bool { return len(started) > 0 })
 	w.Commit("ALTER TABLE orders RENAME note TO remark", false)
-	waitFor(t, "the change log", func() bool { return m.feed.State().At == w.At() })
+	testenv.Eventually(t, "the change log", func() bool { return m.feed.State().At == w.At() })
 	close(renamed)
 	wantHeld(t, s, shop, "exclude-column=orders.note matches nothing")
 }
@@ -95,9 +97,9 @@ func TestRenameDuringSnapshotHoldsDelivery(t *testing.T) {
 func TestMissingSelectedTableWarns(t *testing.T) {
 	w, m, _, receiver := newSetup(t, hiddenRows)
 	s, _ := send(t, m, receiver+"&from=start&table=later&table=loose")
-	waitFor(t, "a warning", func() bool { return strings.Contains(s.Status("app")[0].Warning, "table=later matches") })
+	testenv.Eventually(t, "a warning", func() bool { return strings.Contains(s.Status("app")[0].Warning, "table=later matches") })
 	w.Commit("CREATE TABLE later(v)", false)
-	waitFor(t, "the warning to end", func() bool { return s.Status("app")[0].Warning == "" })
+	testenv.Eventually(t, "the warning to end", func() bool { return s.Status("app")[0].Warning == "" })
 }
 
 func TestHoldEndsWhenTableIsCreated(t *testing.T) {
@@ -105,5 +107,5 @@ func TestHoldEndsWhenTableIsCreated(t *testing.T) {
 	s, _ := send(t, m, receiver+"&from=start&exclude-table=later")
 	wantHeld(t, s, shop, "exclude-table=later matches nothing")
 	w.Commit("CREATE TABLE later(v)", false)
-	waitFor(t, "the rows", func() bool { return shop.received("public") > 0 && s.Status("app")[0].Err == nil })
+	testenv.Eventually(t, "the rows", func() bool { return shop.received("public") > 0 && s.Status("app")[0].Err == nil })
 }

@@ -111,16 +111,6 @@ func sendWith(t *testing.T, node Node, c *cluster, receivers ...string) (s *Send
 	return s, end
 }
 
-// waitFor polls until ok returns true, and fails the test on timeout.
-func waitFor(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(dbtest.Soon); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s: not within %v", what, dbtest.Soon)
-		}
-	}
-}
-
 const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 
 // shop is a test application that builds a copy of the database from webhook requests.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // natsServer starts a JetStream server that stores its streams in dir. Port 0 picks a free port.
@@ -61,7 +62,7 @@ func TestNATS(t *testing.T) {
 	ns := natsServer(t, dir, 0)
 	receiver := "stream=" + ns.ClientURL() + "/shop.eu#from=start"
 	s, end := send(t, nodes[0], receiver)
-	waitFor(t, "a word on what is missing", func() bool {
+	testenv.Eventually(t, "a word on what is missing", func() bool {
 		is := s.Status("app")[0]
 		return is.Err != nil && strings.Contains(is.Err.Error(), "nats stream add NAME --subjects 'shop.eu.>'")
 	})
@@ -71,7 +72,7 @@ func TestNATS(t *testing.T) {
 		for range 15 {
 			w.Commit(cdctest.RandomSQL(r, true), false)
 		}
-		waitFor(t, "more messages", func() bool { return messages(t, stream) > uint64(10*i) })
+		testenv.Eventually(t, "more messages", func() bool { return messages(t, stream) > uint64(10*i) })
 		c.setSaveError(errDead)
 		end()
 		if i == 2 {
@@ -160,12 +161,12 @@ func TestStreamMessageSize(t *testing.T) {
 	stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "s", Subjects: []string{"s.>"}, MaxMsgSize: 8 << 10})
 	dbtest.Must(t, err)
 	s, _ := send(t, m, "s="+ns.ClientURL()+"/s")
-	waitFor(t, "the shortened row", func() bool {
+	testenv.Eventually(t, "the shortened row", func() bool {
 		last, err := stream.GetLastMsgForSubject(t.Context(), "s.app.orders")
 		return err == nil && strings.Contains(string(last.Data), `"kept"`)
 	})
 	// This row cannot be made to fit. Its long value is the primary key, and the event's "key" field is never
 	// shortened.
 	w.Commit("INSERT INTO named VALUES(printf('%.*c',10000,'k'),1)", false)
-	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "max_msg_size") })
+	testenv.Eventually(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "max_msg_size") })
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // newSetup creates a database with the test tables and runs script on it. It returns the database, a node,
@@ -16,7 +17,7 @@ func newSetup(t *testing.T, script string) (*cdctest.Source, member, *shop, stri
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables+";"+script, false)
 	m := (&cluster{offsets: map[Pair]string{}}).newMember(t, w)
-	waitFor(t, "the change log", func() bool { return m.feed.State().At == w.At() })
+	testenv.Eventually(t, "the change log", func() bool { return m.feed.State().At == w.At() })
 	shop := newShop(t, accept)
 	return w, m, shop, "shop=" + shop.url + "#secret=" + secret
 }
@@ -30,7 +31,7 @@ func TestMissingOffset(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'old',2)")
 	m.startAtEnd = map[Pair]bool{shopApp: true}
 	_, end := send(t, m, receiver)
-	waitFor(t, "an offset", func() bool { return m.Offset(shopApp) != "" })
+	testenv.Eventually(t, "an offset", func() bool { return m.Offset(shopApp) != "" })
 	end()
 	if shop.count() != 0 {
 		t.Fatalf("a new receiver got %d requests", shop.count())
@@ -38,7 +39,7 @@ func TestMissingOffset(t *testing.T) {
 	for round := 1; round <= 2; round++ {
 		clear(m.offsets) // Delete the saved offsets, as unregistering the database does.
 		_, end = send(t, m, receiver)
-		waitFor(t, "all rows", func() bool { return shop.received(" complete ") == round && shop.matches(w) })
+		testenv.Eventually(t, "all rows", func() bool { return shop.received(" complete ") == round && shop.matches(w) })
 		end()
 	}
 }
@@ -73,11 +74,11 @@ func TestMessageIDs(t *testing.T) {
 				}
 			}
 			s, end := send(t, m, specs...)
-			waitFor(t, "offsets", func() bool {
+			testenv.Eventually(t, "offsets", func() bool {
 				return !slices.ContainsFunc(s.Status("app"), func(is Status) bool { return is.Offset == "" })
 			})
 			w.Commit("CREATE TABLE more(x)", false)
-			waitFor(t, "the transaction", func() bool { return shop.count() == 2*len(specs) })
+			testenv.Eventually(t, "the transaction", func() bool { return shop.count() == 2*len(specs) })
 			end()
 			want := 2 * len(specs)
 			if c.plain {

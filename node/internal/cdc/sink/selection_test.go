@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -46,18 +47,18 @@ func TestExclusion(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO loose VALUES('hidden')")
 	receiver += "&from=start"
 	s, end := send(t, m, receiver+"&exclude-table=LOOSE&exclude-column=orders.Note")
-	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	testenv.Eventually(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
 	w.Commit("ALTER TABLE orders ADD COLUMN extra", false)
 	w.Commit("UPDATE orders SET status='paid', note='hidden too'; INSERT INTO loose VALUES('hidden')", false)
 	w.Commit("ALTER TABLE orders RENAME note TO remark", false)
 	w.Commit("UPDATE orders SET status='sent'", false)
-	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "renamed to orders.remark") })
+	testenv.Eventually(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "renamed to orders.remark") })
 	end()
 	if shop.received("hidden") > 0 || shop.received(`"note"`) > 0 || shop.received(`"paid"`) != 1 {
 		t.Fatalf("received:\n%s", strings.Join(shop.copy.Stream, "\n"))
 	}
 	send(t, m, receiver)
-	waitFor(t, "the backfill", func() bool { return shop.received(" complete ") == 2 && shop.matches(w) })
+	testenv.Eventually(t, "the backfill", func() bool { return shop.received(" complete ") == 2 && shop.matches(w) })
 	if n := shop.received(" begin "); n != 1 {
 		t.Errorf("%d begin events", n)
 	}
@@ -66,7 +67,7 @@ func TestExclusion(t *testing.T) {
 func TestExcludedKeyBlocksDelivery(t *testing.T) {
 	_, m, shop, receiver := newSetup(t, "INSERT INTO named VALUES('hidden',1)")
 	s, _ := send(t, m, receiver+"&exclude-column=*.name")
-	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "part of the key") })
+	testenv.Eventually(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "part of the key") })
 	if shop.received("hidden") > 0 {
 		t.Error("the key was delivered")
 	}
@@ -78,13 +79,13 @@ func TestBackfill(t *testing.T) {
 	_, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'order',2); INSERT INTO loose VALUES('added')")
 	receiver += "&from=start&table=orders"
 	_, end := send(t, m, receiver)
-	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	testenv.Eventually(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
 	end()
 	receiver += "&table=loose"
 	s, end := send(t, m, receiver)
-	waitFor(t, "the added table", func() bool { return shop.received(" complete ") == 2 })
+	testenv.Eventually(t, "the added table", func() bool { return shop.received(" complete ") == 2 })
 	dbtest.Must(t, s.Backfill(t.Context(), shopApp, []string{"loose"}))
-	waitFor(t, "the requested table", func() bool { return shop.received(" complete ") == 3 })
+	testenv.Eventually(t, "the requested table", func() bool { return shop.received(" complete ") == 3 })
 	for pair, table := range map[Pair]string{shopApp: "named", {"other", "app"}: "loose"} {
 		if err := s.Backfill(t.Context(), pair, []string{table}); !errors.Is(err, ErrBackfill) {
 			t.Errorf("%v, %s: %v", pair, table, err)
@@ -95,7 +96,7 @@ func TestBackfill(t *testing.T) {
 	end()
 	m.setSaveError(nil)
 	send(t, m, receiver)
-	waitFor(t, "the next primary", func() bool { return shop.received(" complete ") == 4 })
+	testenv.Eventually(t, "the next primary", func() bool { return shop.received(" complete ") == 4 })
 	for text, want := range map[string]int{" begin ": 1, `"order"`: 1, `"added"`: 3} {
 		if n := shop.received(text); n != want {
 			t.Errorf("received %s %d times, want %d", text, n, want)
@@ -109,12 +110,12 @@ func TestBackfillKeepsPendingChanges(t *testing.T) {
 		w, m, shop, receiver := newSetup(t, "")
 		receiver += "&from=start"
 		s, end := send(t, m, receiver+"&exclude-column=orders.note")
-		waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+		testenv.Eventually(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
 		shop.setResponse(func(http.ResponseWriter) int { return 503 })
 		for _, script := range []string{"INSERT INTO loose VALUES(1)", "INSERT INTO orders VALUES(1,'brief',2)", "DELETE FROM orders"} {
 			w.Commit(script, false)
 		}
-		waitFor(t, "the change log", func() bool { return m.feed.State().At == w.At() })
+		testenv.Eventually(t, "the change log", func() bool { return m.feed.State().At == w.At() })
 		if requested {
 			dbtest.Must(t, s.Backfill(t.Context(), shopApp, []string{"orders"}))
 		} else {
@@ -122,7 +123,7 @@ func TestBackfillKeepsPendingChanges(t *testing.T) {
 			send(t, m, receiver)
 		}
 		shop.setResponse(accept)
-		waitFor(t, "the backfill", func() bool { return shop.received(" complete ") > 1 && shop.matches(w) })
+		testenv.Eventually(t, "the backfill", func() bool { return shop.received(" complete ") > 1 && shop.matches(w) })
 		if changes, begins := shop.received("brief"), shop.received(" begin "); changes != 2 || begins != 1 {
 			t.Errorf("requested %t: %d changes of the row and %d begin events", requested, changes, begins)
 		}

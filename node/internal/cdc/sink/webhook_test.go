@@ -11,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestWebhook checks that a webhook server ends up with exactly the database's rows, despite failed requests
@@ -39,7 +40,7 @@ func TestWebhook(t *testing.T) {
 				c.setSaveError(nil)
 				_, end := send(t, nodes[r.IntN(2)], "shop="+shop.url+"#from=start&secret="+secret)
 				had := shop.count()
-				waitFor(t, "some requests", func() bool { return shop.count() > had+3 || shop.matches(w) })
+				testenv.Eventually(t, "some requests", func() bool { return shop.count() > had+3 || shop.matches(w) })
 				if r.IntN(2) == 0 {
 					c.setSaveError(errDead)
 					deaths++
@@ -51,7 +52,7 @@ func TestWebhook(t *testing.T) {
 			}
 			c.setSaveError(nil)
 			send(t, nodes[0], "shop="+shop.url+"#from=start&secret="+secret)
-			waitFor(t, "all changes", func() bool { return shop.matches(w) })
+			testenv.Eventually(t, "all changes", func() bool { return shop.matches(w) })
 			shop.mu.Lock()
 			defer shop.mu.Unlock()
 			t.Logf("%d events in %d requests, %d of them taken again after %d deaths", shop.events, len(shop.requestTimes), shop.repeated, deaths)
@@ -73,7 +74,7 @@ func TestDeathAfterAllRows(t *testing.T) {
 		w.Commit(cdctest.Tables+"; INSERT INTO orders VALUES(1,'first',2)", false)
 		c := &cluster{offsets: map[Pair]string{}}
 		old, successor := c.newMember(t, w), c.newMember(t, w)
-		waitFor(t, "the other list", func() bool { return successor.feed.State().At == w.Log.Last("app") })
+		testenv.Eventually(t, "the other list", func() bool { return successor.feed.State().At == w.Log.Last("app") })
 		var dead, away atomic.Bool
 		var shop *shop
 		shop = newShop(t, func(http.ResponseWriter) int {
@@ -86,15 +87,15 @@ func TestDeathAfterAllRows(t *testing.T) {
 		})
 		receiver := "shop=" + shop.url + "#from=start&secret=" + secret
 		_, end := send(t, old, receiver)
-		waitFor(t, "all rows", dead.Load)
+		testenv.Eventually(t, "all rows", dead.Load)
 		w.Commit("UPDATE orders SET status='second'", false)
-		waitFor(t, "a change", func() bool { return !delivered || shop.matches(w) })
+		testenv.Eventually(t, "a change", func() bool { return !delivered || shop.matches(w) })
 		end()
 		w.Commit("UPDATE orders SET status='third'", false)
 		away.Store(false)
 		c.setSaveError(nil)
 		_, end = send(t, successor, receiver)
-		waitFor(t, "all changes", func() bool { return shop.matches(w) })
+		testenv.Eventually(t, "all changes", func() bool { return shop.matches(w) })
 		end()
 		shop.mu.Lock()
 		got := strings.Join(shop.copy.Stream, "\n")
@@ -122,12 +123,12 @@ func TestAwayForLong(t *testing.T) {
 	})
 	receiver := "shop=" + shop.url + "#from=start&secret=" + secret
 	s, end := send(t, c.newMember(t, w), receiver)
-	waitFor(t, "all rows", func() bool { return shop.matches(w) })
+	testenv.Eventually(t, "all rows", func() bool { return shop.matches(w) })
 	shop.mu.Lock()
 	away = true
 	shop.mu.Unlock()
 	w.Commit("INSERT INTO orders VALUES(1,'missed',2)", false)
-	waitFor(t, "word of it", func() bool {
+	testenv.Eventually(t, "word of it", func() bool {
 		is := s.Status("app")
 		return len(is) == 1 && is[0].Err != nil && is[0].Err.Error() == "the webhook responded with 503 Service Unavailable" && !is[0].Since.IsZero()
 	})
@@ -137,7 +138,7 @@ func TestAwayForLong(t *testing.T) {
 	away = false
 	shop.mu.Unlock()
 	s, _ = send(t, c.newMember(t, w), receiver) // a new node, whose change log starts now
-	waitFor(t, "everything", func() bool { return shop.matches(w) && s.Status("app")[0].Err == nil })
+	testenv.Eventually(t, "everything", func() bool { return shop.matches(w) && s.Status("app")[0].Err == nil })
 	if len(shop.copy.Begins) != 2 {
 		t.Errorf("told to begin: %s", shop.copy.Begins)
 	}
@@ -160,12 +161,12 @@ func TestGone(t *testing.T) {
 	m := c.newMember(t, w)
 	receivers := []string{"gone=" + gone.url + "#from=start&secret=" + secret, "stays=" + stays.url + "#from=start&secret=" + secret}
 	s, end := send(t, m, receivers...)
-	waitFor(t, "both begin", func() bool { return stays.matches(w) && gone.matches(w) })
+	testenv.Eventually(t, "both begin", func() bool { return stays.matches(w) && gone.matches(w) })
 	response(410)
 	had := gone.count()
 	for i := range 5 {
 		w.Commit(fmt.Sprintf("INSERT INTO orders VALUES(%d,'new',2)", i), false)
-		waitFor(t, "a change", func() bool { return stays.matches(w) && gone.count() == had+1 })
+		testenv.Eventually(t, "a change", func() bool { return stays.matches(w) && gone.count() == had+1 })
 	}
 	if is := s.Status("app"); len(is) != 2 || is[0].Err != errGone || is[1].Err != nil {
 		t.Errorf("%+v", is)
@@ -173,7 +174,7 @@ func TestGone(t *testing.T) {
 	end()
 	response(200)
 	send(t, m, receivers...)
-	waitFor(t, "it goes on where it was", func() bool { return gone.matches(w) })
+	testenv.Eventually(t, "it goes on where it was", func() bool { return gone.matches(w) })
 	if len(gone.copy.Begins) != 1 {
 		t.Errorf("it had to begin: %s", gone.copy.Begins)
 	}
@@ -196,7 +197,7 @@ func TestRetryAfter(t *testing.T) {
 			return status
 		})
 		send(t, (&cluster{offsets: map[Pair]string{}}).newMember(t, w), "shop="+shop.url+"#from=start&secret="+secret)
-		waitFor(t, "all rows", func() bool { return shop.matches(w) })
+		testenv.Eventually(t, "all rows", func() bool { return shop.matches(w) })
 		shop.mu.Lock()
 		defer shop.mu.Unlock()
 		if waited := shop.requestTimes[1].Sub(shop.requestTimes[0]); waited < time.Second {
@@ -225,12 +226,12 @@ func TestClusterCannotKnow(t *testing.T) {
 	shop := newShop(t, func(http.ResponseWriter) int { return 200 })
 	c := &cluster{offsets: map[Pair]string{}, err: errDead}
 	s, _ := send(t, c.newMember(t, w), "shop="+shop.url+"#from=start&secret="+secret)
-	waitFor(t, "word of it", func() bool { return s.Status("app")[0].Err == errDead })
+	testenv.Eventually(t, "word of it", func() bool { return s.Status("app")[0].Err == errDead })
 	if n := shop.count(); n != 0 {
 		t.Errorf("%d requests", n)
 	}
 	c.setSaveError(nil)
-	waitFor(t, "all rows", func() bool { return shop.matches(w) })
+	testenv.Eventually(t, "all rows", func() bool { return shop.matches(w) })
 }
 
 func TestParseReceiver(t *testing.T) {
@@ -275,5 +276,5 @@ func TestParseReceiver(t *testing.T) {
 func TestHTMLIsNotEscaped(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'page',printf('%.*c',500000,'<'))")
 	send(t, m, receiver)
-	waitFor(t, "the row", func() bool { return shop.matches(w) })
+	testenv.Eventually(t, "the row", func() bool { return shop.matches(w) })
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // watch runs r.Watch until the test ends, and returns once the watches exist.
@@ -24,11 +25,7 @@ func watch(t *testing.T, r *Registry) {
 	done := make(chan error, 1)
 	go func() { done <- r.Watch(ctx, slog.Default()) }()
 	t.Cleanup(func() { cancel(); dbtest.Must(t, <-done) })
-	for limit := time.Now().Add(dbtest.Soon); !r.watch.complete(); time.Sleep(time.Millisecond) {
-		if time.Now().After(limit) {
-			t.Fatal("the directory is not watched")
-		}
-	}
+	testenv.Eventually(t, "the directory is watched", r.watch.complete)
 }
 
 func write(t *testing.T, path string) {

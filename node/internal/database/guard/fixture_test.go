@@ -265,7 +265,7 @@ func (s *fixture) cleanup() {
 	if err := os.WriteFile(filepath.Join(s.dir, "lock"), []byte("another life"), 0o600); err != nil {
 		s.t.Error(err)
 	}
-	s.eventually("the guard leaves", func() bool { return len(s.guards()) == 0 })
+	testenv.Eventually(s.t, "the guard leaves", func() bool { return len(s.guards()) == 0 })
 }
 
 // guards returns the PIDs of this node's guard processes.
@@ -311,7 +311,7 @@ func (s *fixture) awaitPoll() {
 	s.t.Helper()
 	for range 2 { // Wait for two heartbeats, because the first may belong to a poll that started before this call.
 		before := s.page.beat()
-		s.eventually("the guard looks", func() bool { return s.page.beat() != before })
+		testenv.Eventually(s.t, "the guard looks", func() bool { return s.page.beat() != before })
 	}
 }
 
@@ -384,15 +384,6 @@ func (s *fixture) dead() bool {
 	}
 }
 
-func (s *fixture) eventually(what string, ok func() bool) {
-	s.t.Helper()
-	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			s.t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 // sql runs statements in a separate sqlite3 process, which is subject to the guard's and the node's locks.
 func (s *fixture) sql(statements string) (string, error) {
 	out, err := exec.Command("sqlite3", "-cmd", ".timeout 20", s.path, statements).CombinedOutput()
@@ -437,7 +428,7 @@ func (s *fixture) fenced() bool { s.t.Helper(); return s.write() == readonly }
 func (s *fixture) wantWritable(when string) {
 	s.t.Helper()
 	got := busy
-	s.eventually(when+": a write ends", func() bool { got = s.write(); return got != busy })
+	testenv.Eventually(s.t, when+": a write ends", func() bool { got = s.write(); return got != busy })
 	if got != written {
 		s.t.Errorf("%s: a write is %s", when, got)
 	}

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestLapses checks that a short pause of a node does not make its database read-only. It suspends a node for
@@ -46,7 +48,7 @@ func TestLapses(t *testing.T) {
 // node, sleeps for the duration "after", and then suspends the node for the duration "long".
 func lapse(t *testing.T, after, long time.Duration) bool {
 	s := newFixture(t, "")
-	s.eventually("the guard has the database open", s.prepared)
+	testenv.Eventually(s.t, "the guard has the database open", s.prepared)
 	s.command("renew " + (testTiming.Lease - testTiming.Margin).String())
 	time.Sleep(after)
 	s.signal(syscall.SIGSTOP)

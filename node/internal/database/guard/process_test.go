@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // The guard (a node's watchdog process) makes the database read-only as soon as the node dies, although the
@@ -21,7 +23,7 @@ func TestNodeDies(t *testing.T) {
 			s.wantWritable("before its time")
 		}
 		s.signal(syscall.SIGKILL)
-		s.eventually("it is fenced", s.fenced)
+		testenv.Eventually(s.t, "it is fenced", s.fenced)
 	}
 }
 
@@ -30,7 +32,7 @@ func TestNodeIsStopped(t *testing.T) {
 	s := newFixture(t, "")
 	s.command("renew 500ms")
 	s.signal(syscall.SIGSTOP)
-	s.eventually("it is fenced", s.fenced)
+	testenv.Eventually(s.t, "it is fenced", s.fenced)
 	s.signal(syscall.SIGCONT)
 	// The node held no write lock, so its guard process must not have killed it.
 	s.wantAlive()
@@ -46,8 +48,8 @@ func TestNodeHangsWithLock(t *testing.T) {
 	} {
 		s := newFixture(t, what)
 		hang(s)
-		s.eventually(what+": it is killed", s.dead)
-		s.eventually(what+": it is fenced", s.fenced)
+		testenv.Eventually(s.t, what+": it is killed", s.dead)
+		testenv.Eventually(s.t, what+": it is fenced", s.fenced)
 	}
 }
 
@@ -56,7 +58,7 @@ func TestNodeHangsWithLock(t *testing.T) {
 func TestGuardIsPrepared(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
-	s.eventually("the guard has the database open", s.prepared)
+	testenv.Eventually(s.t, "the guard has the database open", s.prepared)
 	if s.locked() {
 		t.Error("ready only, it keeps writers out")
 	}
@@ -68,9 +70,9 @@ func TestGuardIsPrepared(t *testing.T) {
 	if err := errors.Join(os.Rename(s.path+"-shm", other+"-shm"), os.Rename(s.path+"-wal", other+"-wal"), os.Rename(s.path, other)); err != nil {
 		t.Fatal(err)
 	}
-	s.eventually("the guard has the other file open no more", func() bool { return !s.holdsOpen(other + "-shm") })
+	testenv.Eventually(s.t, "the guard has the other file open no more", func() bool { return !s.holdsOpen(other + "-shm") })
 	s.create()
-	s.eventually("the guard has the new database open", s.prepared)
+	testenv.Eventually(s.t, "the guard has the new database open", s.prepared)
 }
 
 // The guard process blocks writers when the lease is about to expire, and unblocks them after a renewal. It
@@ -78,17 +80,17 @@ func TestGuardIsPrepared(t *testing.T) {
 func TestHoldIsUndone(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "slow")
-	s.eventually("the guard has the database open", s.prepared)
+	testenv.Eventually(s.t, "the guard has the database open", s.prepared)
 	s.command("renew 8s")
-	s.eventually("writers are kept out", s.locked)
+	testenv.Eventually(s.t, "writers are kept out", s.locked)
 	// With 50s of lease left, writers are blocked only while the node is stopped by SIGSTOP.
 	s.command("renew 50s")
-	s.eventually("writers are let in again", func() bool { return !s.locked() })
+	testenv.Eventually(s.t, "writers are let in again", func() bool { return !s.locked() })
 	s.wantWritable("the lease was renewed")
 	s.signal(syscall.SIGSTOP)
-	s.eventually("writers are kept out again", s.locked)
+	testenv.Eventually(s.t, "writers are kept out again", s.locked)
 	s.signal(syscall.SIGCONT)
-	s.eventually("writers are let in again", func() bool { return !s.locked() })
+	testenv.Eventually(s.t, "writers are let in again", func() bool { return !s.locked() })
 	s.wantWritable("the node went on in time")
 }
 
@@ -104,8 +106,8 @@ func TestLateIsKept(t *testing.T) {
 		t.Errorf("before it is closed: %+v, %v", late, err)
 	}
 	app.commit(t)
-	s.eventually("it is fenced", s.fenced)
-	s.eventually("it is kept that it was late", func() bool { late, err := readLate(s.dir); return err == nil && late.Count == 1 })
+	testenv.Eventually(s.t, "it is fenced", s.fenced)
+	testenv.Eventually(s.t, "it is kept that it was late", func() bool { late, err := readLate(s.dir); return err == nil && late.Count == 1 })
 	c, err := Open(Config{Command: []string{"none"}, Node: "a", DataDir: s.dir, Timing: testTiming})
 	if err != nil {
 		t.Fatal(err)
@@ -123,16 +125,16 @@ func TestApplicationWrites(t *testing.T) {
 	s := newFixture(t, "")
 	app := s.beginWrite("INSERT INTO item VALUES(7);")
 	s.command("lose")
-	s.eventually("the guard wants to fence", func() bool { return s.page.fenced() == 3 })
+	testenv.Eventually(s.t, "the guard wants to fence", func() bool { return s.page.fenced() == 3 })
 	patient := bootTime() + testTiming.Lease
-	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseInterval })
+	testenv.Eventually(s.t, "the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseInterval })
 	// The node must survive, because the write lock belongs to the application.
 	s.wantAlive()
 	if got := s.write(); got != busy {
 		t.Errorf("another writer's write is %s", got)
 	}
 	app.commit(t)
-	s.eventually("it is fenced", s.fenced)
+	testenv.Eventually(s.t, "it is fenced", s.fenced)
 	if got, err := s.sql("SELECT count(*) FROM item WHERE n=7"); got != "1" || err != nil {
 		t.Errorf("what was begun before is there %s times, %v", got, err)
 	}
@@ -148,7 +150,7 @@ func TestOnlyVoterIsLeftAlone(t *testing.T) {
 	}
 	s.wantWritable("stopped")
 	s.signal(syscall.SIGKILL)
-	s.eventually("the guard leaves", func() bool { return len(s.guards()) == 0 })
+	testenv.Eventually(s.t, "the guard leaves", func() bool { return len(s.guards()) == 0 })
 	s.wantWritable("killed")
 }
 
@@ -158,7 +160,7 @@ func TestOrderlyEnd(t *testing.T) {
 	if _, err := fmt.Fprintln(s.input, "end"); err != nil {
 		t.Fatal(err)
 	}
-	s.eventually("the node ends", s.dead)
+	testenv.Eventually(s.t, "the node ends", s.dead)
 	if got := s.guards(); len(got) != 0 {
 		t.Errorf("guards %v stay", got)
 	}
@@ -171,7 +173,7 @@ func TestWALIsKeptForNextLife(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
 	s.signal(syscall.SIGKILL)
-	s.eventually("it is fenced", s.fenced)
+	testenv.Eventually(s.t, "it is fenced", s.fenced)
 	for range 5 {
 		if out, err := s.sql("SELECT count(*) FROM item"); err != nil {
 			t.Errorf("read: %s, %v", out, err)
@@ -191,7 +193,7 @@ func TestWALIsKeptForNextLife(t *testing.T) {
 func TestReplacedInSteps(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
-	s.eventually("the guard has the database open", s.prepared)
+	testenv.Eventually(s.t, "the guard has the database open", s.prepared)
 	backup := filepath.Join(s.dir, "backup.db")
 	hot := fmt.Sprintf(".shell cp '%s' '%s-hot' && cp '%s-wal' '%s-hot-wal'", backup, backup, backup, backup)
 	if out, err := exec.Command("sqlite3", backup, "PRAGMA journal_mode=WAL; CREATE TABLE item(n); INSERT INTO item VALUES(1); PRAGMA wal_checkpoint(TRUNCATE)",
@@ -205,7 +207,7 @@ func TestReplacedInSteps(t *testing.T) {
 	}
 	for range 3 {
 		before := s.page.beat()
-		s.eventually("the guard looks", func() bool {
+		testenv.Eventually(s.t, "the guard looks", func() bool {
 			// Simulate a slow restore by updating the database file's modification time. While the file keeps
 			// changing, the guard process must not open it.
 			if err := os.Chtimes(s.path, time.Time{}, time.Now()); err != nil {
@@ -220,5 +222,5 @@ func TestReplacedInSteps(t *testing.T) {
 	if got, err := s.sql("SELECT group_concat(n) FROM item"); got != "1,2" || err != nil {
 		t.Errorf("the backup has %q, %v", got, err)
 	}
-	s.eventually("the guard has the new file open", s.prepared)
+	testenv.Eventually(s.t, "the guard has the new file open", s.prepared)
 }

@@ -49,7 +49,7 @@ func TestFenceUnusableFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newFixture(t, "")
-			s.eventually("the guard has the database open", s.prepared)
+			testenv.Eventually(s.t, "the guard has the database open", s.prepared)
 			app := dbtest.NewApplication(t, s.path)
 			if said := app.Run("INSERT INTO item VALUES(1);\n.timeout 1"); said != "" {
 				t.Fatal(said)
@@ -58,16 +58,16 @@ func TestFenceUnusableFiles(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			s.signal(syscall.SIGKILL)
-			s.eventually("a new connection cannot commit", func() bool {
+			testenv.Eventually(s.t, "a new connection cannot commit", func() bool {
 				_, err := s.sql("PRAGMA user_version=1")
 				return err != nil
 			})
 			// Wait until the -shm file is rebuilt. The application has it mapped, and would die of SIGBUS while it is
 			// empty.
 			if name == "index emptied" {
-				s.eventually("the index is rebuilt", s.fenced)
+				testenv.Eventually(s.t, "the index is rebuilt", s.fenced)
 			}
-			s.eventually("the open connection cannot commit", func() bool {
+			testenv.Eventually(s.t, "the open connection cannot commit", func() bool {
 				said := app.Run("INSERT INTO item VALUES(2);")
 				return slices.ContainsFunc(refusals[action], func(refusal string) bool { return strings.Contains(said, refusal) })
 			})
@@ -85,10 +85,10 @@ func TestNodeHoldsLockOnFullDisk(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "locked, disk full")
 	s.command("lose")
-	s.eventually("the guard wants to fence", func() bool { return s.page.fenced() == 3 })
+	testenv.Eventually(s.t, "the guard wants to fence", func() bool { return s.page.fenced() == 3 })
 	patient := bootTime() + testTiming.Lease
-	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseInterval || s.dead() })
+	testenv.Eventually(s.t, "the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseInterval || s.dead() })
 	s.wantAlive()
 	s.signal(syscall.SIGKILL)
-	s.eventually("it is fenced", s.fenced)
+	testenv.Eventually(s.t, "it is fenced", s.fenced)
 }

@@ -2,6 +2,7 @@ package listener
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // namedConn is a connection that records its name when it is closed.
@@ -85,25 +88,21 @@ func watch(srv *http.Server) *connTracker {
 }
 
 // wait polls until the done callback returns true for the numbers of open and active connections. It fails the
-// test after 20 seconds.
+// test on timeout.
 func (w *connTracker) wait(t *testing.T, done func(open, busy int) bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
+	var open, busy int
+	testenv.Eventually(t, "the expected connections", func() bool {
 		w.mu.Lock()
-		open, busy := len(w.states), 0
+		open, busy = len(w.states), 0
 		for _, state := range w.states {
 			if state == http.StateActive {
 				busy++
 			}
 		}
 		w.mu.Unlock()
-		if done(open, busy) {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d connections are open, %d busy", open, busy)
-		}
-	}
+		return done(open, busy)
+	}, func() any { return fmt.Sprintf("%d are open, %d busy", open, busy) })
 }
 
 // A real server responds to new clients however many idle connections others leave open, and does not evict

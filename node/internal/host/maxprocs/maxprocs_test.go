@@ -2,11 +2,14 @@ package maxprocs
 
 import (
 	"context"
+	"fmt"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestLoad(t *testing.T) {
@@ -54,11 +57,7 @@ func TestAdapt(t *testing.T) {
 	}()
 	until := func(want int) {
 		t.Helper()
-		for limit := time.Now().Add(20 * time.Second); runtime.GOMAXPROCS(0) != want; time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(limit) {
-				t.Fatalf("GOMAXPROCS is %d, want %d", runtime.GOMAXPROCS(0), want)
-			}
-		}
+		testenv.Eventually(t, fmt.Sprint("GOMAXPROCS is ", want), func() bool { return runtime.GOMAXPROCS(0) == want })
 	}
 	until(1)
 	busy.Store(true)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func (c *client) queuedWriters() int {
@@ -30,7 +31,7 @@ func TestWaitingWriters(t *testing.T) {
 		sql := []string{"INSERT INTO t(at) VALUES(1)", "WITH x AS (SELECT 1) INSERT INTO t(at) SELECT * FROM x"}[i%2]
 		writers.Go(func() { c.another().want("", "PRAGMA busy_timeout = 60000", sql) })
 	}
-	waitFor(t, "all writers are queued", func() bool { return c.queuedWriters() == n })
+	testenv.Eventually(t, "all writers are queued", func() bool { return c.queuedWriters() == n })
 	c.want("2", "SELECT count(*) FROM t")
 	elsewhere.want("", "DELETE FROM t")
 	c.want("0", "PRAGMA busy_timeout = 0")
@@ -54,7 +55,7 @@ func TestDrainWithQueuedWriter(t *testing.T) {
 	queued.want("60000", "PRAGMA busy_timeout = 60000")
 	c.want("", "BEGIN IMMEDIATE")
 	go func() { result <- queued.run("DELETE FROM t") }()
-	waitFor(t, "the writer is queued", func() bool { return c.queuedWriters() == 1 })
+	testenv.Eventually(t, "the writer is queued", func() bool { return c.queuedWriters() == 1 })
 	go func() {
 		c.server.drain(t.Context())
 		close(result)
@@ -125,7 +126,7 @@ func TestMemoryBudget(t *testing.T) {
 		out, _ := c.server.Execute(t.Context(), c.task, large, nil)
 		second <- out
 	}()
-	waitFor(t, "the second response waits", func() bool { return len(c.server.large) == 1 })
+	testenv.Eventually(t, "the second response waits", func() bool { return len(c.server.large) == 1 })
 	c.want("2", "SELECT count(*) FROM t")
 	first.Release()
 	out := <-second

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // another returns a client with a new session on the same server and database.
@@ -37,15 +38,6 @@ func (c *client) openConns() int {
 	c.server.pool.mu.Lock()
 	defer c.server.pool.mu.Unlock()
 	return len(c.server.pool.open)
-}
-
-func waitFor(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !done(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 // Each client sees only its own pragma settings, last rowid and change counts, although clients share pooled
@@ -298,7 +290,7 @@ func TestIdleConnections(t *testing.T) {
 	if n := c.openConns(); n > maxIdle {
 		t.Errorf("%d idle connections", n)
 	}
-	waitFor(t, "all connections are closed", func() bool { return c.openConns() == 0 })
+	testenv.Eventually(t, "all connections are closed", func() bool { return c.openConns() == 0 })
 }
 
 // Canceling a request interrupts its running statement. The next request on the same pooled connection runs

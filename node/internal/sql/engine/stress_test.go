@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // Concurrent clients run transactions that time out, are canceled or are rolled back by SQLite, while pooled
@@ -43,7 +44,7 @@ func TestConcurrentTransactions(t *testing.T) {
 	}
 	c.want(fmt.Sprint(2*acknowledged.Load()), "SELECT count(*) FROM log")
 	s := c.server
-	waitFor(t, "all connections and queues are released", func() bool {
+	testenv.Eventually(t, "all connections and queues are released", func() bool {
 		s.Forget("")
 		s.mu.Lock()
 		queues := len(s.queues)
