@@ -181,6 +181,8 @@ func (d *Database) Unexplained() bool { return d.state.get().Finding == reconcil
 //     commits.
 //   - Otherwise, Resume replicates the changed pages too.
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
+	// After an error the location stays as it is, and all pages are compared below.
+	last.Place, _ = d.currentPlace(ctx, last)
 	if w.Sole {
 		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}
 	}

@@ -146,7 +146,11 @@ func (d *Database) observeWritten(ctx context.Context, s *observation, record ap
 		return nil
 	}
 	table := d.tableAt(s.last)
-	commits, proven, err := capture.Uncaptured(ctx, d.File, last.Place, table)
+	place, err := d.currentPlace(ctx, last)
+	if err != nil {
+		return err
+	}
+	commits, proven, err := capture.Uncaptured(ctx, d.File, place, table)
 	if err != nil {
 		return err
 	}

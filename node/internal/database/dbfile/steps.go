@@ -224,32 +224,20 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 // recordDirty records that an application may have written to the replica.
 //
 // The file may even have been replaced, and a WAL left over from the old file would corrupt the new one. So
-// recordDirty also deletes such a WAL. The result is true if it found one, and the caller must then reopen the
+// recordDirty also removes such a WAL. The result is true if it found one, and the caller must then reopen the
 // database.
 func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	d.Logger.Warn("the file at the replica's path is not fenced; comparing it with the log",
 		"database", d.Name, "path", d.Path)
-	last, _ := d.TXLog.LastHeader(d.Name)
-	header, err := d.File.Header(ctx)
-	if err != nil {
+	if stray, err = d.strayWAL(ctx); err != nil {
 		return false, err
 	}
-	if stray, err = sqlitefile.Stray(d.File.Files()); err != nil {
-		return false, err
+	if stray {
+		if err := d.removeStrayWAL(ctx); err != nil {
+			return true, err
+		}
 	}
-	if salt := sqlitefile.Salt(last.Place.Salt); salt != (sqlitefile.Salt{}) && header.Salt == salt &&
-		last.Place.Inode != d.File.Identity().Inode {
-		// The WAL's salt shows that this is the same WAL that the last replicated commit came from. But the
-		// database file's inode has changed since that commit. So the database file was replaced, and the WAL
-		// belongs to the old file.
-		stray = true
-	}
-	if !stray {
-		return false, d.Replica.Suspect()
-	}
-	d.Logger.Warn("removing the previous file's WAL from the new file", "database", d.Name,
-		"path", d.Path)
-	return true, errors.Join(d.File.RemoveWAL(), d.Replica.Suspect())
+	return stray, d.Replica.Suspect()
 }
 
 // quarantineDiverged sets aside commits that this node has and the cluster lacks, typically after a failover.
