@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 )
@@ -16,9 +18,10 @@ import (
 // httpEndpoints manages the listener, access tokens and TLS certificate of the node's HTTP API, and
 // publishes the API's address in the data directory. It is safe for concurrent use.
 type httpEndpoints struct {
-	Config *config.Config // must be set before any method is called
-	Logger *slog.Logger   // must be set before any method is called
-	Access api.Access
+	Config  *config.Config  // must be set before any method is called
+	Logger  *slog.Logger    // must be set before any method is called
+	Network network.Network // must be set before any method is called
+	Access  api.Access
 
 	// anyPort holds the HTTP listener from startup until serving begins, if the configured port is 0. Listening
 	// that early lets the node learn its actual port and advertise it.
@@ -147,7 +150,7 @@ func (h *httpEndpoints) listenAnyPort() (err error) {
 	if _, port, err := net.SplitHostPort(h.Config.HTTP); err != nil || port != "0" {
 		return nil
 	}
-	h.anyPort, err = listenOn(h.Config.HTTP)
+	h.anyPort, err = h.listenOn(h.Config.HTTP)
 	return err
 }
 
@@ -170,7 +173,7 @@ func (h *httpEndpoints) listen() (net.Listener, error) {
 		h.anyPort = nil
 		return l, nil
 	}
-	return listenOn(h.Config.HTTP)
+	return h.listenOn(h.Config.HTTP)
 }
 
 // checkPortsFree returns an error if the node cannot listen on its HTTP address or a proxy address. It runs
@@ -178,7 +181,7 @@ func (h *httpEndpoints) listen() (net.Listener, error) {
 func (h *httpEndpoints) checkPortsFree() error {
 	var errs []error
 	check := func(address string) {
-		l, err := listenOn(address)
+		l, err := h.listenOn(address)
 		if err == nil {
 			err = l.Close()
 		}
@@ -194,13 +197,13 @@ func (h *httpEndpoints) checkPortsFree() error {
 }
 
 // portFree reports whether this process can listen on address.
-func portFree(address string) bool {
-	l, err := listenOn(address)
+func (h *httpEndpoints) portFree(address string) bool {
+	l, err := h.listenOn(address)
 	return err == nil && l.Close() == nil
 }
 
-func listenOn(address string) (net.Listener, error) {
-	l, err := net.Listen("tcp", address)
+func (h *httpEndpoints) listenOn(address string) (net.Listener, error) {
+	l, err := h.Network.Listen(context.Background(), net.ListenConfig{}, address)
 	if err != nil {
 		return nil, fmt.Errorf("listen for HTTP on %s: %w", address, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sealed"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/events"
@@ -109,7 +110,7 @@ func runMember(ctx context.Context, cfg *Config, onServing func(*Node)) (err err
 // yet.
 func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, dirty: status.NewDirtySet()}
-	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log}
+	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log, Network: network.From(ctx)}
 	n.shared = &dbfile.Shared{
 		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
 		NodeName: cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
@@ -201,6 +202,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.roles = role.New(n.databases, n.disks)
 	n.settings = settings.New(n.roles)
 	n.archives = archiving.NewArchives(n.roles, seals, n.settings)
+	n.archives.Stores, _ = n.http.Network.(archiving.Stores)
 	n.vote.Start(n.roles, n.archives)
 	n.app = app.NewSupervisor(n.roles, execEnv)
 	n.app.OnSettings = n.publishSettings

@@ -43,7 +43,7 @@ func (n *Node) logWhenReady(ctx context.Context) error {
 		return nil
 	}
 	join := joinCommandLine{Address: n.cluster.Address(), HTTP: page, Databases: n.registry.Configured(), Config: &n.cfg,
-		Free: portFree}
+		Free: n.http.portFree}
 	n.log.Info("this is the only node; to replicate its databases to another host, copy the token file there and run the command",
 		"token_file", filepath.Join(n.cfg.DataDir, secure.TokenFile), "command", join.String())
 	return nil

@@ -8,12 +8,12 @@ import (
 	"io"
 	"maps"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -79,7 +79,7 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 // own folder. A manifest in the folder says from which earlier epoch and position, if any, the uploads
 // continue.
 type folder struct {
-	mu sync.Mutex
+	mu vtime.Mutex
 	// The parent field is the position in an earlier epoch's archive folder from which this folder continues.
 	// It is zero if there is none, as for the first primary. Guarded by mu.
 	parent      archiveEnd

@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
@@ -43,7 +44,7 @@ type Controller struct {
 	mu    sync.Mutex
 	peers map[string]peer // the members that this node polls, by ID; guarded by mu
 
-	changeMu    sync.Mutex    // held while the leader decides on a change of level; guards the fields below
+	changeMu    vtime.Mutex   // held while the leader decides on a change of level; guards the fields below
 	lastWarning string        // the last logged reason why the level could not change
 	neededAt    time.Duration // when round trips or failed elections last called for the current level
 }

@@ -31,7 +31,7 @@ func (c *Consensus) propose(ctx context.Context, begin func() raft.Future) error
 			return fmt.Errorf("%w: a leadership transfer is in progress", ErrNotLeader)
 		}
 		defer c.proposalMu.RUnlock()
-		return begin().Error()
+		return c.outcome(begin())
 	})
 }
 

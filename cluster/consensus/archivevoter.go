@@ -244,7 +244,7 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 			go func() { // exits at the latest when Raft shuts down
 				defer a.snapshotting.Store(false)
 				// Ignore the error. If the snapshot fails, the log stays long, so the next call tries again.
-				_ = c.raft.Snapshot().Error()
+				_ = c.outcome(c.raft.Snapshot())
 			}()
 		}
 		return next, nil

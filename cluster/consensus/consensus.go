@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -42,8 +43,8 @@ type Consensus struct {
 	leaderCh     chan bool             // receives every gain or loss of this node's leadership
 	observations chan raft.Observation // receives observations of leader changes
 
-	transferMu sync.Mutex   // held during a leadership transfer
-	proposalMu sync.RWMutex // read-locked by each proposal; write-locked during a leadership transfer
+	transferMu vtime.Mutex // held during a leadership transfer
+	proposalMu vtime.Mutex // read-locked by each proposal; write-locked during a leadership transfer
 }
 
 // Open starts Raft with the state in config.Dir. A new node belongs to no cluster until it is bootstrapped
@@ -210,7 +211,7 @@ func (c *Consensus) Bootstrap(ctx context.Context) error {
 		ID:       raft.ServerID(c.config.Mux.NodeID()),
 		Address:  raft.ServerAddress(c.config.Advertise),
 	}}}
-	err := c.await(ctx, func() error { return c.raft.BootstrapCluster(configuration).Error() })
+	err := c.await(ctx, func() error { return c.outcome(c.raft.BootstrapCluster(configuration)) })
 	if err != nil {
 		return fmt.Errorf("bootstrap cluster: %w", err)
 	}

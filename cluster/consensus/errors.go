@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/hashicorp/raft"
 )
@@ -39,9 +40,18 @@ func classify(err error) error {
 	return err
 }
 
+// outcome is future.Error, but also returns when Close is called. Raft never completes a future that is still queued
+// at shutdown. Its futures have an exported field for that case, but only some have it set, and their types are
+// unexported.
+func (c *Consensus) outcome(future raft.Future) error {
+	if field := reflect.Indirect(reflect.ValueOf(future)).FieldByName("ShutdownCh"); field.CanSet() {
+		field.Set(reflect.ValueOf(c.closed))
+	}
+	return future.Error()
+}
+
 // await runs a Raft operation, which takes no context, and waits until it finishes, ctx is done, or Close
-// is called. Raft may never complete an operation that races with shutdown; the goroutine then leaks until
-// the process exits.
+// is called. The operation must wait for futures with [Consensus.outcome], so that its goroutine ends too.
 func (c *Consensus) await(ctx context.Context, operation func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- operation() }()

@@ -55,7 +55,7 @@ func (c *Consensus) Changed() <-chan struct{} {
 
 // VerifyLeader confirms with a quorum that this node is still the leader.
 func (c *Consensus) VerifyLeader(ctx context.Context) error {
-	if err := c.await(ctx, func() error { return c.raft.VerifyLeader().Error() }); err != nil {
+	if err := c.await(ctx, func() error { return c.outcome(c.raft.VerifyLeader()) }); err != nil {
 		return fmt.Errorf("verify leadership: %w", err)
 	}
 	return nil

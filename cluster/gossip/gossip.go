@@ -16,6 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/mux"
+	"github.com/lsnode/lsnode/internal/vtime"
 )
 
 // maxRole is the length in bytes to which [Gossip.Announce] truncates a role.
@@ -37,7 +38,7 @@ type Gossip struct {
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup // waits for the announceLoop and rejoinLoop goroutines
 
-	mu     sync.Mutex
+	mu     vtime.Mutex
 	closed bool // guarded by mu, which is held during Close
 }
 

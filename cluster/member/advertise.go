@@ -8,6 +8,8 @@ import (
 	"os"
 	"strconv"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/vtime"
 )
 
 // lookupTimeout limits the DNS lookup of this host's name.
@@ -56,6 +58,9 @@ func resolvesToNonLoopback(ctx context.Context, name string) bool {
 // hostIP returns the source address of this host's outgoing connections. Without a route it returns an
 // interface's global unicast address, preferring IPv4, or else 127.0.0.1.
 func hostIP() (netip.Addr, error) {
+	if vtime.Active() { // a simulated host has none of the real interfaces
+		return netip.AddrFrom4([4]byte{127, 0, 0, 1}), nil
+	}
 	// Dialing UDP sends no packet. The kernel only chooses a route and a source address.
 	if conn, err := net.Dial("udp", "192.0.2.1:9"); err == nil {
 		at := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,7 +18,7 @@ type Conn struct {
 	protocol   string
 	keyID      string
 	dialled    bool // this node initiated the connection
-	tcp        *net.TCPConn
+	tcp        net.Conn
 	unregister func(*Conn) // removes the connection from Mux.conns
 	once       sync.Once
 	closeErr   error // result of the first Close
@@ -57,7 +58,11 @@ func (c *Conn) Close() error {
 // (TCP_USER_TIMEOUT), which means that the peer's host or the route to it is down. The timeout also runs
 // while the peer's receive buffer is full, so it is unsuitable for streams that rely on backpressure.
 func (c *Conn) SetPeerTimeout(d time.Duration) error {
-	raw, err := c.tcp.SyscallConn()
+	if simulated, ok := c.tcp.(interface{ SetUserTimeout(time.Duration) }); ok {
+		simulated.SetUserTimeout(d)
+		return nil
+	}
+	raw, err := c.tcp.(syscall.Conn).SyscallConn()
 	if err != nil {
 		return fmt.Errorf("set peer timeout: %w", err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/dialing"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/walstream/rawio"
 )
 
@@ -70,6 +71,7 @@ type Handler func(conn *Conn)
 // Mux accepts and dials a node's connections to other nodes. It is safe for concurrent use.
 type Mux struct {
 	config    Config
+	sockets   network.Network
 	tcp       net.Listener
 	udp       net.PacketConn
 	server    *tls.Config
@@ -97,7 +99,7 @@ func Listen(ctx context.Context, config Config) (*Mux, error) {
 		return nil, fmt.Errorf("listen for nodes: %w", err)
 	}
 	m := &Mux{
-		config: config, tcp: tcp, udp: udp,
+		config: config, sockets: network.From(ctx), tcp: tcp, udp: udp,
 		pending:   newPending(config.MaxHandshakes),
 		addresses: loadAddressCache(config.Places),
 		handlers:  make(map[string]Handler),
@@ -171,7 +173,7 @@ func (m *Mux) acceptLoop() {
 		if err == nil {
 			retry.Reset()
 			done := m.pending.add(conn)
-			m.wg.Go(func() { m.serveConn(conn.(*net.TCPConn), done) })
+			m.wg.Go(func() { m.serveConn(conn, done) })
 			continue
 		}
 		if m.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
@@ -183,7 +185,7 @@ func (m *Mux) acceptLoop() {
 }
 
 // serveConn performs the handshake of an accepted connection and runs its handler.
-func (m *Mux) serveConn(tcp *net.TCPConn, done func()) {
+func (m *Mux) serveConn(tcp net.Conn, done func()) {
 	conn, err := m.handshake(m.ctx, tcp, tls.Server(&batchConn{Conn: rawio.Wrap(tcp)}, m.server), false)
 	done()
 	if err != nil {
@@ -244,17 +246,16 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 // dial makes a single attempt to open a TLS connection to hostport, using the credentials in config.
 func (m *Mux) dial(ctx context.Context, hostport string, config *tls.Config) (*Conn, error) {
 	dialer := net.Dialer{KeepAliveConfig: keepAlive(), Timeout: dialing.ConnectTimeout(ctx)}
-	raw, err := dialer.DialContext(ctx, "tcp", hostport)
+	tcp, err := m.sockets.Dial(ctx, dialer, hostport)
 	if err != nil {
 		return nil, err
 	}
-	tcp := raw.(*net.TCPConn)
 	return m.handshake(ctx, tcp, tls.Client(&batchConn{Conn: rawio.Wrap(tcp)}, config), true)
 }
 
 // handshake authenticates either end of a TCP connection and returns it as a Conn. It closes the connection
 // on error.
-func (m *Mux) handshake(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, dialled bool) (*Conn, error) {
+func (m *Mux) handshake(ctx context.Context, tcp net.Conn, conn *tls.Conn, dialled bool) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.config.HandshakeTimeout)
 	defer cancel()
 	// TCP_NODELAY is not set here, because Go enables it by default.
@@ -266,7 +267,7 @@ func (m *Mux) handshake(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, d
 	return c, nil
 }
 
-func (m *Mux) authenticate(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, dialled bool) (*Conn, error) {
+func (m *Mux) authenticate(ctx context.Context, tcp net.Conn, conn *tls.Conn, dialled bool) (*Conn, error) {
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, secure.Explain(err)
 	}
@@ -306,13 +307,13 @@ func bind(ctx context.Context, address string) (net.Listener, net.PacketConn, er
 	if err != nil {
 		return nil, nil, err
 	}
-	listen := net.ListenConfig{KeepAliveConfig: keepAlive()}
+	sockets := network.From(ctx)
 	for attempt := 0; ; attempt++ {
-		tcp, err := listen.Listen(ctx, "tcp", address)
+		tcp, err := sockets.Listen(ctx, net.ListenConfig{KeepAliveConfig: keepAlive()}, address)
 		if err != nil {
 			return nil, nil, err
 		}
-		udp, err := listen.ListenPacket(ctx, "udp", net.JoinHostPort(host, strconv.Itoa(tcp.Addr().(*net.TCPAddr).Port)))
+		udp, err := sockets.ListenPacket(ctx, net.JoinHostPort(host, strconv.Itoa(tcp.Addr().(*net.TCPAddr).Port)))
 		if err == nil {
 			return tcp, udp, nil
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
@@ -53,7 +54,7 @@ type Keeper struct {
 	//   - in a cluster with one voter
 	Delayed func(delay time.Duration)
 
-	mu     sync.Mutex
+	mu     vtime.Mutex
 	holder *lease.Holder // guarded by mu
 	// The voters callback returns the current Raft voters, including uncommitted changes. Its second result is
 	// false once this primary's Raft term is over, because a newer leader may have changed the voters. Guarded

@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promote"
+	"github.com/lsnode/lsnode/internal/vtime"
 )
 
 // Archive is the node's archive in its role as the third voter of a two-host cluster. That voter has no
@@ -393,7 +394,7 @@ var errMoved = fmt.Errorf("%w: this node's archive has changed since the archive
 type lazyStore struct {
 	open func(context.Context) (archivevoter.Store, error)
 
-	mu    sync.Mutex
+	mu    vtime.Mutex
 	store archivevoter.Store // guarded by mu
 }
 

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/vtime"
 )
 
 // Copies is the primary's view of replication progress on the other nodes.
@@ -56,8 +56,8 @@ type Voters struct {
 
 	// termCtx is canceled when this primary must stop changing the membership. [Voters.Within] sets it.
 	termCtx  context.Context
-	mu       sync.Mutex // held during a membership change
-	renewing []string   // the nodes that the Keeper asks to renew the lease; guarded by mu
+	mu       vtime.Mutex // held during a membership change
+	renewing []string    // the nodes that the Keeper asks to renew the lease; guarded by mu
 	// The leaving flag suspends most automatic voter changes while this node hands over the primary role. Such
 	// a change could make the successor a non-voter. For example, two voters are normally reduced to one,
 	// because two tolerate no failure.

@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/network"
 )
 
 // dialTimeout limits one connection attempt, which concurrent callers share. It covers the TCP and TLS handshakes
@@ -50,7 +52,7 @@ func (p *peer) getLink(ctx context.Context) (*link, error) {
 	if a == nil && p.ctx.Err() == nil {
 		a = &attempt{done: make(chan struct{})}
 		p.attempt = a
-		p.wg.Go(func() { p.connect(a) })
+		p.wg.Go(func() { p.connect(network.From(ctx), a) })
 	}
 	p.mu.Unlock()
 	if a == nil {
@@ -64,8 +66,8 @@ func (p *peer) getLink(ctx context.Context) (*link, error) {
 	}
 }
 
-func (p *peer) connect(a *attempt) {
-	ctx, cancel := context.WithTimeout(p.ctx, dialTimeout)
+func (p *peer) connect(sockets network.Network, a *attempt) {
+	ctx, cancel := context.WithTimeout(network.With(p.ctx, sockets), dialTimeout)
 	defer cancel()
 	conn, err := p.dial(ctx, p.address)
 

@@ -13,6 +13,8 @@ import (
 	"runtime/debug"
 	"sync"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/vtime"
 )
 
 const (
@@ -84,7 +86,7 @@ type serverConn struct {
 	slots  chan struct{} // semaphore for in-flight requests
 	wg     sync.WaitGroup
 
-	writeMu sync.Mutex // held during a write
+	writeMu vtime.Mutex // held during a write
 }
 
 func (c *serverConn) readLoop(ctx context.Context) error {

@@ -10,6 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/lsnode/lsnode/internal/network"
 )
 
 // noticeProtocol is the ALPN with which a client asks for a [Notice].
@@ -88,7 +90,7 @@ func ReadNotice(ctx context.Context, hostport string, t Token) (string, error) {
 		}
 		return errors.New("the certificate contains no notice")
 	}
-	if _, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", hostport); text == "" {
+	if _, err := network.DialTLS(ctx, config, hostport); text == "" {
 		return "", fmt.Errorf("read notice at %s: %w", hostport, err)
 	}
 	return text, nil

@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/network"
 )
 
 // Peer is a voter's ID and address. If the primary dies or hangs, its monitoring process, the guard, uses these
@@ -67,11 +68,11 @@ func dialPeer(ctx context.Context, config *tls.Config, address string) (net.Conn
 	if err != nil {
 		return nil, err
 	}
-	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", hostport)
+	conn, err := network.DialTLS(ctx, config, hostport)
 	if err != nil {
 		return nil, fmt.Errorf("dial node %s: %w", address, err)
 	}
-	peer, err := secure.PeerID(conn.(*tls.Conn).ConnectionState())
+	peer, err := secure.PeerID(conn.ConnectionState())
 	if err == nil && id != "" && peer != id {
 		err = mux.ErrWrongNode
 	}

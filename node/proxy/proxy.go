@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/internal/host/listener"
 	"github.com/lsnode/lsnode/walstream/rawio"
 )
@@ -47,7 +48,7 @@ func New(cfg Config) *Proxy {
 	p := &Proxy{cfg: cfg.withDefaults()}
 	p.conns = listener.NewLimit(p.cfg.MaxConns)
 	p.appTransport = newUpstream(appIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
-		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", p.cfg.Route.Target)
+		conn, err := network.From(ctx).Dial(ctx, net.Dialer{Timeout: dialTimeout}, p.cfg.Route.Target)
 		if err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -174,7 +175,7 @@ type Replica struct {
 	fenced atomic.Bool
 
 	apply struct {
-		sync.Mutex // held while writing frames; guards the fields below
+		vtime.Mutex // held while writing frames; guards the fields below
 		// w writes frames to the WAL. It holds SQLite's write lock to keep applications from writing.
 		w      *sqlitefile.Writer
 		lock   *sqlitedb.WriteLock // excludes other users of the write lock in this process

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream/filewatch"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -35,8 +35,8 @@ const (
 type checkpointer struct {
 	db *sqlitedb.DB
 
-	sync.Mutex // held while a checkpoint runs
-	last       struct {
+	vtime.Mutex // held while a checkpoint runs
+	last        struct {
 		copied uint32
 		stuck  bool // readers prevented the last checkpoint from copying anything
 		salt   sqlitefile.Salt

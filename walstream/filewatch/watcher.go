@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/internal/inotify"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
@@ -158,7 +159,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	conn, err := w.f.SyscallConn()
 	var readErr error
 	if err == nil {
-		err = conn.Read(func(uintptr) bool {
+		err = vtime.OnReadable(conn, func(uintptr) bool {
 			readErr = w.Drain()
 			return readErr != nil
 		})
@@ -252,6 +253,9 @@ func (t *Target) Wake() { nudge.Send(t.C) }
 // takes a full millisecond, which would dominate the replication lag. Nap returns false immediately if too many
 // other goroutines are in Nap.
 func (t *Target) Nap(d time.Duration) bool {
+	if vtime.Active() {
+		return false
+	}
 	select {
 	case t.w.sleepers <- struct{}{}:
 	default:
@@ -309,7 +313,7 @@ func (t *Target) TakeMoved() bool {
 // may do it at a time. TryStare returns a function to call when the wait is over, or nil if another Target
 // is busy-waiting.
 func (t *Target) TryStare() (end func()) {
-	if !t.w.spinning.TryLock() {
+	if vtime.Active() || !t.w.spinning.TryLock() {
 		return nil
 	}
 	return t.w.spinning.Unlock

@@ -5,15 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"sync"
 	"sync/atomic"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // checkpoints holds a DB's checkpoint state. Its mutex allows one checkpoint at a time.
 type checkpoints struct {
-	sync.Mutex
+	vtime.Mutex
 	// shm is a second descriptor of the -shm file, so that checkpoint locks are independent of the locks on
 	// DB.Shm. It is opened on demand.
 	shm  *os.File

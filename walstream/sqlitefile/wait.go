@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/internal/vtime"
 )
 
 // #include <errno.h>
@@ -38,6 +40,10 @@ func Lock(ctx context.Context, shm *os.File, off, n int64, exclusive bool) error
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("lock byte %d of %s: %w", off, shm.Name(), context.Cause(ctx))
+	}
+	if vtime.Active() {
+		time.Sleep(time.Millisecond)
+		return Lock(ctx, shm, off, n, exclusive)
 	}
 	sig := int(C.lsnode_wake_signal())
 	if sig < 0 {

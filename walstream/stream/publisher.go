@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -108,8 +109,18 @@ const flushTimeout = 2 * time.Second
 
 func flush(nc *nats.Conn) {
 	if nc.IsConnected() {
-		_ = nc.FlushTimeout(flushTimeout) // ignore the error: followers pull any lost transactions
+		_ = flushWithin(nc, flushTimeout) // ignore the error: followers pull any lost transactions
 	}
+}
+
+// flushWithin is nc.FlushTimeout without its process-wide pool of timers, which tests in virtual time cannot share.
+func flushWithin(nc *nats.Conn, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	if err := nc.FlushWithContext(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return nats.ErrTimeout
 }
 
 // send publishes a message on the embedded broker, or encrypts it and queues it for an external server.

@@ -160,11 +160,11 @@ func (s *Subscriber) connect(ctx context.Context) (*nats.Conn, error) {
 // the error from subscribing, if any.
 func (s *Subscriber) confirm(ctx context.Context, nc *nats.Conn, err error) error {
 	if err == nil {
-		err = nc.FlushTimeout(s.cfg.Timeout)
+		err = flushWithin(nc, s.cfg.Timeout)
 	}
 	if denied := nc.LastError(); errors.Is(denied, nats.ErrPermissionViolation) {
 		// Subscribing and flushing do not fail if the server denies a subscription, so check LastError. The
-		// server has sent any denial by the time it answers FlushTimeout's ping.
+		// server has sent any denial by the time it answers flushWithin's ping.
 		err = denied
 	}
 	if err != nil {

@@ -10,10 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/internal/vtime"
 )
 
 // Now reads the lease clock, CLOCK_BOOTTIME. It never jumps and keeps running while the host is suspended.
 func Now() time.Duration {
+	if vtime.Active() {
+		return vtime.Uptime()
+	}
 	var ts unix.Timespec
 	// Use a raw system call, which skips the Go scheduler's bookkeeping. Reading the clock cannot block, and
 	// requests read it often to check the lease.

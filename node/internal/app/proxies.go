@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
@@ -56,7 +57,7 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 	router := p.router
 	count := p.outcomeCounter()
 	for i, route := range p.Config.Proxies {
-		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", route.Listen)
+		listener, err := network.From(ctx).Listen(ctx, net.ListenConfig{}, route.Listen)
 		if err != nil {
 			return nil, fmt.Errorf("start the proxy for %s on %s: %w", route.Target, route.Listen,
 				config.WithPortHint(err))

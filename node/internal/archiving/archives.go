@@ -16,6 +16,8 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
+	Stores Stores // nil except in tests
+
 	// EpochFloor is the highest epoch floor that this node knows. A cluster that started below the floor may
 	// not write to the archive. A restore from the archive raises the floor to lock out nodes that predate the
 	// restore.

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
 	opener "github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
@@ -35,7 +35,7 @@ type destination struct {
 	replaced atomic.Bool              // a new disk needs the retention record
 	reading  atomic.Pointer[reading]  // what this node found here while another is primary; may be nil
 
-	mu             sync.Mutex
+	mu             vtime.Mutex
 	store          store.Store // nil until opened; guarded by mu
 	ownerCheckedAt time.Time   // last successful ownership check; guarded by mu
 	probed         bool        // the store passed the conditional write check; guarded by mu
@@ -120,7 +120,7 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 		// If the archive's disk is unmounted later, the directory will look like an empty archive. To detect
 		// that, reopen the store with the Anchor option set to cluster.json, which exists by now. If
 		// cluster.json disappears, the store then returns "not mounted" errors.
-		anchored, err := opener.Open(ctx, s.url, opener.Options{Observer: s.archives.CountRequest, Keys: s.archives.encryptionKeys,
+		anchored, err := s.archives.OpenWith(ctx, s.url, opener.Options{Observer: s.archives.CountRequest, Keys: s.archives.encryptionKeys,
 			Anchor: layout.ClusterKey})
 		if err != nil {
 			return nil, err

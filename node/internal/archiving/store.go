@@ -12,9 +12,22 @@ import (
 	opener "github.com/lsnode/lsnode/archive/store/open"
 )
 
+// Stores is implemented by a test's network that also provides the object stores.
+type Stores interface {
+	OpenStore(url string) (store.Store, error)
+}
+
+// OpenWith opens a destination with the given options.
+func (a *Archives) OpenWith(ctx context.Context, url string, options opener.Options) (store.Store, error) {
+	if a.Stores != nil {
+		return a.Stores.OpenStore(url)
+	}
+	return opener.Open(ctx, url, options)
+}
+
 // OpenStore opens a destination without checking its owner. Requests to it are counted in the metrics.
 func (a *Archives) OpenStore(ctx context.Context, url string) (store.Store, error) {
-	return opener.Open(ctx, url, opener.Options{Observer: a.CountRequest, Keys: a.encryptionKeys})
+	return a.OpenWith(ctx, url, opener.Options{Observer: a.CountRequest, Keys: a.encryptionKeys})
 }
 
 // CountRequest counts one request to the archive's store.

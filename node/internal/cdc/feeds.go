@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/node/internal/replication"
@@ -26,7 +27,7 @@ type Feeds struct {
 	*senders
 	confirmer *replication.Syncer
 
-	changing sync.Mutex // held while feeds are started or stopped
+	changing vtime.Mutex // held while feeds are started or stopped
 
 	mu  sync.Mutex
 	all map[string]*runningFeed // guarded by mu

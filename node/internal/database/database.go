@@ -2,10 +2,10 @@ package database
 
 import (
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/host/batch"
@@ -17,7 +17,7 @@ import (
 type Database struct {
 	*dbfile.Database
 	Syncs      batch.Group[api.Synced] // Batches concurrent requests to wait until a quorum has the commits on disk.
-	RollbackMu sync.Mutex              // Held while an operator rolls the database back to an earlier state.
+	RollbackMu vtime.Mutex             // Held while an operator rolls the database back to an earlier state.
 	InDirtySet atomic.Bool             // set while the database is on the node's list of changed databases
 	// Retry makes a primary that waits for the application to create the database check again. It has capacity 1.
 	Retry chan struct{}

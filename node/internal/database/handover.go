@@ -3,9 +3,9 @@ package database
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"golang.org/x/sync/errgroup"
@@ -16,7 +16,7 @@ import (
 //
 // If Fence fails or is never called, the caller must release the locks with [handover.Undo].
 type handover struct {
-	mu   sync.Mutex
+	mu   vtime.Mutex
 	held map[*Database]*sqlitedb.WriteLock // guarded by mu
 }
 

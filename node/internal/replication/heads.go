@@ -2,9 +2,9 @@ package replication
 
 import (
 	"context"
-	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
@@ -15,7 +15,7 @@ import (
 type headCache struct {
 	client *pull.Client
 
-	mu sync.Mutex
+	mu vtime.Mutex
 	// The fetched flag means that filling the cache has been attempted, successfully or not. Guarded by mu.
 	fetched bool
 	// last maps each database to the last position in the primary's transaction log. It is nil if the latest

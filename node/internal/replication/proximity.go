@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
@@ -26,7 +27,7 @@ const (
 type proximity struct {
 	dial func(node string) pull.Dialer
 
-	mu       sync.Mutex // held while probing, so that all databases share the result
+	mu       vtime.Mutex // held while probing, so that all databases share the result
 	delays   map[string]time.Duration
 	probedAt time.Time
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/database"
@@ -98,8 +99,8 @@ type Overviews struct {
 
 	lags lagHistory
 
-	gathering  sync.Mutex // held while gathering, so that concurrent callers share one round of requests
-	gatheredAt time.Time  // When the nodes field was last refreshed. The gathering mutex guards both fields.
+	gathering  vtime.Mutex // held while gathering, so that concurrent callers share one round of requests
+	gatheredAt time.Time   // When the nodes field was last refreshed. The gathering mutex guards both fields.
 	nodes      []api.NodeOverview
 
 	mu         sync.Mutex

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/archive/store"
 	opener "github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
@@ -27,7 +27,7 @@ type Archive struct {
 	archives    *archiving.Archives
 	ready       chan struct{} // closed by Start
 
-	mu    sync.Mutex
+	mu    vtime.Mutex
 	store store.Store // nil until opened; guarded by mu
 
 	current atomic.Pointer[termState] // nil unless this node is primary
@@ -75,7 +75,7 @@ func (v *Archive) openStore(ctx context.Context, attempts int) (store.Store, err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	return opener.Open(ctx, v.Config.Archive, opener.Options{Observer: v.archives.CountRequest, Attempts: attempts})
+	return v.archives.OpenWith(ctx, v.Config.Archive, opener.Options{Observer: v.archives.CountRequest, Attempts: attempts})
 }
 
 // Place returns the URL of the archive's first destination. It implements [cluster.Archive].

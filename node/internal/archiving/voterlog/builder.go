@@ -14,6 +14,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -87,7 +88,7 @@ type Builder struct {
 	locks         map[string]chan struct{}
 	snapshotSlots chan struct{} // semaphore that limits concurrent uploads of full databases
 
-	publishMu sync.Mutex
+	publishMu vtime.Mutex
 	// restoreKeyObject names the object in which the Builder has stored the restore key. A restore needs that
 	// key to decrypt the commits in the archive voter. The name is "" until the upload succeeds. Guarded by
 	// publishMu.

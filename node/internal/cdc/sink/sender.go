@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
@@ -53,7 +54,7 @@ type Config struct {
 // Sender. Call [Sender.Run] at most once.
 type Sender struct {
 	cfg    Config
-	saveMu sync.Mutex // serializes saves, so that an older offset never overwrites a newer one
+	saveMu vtime.Mutex // serializes saves, so that an older offset never overwrites a newer one
 
 	mu    sync.Mutex
 	all   map[Pair]*delivery // guarded by mu

@@ -16,6 +16,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/internal/inotify"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
@@ -86,8 +87,8 @@ func (r *Registry) readEvents(fd int, log *slog.Logger) (stop func()) {
 	events := os.NewFile(uintptr(fd), "inotify") // non-blocking, so Close interrupts the wait
 	var reader sync.WaitGroup
 	reader.Go(func() {
-		conn, _ := events.SyscallConn()    // fails only for a nil file
-		_ = conn.Read(func(uintptr) bool { // returns when the file is closed
+		conn, _ := events.SyscallConn()                 // fails only for a nil file
+		_ = vtime.OnReadable(conn, func(uintptr) bool { // returns when the file is closed
 			if err := r.handleEvents(); err != nil {
 				log.Warn("cannot scan for databases", "directory", r.watched, "error", err)
 			}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/database/guard"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
@@ -94,7 +95,7 @@ type Database struct {
 
 	// This mutex is held while a follower changes the database file, while the file is opened or closed, and
 	// while a snapshot starts.
-	content sync.Mutex
+	content vtime.Mutex
 	// state says how the node holds the file, whether applications may write to it, and what is known to be wrong
 	// with it. Decisions depend on this field, and never on which of the resources below exist.
 	state fileState

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/notify"
 )
@@ -21,7 +22,7 @@ var ErrPromised = errors.New("a higher epoch was promised")
 //
 // Gate is safe for concurrent use.
 type Gate struct {
-	order sync.RWMutex // read-locked while a transaction is being logged and applied
+	order vtime.Mutex // read-locked while a transaction is being logged and applied
 
 	mu     sync.Mutex
 	epoch  walstream.Epoch // highest epoch passed to Promise; guarded by mu

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/internal/vtime"
 )
 
 const (
@@ -46,6 +48,9 @@ func (r reading) at(steady time.Duration) time.Time { return r.time.Add(steady -
 // New returns a Clock that starts at the host's current time.
 func New() *Clock {
 	return newClock(func() (time.Time, time.Duration) {
+		if vtime.Active() {
+			return time.Now(), vtime.Uptime()
+		}
 		var t unix.Timespec
 		if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
 			panic("read CLOCK_BOOTTIME: " + err.Error()) // always available on Linux
