@@ -91,7 +91,7 @@ func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 	defer cancel()
 	lock, err := c.Drain(ctx)
 	if err == nil {
-		err = d.Replica.FenceHeld(ctx, lock)
+		err = d.Replica().FenceHeld(ctx, lock)
 	}
 	if err != nil {
 		d.Logger.Debug("cannot capture the last commits of a lost WAL", "database", d.Name, "error", err)
@@ -125,7 +125,7 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 	d.ReportDamage(wrong.Pages)
 	failed := r.Session.HandOver(ctx)
 	if failed == nil || d.InLog(wrong.Pages) {
-		return errors.Join(r.refuse(wrong), d.Replica.NoteOdd())
+		return errors.Join(r.refuse(wrong), d.Replica().NoteOdd())
 	}
 	d.Logger.Warn("no other node can take over as primary and repair this node's file", "database", d.Name, "error", failed)
 	return nil
@@ -147,7 +147,7 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 		// SQLite wrote to the file, give up: the commits may be corrupt and must not reach another node.
 		switch _, ferr := c.Flush(ctx); {
 		case errors.Is(ferr, capture.ErrRewritten):
-			return errors.Join(err, ferr, d.Replica.NoteOdd())
+			return errors.Join(err, ferr, d.Replica().NoteOdd())
 		// The database file was replaced, so the commits not yet read from the WAL may be corrupt. Abandon the
 		// switchover, which would pass them to another node.
 		case errors.Is(ferr, capture.ErrReplaced):
@@ -157,7 +157,7 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 			// No other node became primary in time. Applications may still be writing to the deleted or
 			// replaced database file. Append that file's last commits to the transaction log. Then make the
 			// file read-only, so that further writes fail instead of being lost.
-			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {
+			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica().FenceHeld(ctx, lock) != nil {
 				d.Logger.Warn("an application may still be writing to the deleted database file", "database", d.Name,
 					"path", d.Path)
 			}

@@ -167,7 +167,7 @@ func (f *Follower) runOnce(ctx context.Context) error {
 		// Only the database's checksum has identified the file, and equal changes to two pages cancel out in it. So
 		// compare the pages. Forgetting the position makes a later attempt do so too, if this one is interrupted.
 		if _, err = f.Database.Settle(ctx, f.Upstream.timeline()); err == nil {
-			repair, err = true, f.Database.Replica.Forget(ctx)
+			repair, err = true, f.Database.Replica().Forget(ctx)
 		}
 	}
 	release()

@@ -27,7 +27,7 @@ func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 	if !errors.Is(err, dbfile.ErrDeposed) || lifted {
 		t.Errorf("lifted: %v, %v", lifted, err)
 	}
-	if mark, err := s.d.Replica.Mark(); err != nil || mark != sqlitefile.MarkFenced {
+	if mark, err := s.d.Replica().Mark(); err != nil || mark != sqlitefile.MarkFenced {
 		t.Errorf("its mark is %d, %v", mark, err)
 	}
 	if _, lifted, err = s.d.Unfence(t.Context(), func() bool { return true }); err != nil || !lifted {
@@ -83,4 +83,28 @@ func TestSettleCandidateWithin(t *testing.T) {
 	}
 	_, err = s.d.SettleCandidate(t.Context(), timelineOf(), dbtest.Soon, nil)
 	dbtest.Must(t, err)
+}
+
+// A file without rows is fenced while it waits for the cluster's data. If no node has any, the primary adopts it.
+func TestRowlessFileIsUnfencedUnderLeaseAndGuard(t *testing.T) {
+	t.Parallel()
+	s := newTestNode(t)
+	c, err := guard.Open(guard.Config{Command: []string{"none"}, Node: "a", Timing: cluster.TimingLAN(), Logger: slog.New(slog.DiscardHandler)})
+	dbtest.Must(t, err)
+	defer func() { dbtest.Must(t, c.Close()) }()
+	s.d.Guard = c
+	dbtest.SQLite(t, s.path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	for _, leased := range []bool{false, true} {
+		err := NewPrimary(s.d, &Session{
+			Epoch: 1, Valid: func() bool { return leased }, Sole: func() bool { return false },
+			Fetch: func(context.Context, *Database) error { return ErrNoSource },
+		}).openOrFetch(t.Context())
+		if fenced := s.d.Replica().Fenced(); fenced == leased || errors.Is(err, dbfile.ErrDeposed) == leased {
+			t.Errorf("lease %v: fenced %v, error %v", leased, fenced, err)
+		}
+	}
+	if len(c.Databases()) != 1 {
+		t.Error("the guard does not know the writable file")
+	}
 }

@@ -60,9 +60,9 @@ func TestSyncCopy(t *testing.T) {
 	goal := primary.reach(5)
 	s.following(primary, 1, timelineOf(), func(*Follower) {
 		s.awaitVisible(goal)
-		before := s.d.Replica.Durable()
+		before := s.d.Replica().Durable()
 		dbtest.Must(t, s.d.SyncReplica(t.Context()))
-		if got := s.d.Replica.Durable(); got != goal || before == goal {
+		if got := s.d.Replica().Durable(); got != goal || before == goal {
 			t.Errorf("durable up to %s, before %s; the log ends at %s", got, before, goal)
 		}
 	})
@@ -77,7 +77,7 @@ func TestLeaveUnrepaired(t *testing.T) {
 	// The next step needs an open database, but the follower may have stopped before opening it. Fence opens
 	// the database as a side effect.
 	dbtest.Must(t, s.d.Fence(t.Context()))
-	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
+	dbtest.Must(t, s.d.Replica().Forget(t.Context()))
 	dbtest.Must(t, s.d.Close(t.Context()))
 	if !s.d.LacksReplica() {
 		t.Fatal("a file that is only good for being repaired counts as a copy")

@@ -180,7 +180,7 @@ func (d *Database) finishMerge(ctx context.Context) error {
 	if last.Place != pull.MergedPlace() {
 		return nil
 	}
-	if err := d.Replica.Sync(ctx); err != nil {
+	if err := d.Replica().Sync(ctx); err != nil {
 		return err
 	}
 	return d.rebaseLog(ctx, &walstream.Txn{Header: last})

@@ -335,7 +335,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 			return nil, err
 		}
 	}
-	record := d.Replica.Record()
+	record := d.Replica().Record()
 	// Whether applications may have made commits that are not in the transaction log yet.
 	written := record.Open || !record.Mine
 	last, _ := d.TXLog.LastHeader(d.Name)
@@ -354,7 +354,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 				return nil, err
 			}
 		}
-		if err := d.Replica.ExpectWriters(); err != nil {
+		if err := d.Replica().ExpectWriters(); err != nil {
 			return nil, err
 		}
 	}
@@ -376,7 +376,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	// Durably record that applications may write to this file. Normally that is recorded earlier. But if the
 	// file may hold commits that the transaction log lacks, d.Resume must check its content first.
 	if err == nil && written && !d.Unexplained() {
-		if err = d.Replica.ExpectWriters(); err != nil {
+		if err = d.Replica().ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 	}
@@ -435,17 +435,12 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
+	if r := d.Replica().Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
 	// This empty database was made read-only while it waited for data from another node. No reachable node has
 	// data for it, so make it writable again.
-	//
-	// Unfence requires the write lock. Fence is called first only to acquire that lock.
-	if err := d.Replica.Fence(ctx); err != nil {
-		return err
-	}
-	_, err = d.Replica.Unfence(ctx)
+	_, _, err = d.Unfence(ctx, r.Session.mayWrite)
 	return err
 }
 

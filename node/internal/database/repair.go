@@ -179,10 +179,10 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	}
 	defer d.LockContent()()
 	d.Progress.Expect(txn.Post)
-	if err := d.Replica.Repair(ctx, txn); err != nil {
+	if err := d.Replica().Repair(ctx, txn); err != nil {
 		return fmt.Errorf("repair %s: %w", d.Path, err)
 	}
-	if err := d.Replica.Sync(ctx); err != nil {
+	if err := d.Replica().Sync(ctx); err != nil {
 		return err
 	}
 	if err := d.restartLog(ctx, txn, spool.Held()); err != nil {
@@ -219,7 +219,7 @@ func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch,
 // and must reopen the path.
 func (d *Database) replaceReplica(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
 	spool *pull.Spool) error {
-	if err := d.Replica.Retire(); err != nil {
+	if err := d.Replica().Retire(); err != nil {
 		return err
 	}
 	if err := d.Close(ctx); err != nil {

@@ -87,8 +87,8 @@ func TestRejoinIsCutOff(t *testing.T) {
 		txn, spool, err := old.d.fetch(t.Context(), next.dial(), line, old.d.Table, old.d.File.PageSize())
 		dbtest.Must(t, err)
 		defer spool.Close()
-		dbtest.Must(t, old.d.Replica.Repair(t.Context(), txn))
-		dbtest.Must(t, old.d.Replica.Sync(t.Context()))
+		dbtest.Must(t, old.d.Replica().Repair(t.Context(), txn))
+		dbtest.Must(t, old.d.Replica().Sync(t.Context()))
 		return txn
 	}
 	steps := map[string]func(){
@@ -273,11 +273,11 @@ func TestRollForward(t *testing.T) {
 	s.open()
 	dbtest.WantRows(t, s.path, "1 2 3")
 	dbtest.Must(t, s.d.Fence(t.Context()))
-	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
+	dbtest.Must(t, s.d.Replica().Forget(t.Context()))
 	dbtest.Must(t, s.d.RepairFromLog(t.Context()))
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 	s.wantRecord("a copy")
-	if got := s.d.Replica.Applied(); got != last {
+	if got := s.d.Replica().Applied(); got != last {
 		t.Errorf("it stands at %s, want %s", got, last)
 	}
 }

@@ -164,7 +164,7 @@ func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
 	if err := d.Open(ctx, false); err != nil {
 		return Foreign, nil
 	}
-	start := d.Replica.Start()
+	start := d.Replica().Start()
 	if err := d.Close(ctx); err != nil {
 		return Foreign, err
 	}

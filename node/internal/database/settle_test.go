@@ -109,7 +109,7 @@ func TestLogIsCutAfterACrash(t *testing.T) {
 	s, app := deposed(t)
 	app.Kill()
 	dbtest.Must(t, s.d.Fence(t.Context()))
-	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
+	dbtest.Must(t, s.d.Replica().Forget(t.Context()))
 	s.crash()
 	repair, err := s.settle(timelineOf(s.at(2)), false)
 	if err != nil || !repair {
@@ -168,7 +168,7 @@ func TestNothingIsKeptWithoutNeed(t *testing.T) {
 				t.Errorf("kept %+v, %v", entries, err)
 			}
 			s.wantRecord("a copy")
-			if !s.d.Replica.Fenced() {
+			if !s.d.Replica().Fenced() {
 				t.Error("it is not fenced")
 			}
 			dbtest.WantRows(t, s.path, "1 2 3")
@@ -294,7 +294,7 @@ func TestTableIsLost(t *testing.T) {
 	app.Insert(4)
 	s.follow(primary, 1, timelineOf(), primary.reach(5))
 	dbtest.WantRows(t, s.path, "1 2 3 4")
-	if got, want := s.d.Table.Checksum(), s.d.Replica.Applied().Checksum; got != want {
+	if got, want := s.d.Table.Checksum(), s.d.Replica().Applied().Checksum; got != want {
 		t.Errorf("the table says %s, the copy is at %s", got, want)
 	}
 	if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != 0 {
@@ -430,7 +430,7 @@ func TestFencedFileIsNotAdopted(t *testing.T) {
 	if last := s.d.TXLog.Last("app"); !last.IsZero() {
 		t.Errorf("the log stands at %s", last)
 	}
-	if mark, err := s.d.Replica.Mark(); err != nil || mark != sqlitefile.MarkFenced {
+	if mark, err := s.d.Replica().Mark(); err != nil || mark != sqlitefile.MarkFenced {
 		t.Errorf("the mark is %d now, %v", mark, err)
 	}
 	s.wantRecord("nothing")

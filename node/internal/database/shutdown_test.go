@@ -122,7 +122,7 @@ func TestReadAfterAnOrderlyStop(t *testing.T) {
 	s, last, _ := cleanlyStopped(t)
 	s.open()
 	dbtest.Must(t, s.d.Open(t.Context(), false))
-	if doubt := s.d.Replica.Doubt(); doubt != apply.DoubtNothing {
+	if doubt := s.d.Replica().Doubt(); doubt != apply.DoubtNothing {
 		t.Errorf("after an orderly end it is in doubt: %d", doubt)
 	}
 	s.close()

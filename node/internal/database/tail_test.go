@@ -32,7 +32,7 @@ func TestLastCommitsOfATermAreLogged(t *testing.T) {
 		if last := s.d.TXLog.Last("app"); last.TXID == 3 == promised {
 			t.Errorf("a later epoch is promised: %v, and the log ends at %s", promised, last)
 		}
-		if mark, err := s.d.Replica.Mark(); err != nil || (mark == sqlitefile.MarkFenced) == promised {
+		if mark, err := s.d.Replica().Mark(); err != nil || (mark == sqlitefile.MarkFenced) == promised {
 			t.Errorf("a later epoch is promised: %v, and the mark is %d, %v", promised, mark, err)
 		}
 		app.Kill()

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -57,9 +58,19 @@ func newTestNode(t *testing.T) *testNode {
 	return s
 }
 
+// checkedLog writes to the test's output, and fails the test if the node reports an invalid transition.
+type checkedLog struct{ t *testing.T }
+
+func (l checkedLog) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "invalid transition") {
+		l.t.Fail()
+	}
+	return l.t.Output().Write(line)
+}
+
 func (s *testNode) open() {
 	s.t.Helper()
-	quiet := slog.New(slog.NewTextHandler(s.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	quiet := slog.New(slog.NewTextHandler(checkedLog{s.t}, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	log, err := txlog.Open(filepath.Join(s.dir, "log"), txlog.Options{Logger: quiet})
 	if err != nil {
 		s.t.Fatal(err)
@@ -74,13 +85,11 @@ func (s *testNode) open() {
 		Status: func() api.Status { return api.Status{} }, Lease: func() float64 { return 0 }, LogBytes: func() int64 { return 0 },
 		Followers: func() []metrics.Follower { return nil },
 	})
-	s.d = &Database{Database: &dbfile.Database{
-		Shared: &dbfile.Shared{
-			Logger: quiet, Clock: clock.New(), TXLog: log, Gate: dbfile.NewGate(), NodeName: "n1", Watcher: watcher,
-			Quarantine: quarantine.Of(s.dir),
-		},
-		Name: "app", Path: s.path, Dir: filepath.Join(s.dir, "state", "app"), Progress: dbfile.NewProgress(), Counts: m.Database("app"),
-	}}
+	shared := &dbfile.Shared{
+		Logger: quiet, Clock: clock.New(), TXLog: log, Gate: dbfile.NewGate(), NodeName: "n1", Watcher: watcher,
+		Quarantine: quarantine.Of(s.dir),
+	}
+	s.d = &Database{Database: dbfile.New(shared, "app", s.path, filepath.Join(s.dir, "state", "app"), m.Database("app"), nil)}
 	s.end = func() {
 		dbtest.Must(s.t, s.d.Close(context.Background()))
 		dbtest.Must(s.t, log.Close())
@@ -298,7 +307,7 @@ func (s *testNode) wantRecord(want string) {
 	s.t.Helper()
 	r, err := apply.Recorded(s.d.AppliedPath(), s.path)
 	if s.d.IsOpen() {
-		r = s.d.Replica.Record()
+		r = s.d.Replica().Record()
 	}
 	is := "a copy"
 	switch {

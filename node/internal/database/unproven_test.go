@@ -106,7 +106,7 @@ func TestUnexplainedPagesAreNotReplicated(t *testing.T) {
 		}
 		// An election can take long enough for this. Lifting the fence then changes the WAL's salts.
 		if !becomesSole && !testenv.Quick() {
-			s.until("the idle replica empties its WAL", func() bool { return s.d.Replica.Stats().Frames == 0 })
+			s.until("the idle replica empties its WAL", func() bool { return s.d.Replica().Stats().Frames == 0 })
 		}
 		var sole, asked atomic.Bool
 		stop = s.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: sole.Load,

@@ -45,7 +45,7 @@ func (d *Database) Now() time.Time {
 // transaction, in the given epoch. Once that is logged, Adopt calls register to add the database to the cluster state.
 func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	register func(ctx context.Context, db string) error) (err error) {
-	if mark, err := d.Replica.Mark(); err != nil || mark > sqlitefile.MarkWAL {
+	if mark, err := d.replica.Mark(); err != nil || mark > sqlitefile.MarkWAL {
 		return errors.Join(err, ErrFencedCopy)
 	}
 	snapshot, err := d.File.Snapshot(ctx, false)
@@ -72,7 +72,7 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	if err := d.TXLog.Base(&h); err != nil {
 		return err
 	}
-	if err := d.Replica.ExpectWriters(); err != nil {
+	if err := d.replica.ExpectWriters(); err != nil {
 		return err
 	}
 	if err := d.FlushTable(ctx); err != nil {
@@ -130,7 +130,7 @@ type CaptureOptions struct {
 func (d *Database) LogAccepted(ctx context.Context, w CaptureOptions, last walstream.Header) (_ walstream.Header, err error) {
 	finding := d.state.get().Finding
 	known := d.tableAt(last.Post) != nil
-	if w.Sole || !d.Replica.Fenced() || known && finding != reconcile.Unlogged && finding != reconcile.Unexplained {
+	if w.Sole || !d.replica.Fenced() || known && finding != reconcile.Unlogged && finding != reconcile.Unexplained {
 		return last, nil
 	}
 	if last.Place, err = d.WALEnd(ctx); err != nil || finding == reconcile.Unexplained {
@@ -200,14 +200,14 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 		if err = c.Ignore(ctx, unexplained); err == nil {
 			err = c.Resume(ctx)
 		}
-	case d.Replica.Record().Odd:
+	case d.replica.Record().Odd:
 		err = fmt.Errorf("%w: the file was overwritten", capture.ErrDiscontinuous)
 	case d.tableAt(last.Post) == nil:
 		err = fmt.Errorf("%w: the page checksums were lost", capture.ErrDiscontinuous)
 	default:
 		err = c.Resume(ctx)
 	}
-	if errors.Is(err, capture.ErrDiscontinuous) && !w.Sole && d.Replica.Record().Odd { // Only a single voter accepts such a file.
+	if errors.Is(err, capture.ErrDiscontinuous) && !w.Sole && d.replica.Record().Odd { // Only a single voter accepts such a file.
 		return nil, errors.Join(fmt.Errorf("%w: %w", ErrDisplaced, err), c.Close())
 	}
 	if wrong, ok := errors.AsType[*capture.Rewritten](err); ok {
@@ -220,7 +220,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 		case reconcile.Capture:
 			err = fmt.Errorf("%w: %w", capture.ErrDiscontinuous, err)
 		default:
-			return nil, errors.Join(fmt.Errorf("%w: %w", ErrDisplaced, err), d.Replica.NoteOdd(), c.Close())
+			return nil, errors.Join(fmt.Errorf("%w: %w", ErrDisplaced, err), d.replica.NoteOdd(), c.Close())
 		}
 	}
 	if errors.Is(err, capture.ErrDiscontinuous) {
@@ -290,7 +290,7 @@ func (d *Database) ReportDamage(pages []uint32) {
 // MarkOverwritten records that the file was overwritten outside SQLite, and truncates the WAL. The WAL's frames
 // belong to the file's previous content, and SQLite would otherwise mix them with the new content.
 func (d *Database) MarkOverwritten(ctx context.Context) {
-	err := d.Replica.NoteOdd()
+	err := d.replica.NoteOdd()
 	conn, cerr := d.File.Conn(ctx)
 	if cerr == nil {
 		cerr = errors.Join(conn.Truncate(), conn.Close())

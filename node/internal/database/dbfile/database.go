@@ -148,7 +148,7 @@ type Parts struct {
 	// log. It can be empty or out of date, for example after a crash, until it is rebuilt from the database
 	// file.
 	Table   *pagesum.Table
-	Replica *apply.Replica // applies transactions and makes the file read-only or writable
+	replica *apply.Replica // applies transactions and makes the file read-only or writable
 }
 
 // New returns an unopened database that stores its state in dir. The moved callback runs whenever the position
@@ -158,6 +158,9 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 		flushes: newFlushGroup()}
 	d.Progress.OnStateChange = d.emitStateChange
 	d.Progress.OnAdvance = moved
+	d.state.onInvalid = func(from, to reconcile.State) {
+		d.Logger.Error("invalid transition of a file's state; please report this bug", "database", name, "from", from, "to", to)
+	}
 	return d
 }
 
@@ -219,7 +222,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	if err != nil {
 		return errors.Join(err, table.Close(), file.Close())
 	}
-	d.Parts = Parts{File: file, Table: table, Replica: replica}
+	d.Parts = Parts{File: file, Table: table, replica: replica}
 	d.state.setHandle(reconcile.Open)
 	d.startCheckpointer()
 	d.warnMounted()
@@ -230,7 +233,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 func (d *Database) startCheckpointer() {
 	ctx, stop := context.WithCancel(context.Background())
 	o := &checkpointer{stop: stop, done: make(chan struct{})}
-	replica := d.Replica
+	replica := d.replica
 	go func() {
 		defer close(o.done)
 		_ = replica.Run(ctx) // returns only when ctx is canceled
@@ -291,10 +294,10 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	// If another program has copied a file over the replica, record that fact on disk. Otherwise the next start
 	// could mistake the file for a damaged replica, and repair it without first copying its data to the
 	// quarantine directory.
-	if d.Replica.Overwritten() {
+	if d.replica.Overwritten() {
 		err = d.noteOverwritten(ctx)
 	}
-	err = errors.Join(err, d.Replica.Close(ctx), d.Table.Close(), d.File.Close())
+	err = errors.Join(err, d.replica.Close(ctx), d.Table.Close(), d.File.Close())
 	d.checkpointer, d.Parts = nil, Parts{}
 	d.state.setHandle(reconcile.Closed)
 	d.openCount.Add(-1)
@@ -334,14 +337,14 @@ func (d *Database) openReplica(ctx context.Context) error {
 		err = d.Open(ctx, true)
 	}
 	switch {
-	case err == nil && (d.logged() || d.Replica.Start() != apply.StartUnknown):
+	case err == nil && (d.logged() || d.replica.Start() != apply.StartUnknown):
 		return nil
 	case err == nil:
 		rowless, rerr := d.fenceIfRowless(ctx)
 		if rerr == nil && rowless && !replace {
 			// The existing file has no rows, so mark it to be overwritten with the primary's data. Overwriting
 			// it in place lets applications that already have it open see that data.
-			return d.Replica.Forget(ctx)
+			return d.replica.Forget(ctx)
 		}
 		err = errors.Join(rerr, d.Close(ctx))
 	case d.isForeign(err):

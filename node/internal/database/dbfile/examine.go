@@ -137,5 +137,5 @@ func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Sleep(ctx, t
 func (d *Database) mustBeFenced() bool {
 	d.content.Lock()
 	defer d.content.Unlock()
-	return d.state.isOpen() && d.capture == nil && d.Replica.Fenced()
+	return d.state.isOpen() && d.capture == nil && d.replica.Fenced()
 }

@@ -79,7 +79,7 @@ func (d *Database) stopWriters(ctx context.Context, goal reconcile.Goal) (a reco
 func (d *Database) observeFence(goal reconcile.Goal) reconcile.FenceObservation {
 	o := reconcile.FenceObservation{State: d.state.get(), Goal: goal, Logged: d.logged(), MatchesRecord: d.matchesRecord()}
 	o.Health, _ = d.health()
-	o.Sealed = o.Handle == reconcile.Open && o.Health == reconcile.Usable && d.Replica.Fenced() && !d.Replica.Overwritten()
+	o.Sealed = o.Handle == reconcile.Open && o.Health == reconcile.Usable && d.replica.Fenced() && !d.replica.Overwritten()
 	return o
 }
 
@@ -120,7 +120,7 @@ func (d *Database) closeNow(ctx context.Context, o reconcile.FenceObservation) (
 	case o.Health == reconcile.Replaced && o.Handle == reconcile.Open:
 		d.FenceReplaced(ctx)
 		d.RemoveStaleWAL()
-		err = d.Replica.Suspect()
+		err = d.replica.Suspect()
 	}
 	return errors.Join(err, d.Close(ctx))
 }
@@ -148,7 +148,7 @@ func (d *Database) openAndFence(ctx context.Context) error {
 		fenced, err = d.markCounts(mark)
 	}
 	// This cannot wait for Settle: once the node has the write lock, it checkpoints a stray WAL into the file.
-	if err == nil && !fenced && !d.Replica.Record().Open && logged {
+	if err == nil && !fenced && !d.replica.Record().Open && logged {
 		err = d.markDirty(ctx)
 	}
 	if err != nil {
@@ -168,7 +168,7 @@ func (d *Database) openAndFence(ctx context.Context) error {
 // state record describes the file as unmodified, the mark must also be in the main file.
 func (d *Database) markCounts(mark byte) (bool, error) {
 	inFile, err := sqlitefile.FileMark(d.File.Files())
-	return mark > sqlitefile.MarkWAL && (d.Replica.Record().Open || inFile > sqlitefile.MarkWAL), err
+	return mark > sqlitefile.MarkWAL && (d.replica.Record().Open || inFile > sqlitefile.MarkWAL), err
 }
 
 // fenceWithin makes the open database read-only, and waits at most the given limit for an application's write
@@ -191,12 +191,12 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 // read-only flag in the database header. If the file system has become read-only, the lock alone suffices: the
 // mark cannot be written, but applications cannot write either.
 func (d *Database) fenceOpenFile(ctx context.Context) error {
-	open := !d.Replica.Fenced()
-	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
+	open := !d.replica.Fenced()
+	if err := d.replica.Fence(ctx); err != nil && !(d.replica.Fenced() && errors.Is(err, unix.EROFS)) {
 		// Marking the file read-only failed, typically because the disk is full. If this node blocks writers by
 		// keeping the write lock instead, tell the guard. That watchdog process could otherwise mistake the
 		// held lock for a hang and kill the node.
-		if d.Replica.Fenced() && d.Unfenced() {
+		if d.replica.Fenced() && d.Unfenced() {
 			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
 		}
 		return err
@@ -218,15 +218,15 @@ func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstr
 	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {
 		return place, false, err
 	}
-	mark, err := d.Replica.Mark()
+	mark, err := d.replica.Mark()
 	if err != nil {
 		return place, false, err
 	}
-	if mark <= sqlitefile.MarkWAL && !d.Replica.Fenced() {
+	if mark <= sqlitefile.MarkWAL && !d.replica.Fenced() {
 		d.noteUnfenced()
 		return place, false, nil
 	}
-	if err := d.Replica.Fence(ctx); err != nil {
+	if err := d.replica.Fence(ctx); err != nil {
 		return place, false, err
 	}
 	if !valid() {
@@ -241,12 +241,12 @@ func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstr
 // liftFence clears the fence mark and releases the write lock. A file with unexplained pages stays recorded as
 // modified outside SQLite, so that it is read in full and quarantined when the node steps down.
 func (d *Database) liftFence(ctx context.Context) (walstream.Place, error) {
-	place, err := d.Replica.Unfence(ctx)
+	place, err := d.replica.Unfence(ctx)
 	if err != nil {
 		return place, err
 	}
 	if d.noteUnfenced(); d.Unexplained() {
-		err = d.Replica.NoteOdd()
+		err = d.replica.NoteOdd()
 	}
 	return place, err
 }

@@ -85,8 +85,8 @@ func (d *Database) SyncReplica(ctx context.Context) error {
 	switch {
 	case !d.state.isOpen():
 		return nil
-	case d.Replica.Fenced():
-		return d.Replica.Sync(ctx)
+	case d.replica.Fenced():
+		return d.replica.Sync(ctx)
 	}
 	return d.File.Sync(ctx)
 }

@@ -90,14 +90,14 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 // FenceHeld makes the database read-only for applications. The caller must hold the database's write lock, and
 // must already have captured all commits from the WAL into the log.
 func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
-	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
+	if err := d.replica.FenceHeld(ctx, lock); err != nil {
 		// ErrRevoked means that writers were blocked by invalidating the wal-index, so it counts as success.
 		// That block is not durable, so return early and leave the database registered with the guard. The
 		// guard process blocks writers if this node dies.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
-	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {
-		d.Replica.Settle(end)
+	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.replica.Record().Odd {
+		d.replica.Settle(end)
 	}
 	d.Counts.Fences.Inc()
 	d.noteFenced()
@@ -110,7 +110,7 @@ func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) erro
 // Before it makes a read-only database writable, UnfenceHeld runs the callback to check that this node may
 // still act as primary. If the callback returns false, UnfenceHeld returns [ErrDeposed].
 func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid func() bool) error {
-	if !d.Replica.Fenced() {
+	if !d.replica.Fenced() {
 		return lock.Release()
 	}
 	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {
@@ -125,6 +125,6 @@ func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, va
 
 // HasFenceMark reports whether page 1 marks the file as read-only.
 func (d *Database) HasFenceMark() (bool, error) {
-	mark, err := d.Replica.Mark()
+	mark, err := d.replica.Mark()
 	return mark > sqlitefile.MarkWAL, err
 }

@@ -25,8 +25,8 @@ func (d *Database) rollForward(ctx context.Context, s *observation) (repair bool
 	case s.matched.IsZero():
 		err = d.RepairFromLog(ctx)
 	default:
-		if d.Replica.Applied() != s.matched {
-			d.Replica.Settle(s.matched)
+		if d.replica.Applied() != s.matched {
+			d.replica.Settle(s.matched)
 		}
 		// Apply the remaining transactions from the log. The stored page checksums should then match the last
 		// logged commit. If they do not, for example after an interrupted repair, recompute them from the
@@ -64,7 +64,7 @@ func logUnusable(err error) bool {
 func (d *Database) applyRest(ctx context.Context, last walstream.Position) error {
 	d.content.Lock()
 	defer d.content.Unlock()
-	applied := d.Replica.Applied()
+	applied := d.replica.Applied()
 	if applied == last {
 		return nil
 	}
@@ -72,9 +72,18 @@ func (d *Database) applyRest(ctx context.Context, last walstream.Position) error
 	if err != nil || txn == nil {
 		return err
 	}
+	return d.applyLocked(ctx, applied, txn)
+}
+
+// applyLocked applies a transaction to the replica, which is at pre. It notes a checksum mismatch for the next
+// [Database.Settle].
+func (d *Database) applyLocked(ctx context.Context, pre walstream.Position, txn *walstream.Txn) error {
 	d.Progress.Expect(txn.Post)
-	err = d.Replica.Apply(ctx, txn)
-	d.countApplied(applied, txn.Post, err)
+	err := d.replica.Apply(ctx, txn)
+	d.countApplied(pre, txn.Post, err)
+	if errors.Is(err, apply.ErrChecksum) && !errors.Is(err, apply.ErrUnsettled) {
+		d.state.note(reconcile.ApplyFailed)
+	}
 	return err
 }
 
@@ -82,10 +91,7 @@ func (d *Database) applyRest(ctx context.Context, last walstream.Position) error
 func (d *Database) ApplyLogged(ctx context.Context, txn *walstream.Txn) error {
 	d.content.Lock()
 	defer d.content.Unlock()
-	d.Progress.Expect(txn.Post)
-	err := d.Replica.Apply(ctx, txn)
-	d.countApplied(txn.Pre, txn.Post, err)
-	if err != nil {
+	if err := d.applyLocked(ctx, txn.Pre, txn); err != nil {
 		return fmt.Errorf("apply transaction %s: %w", txn.Post, err)
 	}
 	d.Progress.SetVisible(txn.Post)
@@ -109,7 +115,7 @@ func (d *Database) RepairFromLog(ctx context.Context) error {
 	defer d.content.Unlock()
 	d.setSumsLocked(file)
 	d.Progress.Expect(rest.Post)
-	if err := errors.Join(d.Replica.Repair(ctx, rest), d.Replica.Sync(ctx)); err != nil {
+	if err := errors.Join(d.replica.Repair(ctx, rest), d.replica.Sync(ctx)); err != nil {
 		return err
 	}
 	d.Logger.Warn("rolled the file forward to the end of the log", "database", d.Name, "path", d.Path, "position", rest.Post)

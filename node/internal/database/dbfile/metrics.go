@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/capture"
@@ -51,7 +50,7 @@ type reportedStats struct {
 	hold    time.Duration // longest time that any capture has held the write lock
 }
 
-// updateMetricsLocked updates the metrics with the work that d.capture and d.Replica have done since the last
+// updateMetricsLocked updates the metrics with the work that d.capture and d.replica have done since the last
 // call. Call it before closing either of them, or their latest counts are lost. The caller holds the d.content
 // mutex.
 func (d *Database) updateMetricsLocked() {
@@ -71,7 +70,7 @@ func (d *Database) updateMetricsLocked() {
 		d.reportedStats.capture = now
 	}
 	if d.state.isOpen() {
-		now, was := d.Replica.Stats(), d.reportedStats.replica
+		now, was := d.replica.Stats(), d.reportedStats.replica
 		d.Counts.Checkpoints.Add(float64(now.Checkpoints - was.Checkpoints))
 		d.Counts.CheckpointTime.Add((now.Copying - was.Copying).Seconds())
 		d.Counts.PauseTime.Add((now.Paused - was.Paused).Seconds())
@@ -86,7 +85,7 @@ func (d *Database) updateMetricsLocked() {
 }
 
 // countApplied updates the metrics for a transaction that was applied, or rejected because of a checksum
-// mismatch. It notes a mismatch for the next [Database.Settle].
+// mismatch.
 func (d *Database) countApplied(pre, post walstream.Position, err error) {
 	switch {
 	case err == nil:
@@ -94,9 +93,6 @@ func (d *Database) countApplied(pre, post walstream.Position, err error) {
 		d.Counts.AppliedCommits.Add(float64(post.TXID - min(pre.TXID, post.TXID)))
 	case errors.Is(err, apply.ErrChecksum):
 		d.Counts.Mismatches.Inc()
-		if !errors.Is(err, apply.ErrUnsettled) {
-			d.state.note(reconcile.ApplyFailed)
-		}
 	}
 }
 

@@ -95,7 +95,7 @@ func (d *Database) strayWAL(ctx context.Context) (bool, error) {
 func (d *Database) removeStrayWAL(ctx context.Context) error {
 	d.Logger.Warn("removing the previous file's WAL from the new file", "database", d.Name, "path", d.Path)
 	// Only lsnode has written the WAL of a replica.
-	if replica, _ := d.Replica.Previous(); replica.IsZero() && !d.walLogged(ctx) {
+	if replica, _ := d.replica.Previous(); replica.IsZero() && !d.walLogged(ctx) {
 		aside := d.newAsidePath() + "-wal"
 		if err := os.Rename(d.File.Wal().Name(), aside); err != nil {
 			return ignore(err, os.ErrNotExist)

@@ -106,9 +106,9 @@ func (d *Database) matchesRecord() bool {
 // observeFile fills in s with this node's metadata about the open database file, and with whether the file is
 // read-only. For a read-only file, it goes on to inspect the content.
 func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observation) error {
-	record := d.Replica.Record()
+	record := d.replica.Record()
 	s.MatchesRecord, s.MaybeDirty, s.Tampered = record.Mine, record.Open, record.Odd
-	mark, err := d.Replica.Mark()
+	mark, err := d.replica.Mark()
 	if err != nil {
 		s.Needs = reconcile.NeedsOpen // Opening recovers the wal-index, or locks clients out.
 		return nil
@@ -119,7 +119,7 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 	switch {
 	case !s.Fenced: // Applications can still write to the file, so its content is not inspected.
 		return nil
-	case !q.locked || !d.Replica.Fenced():
+	case !q.locked || !d.replica.Fenced():
 		// The mark is only a header flag. The write lock keeps other connections from committing during the
 		// inspection.
 		s.Needs = reconcile.NeedsLock
@@ -187,7 +187,7 @@ func (d *Database) observeWritten(ctx context.Context, s *observation, record ap
 // since. Depending on that risk, observeReplica trusts the recorded position, verifies a sample of pages, or
 // reads the whole file.
 func (d *Database) observeReplica(ctx context.Context, s *observation) error {
-	at := d.Replica.Applied()
+	at := d.replica.Applied()
 	switch {
 	case s.MatchesRecord && at.IsZero():
 		s.abandoned = true
@@ -201,11 +201,11 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	// The file's saved position is behind the transaction log. Trust that position, unless the file needs full
 	// verification, as after a power loss. The position may then be out of date, and replaying the log from
 	// there would overwrite newer pages with older ones.
-	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
+	case !at.IsZero() && at != s.last && d.replica.Doubt() != apply.DoubtAll:
 		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil
 	}
-	if doubt := d.Replica.Doubt(); doubt != apply.DoubtAll {
+	if doubt := d.replica.Doubt(); doubt != apply.DoubtAll {
 		touched, err := d.File.StillTouched()
 		var wrong []uint32
 		known := s.MatchesRecord && d.tableAt(s.last) != nil

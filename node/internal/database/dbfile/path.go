@@ -31,7 +31,7 @@ func (d *Database) health() (reconcile.Health, error) {
 	reason := errReplaced
 	if replaced, err := d.File.Replaced(); replaced {
 		reason = errors.Join(reason, err)
-	} else if err := d.Replica.Check(); err != nil {
+	} else if err := d.replica.Check(); err != nil {
 		reason = fmt.Errorf("%w: %w", reason, err)
 	} else {
 		return reconcile.Usable, nil
@@ -78,12 +78,12 @@ func (d *Database) FenceReplaced(ctx context.Context) {
 	// Another program has removed or replaced the database file. Block writes to the original file, which is
 	// still open. Even a replica needs this: SQLite finds a WAL by name, so a process that opens the new file
 	// may write to the original WAL.
-	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
+	err := ignore(d.replica.Fence(ctx), sqlitefile.ErrRevoked)
 	// The file could not be marked read-only, typically because the disk is full. Only this node's write lock
 	// blocks writers, and closing the database will release it. So invalidate the wal-index, which makes SQLite
 	// refuse new transactions.
-	if err != nil && d.Replica.Fenced() {
-		err = d.Replica.Revoke(ctx)
+	if err != nil && d.replica.Fenced() {
+		err = d.replica.Revoke(ctx)
 	}
 	if err == nil {
 		err = d.quarantineOpenFiles(ctx)
@@ -97,7 +97,7 @@ func (d *Database) FenceReplaced(ctx context.Context) {
 // goes to the quarantine directory, where an operator can recover those commits. The caller has locked out all
 // writers and is about to close the database.
 func (d *Database) quarantineOpenFiles(ctx context.Context) error {
-	record := d.Replica.Record()
+	record := d.replica.Record()
 	if !record.Open {
 		return nil
 	}
@@ -173,7 +173,7 @@ func (d *Database) closeReplaced(ctx context.Context) error {
 	waitErr := d.AwaitReplacement(ctx)
 	// Another program may have changed the file. Mark it as possibly modified first, so that it is not trusted
 	// as an intact replica when it is next opened.
-	if err := errors.Join(d.Replica.Suspect(), d.Close(ctx)); err != nil {
+	if err := errors.Join(d.replica.Suspect(), d.Close(ctx)); err != nil {
 		return fmt.Errorf("close the replaced replica: %w", err)
 	}
 	return waitErr
@@ -195,7 +195,7 @@ func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if err == nil && len(wrong) == 0 {
 		return d.Table.PageCount() > tamperCheckPages, nil
 	}
-	d.Replica.Distrust()
+	d.replica.Distrust()
 	if err == nil || unreadable(err) {
 		err = fmt.Errorf("%w: it was overwritten", errReplaced)
 	}
@@ -213,13 +213,13 @@ func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	if err != nil || !rowless {
 		return false, err
 	}
-	if err := d.Replica.Fence(ctx); err != nil {
+	if err := d.replica.Fence(ctx); err != nil {
 		return false, err
 	}
 	// Check again that the application's tables have no rows. The application may have inserted some just
 	// before the database became read-only.
 	if rowless, err = d.Rowless(ctx); err != nil || !rowless {
-		_, back := d.Replica.Unfence(ctx)
+		_, back := d.replica.Unfence(ctx)
 		return false, errors.Join(err, back)
 	}
 	return true, nil

@@ -165,7 +165,7 @@ func (d *Database) BeginRepair(ctx context.Context, sums *pagesum.Table, changes
 		}
 	}
 	d.state.note(reconcile.NoFinding)
-	if err := d.Replica.Forget(ctx); err != nil {
+	if err := d.replica.Forget(ctx); err != nil {
 		return err
 	}
 	defer d.LockContent()()

@@ -30,7 +30,7 @@ func (d *Database) Recognise(ctx context.Context, lookup ChecksumLookup) (known 
 		return false, err
 	}
 	defer func() { err = errors.Join(err, d.Close(ctx)) }()
-	if mark, err := d.Replica.Mark(); err != nil || mark != sqlitefile.MarkFenced {
+	if mark, err := d.replica.Mark(); err != nil || mark != sqlitefile.MarkFenced {
 		return false, err
 	}
 	if err := d.Rescan(ctx); err != nil {

@@ -20,7 +20,7 @@ func (d *Database) record() (apply.Record, error) {
 	d.content.Lock()
 	defer d.content.Unlock()
 	if d.state.isOpen() {
-		return d.Replica.Record(), nil
+		return d.replica.Record(), nil
 	}
 	r, err := apply.Recorded(d.AppliedPath(), d.Path)
 	if why, derr := d.doubt(); derr == nil && why == doubtRepairing && r.Mine {

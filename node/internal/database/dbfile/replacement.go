@@ -108,7 +108,7 @@ func (d *Database) fenceDisplaced(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
-	if err := d.Replica.Fence(ctx); err != nil && ctx.Err() != nil {
+	if err := d.replica.Fence(ctx); err != nil && ctx.Err() != nil {
 		return fmt.Errorf("fence the replaced file of database %s: %w", d.Name, err)
 	}
 	// The Fence call above tried to block writes to the original database file. Only a timeout is returned as

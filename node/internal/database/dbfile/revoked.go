@@ -46,7 +46,7 @@ func (d *Database) lockOut(ctx context.Context) error {
 		return nil
 	}
 	emptied := d.File.Emptied()
-	if err := d.Replica.Revoke(ctx); err != nil {
+	if err := d.replica.Revoke(ctx); err != nil {
 		return fmt.Errorf("lock writers out of %s: %w", d.Path, err)
 	}
 	// Also lock out new connections, which may use a different -shm file.
@@ -103,7 +103,7 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 	if u.emptied || !d.File.AtPath() {
 		err = d.File.RemoveOwnWAL()
 	}
-	if err := errors.Join(err, d.Replica.Suspect(), d.Close(ctx)); err != nil {
+	if err := errors.Join(err, d.replica.Suspect(), d.Close(ctx)); err != nil {
 		return fmt.Errorf("close %s, whose WAL is unusable: %w", d.Path, err)
 	}
 	return d.endLockout(u.lockout)
@@ -182,14 +182,14 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 // If the read fails, lsnode cannot tell whether applications can write. To be safe, readMark then locks all
 // clients out, provided that the database is replicated. The error then wraps [sqlitefile.ErrRevoked].
 func (d *Database) readMark(ctx context.Context) (byte, error) {
-	mark, err := d.Replica.Mark()
-	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.Replica.Fenced() && d.File.Recover(ctx) == nil {
-		mark, err = d.Replica.Mark()
+	mark, err := d.replica.Mark()
+	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.replica.Fenced() && d.File.Recover(ctx) == nil {
+		mark, err = d.replica.Mark()
 	}
 	if err == nil || ctx.Err() != nil || !d.logged() {
 		return mark, err
 	}
-	if rerr := d.Replica.Revoke(ctx); rerr != nil {
+	if rerr := d.replica.Revoke(ctx); rerr != nil {
 		return 0, errors.Join(err, rerr)
 	}
 	return 0, fmt.Errorf("%w; %w", err, sqlitefile.ErrRevoked)

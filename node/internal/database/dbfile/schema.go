@@ -24,19 +24,19 @@ func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last 
 	// Changing the schema version requires the write lock. The node normally holds that lock on a replica
 	// already. If the database was just reopened, take the lock now, unless the database is writable for
 	// applications.
-	if !d.Replica.Fenced() {
-		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
+	if !d.replica.Fenced() {
+		if mark, err := d.replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
 			return last, err
 		}
-		if err := d.Replica.Fence(ctx); err != nil {
+		if err := d.replica.Fence(ctx); err != nil {
 			return last, err
 		}
 		if err := d.applyRest(ctx, last.Post); err != nil {
 			return last, err
 		}
 	}
-	if begun := last; d.Replica.Applied() != last.Post {
-		begun.Pre = d.Replica.Applied()
+	if begun := last; d.replica.Applied() != last.Post {
+		begun.Pre = d.replica.Applied()
 		if err := d.ApplyLogged(ctx, &walstream.Txn{Header: begun, Pages: walstream.NoPages}); err != nil {
 			return last, err
 		}
@@ -46,7 +46,7 @@ func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last 
 		return last, fmt.Errorf("read the schema of %s: %w", d.Path, err)
 	}
 	if pagesum.Page(1, page1) != d.Table.Get(1) {
-		return last, errors.Join(fmt.Errorf("%w: page 1 does not match the replica", ErrDisplaced), d.Replica.NoteOdd())
+		return last, errors.Join(fmt.Errorf("%w: page 1 does not match the replica", ErrDisplaced), d.replica.NoteOdd())
 	}
 	sqlitefile.RenewSchema(page1)
 	update := d.Table.Begin(count, nil)

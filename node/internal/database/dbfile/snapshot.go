@@ -31,8 +31,8 @@ func (d *Database) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 			Sums: table, ReadPages: s.ReadPages, Close: d.pinOpen(s),
 		}, nil
 	}
-	at := d.Replica.Applied()
-	if !d.Replica.Fenced() || at.IsZero() || d.Table.Checksum() != at.Checksum {
+	at := d.replica.Applied()
+	if !d.replica.Fenced() || at.IsZero() || d.Table.Checksum() != at.Checksum {
 		return nil, fmt.Errorf("snapshot %s: %w", d.Name, ErrUnsettled)
 	}
 	s, err := d.File.Snapshot(ctx, true)

@@ -108,7 +108,7 @@ func (d *Database) repairSole(ctx context.Context) error {
 // difference. Only a single voter may call it.
 func (d *Database) AcceptUnrepaired() error {
 	d.state.note(reconcile.Unexplained)
-	return d.Replica.NoteOdd()
+	return d.replica.NoteOdd()
 }
 
 // soleSink keeps a corrupt database out of the transaction log and the archive in a one-voter cluster. The
@@ -172,7 +172,7 @@ func (s soleSink) describe(sum walstream.Checksum) string {
 		return fmt.Sprintf("the file went back to transaction %d", uint64(at.TXID))
 	}
 	switch {
-	case d.Replica.Record().Odd:
+	case d.replica.Record().Odd:
 		return "the file was overwritten"
 	case place != (walstream.Place{}) && place.Inode != d.File.Identity().Inode:
 		return "the file was replaced"

@@ -1,6 +1,7 @@
 package dbfile
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -16,6 +17,22 @@ type fileState struct {
 	mu    sync.Mutex
 	now   reconcile.State
 	pages []uint32 // the pages to which the finding Unexplained refers
+
+	onInvalid func(from, to reconcile.State)
+}
+
+// change applies edit under the mutex, and reports a transition that [reconcile.State.Allows] rejects. Such a
+// transition still takes effect, because it records what has already happened to the file.
+func (s *fileState) change(edit func()) (from reconcile.State) {
+	s.mu.Lock()
+	from = s.now
+	edit()
+	to := s.now
+	s.mu.Unlock()
+	if !from.Allows(to) {
+		s.onInvalid(from, to)
+	}
+	return from
 }
 
 func (s *fileState) get() reconcile.State {
@@ -27,31 +44,26 @@ func (s *fileState) get() reconcile.State {
 func (s *fileState) isOpen() bool { return s.get().Handle.IsOpen() }
 
 func (s *fileState) setHandle(h reconcile.Handle) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.now.Handle = h; !h.IsOpen() && s.now.Access == reconcile.Demoted {
-		s.now.Access = reconcile.ReadOnly
-	}
+	s.change(func() {
+		if s.now.Handle = h; !h.IsOpen() && s.now.Access == reconcile.Demoted {
+			s.now.Access = reconcile.ReadOnly
+		}
+	})
 }
 
 // moveAccess sets the access to "to" if it is one of "from", and reports whether it was.
 func (s *fileState) moveAccess(to reconcile.Access, from ...reconcile.Access) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, a := range from {
-		if s.now.Access == a {
+	was := s.change(func() {
+		if slices.Contains(from, s.now.Access) {
 			s.now.Access = to
-			return true
 		}
-	}
-	return false
+	})
+	return slices.Contains(from, was.Access)
 }
 
 // note replaces the finding.
 func (s *fileState) note(f reconcile.Finding, pages ...uint32) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.now.Finding, s.pages = f, pages
+	s.change(func() { s.now.Finding, s.pages = f, pages })
 }
 
 // unexplained returns the pages of the finding Unexplained, or nil if there is another finding.

@@ -118,7 +118,7 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 	case reconcile.Distrust:
 		// The full comparison that follows covers the modifications so far.
 		_, err := d.File.Touched()
-		d.Replica.Distrust()
+		d.replica.Distrust()
 		return err
 	case reconcile.MoveAside:
 		q.unreadable = false
@@ -176,8 +176,8 @@ func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 			return err
 		}
 	}
-	if d.Replica.Doubt() != apply.DoubtNothing || d.Replica.Applied() != s.last {
-		d.Replica.Settle(s.last)
+	if d.replica.Doubt() != apply.DoubtNothing || d.replica.Applied() != s.last {
+		d.replica.Settle(s.last)
 	}
 	d.Progress.SetVisible(s.last)
 	return nil
@@ -208,15 +208,15 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 		err = d.File.RemoveWAL()
 	}
 	// Note in this node's metadata that the database file may have been modified. The recordDirty method does
-	// that, but fails if it cannot parse the file. The fallback, d.Replica.Suspect, writes the same note
+	// that, but fails if it cannot parse the file. The fallback, d.replica.Suspect, writes the same note
 	// without reading the file.
 	if _, serr := d.recordDirty(ctx); serr != nil {
-		err = errors.Join(err, d.Replica.Suspect())
+		err = errors.Join(err, d.replica.Suspect())
 	}
 	// If the WAL was deleted, existing connections still have it open and could commit to it after this node
 	// releases the write lock. Invalidate the wal-index to lock them out.
 	if unlinked, _ := d.File.Replaced(); unlinked {
-		err = errors.Join(err, d.Replica.Revoke(ctx))
+		err = errors.Join(err, d.replica.Revoke(ctx))
 	}
 	return err
 }
@@ -237,7 +237,7 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 			return true, err
 		}
 	}
-	return stray, d.Replica.Suspect()
+	return stray, d.replica.Suspect()
 }
 
 // quarantineDiverged sets aside commits that this node has and the cluster lacks, typically after a failover.
@@ -263,7 +263,7 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	if from != s.cut {
 		return d.requireFullCheck(ctx, s)
 	}
-	if err := d.Replica.Forget(ctx); err != nil {
+	if err := d.replica.Forget(ctx); err != nil {
 		return err
 	}
 	// Remove the commits that a failover discarded from the end of the transaction log. If the failover
@@ -289,9 +289,9 @@ func (s *observation) hasTail() bool {
 // requireFullCheck marks the replica as unverified, so that its next inspection compares the whole file with
 // the newest logged state.
 func (d *Database) requireFullCheck(ctx context.Context, s *observation) error {
-	d.Replica.Settle(s.last)
-	d.Replica.Distrust()
-	return d.Replica.Sync(ctx)
+	d.replica.Settle(s.last)
+	d.replica.Distrust()
+	return d.replica.Sync(ctx)
 }
 
 // markClean durably records two facts: the database's position, and that the file has no commits that the
@@ -307,11 +307,11 @@ func (d *Database) markClean(ctx context.Context, s *observation) error {
 		}
 		if d.tableAt(s.last) == nil {
 			d.Counts.Mismatches.Inc()
-			return d.Replica.Forget(ctx)
+			return d.replica.Forget(ctx)
 		}
 	}
-	d.Replica.Settle(at)
-	return d.Replica.Sync(ctx)
+	d.replica.Settle(at)
+	return d.replica.Sync(ctx)
 }
 
 // evictUnreadable renames a file that SQLite cannot read, to make room for a replica. It locks out the applications

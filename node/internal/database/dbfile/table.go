@@ -136,5 +136,5 @@ func (d *Database) setSumsLocked(sums *pagesum.Table) {
 	for _, no := range differingPages(d.Table, sums) {
 		update.Set(no, sums.Get(no))
 	}
-	update.Commit(d.Replica.Applied())
+	update.Commit(d.replica.Applied())
 }

@@ -37,7 +37,7 @@ func (d *Database) observeUnproven(ctx context.Context, s *observation, record a
 	if err != nil {
 		return err
 	}
-	s.Released = d.Replica.Released()
+	s.Released = d.replica.Released()
 	if released, ok := release.Recorded(d.Path); ok {
 		s.HadFullLog, s.CountersPlausible = released.Checksum == s.last.Checksum, released.Precedes(now.ChangeCounter)
 	} else {

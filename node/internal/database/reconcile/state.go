@@ -1,7 +1,7 @@
 package reconcile
 
 // State is everything that a running node remembers about a database file, beyond the state record on disk.
-// The zero value describes a file that the node has not touched yet.
+// The zero value describes a file that the node has not touched yet. [State.Allows] defines the transitions.
 type State struct {
 	Handle  Handle
 	Access  Access
@@ -10,9 +10,7 @@ type State struct {
 
 // Handle says how the node holds the file.
 //
-//	Frozen ◀──▶ Closed ◀──▶ Open ──▶ LockedOut
-//	               ▲                     │
-//	               └─────────────────────┘
+//	Frozen ◀──▶ Closed ◀──▶ Open ◀──▶ LockedOut
 type Handle int
 
 // Values of [State.Handle].
