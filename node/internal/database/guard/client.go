@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -71,12 +72,14 @@ type Client struct {
 	page   *page
 	self   *os.File // a pidfd of this process
 
-	mu   sync.Mutex
-	slot slot // The epoch, deadline and other values last written to shared memory. Guarded by mu.
-	// The writer that shares the database and voter lists with the guard process. Guarded by mu.
-	tables tableWriter
-	table  table  // The lists of writable databases and voters last written to shared memory. Guarded by mu.
-	status Status // guarded by mu
+	tableMu sync.Mutex // guards the next three fields; acquired before mu
+	tables  tableWriter
+	table   table // without its databases
+	listed  databaseSet
+
+	mu     sync.Mutex // lease renewals need it, so it is held only for constant time
+	slot   slot       // The epoch, deadline and other values last written to shared memory. Guarded by mu.
+	status Status     // guarded by mu
 	// alarm is the write end of the pipe that wakes the guard process, or nil. Guarded by mu.
 	alarm *os.File
 }
@@ -89,7 +92,7 @@ func Open(config Config) (_ *Client, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("open guard: open a pidfd for this process: %w", err)
 	}
-	c := &Client{config: config, self: os.NewFile(uintptr(fd), "pidfd")}
+	c := &Client{config: config, self: os.NewFile(uintptr(fd), "pidfd"), listed: databaseSet{}}
 	if c.page, err = newPage(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open guard: %w", err), c.self.Close())
 	}
@@ -127,7 +130,7 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 // The Opening method registers a database with the guard, the process that makes databases read-only if the
 // node dies or hangs. The node must call Opening before making the database writable.
 func (c *Client) Opening(db Database) error {
-	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
+	return c.update(entry{Database: db})
 }
 
 // The Locked method tells the guard, a watchdog process, that the node is holding a database's write lock on
@@ -137,14 +140,14 @@ func (c *Client) Opening(db Database) error {
 // node dies, the guard takes over the lock.
 func (c *Client) Locked(db Database) error {
 	db.Locked = true
-	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
+	return c.update(entry{Database: db})
 }
 
 // The Closed method tells the guard process that a database is no longer writable. For example, the node has
 // made the file read-only, or the file is gone. The guard then need not protect that database if the node
 // fails.
 func (c *Client) Closed(name string) error {
-	return c.updateTable(func(t *table) { t.Databases = t.without(name) })
+	return c.update(entry{Database: Database{Name: name}, Removed: true})
 }
 
 // Databases returns the databases that are registered with the guard process as possibly writable.
@@ -152,35 +155,62 @@ func (c *Client) Databases() []Database {
 	if c == nil {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Clone(c.table.Databases)
+	c.tableMu.Lock()
+	defer c.tableMu.Unlock()
+	return c.listed.list()
 }
 
 // Voters tells the guard process whom to notify after it has stopped this node's writes. Those voters can then
 // elect a new primary without waiting for the lease to expire.
 func (c *Client) Voters(voters []cluster.Peer) error {
-	return c.updateTable(func(t *table) { t.Voters = voters })
-}
-
-func (c *Client) updateTable(do func(*table)) error {
 	if c == nil {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	next := c.table
-	do(&next)
-	if slices.Equal(next.Databases, c.table.Databases) && slices.Equal(next.Voters, c.table.Voters) && c.slot.length > 0 {
+	c.tableMu.Lock()
+	defer c.tableMu.Unlock()
+	if slices.Equal(voters, c.table.Voters) {
 		return nil
 	}
-	if err := c.tables.write(c.page, &c.slot, next); err != nil {
+	next := c.table
+	next.Voters, next.Databases = voters, c.listed.list()
+	if err := c.tables.write(c.page, next); err != nil {
 		return err
 	}
-	c.table = next
+	c.table.Voters = voters
+	c.publishTable()
+	return nil
+}
+
+// update publishes the change of one database.
+func (c *Client) update(e entry) error {
+	if c == nil {
+		return nil
+	}
+	c.tableMu.Lock()
+	defer c.tableMu.Unlock()
+	if was, listed := c.listed[e.Name]; e.Removed && !listed || !e.Removed && was == e.Database {
+		return nil
+	}
+	if !c.tables.append(c.page, e) {
+		next, listed := c.table, maps.Clone(c.listed)
+		listed.apply(e)
+		next.Databases = listed.list()
+		if err := c.tables.write(c.page, next); err != nil {
+			return err
+		}
+	}
+	c.listed.apply(e)
+	c.publishTable()
+	return nil
+}
+
+// publishTable makes the last write of the table visible to the guard. The caller holds tableMu.
+func (c *Client) publishTable() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.slot.extent = c.tables.extent
 	c.page.put(c.slot)
 	c.wakeLocked()
-	return nil
 }
 
 // wakeLocked makes the guard, if any, reread the shared memory. It never blocks: if the pipe is full, a
@@ -333,18 +363,25 @@ func (c *Client) runGuard(ctx context.Context, group *cgroup) error {
 	started := bootTime()
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
-	for {
+	for suspect := false; ; {
+		// After a pause of the whole host, a healthy guard's heartbeat is old too, so check a second time.
+		check := aligned.After(heartbeatTimeout)
+		if suspect {
+			check = time.After(idlePollInterval + pollInterval)
+		}
 		select {
 		case err := <-ended:
 			if err == nil {
 				err = errors.New("the guard exited unexpectedly")
 			}
 			return errors.Join(err, alarm.Close())
-		case <-aligned.After(heartbeatTimeout):
-			if silent := bootTime() - max(c.page.beat(), started); silent > heartbeatTimeout {
+		case <-check:
+			silent := bootTime() - max(c.page.beat(), started)
+			if suspect && silent > heartbeatTimeout {
 				c.config.Logger.Warn("the guard is unresponsive; replacing it", "pid", cmd.Process.Pid, "silent", silent)
 				_ = cmd.Process.Kill() // it may have exited already
 			}
+			suspect = silent > heartbeatTimeout
 		case <-ctx.Done():
 			c.shutdown(cmd, alarm, ended)
 			return nil
@@ -379,8 +416,9 @@ func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 
 // shutdown stops the guard process, unless the guard still has to make some databases read-only.
 func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
+	listed := c.Databases()
 	c.mu.Lock()
-	open := len(c.table.Databases) > 0 && c.slot.deadline != forever
+	open := len(listed) > 0 && c.slot.deadline != forever
 	if !open {
 		c.slot.leaving = true
 		c.page.put(c.slot)

@@ -83,14 +83,46 @@ func holdEarly(t table) time.Duration { return t.Margin }
 
 // stoppedEarly returns how long before the lease deadline to start blocking writers if the node is suspended,
 // for example by SIGSTOP. A suspended node cannot renew its lease, so there is little reason to wait.
-func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Margin) }
+// At the medium level, it still leaves a pause of one second without effect on applications.
+func stoppedEarly(t table) time.Duration {
+	return max(min((t.Lease-t.Margin)/2, 250*time.Millisecond), t.Margin*3/2)
+}
 
-// killTimeout returns how long a node may hold a write lock after its lease ends. The guard, a watchdog
-// process, then kills the node to get the lock and make the database read-only. A suspended node is killed
-// without this wait.
-//
-// The wait is safe, because the node's lock also blocks applications.
-func (v view) killTimeout() time.Duration { return v.table.Lease }
+const (
+	// hangSampleInterval is how often the guard inspects a running node while it waits for a write lock.
+	hangSampleInterval = 50 * time.Millisecond
+	// hangLeases is the number of lease durations without progress after which a node counts as hung.
+	hangLeases = 3
+)
+
+// nodeSample is one observation of a node whose lease has ended.
+type nodeSample struct {
+	at      time.Duration
+	pending int  // databases that are not fenced yet
+	stopped bool // suspended by a signal or a debugger
+	onDisk  bool // a thread is waiting for a disk
+}
+
+// hangDetector decides when the guard may kill a node to obtain its write locks. Waiting is safe, because the node's
+// locks block applications too, and the voters need only the lease to expire. Killing a node that waits for a disk
+// gains nothing, because the guard needs that disk as well.
+type hangDetector struct {
+	last nodeSample
+	idle time.Duration // observed time without progress
+}
+
+// hung records a sample and reports whether the node is suspended or has stopped making progress.
+func (h *hangDetector) hung(s nodeSample, lease time.Duration) bool {
+	// A longer gap means that the guard did not run either, as in a paused virtual machine.
+	h.idle += min(s.at-h.last.at, 2*hangSampleInterval)
+	if s.onDisk || s.pending != h.last.pending {
+		h.idle = 0
+	}
+	// Two samples are required, because the processes of a paused host do not resume at the same instant.
+	suspended := s.stopped && h.last.stopped && !s.onDisk
+	h.last = s
+	return suspended || h.idle >= hangLeases*lease
+}
 
 // lastLease remembers the highest deadline that the node's lease has had in an epoch. The voters wait for that
 // deadline even if the node gives up its lease early. Whether writers were blocked in time is therefore judged

@@ -54,7 +54,7 @@ func TestOpenedWhileTheEpochEnds(t *testing.T) {
 		for _, name := range names {
 			open.Databases = append(open.Databases, Database{Name: name, Path: filepath.Join(t.TempDir(), name)})
 		}
-		if err := writer.write(node, &s, open); err != nil {
+		if err := writer.writeSlot(node, &s, open); err != nil {
 			t.Fatal(err)
 		}
 		node.put(s)
@@ -74,5 +74,34 @@ func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	for _, target := range g.targets {
 		target.close()
 		<-target.closed
+	}
+}
+
+func TestOnlyNodeWithoutProgressIsHung(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(i int, s *nodeSample)
+		want   bool
+	}{
+		"deadlocked":           {func(int, *nodeSample) {}, true},
+		"frozen file system":   {func(_ int, s *nodeSample) { s.onDisk = true }, false},
+		"frozen and suspended": {func(_ int, s *nodeSample) { s.onDisk, s.stopped = true, true }, false},
+		"slow disk":            {func(i int, s *nodeSample) { s.onDisk = i%10 == 0 }, false},
+		"many databases":       {func(i int, s *nodeSample) { s.pending = 100 - i/10 }, false},
+		"suspended":            {func(i int, s *nodeSample) { s.pending, s.stopped = i, true }, true},
+		"paused host": {func(i int, s *nodeSample) {
+			s.at += time.Duration(min(i/5, 1)) * time.Minute
+			s.pending, s.stopped = 100-i/10, i == 5
+		}, false},
+	} {
+		var h hangDetector
+		got := false
+		for i := range 200 {
+			s := nodeSample{at: time.Duration(i) * hangSampleInterval, pending: 1}
+			c.change(i, &s)
+			got = h.hung(s, time.Second) || got
+		}
+		if got != c.want {
+			t.Errorf("%s: hung is %v", name, got)
+		}
 	}
 }

@@ -23,7 +23,7 @@
 // later, called the margin. To be on time, the guard does as much as possible in advance:
 //
 //  1. When the node lists a database as writable, the guard opens its files.
-//  2. When about half the lease is left, the guard starts checking whether the node is suspended. If so, the
+//  2. Shortly before the next step, the guard starts checking whether the node is suspended. If so, the
 //     guard takes the write locks, queuing behind any active writer.
 //  3. One margin before the deadline, the guard takes the write locks even if the node is running.
 //  4. At the deadline, the guard gives the node a little more time to renew the lease: a quarter of the margin.
@@ -45,8 +45,8 @@
 //   - Before the guard writes a fence mark, it permanently records the epoch in shared memory. The node checks
 //     that value under the database's write lock, and never unfences in that epoch or a lower one. So a node
 //     that is paused at any instant cannot undo the guard's fence when it resumes.
-//   - The guard kills a node that holds a write lock past its deadline: immediately if the node is suspended,
-//     and otherwise one lease duration later. It first verifies that the node is the lock holder.
+//   - The guard kills a node that holds a write lock past its deadline only if the node is suspended, or has
+//     fenced nothing for three lease durations. It never kills a node that is waiting for a disk.
 //   - A node that cannot write the fence mark may hold the write lock instead. If it reports this, the guard
 //     does not kill it.
 //   - Writers are blocked even if the files are damaged or the disk is full. If the fence mark cannot be
@@ -56,7 +56,7 @@
 // # Shared memory
 //
 // The shared memory is a memfd. It starts with one page of fixed fields, such as the lease deadline, and
-// continues with the list of databases as JSON. The node keeps two copies of its state and updates them
+// continues with a journal of the databases. The node keeps two copies of its state and updates them
 // alternately, so that a consistent copy remains if it dies at any instant. The guard writes only two values:
 // the fenced epoch and its heartbeat. Both processes run the same binary, so the layout version exists only to
 // detect mistakes.

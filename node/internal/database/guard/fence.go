@@ -50,6 +50,7 @@ type fenceRound struct {
 	v     view
 	began time.Duration
 	jobs  []*job
+	hang  hangDetector
 	// Two semaphores. One limits concurrent database opens, and the other limits concurrent writes to database
 	// headers.
 	opening, marking chan struct{}
@@ -217,24 +218,38 @@ func (w *fenceRound) supervise() (superseded bool) {
 	if g.node.dead() {
 		return g.currentRunID() != g.runID
 	}
-	current, err := g.page.read()
-	if err != nil {
+	if _, err := g.page.read(); err != nil {
 		return false // the main loop logs read errors
 	}
+	var pending []*job
 	for _, j := range w.jobs {
 		select {
 		case <-j.done:
 			continue
 		default:
 		}
-		if !current.table.has(j.Name) {
+		if db, listed := g.page.cached.listed[j.Name]; !listed {
 			j.stop()
-			continue
+		} else if !db.Locked {
+			pending = append(pending, j)
 		}
-		if current.table.locked(j.Name) {
-			continue
-		}
-		if now < w.began+superviseInterval || !w.nodeHung(now) || !g.node.blocksWriters(j.Path) {
+	}
+	if len(pending) > 0 && now >= w.hang.last.at+hangSampleInterval {
+		w.killIfHung(now, pending)
+	}
+	return false
+}
+
+// killIfHung kills the node if it is hung and holds the write lock of a pending database.
+func (w *fenceRound) killIfHung(now time.Duration, pending []*job) {
+	g := w.g
+	sample := nodeSample{at: now, pending: len(pending), stopped: g.node.stopped(), onDisk: g.node.waitsForDisk()}
+	if !w.hang.hung(sample, w.v.table.Lease) {
+		return
+	}
+	locked := g.node.writeLocks()
+	for _, j := range pending {
+		if shm, err := shmID(j.Path); err != nil || !locked[shm] {
 			continue
 		}
 		g.log.Error("node is hung and prevents fencing of a database; killing it",
@@ -242,9 +257,9 @@ func (w *fenceRound) supervise() (superseded bool) {
 		if err := g.node.kill(); err != nil {
 			g.log.Error("cannot kill node", "error", err)
 		}
-		return false
+		return
 	}
-	return false
+	w.hang.idle = 0 // an application holds the lock, so the node is only waiting too
 }
 
 // close closes the database files that the guard process opened in order to make them read-only. If a database
@@ -266,11 +281,4 @@ func (w *fenceRound) blockedAt() (at, waited time.Duration) {
 		}
 	}
 	return at, waited
-}
-
-// nodeHung reports whether the node is suspended or has taken too long to make its databases read-only. The
-// time limit starts at the lease deadline, or when the guard process began making them read-only, whichever is
-// later.
-func (w *fenceRound) nodeHung(now time.Duration) bool {
-	return w.g.node.stopped() || now >= max(w.v.deadline, w.began)+w.v.killTimeout()
 }

@@ -54,7 +54,7 @@ var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisec
 
 // slowTiming makes the guard process block writers ten seconds before the lease deadline, which gives a test
 // time to observe them blocked. Its long lease also keeps slow test nodes from being killed as hung, because
-// the guard waits one lease duration before killing.
+// the guard waits several lease durations before killing.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
 // beNode runs a fake primary with one writable database. It starts a guard, the process that makes the database

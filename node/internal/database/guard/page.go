@@ -1,10 +1,8 @@
 package guard
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"os"
 	"sync/atomic"
@@ -30,11 +28,10 @@ import (
 // Each copy stores the fields of [slot] in order. The guard writes words 28 and 29, and the node writes the
 // others. The node also clears the heartbeat before it starts a guard.
 //
-// The rest of the file holds the list of writable databases as JSON, also in two copies. The node always
-// updates the copy that is not current, so that the guard can read a complete one.
+// The rest of the file holds the list of writable databases; see [tableWriter].
 const (
 	pageMagic   = 0x4452_4155_474e_534c // "LSNGUARD" in little-endian ASCII
-	pageVersion = 3
+	pageVersion = 4
 	pageSize    = 4096
 	pageWords   = pageSize / 8
 
@@ -62,12 +59,9 @@ type slot struct {
 	// deadline is when the node's lease ends, on CLOCK_BOOTTIME. The only voter of a cluster has no deadline,
 	// and stores the constant [forever].
 	deadline time.Duration
-	leaving  bool  // the node is shutting down cleanly, so the guard can exit
-	group    int   // process group to kill when the node dies, or 0
-	offset   int64 // offset of the JSON table of databases in the shared file
-	length   int
-	sum      uint32
-	number   uint64 // incremented each time the table of databases is written
+	leaving  bool // the node is shutting down cleanly, so the guard can exit
+	group    int  // process group to kill when the node dies, or 0
+	extent
 	// lease is the duration of the current lease. margin is the safety interval between its deadline and the
 	// time when another node may start writing. If lease is zero, the node's configured values apply instead.
 	lease, margin time.Duration
@@ -81,10 +75,7 @@ type page struct {
 	data  []byte
 	words *[pageWords]uint64 // the same memory as data, viewed as 64-bit words
 
-	// cached is the table of databases last read from shared memory, and number is its sequence number. They
-	// avoid decoding the table's JSON on every poll.
-	cached table
-	number uint64
+	cached tableReader
 }
 
 // newPage creates the memory that the node shares with its guard process, in an anonymous file.
@@ -170,7 +161,8 @@ func (p *page) get() slot {
 		at := wordSlots + slotWords*int(turn%2)
 		s := slot{
 			epoch: p.load(at), deadline: time.Duration(p.load(at + 1)), leaving: p.load(at+2) != 0, group: int(p.load(at + 3)),
-			offset: int64(p.load(at + 4)), length: int(p.load(at + 5)), sum: uint32(p.load(at + 6)), number: p.load(at + 7),
+			extent: extent{offset: int64(p.load(at + 4)), length: int(p.load(at + 5)), sum: uint32(p.load(at + 6)),
+				number: p.load(at + 7)},
 			lease: time.Duration(p.load(at + 8)), margin: time.Duration(p.load(at + 9)),
 		}
 		// Shared memory holds two copies of these values. The node updates the inactive copy, and then
@@ -200,20 +192,6 @@ func (p *page) setBeat(at time.Duration) { p.store(wordBeat, uint64(at)) }
 func (p *page) worker() int         { return int(p.load(wordWorker)) }
 func (p *page) setWorker(group int) { p.store(wordWorker, uint64(group)) }
 
-func (p *page) readTable(s slot) ([]byte, error) {
-	if s.length < 0 || s.length > maxTable {
-		return nil, fmt.Errorf("read table of databases: %w: %d bytes", errPage, s.length)
-	}
-	b := make([]byte, s.length)
-	if _, err := p.file.ReadAt(b, s.offset); err != nil {
-		return nil, fmt.Errorf("read table of databases: %w", err)
-	}
-	if crc32.ChecksumIEEE(b) != s.sum {
-		return nil, fmt.Errorf("read table of databases: %w: checksum mismatch", errPage)
-	}
-	return b, nil
-}
-
 // view is a consistent snapshot of everything that the node has published: its lease and its table of
 // databases.
 type view struct {
@@ -240,64 +218,16 @@ func (p *page) read() (view, error) {
 		if s.length == 0 {
 			return v, nil // the node has not written its table of databases yet
 		}
-		if s.number == p.number {
-			return newView(s, p.cached), nil
-		}
-		b, err := p.readTable(s)
+		err := p.cached.advance(p, s.extent)
 		if err == nil {
-			err = json.Unmarshal(b, &v.table)
-		}
-		if err == nil {
-			p.cached, p.number = v.table, s.number
-			return newView(s, v.table), nil
+			return newView(s, p.cached.table), nil
 		}
 		// The read above can fail if the node is updating the same data concurrently. The loop then retries.
 		// Each update changes the counter at wordTurn, so an unchanged counter means that the error is real.
 		if p.load(wordTurn) == turn {
-			return view{slot: s}, err
+			return v, fmt.Errorf("read table of databases: %w", err)
 		}
 	}
-}
-
-// tableWriter writes the list of writable databases to an in-memory file that the node shares with its guard
-// process. It alternates between two regions of the file, so that the guard can read the previous list during a
-// write.
-type tableWriter struct {
-	regions [2]struct{ offset, size int64 }
-	end     int64 // end of the allocated regions
-	turn    int
-	number  uint64
-}
-
-// write stores the node's list of databases in shared memory, for the guard process to read. It alternates
-// between two regions, so the current list stays intact.
-//
-// It records the new list's location and checksum in s. The guard sees the new list only after the caller
-// publishes s with [page.put].
-func (t *tableWriter) write(p *page, s *slot, v table) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return fmt.Errorf("write table of databases: %w", err)
-	}
-	if len(b) > maxTable {
-		return fmt.Errorf("write table of databases: too large (%d bytes)", len(b))
-	}
-	turn := 1 - t.turn
-	region := &t.regions[turn]
-	if int64(len(b)) > region.size {
-		t.end = max(t.end, pageSize)
-		region.offset, region.size = t.end, int64(2*len(b))
-		t.end += region.size
-	}
-	if _, err := p.file.WriteAt(b, region.offset); err != nil {
-		return fmt.Errorf("write table of databases: %w", err)
-	}
-	// Writes alternate between two regions of shared memory. Switch only after a successful write. A failed
-	// write is then retried in the same region, and the other region keeps the last valid list of databases.
-	t.turn = turn
-	t.number++
-	s.offset, s.length, s.sum, s.number = region.offset, len(b), crc32.ChecksumIEEE(b), t.number
-	return nil
 }
 
 // bootTime reads CLOCK_BOOTTIME, the clock that leases use.

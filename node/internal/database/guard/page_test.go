@@ -48,7 +48,7 @@ func TestPage(t *testing.T) {
 		want := view{slot: slot{epoch: uint64(i), deadline: time.Duration(i) * time.Second, group: i, leaving: i%2 == 1}}
 		want.table = table{Node: "a", Margin: 1, Lease: 2, Voters: []cluster.Peer{{ID: "b", Address: "h:1"}}}
 		want.table.Databases = []Database{{Name: "app", Path: "/" + strings.Repeat("x", (i*7919)%5000)}}
-		if err := writer.write(node, &want.slot, want.table); err != nil {
+		if err := writer.writeSlot(node, &want.slot, want.table); err != nil {
 			t.Fatal(err)
 		}
 		node.put(want.slot)
@@ -69,12 +69,12 @@ func TestPageOfDeadWriter(t *testing.T) {
 	node, guard := newTestPage(t)
 	var writer tableWriter
 	s := slot{epoch: 1}
-	if err := writer.write(node, &s, table{Node: "first"}); err != nil {
+	if err := writer.writeSlot(node, &s, table{Node: "first"}); err != nil {
 		t.Fatal(err)
 	}
 	node.put(s)
 	next := slot{epoch: 2}
-	if err := writer.write(node, &next, table{Node: "second"}); err != nil {
+	if err := writer.writeSlot(node, &next, table{Node: "second"}); err != nil {
 		t.Fatal(err)
 	}
 	// Simulate a node that dies in mid-update. Shared memory has two slots for the node's state: write to the
@@ -104,7 +104,7 @@ func TestPageIsReadWhole(t *testing.T) {
 		for i := uint64(1); ; i++ {
 			s.epoch, s.deadline = i, time.Duration(i)
 			if i%each == 1 {
-				if err := writer.write(node, &s, table{Node: fmt.Sprint((i - 1) / each)}); err != nil {
+				if err := writer.writeSlot(node, &s, table{Node: fmt.Sprint((i - 1) / each)}); err != nil {
 					t.Error(err)
 					return
 				}
@@ -336,7 +336,7 @@ func TestTableThatHoldsOutlivesAFailedWrite(t *testing.T) {
 	node, guard := newTestPage(t)
 	var writer tableWriter
 	s := slot{epoch: 1}
-	if err := writer.write(node, &s, table{Node: "holds"}); err != nil {
+	if err := writer.writeSlot(node, &s, table{Node: "holds"}); err != nil {
 		t.Fatal(err)
 	}
 	node.put(s)
@@ -347,14 +347,21 @@ func TestTableThatHoldsOutlivesAFailedWrite(t *testing.T) {
 	}
 	defer readOnly.Close()
 	node.file = readOnly
-	if err := writer.write(node, &s, table{Node: "fails"}); err == nil {
+	if err := writer.writeSlot(node, &s, table{Node: "fails"}); err == nil {
 		t.Fatal("written to a file that can't be")
 	}
 	node.file = memory
-	if err := writer.write(node, &s, table{Node: "later"}); err != nil {
+	if err := writer.writeSlot(node, &s, table{Node: "later"}); err != nil {
 		t.Fatal(err)
 	}
 	if v, err := guard.read(); err != nil || v.table.Node != "holds" {
 		t.Errorf("the page says %+v, %v", v.table, err)
 	}
+}
+
+// writeSlot writes a complete table and stores its extent in s.
+func (t *tableWriter) writeSlot(p *page, s *slot, v table) error {
+	err := t.write(p, v)
+	s.extent = t.extent
+	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -37,54 +38,63 @@ func (p process) kill() error {
 
 // stopped reports whether the process is suspended by a signal or a debugger.
 func (p process) stopped() bool {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.pid))
-	if err != nil {
-		return false
-	}
-	// The second field is the command name in parentheses, which may itself contain parentheses.
-	rest := text[bytes.LastIndexByte(text, ')')+1:]
-	fields := bytes.Fields(rest)
-	return len(fields) > 0 && (fields[0][0] == 'T' || fields[0][0] == 't')
+	state := taskState(fmt.Sprintf("/proc/%d", p.pid))
+	return state == 'T' || state == 't'
 }
 
-// blocksWriters reports whether the process holds a database's write lock or recovery lock. The kernel reports
-// no owner for an open file description (OFD) lock, so blocksWriters inspects the process's descriptors in
-// /proc. It does not open any of the database's files.
-func (p process) blocksWriters(database string) bool {
-	shm, err := statShm(database)
-	if err != nil {
-		return false
+// waitsForDisk reports whether a thread of the process is in uninterruptible sleep, as during an fsync or a write to
+// a frozen file system.
+func (p process) waitsForDisk() bool {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", p.pid)) // the pattern is valid
+	return slices.ContainsFunc(threads, func(dir string) bool { return taskState(dir) == 'D' })
+}
+
+// taskState returns the scheduler state of the process or thread with the given directory in /proc, or 0.
+func taskState(dir string) byte {
+	text, _ := os.ReadFile(filepath.Join(dir, "stat")) // a task that has exited has no state
+	// The second field is the command name in parentheses, which may itself contain parentheses.
+	if rest := bytes.TrimSpace(text[bytes.LastIndexByte(text, ')')+1:]); len(rest) > 0 {
+		return rest[0]
 	}
-	dir := fmt.Sprintf("/proc/%d", p.pid)
-	entries, err := os.ReadDir(filepath.Join(dir, "fd"))
-	if err != nil {
-		return false
-	}
+	return 0
+}
+
+// fileID identifies a file.
+type fileID struct{ device, inode uint64 }
+
+func statID(path string) (fileID, error) {
+	var st unix.Stat_t
+	err := unix.Stat(path, &st)
+	return fileID{uint64(st.Dev), st.Ino}, err
+}
+
+// writeLocks returns the -shm files in which the process holds the write lock or the recovery lock. The kernel
+// reports no owner for an open file description (OFD) lock, so writeLocks inspects the process's descriptors in
+// /proc. It does not open any database's files.
+func (p process) writeLocks() map[fileID]bool {
+	dir, locked := fmt.Sprintf("/proc/%d", p.pid), map[fileID]bool{}
+	entries, _ := os.ReadDir(filepath.Join(dir, "fd")) // a process that has exited holds no locks
 	for _, e := range entries {
-		st, err := os.Stat(filepath.Join(dir, "fd", e.Name())) // follows the link to the open file
-		if err != nil || !os.SameFile(st, shm) {
-			continue
-		}
-		text, err := os.ReadFile(filepath.Join(dir, "fdinfo", e.Name()))
-		if err != nil {
-			continue
-		}
-		for line := range bytes.Lines(text) {
-			if lockCovers(string(line), sqlitefile.LockWrite) || lockCovers(string(line), sqlitefile.LockRecover) {
-				return true
+		text, _ := os.ReadFile(filepath.Join(dir, "fdinfo", e.Name())) // nor does a closed descriptor
+		for line := range strings.Lines(string(text)) {
+			if !lockCovers(line, sqlitefile.LockWrite) && !lockCovers(line, sqlitefile.LockRecover) {
+				continue
+			}
+			if id, err := statID(filepath.Join(dir, "fd", e.Name())); err == nil {
+				locked[id] = true
 			}
 		}
 	}
-	return false
+	return locked
 }
 
-// statShm stats a database's -shm file, resolving symbolic links as SQLite does.
-func statShm(database string) (os.FileInfo, error) {
+// shmID identifies a database's -shm file, resolving symbolic links as SQLite does.
+func shmID(database string) (fileID, error) {
 	real, err := filepath.EvalSymlinks(database)
 	if err != nil {
-		return nil, err
+		return fileID{}, err
 	}
-	return os.Stat(real + "-shm")
+	return statID(real + "-shm")
 }
 
 // lockCovers reports whether a line of /proc/PID/fdinfo/FD describes an exclusive lock on the byte at the

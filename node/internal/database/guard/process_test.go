@@ -39,7 +39,7 @@ func TestNodeIsStopped(t *testing.T) {
 }
 
 // The guard (a node's watchdog process) kills a node that still holds the write lock after its lease has
-// expired. It kills a suspended node right away, and a running node after killTimeout.
+// expired. It kills a suspended node right away, and a running node after hangLeases leases.
 func TestNodeHangsWithLock(t *testing.T) {
 	t.Parallel()
 	for what, hang := range map[string]func(*fixture){
@@ -83,8 +83,8 @@ func TestHoldIsUndone(t *testing.T) {
 	testenv.Eventually(s.t, "the guard has the database open", s.prepared)
 	s.command("renew 8s")
 	testenv.Eventually(s.t, "writers are kept out", s.locked)
-	// With 50s of lease left, writers are blocked only while the node is stopped by SIGSTOP.
-	s.command("renew 50s")
+	// With 15s of lease left, writers are blocked only while the node is stopped by SIGSTOP.
+	s.command("renew 15s")
 	testenv.Eventually(s.t, "writers are let in again", func() bool { return !s.locked() })
 	s.wantWritable("the lease was renewed")
 	s.signal(syscall.SIGSTOP)

@@ -1,8 +1,6 @@
 package guard
 
 import (
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
@@ -29,25 +27,4 @@ type table struct {
 	Voters []cluster.Peer `json:"voters"`
 	// Databases lists the databases that applications can write to, or that may be about to become writable.
 	Databases []Database `json:"databases"`
-}
-
-func (t table) has(name string) bool {
-	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name })
-}
-
-// locked reports whether the node holds the named database's write lock on purpose, to block writers. See
-// [Client.Locked].
-func (t table) locked(name string) bool {
-	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name && d.Locked })
-}
-
-// with returns a sorted copy of t.Databases in which db is added or replaces the entry of the same name.
-func (t table) with(db Database) []Database {
-	all := append(t.without(db.Name), db)
-	slices.SortFunc(all, func(a, b Database) int { return strings.Compare(a.Name, b.Name) })
-	return all
-}
-
-func (t table) without(name string) []Database {
-	return slices.DeleteFunc(slices.Clone(t.Databases), func(d Database) bool { return d.Name == name })
 }

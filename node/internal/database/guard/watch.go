@@ -208,8 +208,7 @@ func (g *guard) held() bool {
 // targetsKey summarizes the state that determines which databases the guard process keeps open. Comparing two
 // keys is a cheap way to tell whether that set of databases needs updating.
 type targetsKey struct {
-	// A counter that increases whenever the node rewrites its list of writable databases.
-	table      uint64
+	table      extent
 	needsGuard bool
 	// handledEpoch is the last epoch in which this process tried to make databases read-only.
 	handledEpoch uint64
@@ -218,7 +217,7 @@ type targetsKey struct {
 // maintainTargets keeps the node's writable databases open in this process, so that they can be made read-only
 // quickly if the lease expires. It closes databases that no longer need this.
 func (g *guard) maintainTargets(now time.Duration, v view) {
-	if f := (targetsKey{table: v.number, needsGuard: v.needsGuard(), handledEpoch: g.handled.epoch}); f != g.targetsKey {
+	if f := (targetsKey{table: v.extent, needsGuard: v.needsGuard(), handledEpoch: g.handled.epoch}); f != g.targetsKey {
 		g.targetsKey = f
 		g.syncTargets(v)
 	}
@@ -340,10 +339,10 @@ func (g *guard) unboost() {
 func (g *guard) seal(v view) view {
 	g.page.setFenced(v.epoch)
 	now, err := g.page.read()
-	if err != nil || now.epoch != v.epoch || now.number == v.number {
+	if err != nil || now.epoch != v.epoch || now.extent == v.extent {
 		return v
 	}
-	v.number, v.table = now.number, now.table
+	v.extent, v.table = now.extent, now.table
 	v.table.Databases = g.unhandled(v)
 	g.syncTargets(v)
 	return v
