@@ -72,6 +72,8 @@ type Task struct {
 	Dirs    []string          `json:"dirs,omitempty"`    // the most recent directories in which the task has succeeded
 	// InDoubt means that a disaster recovery could not tell how the attempt ended, or whether it was the last one.
 	InDoubt bool `json:"inDoubt,omitempty"`
+	// Portable is the release's checksum without the host's interpreter, if ID is a checksum that covers one.
+	Portable string `json:"portable,omitempty"`
 }
 
 // BeginTask is the Raft command that starts an attempt at a run-once task, such as a schema migration.

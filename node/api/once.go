@@ -32,6 +32,9 @@ type Once struct {
 	// Checksum means that ID is a checksum of the command and of Files files, rather than chosen by the user.
 	Checksum bool
 	Files    int
+	// Portable is the checksum without the host's interpreter, if ID covers one. A task with the same value counts
+	// as this task; see [OnceStep.ID].
+	Portable string
 }
 
 // Values of OnceStep.Step: the node's instructions to a client that has asked to run a command.
@@ -54,6 +57,8 @@ type OnceStep struct {
 	Step    string `json:"step"`
 	Text    string `json:"text,omitempty"`    // human-readable description
 	Attempt uint64 `json:"attempt,omitempty"` // attempt number, set for OnceRun
+	// ID is set with OnceRun to the task's ID for [OnceEnd]. It can differ from the request's only with [Once.Portable].
+	ID string `json:"id,omitempty"`
 	// Points maps each database's name to its TXID before the run-once command, such as a migration, started.
 	// Rolling the database back to that TXID undoes the command.
 	Points map[string]string `json:"points,omitempty"`
@@ -63,7 +68,7 @@ type OnceStep struct {
 	// to this time undoes the command. The field is set instead of Points when there are too many databases to
 	// give each its own rollback point.
 	Since time.Time `json:"since,omitzero"`
-	// Warning is set with OnceRun or OnceDone if the release's checksum may miss new migrations.
+	// Warning is set with OnceRun or OnceDone if the release's checksum may miss new migrations or repeat a script.
 	Warning string `json:"warning,omitempty"`
 	// EveryDeploy confirms with OnceDone that the node applied [Once.EveryDeploy]. Earlier versions ignore it.
 	EveryDeploy bool `json:"everyDeploy,omitempty"`
@@ -113,7 +118,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	req := Once{ID: query.Get("id"), Command: query.Get("command"), Digest: query.Get("digest"), Databases: query["db"],
 		Retry: query.Get("retry") == "true", UnderExec: query.Get("exec") == "true", Promote: query.Get("promote") == "true",
-		EveryDeploy: query.Get("every_deploy") == "true", Dir: query.Get("dir")}
+		EveryDeploy: query.Get("every_deploy") == "true", Dir: query.Get("dir"), Portable: query.Get("portable")}
 	if files, err := strconv.Atoi(query.Get("files")); err == nil {
 		req.Checksum, req.Files = true, files
 	}
@@ -229,6 +234,9 @@ func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) 
 	}
 	if req.Dir != "" {
 		query.Set("dir", req.Dir)
+	}
+	if req.Portable != "" {
+		query.Set("portable", req.Portable)
 	}
 	if req.Checksum {
 		query.Set("files", strconv.Itoa(req.Files))

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,10 +26,10 @@ import (
 type onceCmd struct {
 	localFlags
 	DB          []string      `name:"db" help:"Database that the command changes; repeatable. Default: all." placeholder:"NAME" sep:"none"`
-	ID          string        `name:"id" help:"Release identifier, such as a version; the command runs once per release. Default: a checksum of the command, the files that it names, and the migrations under the working directory." placeholder:"RELEASE"`
+	ID          string        `name:"id" help:"Name of a script that must never repeat, or a version; the command runs once per name. Default: a checksum of the command, the files that it names, and the migrations under the working directory." placeholder:"RELEASE"`
 	Files       []string      `help:"Additional files and directories to include in that checksum." placeholder:"PATH" sep:"none"`
 	Retry       bool          `help:"Run the command again if it failed or was interrupted. Use it for commands that can resume, as most migration tools can."`
-	EveryDeploy bool          `help:"Also run the command again after each change of working directory and each restart-app. Use it for tools that track their own migrations, such as Django and Rails. Implies --retry."`
+	EveryDeploy bool          `help:"Also run the command again after each change of working directory and each restart-app, except on a return to an earlier release. Use it for tools that track their own migrations, such as Django and Rails. Implies --retry."`
 	Promote     bool          `help:"Make this node the primary if no host has attempted the release after five seconds. Use it under --exec if deploys can start on a follower, as in Kubernetes."`
 	Timeout     time.Duration `help:"How long to wait for the node, for a primary, and for the host that runs the command. The command itself has no time limit." default:"15m"`
 	Command     []string      `arg:"" help:"The command and its arguments, after --."`
@@ -121,7 +122,7 @@ func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 		a.messagef("lsnode: warning: the release ID does not cover %s, so a new version of that file will not run; "+
 			"add --files %s when you next change it\n", name, name)
 	}
-	req.ID, req.Checksum, req.Files = release.ID, true, release.Files
+	req.ID, req.Checksum, req.Files, req.Portable = release.ID, true, release.Files, release.Portable
 	return req, nil
 }
 
@@ -172,7 +173,7 @@ func (o *onceRun) attempt(ctx context.Context) error {
 				return context.Canceled
 			}
 			o.reportStart(step)
-			o.ran = true
+			o.ran, o.req.ID = true, cmp.Or(step.ID, o.req.ID)
 			var err error
 			if running, err = o.start(client, step.Attempt, hangUp); err != nil {
 				return err

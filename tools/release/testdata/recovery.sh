@@ -1,6 +1,6 @@
 # Continues the tutorial with a rollback past a migration, and then with the loss of all hosts.
 # After each, the site must work and every migration must be applied exactly once.
-start='lsnode once -- python3 app.py migrate.sql && exec python3 app.py'
+start='lsnode once --id prices-in-cents -- python3 app.py migrate.sql && exec python3 app.py'
 query() { ssh root@$1 "runuser -u app -- sqlite3 $db \"$2\""; }
 shows() { curl -fsS -m 10 http://$1/ | grep -qF "<p>$2</p>"; }
 # works NOTE writes a note, and checks each host's page and migrations, and the job worker.
@@ -15,6 +15,12 @@ works() {
 	until_true has_author $1
 }
 
+echo "== a release that changes only code, with the tutorial's command"
+cp -r v2 v2.1
+sed -i s/Save/Send/ v2.1/app.py
+for host in $HOSTS; do scp -qr v2.1 $host:/srv/app/; done
+sh dist/hosts.sh --exec-dir /srv/app/v2.1 $HOSTS >deployed 2>&1 || fail "the migration ran again: $(cat deployed)"
+
 echo "== a migration that must not be repeated"
 mkdir v4
 cp v2/* v4
@@ -24,15 +30,17 @@ CREATE TABLE IF NOT EXISTS prices AS SELECT 5 AS price;
 UPDATE prices SET price = price * 100;
 END
 cp -r v4 v5
+sed -i s/Save/Store/ v5/app.py
 for host in $HOSTS; do scp -qr v4 v5 $host:/srv/app/; done
-sh dist/hosts.sh --exec-dir /srv/app/v4 $HOSTS >deployed 2>&1 || fail "$(cat deployed)"
+sh dist/hosts.sh --exec-dir /srv/app/v4 --exec "$start" $HOSTS >deployed 2>&1 || fail "$(cat deployed)"
 ! grep -e --every-deploy deployed || fail "a release with a new migration caused a warning"
 works migrated
 undo=$(ssh root@"$(primary)" journalctl -u lsnode -o cat | grep -o 'lsnode rollback app --txid [0-9]*' | tail -1)
 
-echo "== a release with the same migration"
+echo "== a release that changes only code"
 sh dist/hosts.sh --exec-dir /srv/app/v5 $HOSTS >deployed 2>&1 || fail "$(cat deployed)"
-grep -e --every-deploy deployed || fail "hosts.sh does not warn of the skipped migration: $(cat deployed)"
+curl -fsS http://$HOST1/ | grep -q Store || fail "the new code does not run"
+works code-only
 
 echo "== $undo"
 ssh root@$HOST3 "$undo --yes" >undone 2>&1 || fail "$(cat undone)"

@@ -60,6 +60,8 @@ func decideOnState(v view) (action, string) {
 	}
 	do, why := begin, ""
 	switch {
+	case tried && superseded(v, t) != "":
+		return done, "already run for this directory"
 	case t.End == state.TaskDone:
 		if do, why = decideAfterSuccess(v, t); do != begin {
 			return do, why
@@ -67,8 +69,6 @@ func decideOnState(v view) (action, string) {
 	case v.state.TaskRuns(t):
 		return wait, fmt.Sprintf("running on %s since %s", t.Name, formatTime(t.Began))
 	case !tried:
-	case failedElsewhere(v, t):
-		return done, "already run for this directory"
 	case reapplied(v, t):
 		return done, "already run; a rollback has restored its changes"
 	case t.InDoubt && !v.req.Retry:

@@ -19,9 +19,10 @@
 //
 // Whether a task has run is a fact about the databases' history. Its record therefore holds the commits that it
 // produced, and rollbacks and recoveries are recorded too; see [state.State.Effect]. A successful task runs again
-// only if all of its changes were undone, or for a new deploy if the request has --every-deploy. If only some were
-// undone, or the record is inconclusive, requests without --retry fail. Each node ([Local]) and the archive store a
-// copy of the records, for a restart without a quorum and for a disaster recovery.
+// only if all of its changes were undone, or for a new deploy if the request has --every-deploy. A return to an
+// earlier release is not a new deploy; see superseded. If only some changes were undone, or the record is
+// inconclusive, requests without --retry fail. Each node ([Local]) and the archive store a copy of the records, for a
+// restart without a quorum and for a disaster recovery.
 //
 // Only the primary's host can run a migration. If that host restarts for an upgrade, another node becomes
 // primary. The new primary may still have the old release, which lacks the migration. The upgraded node may

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -42,6 +43,8 @@ type localFile struct {
 type use struct {
 	Dirs   []string `json:"dirs"`   // the first directory, followed by the most recent others
 	Newest string   `json:"newest"` // the result of newestDir when the last of them was added
+	// Portable supplies [state.Task.Portable] for a task that an older version has recorded.
+	Portable string `json:"portable,omitempty"`
 }
 
 // newestDir returns the last directory in which the task succeeded for the first time, on any host.
@@ -70,7 +73,7 @@ func (l *Local) Follow(ctx context.Context, h Host) {
 	for {
 		changed := h.Changed()
 		if h.Current() {
-			l.update(h, "", "")
+			l.update(h, "", "", "")
 		}
 		select {
 		case <-changed:
@@ -96,9 +99,23 @@ func (l *Local) use(id string) use {
 	return l.file.Uses[id]
 }
 
+// resolve returns the ID of a request's task. That is the request's own ID, unless the release is known only under an
+// ID that was computed with another interpreter.
+func (l *Local) resolve(s *state.State, req api.Once) string {
+	if _, known := s.Task(req.ID); known || req.Portable == "" {
+		return req.ID
+	}
+	for _, t := range slices.Backward(s.Tasks) {
+		if t.Portable == req.Portable || l.use(t.ID).Portable == req.Portable {
+			return t.ID
+		}
+	}
+	return req.ID
+}
+
 // update stores the host's tasks, if its state is current. Unless dir is empty, it also records that task id is done
-// for a caller in that directory.
-func (l *Local) update(h Host, id, dir string) {
+// for a caller in that directory, with the given [Release.Portable].
+func (l *Local) update(h Host, id, dir, portable string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f, changed := &l.file, false
@@ -116,7 +133,11 @@ func (l *Local) update(h Host, id, dir string) {
 		if f.Uses == nil {
 			f.Uses = map[string]use{}
 		}
-		f.Uses[id], changed = use{Dirs: dirs, Newest: newestDir(t)}, true
+		f.Uses[id], changed = use{Dirs: dirs, Newest: newestDir(t), Portable: f.Uses[id].Portable}, true
+	}
+	if u, ok := f.Uses[id]; ok && portable != "" && u.Portable != portable {
+		u.Portable = portable
+		f.Uses[id], changed = u, true
 	}
 	if !changed && (!l.unsaved || id == "") { // after a failure, each request retries the write
 		return

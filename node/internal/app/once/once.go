@@ -76,6 +76,9 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	if req.Dir = strings.ToValidUTF8(req.Dir, "?"); len(req.Dir) > maxDir {
 		req.Dir = Digest([]string{req.Dir})
 	}
+	if len(req.Portable) > maxDir {
+		return fmt.Errorf("%w: the release checksum is too long", api.ErrRefused)
+	}
 	req.Retry = req.Retry || req.EveryDeploy
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -89,9 +92,9 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 		case done:
 			return awaitReplicas(ctx, h, v, report, why)
 		case fail:
-			return report(failedStep(h, req, why))
+			return report(failedStep(h, v.req, why))
 		case begin, beginIfUnchanged:
-			r := attempt{h: h, req: req, report: report, epoch: epoch, termDone: over}
+			r := attempt{h: h, req: v.req, report: report, epoch: epoch, termDone: over}
 			begun, err := r.try(ctx, v, do == beginIfUnchanged, why)
 			if begun || err != nil {
 				return err
@@ -105,7 +108,7 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 			}
 			last = why
 		}
-		if err := reclaim.step(ctx, h, req, report); err != nil {
+		if err := reclaim.step(ctx, h, v.req, report); err != nil {
 			return err
 		}
 		select {
@@ -122,10 +125,13 @@ func (v *view) observe(h Host, waited time.Duration) (epoch uint64, over <-chan 
 	epoch, over, v.writable = h.Term()
 	wasStale := v.stale
 	v.stale = !h.Current()
-	v.state, v.use, v.deployed = h.State(), h.Local().use(v.req.ID), h.Deployed()
+	v.state, v.deployed = h.State(), h.Deployed()
 	if v.self, v.primary = h.Names(); v.stale {
 		v.state, v.primary = h.Local().history(v.state), ""
-	} else if first, _ := v.state.Task(v.req.ID); wasStale {
+	}
+	v.req.ID = h.Local().resolve(v.state, v.req)
+	v.use = h.Local().use(v.req.ID)
+	if first, _ := v.state.Task(v.req.ID); wasStale && !v.stale {
 		// A running attempt does not count as seen. If it fails, the request reports that instead of retrying.
 		if v.seen = first.Attempt; v.state.TaskRuns(first) {
 			v.seen--
@@ -156,9 +162,13 @@ func awaitReplicas(ctx context.Context, h Host, v view, report func(api.OnceStep
 			return err
 		}
 	}
-	h.Local().update(h, t.ID, v.req.Dir)
-	return report(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After, Warning: warning(v, t),
-		EveryDeploy: v.req.EveryDeploy})
+	h.Local().update(h, t.ID, v.req.Dir, v.req.Portable)
+	advice := warning(v, t)
+	if reason := superseded(v, t); reason != "" {
+		advice = fmt.Sprintf("%q was skipped, because this is an earlier release: %s; "+
+			"to run it again, deploy a new directory or --id", v.req.Command, reason)
+	}
+	return report(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After, Warning: advice, EveryDeploy: v.req.EveryDeploy})
 }
 
 // failedStep returns the message that tells an "lsnode once" client that its command, such as a migration,
@@ -222,7 +232,8 @@ func (r *attempt) try(ctx context.Context, v view, onlyIfUnchanged bool, why str
 	}
 	note, archived := r.archiveBefore(ctx, bookmarks)
 	task := state.Task{ID: r.req.ID, Command: r.req.Command, Digest: r.req.Digest, Attempt: old.Attempt + 1,
-		Epoch: r.epoch, Before: before.bookmarks, Contents: before.checksum, From: txidsOf(bookmarks), Dir: r.req.Dir}
+		Epoch: r.epoch, Before: before.bookmarks, Contents: before.checksum, From: txidsOf(bookmarks), Dir: r.req.Dir,
+		Portable: r.req.Portable}
 	if old.End != state.TaskDone && !unchanged { // the changes of an unsuccessful attempt belong to the task too
 		for db, from := range old.Start() {
 			if now, ok := task.From[db]; ok {
@@ -247,7 +258,8 @@ func (r *attempt) try(ctx context.Context, v view, onlyIfUnchanged bool, why str
 	if err := r.h.ArchiveTasks(ctx); err != nil {
 		notes = append(notes, "until the archive has the record of this run, a disaster recovery may repeat it: "+err.Error())
 	}
-	step := api.OnceStep{Step: api.OnceRun, Attempt: task.Attempt, Text: strings.Join(notes, "; "), Warning: warning(v, task)}
+	step := api.OnceStep{Step: api.OnceRun, ID: task.ID, Attempt: task.Attempt, Text: strings.Join(notes, "; "),
+		Warning: warning(v, task)}
 	if archived {
 		begun, _ := r.h.State().Task(task.ID)
 		step = withRollbackPoint(step, begun)
@@ -374,7 +386,7 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 		return nil, fmt.Errorf("finish task %s: %w", e.ID, err)
 	}
 	if end.End == state.TaskDone {
-		h.Local().update(h, t.ID, t.Dir)
+		h.Local().update(h, t.ID, t.Dir, t.Portable)
 	}
 	_ = h.ArchiveTasks(ctx) // the node logs a failure and retries; until then, the archive shows the task as begun
 	return end.After, nil

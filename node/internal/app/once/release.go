@@ -39,6 +39,10 @@ var sqliteMagic = []byte("SQLite format 3\x00")
 // those files change.
 type Release struct {
 	ID string
+	// Portable is like ID, but omits the host's interpreter and installed launchers. It is empty if the command
+	// names none. Two releases are the same if either checksum matches. Tasks are recorded under ID, which is all
+	// that older versions compute.
+	Portable string
 	// Files is the number of application files, such as migrations, that went into the release's checksum.
 	Files int
 	// The Unhashed field names a script that the user's command mentions but that the checksum in ID does not
@@ -71,8 +75,8 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 	if err != nil {
 		return Release{}, fmt.Errorf("compute the release ID: %w; identify the release with --id", err)
 	}
-	r := hasher{sum: sha256.New(), visited: map[string]bool{}}
-	fmt.Fprintln(r.sum, Digest(command))
+	r := hasher{sum: sha256.New(), portable: sha256.New(), visited: map[string]bool{}}
+	fmt.Fprintln(io.MultiWriter(r.sum, r.portable), Digest(command))
 	for _, path := range more {
 		if _, err := os.Stat(resolvePath(dir, path)); err != nil {
 			return Release{}, fmt.Errorf("compute the release ID: %w", err)
@@ -90,11 +94,17 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 			continue
 		}
 		seen[path] = true
+		r.ofHost = i < len(command) && isHostProgram(dir, path) &&
+			!slices.ContainsFunc(more, func(named string) bool { return resolvePath(dir, named) == path })
 		if err := r.add(path); err != nil {
 			return Release{}, fmt.Errorf("compute the release ID: %w; identify the release with --id", err)
 		}
 	}
-	return Release{ID: hex.EncodeToString(r.sum.Sum(nil)[:8]), Files: r.files, Unhashed: r.unhashed(dir, command)}, nil
+	release := Release{ID: hex.EncodeToString(r.sum.Sum(nil)[:8]), Files: r.files, Unhashed: r.unhashed(dir, command)}
+	if portable := hex.EncodeToString(r.portable.Sum(nil)[:8]); portable != release.ID {
+		release.Portable = portable
+	}
+	return release, nil
 }
 
 // scriptName matches the path of a script inside shell or SQL text.
@@ -171,10 +181,12 @@ func findMigrations(dir string) (found []string, err error) {
 
 // hasher adds files to a checksum and enforces maxFiles and maxBytes.
 type hasher struct {
-	sum     hash.Hash
-	files   int
-	bytes   int64
-	visited map[string]bool // paths passed to addFile
+	sum      hash.Hash
+	portable hash.Hash // omits the files that are added while ofHost is set
+	ofHost   bool
+	files    int
+	bytes    int64
+	visited  map[string]bool // paths passed to addFile
 }
 
 // The add method hashes a file, or the files under a directory in lexical order. It skips hidden subdirectories
@@ -224,12 +236,15 @@ func (r *hasher) addFile(path, name string) (err error) {
 	if bytes.Equal(head[:n], sqliteMagic) {
 		return nil
 	}
-	r.files++
+	var sum io.Writer = r.sum
+	if !r.ofHost {
+		r.files++
+		sum = io.MultiWriter(r.sum, r.portable)
+	}
 	if r.bytes += st.Size(); r.files > maxFiles || r.bytes > maxBytes {
 		return fmt.Errorf("%s: more than %d files or %d bytes", path, maxFiles, maxBytes)
 	}
-	fmt.Fprintf(r.sum, "%s\n%d\n", name, st.Size())
-	r.sum.Write(head[:n])
-	_, err = io.Copy(r.sum, f)
+	fmt.Fprintf(sum, "%s\n%d\n%s", name, st.Size(), head[:n])
+	_, err = io.Copy(sum, f)
 	return err
 }

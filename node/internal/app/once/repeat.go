@@ -49,39 +49,29 @@ func newDeploy(v view, t state.Task) string {
 		}
 		return ""
 	}
-	latest := t // of all releases that use this command
-	for _, other := range v.state.Tasks {
-		if other.Digest == t.Digest {
-			latest = other
-		}
-	}
 	switch {
-	case t.Dir != v.req.Dir || latest.Dir != v.req.Dir:
+	case t.Dir != v.req.Dir:
 		return moved
 	case t.Rewinds != v.state.Rewinds:
 		return "a database was rolled back"
-	case v.deployed != nil:
-		if then, _ := v.deployed.Task(t.ID); then.Attempt == t.Attempt {
-			return "the application was restarted with restart-app"
-		}
+	case v.restarted(t):
+		return "the application was restarted with restart-app"
 	}
 	return ""
+}
+
+// restarted reports whether "lsnode restart-app" has found this node primary since the task's last attempt.
+func (v view) restarted(t state.Task) bool {
+	if v.deployed == nil {
+		return false
+	}
+	then, _ := v.deployed.Task(t.ID)
+	return then.Attempt == t.Attempt
 }
 
 // inNewDir reports whether the caller has moved to a working directory in which the task has never succeeded.
 func (v view) inNewDir(t state.Task) bool {
 	return v.req.Dir != "" && len(v.use.Dirs) > 0 && v.use.Dirs[0] != v.req.Dir && !slices.Contains(t.Dirs, v.req.Dir)
-}
-
-// failedElsewhere reports whether the task's last attempt belongs to another deploy than the caller's, for which the
-// task has succeeded. A failed deploy must not keep the followers from restarting the previous release.
-func failedElsewhere(v view, t state.Task) bool {
-	if !v.req.EveryDeploy || v.mayLead || t.Dir == v.req.Dir ||
-		!slices.Contains(t.Dirs, v.req.Dir) && !slices.Contains(v.use.Dirs, v.req.Dir) {
-		return false
-	}
-	effect, _ := v.state.Effect(t)
-	return effect == state.EffectApplied
 }
 
 // reapplied reports whether a rollback has brought back the changes of an earlier success, after an attempt to repeat
@@ -94,7 +84,8 @@ func reapplied(v view, t state.Task) bool {
 	return effect == state.EffectApplied
 }
 
-// warning returns advice if the checksum that identifies the release may miss new migrations, and otherwise "".
+// warning returns advice if the checksum that identifies the release may miss new migrations or repeat a script, and
+// otherwise "".
 func warning(v view, t state.Task) string {
 	const advice = "; if the command tracks its own migrations, pass --every-deploy to lsnode once"
 	switch {
@@ -105,6 +96,9 @@ func warning(v view, t state.Task) string {
 	case t.End == state.TaskDone && v.inNewDir(t):
 		return fmt.Sprintf("%q was skipped, because the release checksum is unchanged in the new directory %s, "+
 			"but migrations from a dependency or an unusual directory are not part of it%s", v.req.Command, v.req.Dir, advice)
+	default: // The advice names the task's own ID, because any other would run the script again.
+		return fmt.Sprintf("a change to any file in the release checksum runs %q again%s; "+
+			"if it must never repeat, pass --id %s", v.req.Command, advice, t.ID)
 	}
 	return ""
 }

@@ -142,11 +142,6 @@ func TestEveryDeploy(t *testing.T) {
 		w.rollBack(t, "app", 3) // undoes only the third run
 		w.migrate(t, in("/v1"), "app")
 	})
-	runCase(t, "back to a release with another checksum", func(t *testing.T, w *fakeCluster) {
-		w.migrate(t, in("/v1"))
-		w.migrate(t, api.Once{ID: "v2", EveryDeploy: true, Dir: "/v2"})
-		w.migrate(t, in("/v1"))
-	})
 	for _, root := range []string{"", "/elsewhere"} {
 		runCase(t, "a follower waits for the primary in "+root+"/v2", func(t *testing.T, w *fakeCluster) {
 			w.migrate(t, in("/v1"))
@@ -192,8 +187,8 @@ func TestChecksumWarnings(t *testing.T) {
 			req  api.Once
 			want string
 		}{
-			{"n1", api.Once{Dir: "/v1", Checksum: true, Files: 1}, ""},
-			{"n2", api.Once{Dir: "/elsewhere", Checksum: true, Files: 1}, ""},
+			{"n1", api.Once{Dir: "/v1", Checksum: true, Files: 1}, "never repeat, pass --id v1"},
+			{"n2", api.Once{Dir: "/elsewhere", Checksum: true, Files: 1}, "a change to any file"},
 			{"n1", api.Once{Dir: "/v2"}, ""},
 			{"n1", api.Once{Dir: "/v2", Checksum: true, Files: 1}, "unchanged in the new directory /v2"},
 			{"n1", api.Once{Dir: "/v1", Checksum: true}, "covers no file"},
