@@ -70,7 +70,7 @@ func (n *Node) reload(next Config) {
 func (n *Node) publishSettings() {
 	running := n.cfg
 	n.copyReloaded(&running)
-	n.settings.Publish(running)
+	n.settings.Publish(running, n.app.Release())
 }
 
 // copyReloaded copies the settings that can change at run time into cfg. A node that rejoins its cluster is

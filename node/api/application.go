@@ -35,7 +35,7 @@ type Application struct {
 	Since    time.Time        `json:"since,omitzero"`     // time of the last start or exit
 	Failures int              `json:"failures,omitempty"` // number of consecutive runs that have failed
 	Error    string           `json:"error,omitempty"`    // the last failure, or why the health check fails
-	// Warning is set if "lsnode once" may have skipped migrations when this process started.
+	// Warning is set if "lsnode once" may have skipped migrations when this process started, or may repeat a script.
 	Warning string `json:"warning,omitempty"`
 }
 
@@ -48,7 +48,7 @@ type RestartApp struct {
 // Values of RestartStep.Step.
 const (
 	RestartBegun   = "restarting" // the restart on Node has begun
-	RestartHealthy = "restarted"  // the application on Node is healthy again
+	RestartHealthy = "restarted"  // the application on Node is healthy again; Text may hold a warning
 	RestartSkipped = "skipped"    // nothing was restarted on Node; Text gives the reason
 	RestartDone    = "done"       // final step: the request has succeeded
 	RestartFailed  = "failed"     // final step: the request has failed; Text gives the reason

@@ -74,6 +74,7 @@ type nodeFlags struct {
 	ExecDir                 string          `name:"exec-dir" help:"Working directory of the application. Default: lsnode's." placeholder:"DIR" group:"Running the application:"`
 	ExecEnvFile             string          `name:"exec-env-file" help:"Add the NAME=VALUE lines of this file to the application's environment." placeholder:"FILE" group:"Running the application:"`
 	ExecHealth              string          `name:"exec-health" help:"Health check for a started application: a URL, or a path on the first --proxy target, that must return a status below 400. Default: any response from that target, except a new 5xx in a deploy." placeholder:"PATH" group:"Running the application:"`
+	ExecStopTimeout         time.Duration   `name:"exec-stop-timeout" help:"How long the application and the job worker may take to exit after SIGTERM, before they are killed. It never delays a failover." default:"5s" group:"Running the application:"`
 	Extension               bool            `help:"Serve applications that load lsnode.so, on a socket named DATABASE-lsnode beside each database." group:"Running the application:"`
 	Changes                 []string        `help:"Enable change data capture for this database; * is a wildcard. It needs disk space for a copy of the database plus --changes-bytes." placeholder:"NAME" group:"Change data capture:"`
 	ChangesKeep             time.Duration   `help:"Retention of each change log. A consumer that falls further behind receives all rows again." default:"7d" group:"Change data capture:"`
@@ -124,7 +125,8 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		FileMode: os.FileMode(f.FileMode), FileGroup: f.FileGroup,
 		Exec: f.Exec, ExecPrimary: f.ExecPrimary, ExecOn: string(f.ExecOn), ExecRestart: string(f.ExecRestart), Extension: f.Extension,
 		ExecSupervise: f.ExecSupervise, ExecDir: f.ExecDir, ExecEnvFile: f.ExecEnvFile, ExecHealth: f.ExecHealth,
-		Changes: f.Changes, ChangesKeep: f.ChangesKeep, ChangesBytes: f.ChangesBytes, ChangesTo: f.ChangesTo,
+		ExecStopTimeout: f.ExecStopTimeout,
+		Changes:         f.Changes, ChangesKeep: f.ChangesKeep, ChangesBytes: f.ChangesBytes, ChangesTo: f.ChangesTo,
 		Hooks: node.Hooks{
 			OnPromote: f.OnPromote, OnDemote: f.OnDemote, OnPrimaryChange: f.OnPrimaryChange,
 			Timeout: f.HookTimeout, Failure: string(f.HookFailure),

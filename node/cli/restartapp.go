@@ -15,7 +15,7 @@ type restartAppCmd struct {
 	localFlags
 	jsonFlag
 	Node    string        `help:"Restart the application only on this node's host. Default: all hosts." placeholder:"NODE"`
-	Timeout time.Duration `help:"How long the application on each host may take to become healthy, including migrations." default:"5m"`
+	Timeout time.Duration `help:"How long the application on each host may take to become healthy, including migrations and --exec-stop-timeout." default:"5m"`
 }
 
 // Help returns the detailed help text of the command.
@@ -65,6 +65,9 @@ func (a *app) restartApp(f *localFlags, client *api.Client, req api.RestartApp, 
 	end, err := client.RestartApp(a.ctx, req, func(step api.RestartStep) {
 		begun = begun || step.Step == api.RestartBegun
 		report(step)
+		if step.Step == api.RestartHealthy && step.Text != "" {
+			a.messagef("warning: %s: %s\n", printable(step.Node), printable(step.Text))
+		}
 	})
 	const unfinished = "a host that was being restarted finishes on its own, and later hosts are unchanged; " +
 		"run lsnode restart-app again to complete the deploy"

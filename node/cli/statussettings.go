@@ -16,8 +16,12 @@ func writeSettings(b *strings.Builder, p palette, s *api.Settings) {
 	}
 	b.WriteByte('\n')
 	for _, d := range s.Differences {
-		fmt.Fprintf(b, "%s: --%s on %s differs from %s\n", p.paint(yellow, "SETTINGS"), printable(d.Setting),
-			printable(strings.Join(d.Nodes, ", ")), printable(strings.Join(d.Others, ", ")))
+		cause := ""
+		if d.Setting == "exec" || d.Setting == "exec-dir" {
+			cause = ": they have different releases; deploy to all hosts"
+		}
+		fmt.Fprintf(b, "%s: --%s on %s differs from %s%s\n", p.paint(yellow, "SETTINGS"), printable(d.Setting),
+			printable(strings.Join(d.Nodes, ", ")), printable(strings.Join(d.Others, ", ")), cause)
 	}
 	if len(s.Unreported) > 0 {
 		fmt.Fprintf(b, "settings not compared: no report from %s (down, or an older version)\n",

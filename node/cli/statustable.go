@@ -52,6 +52,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	}
 	writeApplication(&b, p, "application", st.Application)
 	writeApplication(&b, p, "job worker", st.JobWorker)
+	writeFailingElsewhere(&b, p, st)
 	if st.Guard.State == api.GuardAbsent {
 		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "this node currently has no guard"),
 			cmp.Or(printable(st.Guard.Error), "the guard is not responding"))

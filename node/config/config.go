@@ -124,6 +124,9 @@ type Config struct {
 	// path is relative to the application behind the first proxy. By default, any HTTP response from that
 	// application counts as healthy, except for a server error that a deploy introduces.
 	ExecHealth string
+	// ExecStopTimeout is how long the application and the job worker may take to exit after SIGTERM, before they are
+	// killed. A node that loses its lease does not wait for them. Default 5s.
+	ExecStopTimeout time.Duration
 	// ExecSupervise restarts the application with back-off when it exits, instead of stopping the node. A primary
 	// whose application keeps failing hands its role over. Default false.
 	ExecSupervise bool
@@ -225,6 +228,7 @@ func (c Config) WithDefaults() (Config, error) {
 	c.HTTP = cmp.Or(c.HTTP, "127.0.0.1:7480")
 	c.Timing = cmp.Or(c.Timing, "auto")
 	c.Nonvoter = c.Nonvoter || c.Ephemeral
+	c.ExecStopTimeout = cmp.Or(c.ExecStopTimeout, 5*time.Second)
 	c.ExecOn = cmp.Or(c.ExecOn, ExecAlways)
 	c.ExecRestart = cmp.Or(c.ExecRestart, RestartNever)
 	c.Hooks.Failure = cmp.Or(c.Hooks.Failure, HookIgnore)
@@ -312,6 +316,9 @@ func (c Config) Validate() error {
 	errs = append(errs, c.validateTenants()...)
 	errs = append(errs, c.validateProxies()...)
 	errs = append(errs, c.validateExecHealth())
+	if c.ExecStopTimeout < 0 {
+		errs = append(errs, fmt.Errorf("--exec-stop-timeout %s: must be positive", c.ExecStopTimeout))
+	}
 	errs = append(errs, c.validateHTTP()...)
 	errs = append(errs, c.validateNATS()...)
 	errs = append(errs, c.validateEncryption()...)

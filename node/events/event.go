@@ -59,6 +59,8 @@ const (
 	//   - "quiet": no lease renewal was slow for a long time
 	//   - "setting": a --timing flag changed
 	Timing Type = "timing"
+	// Deploy means that "lsnode restart-app" has begun, finished or failed on this node. Change says which.
+	Deploy Type = "deploy"
 	// Gap means that the reader has missed events that are no longer retained. A Gap event has no ID.
 	Gap Type = "gap"
 )

@@ -40,7 +40,7 @@ const applicationHost = "application"
 var (
 	errRefused        = errors.New("the primary's proxy did not forward the request")
 	errBroken         = errors.New("the primary's application did not respond")
-	errPrimaryChanged = errors.New("the primary has changed")
+	errPrimaryChanged = errors.New("the primary has changed, or the node no longer responds")
 )
 
 // attempt is one attempt to deliver a request to an application.
@@ -135,16 +135,17 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 
 // watchPrimary cancels a forwarded request if the primary changes, because a connection to a dead host can hang
 // for a long time. A write is canceled only if the old primary also seems dead, because a live node may still
-// complete the write.
+// complete the write. Likewise, a read that the primary has sent to a follower is canceled if that node seems dead.
 //
 // Watching stops when the response header arrives or the returned function is called.
 func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
 	responded := make(chan struct{})
+	whileAlive := t.class.mayWrite() || t.standby != nil
 	// Start watching only after watchDelay. Most responses arrive sooner, and then need no goroutine.
 	watcher := time.AfterFunc(watchDelay, func() {
 		for {
 			view := t.p.cfg.Cluster.View()
-			if view.hasReplaced(node) && (!t.class.mayWrite() || !t.p.cfg.Cluster.Alive(node)) {
+			if view.hasReplaced(node) && (!whileAlive || !t.p.cfg.Cluster.Alive(node)) {
 				if a.settled.CompareAndSwap(false, true) {
 					cancel(errPrimaryChanged)
 				}
@@ -282,12 +283,15 @@ func (p *Proxy) viaID() string {
 	return id + "/" + strconv.Itoa(p.cfg.Number)
 }
 
-// toPrimary rewrites a request for forwarding to the primary, where [Peers] serves it.
+// toPrimary rewrites a request for forwarding to the primary or a standby, where [Peers] serves it.
 func (p *Proxy) toPrimary(r *httputil.ProxyRequest) {
 	p.setForwarded(r)
 	stripInternalHeaders(r.Out.Header)
 	r.Out.Header[headerVia] = r.In.Header.Values(headerVia)
 	r.Out.Header.Set(headerNumber, strconv.Itoa(p.cfg.Number))
+	if standby := attemptOf(r.In.Context()).delivery.standby; standby != nil {
+		r.Out.Header[headerStandby] = standby
+	}
 }
 
 // stripInternalHeaders removes all Lsnode-* headers except Lsnode-Bookmark, which carries the database

@@ -163,7 +163,7 @@ type Outcome string
 // The ways in which the proxy can handle an HTTP request.
 const (
 	Local     Outcome = "local"     // the local application responded
-	Forwarded Outcome = "forwarded" // the primary's application responded
+	Forwarded Outcome = "forwarded" // another node's application responded, normally the primary's
 	Failed    Outcome = "failed"    // the proxy responded with an error, or aborted the response
 )
 

@@ -61,6 +61,8 @@ type delivery struct {
 	before Marks
 	// syncChanges replaces that comparison if the cluster is a [ChangeTracker].
 	syncChanges func(context.Context) error
+	// standby is the value of headerStandby while the primary forwards the request to a follower.
+	standby []string
 }
 
 // run delivers the request to an application, retrying for a limited time. It never resends a write that may
@@ -123,7 +125,10 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, e
 	switch {
 	case t.class == passthrough, view.Writable != 0:
 		t.writable, t.before = view.Writable, t.p.syncBaseline()
-		return Local, t.attempt(sendBy, r, t.p.local, "")
+		if err := t.attempt(sendBy, r, t.p.local, ""); err != nil {
+			return t.tryStandby(sendBy, r, err)
+		}
+		return Local, nil
 	case t.class == read && view.Readable && !t.appDown && !drained && t.waitForReplica(r.Context(), sendBy, remotePrimary):
 		t.writable = 0
 		err := t.attempt(sendBy, r, t.p.local, "")

@@ -13,8 +13,9 @@ var errDrained = errors.New("the application is being restarted")
 // Drain stops passing requests to the local application, and blocks until those in flight have finished or
 // ctx is done. It does not wait for WebSockets and event streams, which have no natural end.
 //
-// Until resume is called, reads go to the primary if that is another node. Other requests for the local
-// application are held for up to Rules.Hold. Calling resume more than once has no further effect.
+// Until resume is called, reads go to the primary if that is another node, and otherwise to a follower whose
+// application is running. Other requests for the local application are held for up to Rules.Hold.
+// Calling resume more than once has no further effect.
 func (p *Proxy) Drain(ctx context.Context) (resume func()) {
 	resume = p.requests.close()
 	p.requests.wait(ctx)

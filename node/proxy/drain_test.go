@@ -115,3 +115,45 @@ func TestDrainWaitsForRequestsButNotStreams(t *testing.T) {
 	}
 	(<-slow).want(t, 200, "")
 }
+
+func TestPrimaryWithoutApplicationForwardsReads(t *testing.T) {
+	w := newFakeCluster(t, Rules{Wait: time.Millisecond, AlwaysPrimary: []string{"/admin"}}, func(n *fakeNode) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(2 * watchDelay) // A slow follower must not be mistaken for a replaced primary.
+			counter(n)(w, r)
+		}
+	})
+	w.standby = "n2"
+	n := w.node("n1")
+	resume := n.proxy.Drain(t.Context())
+	n.set(5)
+	read, admin := w.client().async("n1", "GET", "/", ""), w.client().async("n1", "GET", "/admin", "")
+	n.awaitHeld(t, 2) // The follower is behind.
+	w.node("n2").set(5)
+	(<-read).want(t, 200, "n2 reads 5")
+	resume()
+	(<-admin).want(t, 200, "n1 reads")
+	n.proxy.appTransport.CloseIdleConnections()
+	n.app.Close()
+	w.client().do("n1", "GET", "/", "").want(t, 200, "n2 reads 5")
+}
+
+func TestOnlySuccessfulRequestsAreSampled(t *testing.T) {
+	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			if r.Host != "shop.example" {
+				w.WriteHeader(http.StatusBadRequest)
+			}
+		}
+	})
+	for _, host := range []string{"other.example", "shop.example"} {
+		r, _ := http.NewRequest("POST", w.node("n2").front.URL, nil)
+		r.Host, r.Header["X-Forwarded-Proto"] = host, []string{"https"}
+		w.client().send(r)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if got := strings.Join(w.samples, " "); got != "https://shop.example" {
+		t.Errorf("sampled %q", got)
+	}
+}

@@ -32,6 +32,8 @@ type fakeCluster struct {
 	// If lost is set, waiting for a commit fails on every node, as if a failover had discarded the commit.
 	lost    bool
 	failing error
+	standby string          // the result of Standby
+	samples []string        // the protocols and hosts that Sample has received
 	syncErr error           // the result of Sync
 	log     strings.Builder // what the proxies have logged
 }
@@ -179,6 +181,18 @@ func (n *fakeNode) View() View {
 		v.Writable = n.w.epoch
 	}
 	return v
+}
+
+func (n *fakeNode) Standby() string {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	return n.w.standby
+}
+
+func (n *fakeNode) Sample(_ int, r *http.Request) {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	n.w.samples = append(n.w.samples, r.Header.Get("X-Forwarded-Proto")+"://"+r.Host)
 }
 
 func (n *fakeNode) Alive(node string) bool {

@@ -16,7 +16,8 @@ import (
 )
 
 // Peers serves requests forwarded by other nodes' proxies. It passes them to the local applications while
-// this node is primary, and never forwards them again. It is safe for concurrent use.
+// this node is primary, or if they are reads that the primary cannot serve. It never forwards them again.
+// It is safe for concurrent use.
 type Peers struct {
 	proxies     []*Proxy
 	toApp       []*httputil.ReverseProxy // toApp[i] sends requests to the application behind proxies[i]
@@ -84,11 +85,12 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer p.conns.Release()
 	p.holdLargeBody(r)
 	view := p.cfg.Cluster.View()
-	if view.Writable == 0 {
+	t := &delivery{p: p, w: w, class: p.classifyRouted(r), fromPeer: true, writable: view.Writable, arrived: now}
+	if view.Writable == 0 && !t.admitStandby(r, view) {
 		failPeer(w, failedRefused, errNoPrimary)
 		return
 	}
-	t := &delivery{p: p, w: w, class: p.classifyRouted(r), fromPeer: true, writable: view.Writable, before: p.syncBaseline()}
+	t.before = p.syncBaseline()
 	t.body.src = r.Body
 	switch err := t.attempt(time.Now().Add(dialTimeout), r, s.toApp[number], ""); {
 	case err == nil:

@@ -41,6 +41,8 @@ type Proxy struct {
 	requests inFlight
 	// conns limits the clients' connections, together with the requests that other nodes forward.
 	conns *listener.Limit
+	// sampled holds the Unix times of the last samples; see [Proxy.sample].
+	sampled [2]atomic.Int64
 }
 
 // New returns a proxy. It acquires no resources until [Proxy.Run] or [Proxy.ServeHTTP] is called.

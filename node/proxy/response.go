@@ -30,6 +30,7 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		resp.Header.Del(HeaderBookmark)
 		return nil
 	case local:
+		t.p.sample(resp, t.arrived)
 		stripInternalHeaders(resp.Header)
 		var err error
 		marks, err = t.responseMarks(resp.Request.Context())

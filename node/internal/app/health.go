@@ -3,7 +3,9 @@ package app
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
@@ -40,11 +42,15 @@ type healthCheck struct {
 	// deploy makes the default check reject server errors, except for previous, the previous release's status.
 	deploy   bool
 	previous int
+	origin   *origin // how clients address the application; nil if unknown
 }
 
-func healthCheckOf(cfg config.Config) healthCheck {
+func (a *Supervisor) healthCheckOf(cfg config.Config) healthCheck {
 	if cfg.ExecHealth == "" && len(cfg.Proxies) > 0 {
-		return healthCheck{url: "http://" + cfg.Proxies[0].Target + "/", implicit: true}
+		return healthCheck{url: "http://" + cfg.Proxies[0].Target + "/", implicit: true, origin: a.origin.Load()}
+	}
+	if strings.HasPrefix(cfg.ExecHealth, "/") {
+		return healthCheck{url: cfg.HealthURL(), origin: a.origin.Load()}
 	}
 	return healthCheck{url: cfg.HealthURL()}
 }
@@ -63,12 +69,26 @@ func (h healthCheck) condemns(status int) bool {
 	return h.implicit && !h.accepts(status) && (status < http.StatusBadGateway || status > http.StatusGatewayTimeout)
 }
 
+// doubt returns a warning if an accepted status is no evidence that the release works, and otherwise "".
+func doubt(status int) string {
+	if status < http.StatusMultipleChoices {
+		return ""
+	}
+	return fmt.Sprintf("the health check only got status %d, which does not show that the release works; "+
+		"set --exec-health to a page that returns 200", status)
+}
+
 // probe returns the application's HTTP status, or 0 if there is no response. The error is nil if the application
 // is healthy. The default check uses HEAD, unless the application does not implement it.
 func (h healthCheck) probe(ctx context.Context) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	if !h.implicit {
+		// A page that the user chose may be meant only for local requests, so the clients' origin comes second.
+		status, err = healthCheck{url: h.url}.request(ctx, http.MethodGet)
+		if h.origin == nil || status < http.StatusMultipleChoices || status >= http.StatusInternalServerError {
+			return status, err
+		}
 		return h.request(ctx, http.MethodGet)
 	}
 	status, err = h.request(ctx, http.MethodHead)
@@ -83,6 +103,10 @@ func (h healthCheck) request(ctx context.Context, method string) (status int, er
 	req, err := http.NewRequestWithContext(ctx, method, h.url, nil)
 	if err != nil {
 		return 0, err
+	}
+	if h.origin != nil {
+		req.Host = h.origin.host
+		maps.Copy(req.Header, h.origin.header)
 	}
 	req.Header.Set("User-Agent", "lsnode-health")
 	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
@@ -100,7 +124,7 @@ func (h healthCheck) request(ctx context.Context, method string) (status int, er
 // replaces that release. It ignores a release that never passed its own check. Otherwise, deploying a broken
 // release twice would succeed.
 func (a *Supervisor) recordBaseline(ctx context.Context, cfg config.Config) {
-	check := healthCheckOf(cfg)
+	check := a.healthCheckOf(cfg)
 	if !check.implicit || !a.isHealthy() {
 		return
 	}
@@ -117,8 +141,9 @@ func (a *Supervisor) recordBaseline(ctx context.Context, cfg config.Config) {
 // After "lsnode restart-app", the process must also stay up for another settleTime. checkApplication then marks
 // the restart as successful.
 func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
-	check := healthCheckOf(*a.settings.Load())
+	check := a.healthCheckOf(*a.settings.Load())
 	check.deploy, check.previous = s.Trial, int(a.lastStatus.Load())
+	warning := ""
 	var errorsSince time.Time // start of the current series of responses that condemn the release
 	// Spare the application unsolicited HTTP requests. Run health checks only in these cases:
 	//   - "lsnode restart-app" has deployed a version that is not confirmed yet (s.Trial).
@@ -132,6 +157,7 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 		}
 		if err == nil {
 			a.lastStatus.Store(int32(status))
+			warning = doubt(status)
 			break
 		}
 		if !check.condemns(status) {
@@ -143,7 +169,7 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 		a.health.Store(&health{run: s.Run, err: err, broken: broken})
 		backoff.Sleep(ctx, min(max(time.Since(s.Since)/50, minProbeInterval), maxProbeInterval))
 	}
-	a.health.Store(&health{run: s.Run, since: time.Now()})
+	a.health.Store(&health{run: s.Run, since: time.Now(), warning: warning})
 	a.updateWorker(nil)
 	if s.Trial && backoff.Sleep(ctx, settleTime) {
 		a.child.Confirm(s.Run)

@@ -65,3 +65,31 @@ func TestRestartComparesWithThePreviousRelease(t *testing.T) {
 		t.Errorf("after a release that returned 500 too: %+v", r)
 	}
 }
+
+// Like Django, the application rejects unknown hosts and redirects to HTTPS before it reaches the broken code.
+func TestCheckAddressesTheApplicationAsClientsDo(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Host != "shop.example":
+			w.WriteHeader(400)
+		case r.Header.Get("X-Forwarded-Proto") != "https":
+			w.WriteHeader(301)
+		case r.Header.Get("Cookie") == "":
+			w.WriteHeader(500)
+		}
+	}))
+	defer server.Close()
+	r, a := &router{Proxies: new(Proxies)}, new(Supervisor)
+	visit := httptest.NewRequest("GET", "http://shop.example/", nil)
+	visit.Header = http.Header{"X-Forwarded-Proto": {"https"}, "Cookie": {"session=secret"}}
+	r.Sample(0, visit)
+	r.Sample(0, httptest.NewRequest("GET", "http://balancer.example/up", nil))
+	r.Sample(1, httptest.NewRequest("GET", "http://other.example/", nil))
+	a.origin.Store(r.origin.Load())
+	for page, want := range map[string]int{"": 500, "/up": 500, server.URL: 400} {
+		cfg := config.Config{ExecHealth: page, Proxies: []proxy.Route{{Target: server.Listener.Addr().String()}}}
+		if status, _ := a.healthCheckOf(cfg).probe(t.Context()); status != want {
+			t.Errorf("--exec-health %q: status %d, want %d", page, status, want)
+		}
+	}
+}

@@ -3,6 +3,8 @@ package app
 import (
 	"context"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -102,5 +104,39 @@ func TestRestartDeploysTheWorker(t *testing.T) {
 	f.restart(time.Minute, func() error { return context.Canceled })
 	if s, _ := f.worker.child.State(); s.Wanted || f.WorkerStatus() != nil {
 		t.Errorf("the removed job worker is %+v", s)
+	}
+}
+
+// The stop timeout lets a job finish, but does not outlast the lease.
+func TestWorkerStopTimeout(t *testing.T) {
+	t.Parallel()
+	start := func(t *testing.T, timeout time.Duration, job string) (f *restartFixture, end func(), finished func() bool) {
+		dir := t.TempDir()
+		exists := func(name string) func() bool {
+			return func() bool { _, err := os.Stat(filepath.Join(dir, name)); return err == nil }
+		}
+		f = newRestartFixture(t, withWorker, func(c *config.Config) {
+			c.ExecDir, c.ExecStopTimeout = dir, timeout
+			c.ExecPrimary = "trap 'sleep " + job + "; touch finished; exit' TERM; touch ready; while :; do sleep 0.05; done"
+		})
+		end = f.promote(t, 5)
+		await(t, "the job starts", exists("ready"))
+		return f, end, exists("finished")
+	}
+	for _, c := range []struct {
+		name, job           string
+		timeout             time.Duration
+		leaseLost, finishes bool
+	}{{"short", "4", time.Millisecond, false, false}, {"long", "0.1", time.Hour, false, true}, {"failover", "30", time.Hour, true, false}} {
+		t.Run(c.name, func(t *testing.T) {
+			f, end, finished := start(t, c.timeout, c.job)
+			defer end()
+			if c.leaseLost {
+				end()
+			}
+			if err := f.HaltWorker(t.Context(), 5); err != nil || finished() != c.finishes {
+				t.Errorf("finished %t, error %v", finished(), err)
+			}
+		})
 	}
 }

@@ -6,22 +6,25 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 // onceNotes is the information that passes between the application's restarts and its "lsnode once" calls.
 type onceNotes struct {
 	deployed atomic.Pointer[state.State] // see [Supervisor.Deployed]
-	warning  atomic.Pointer[onceWarning]
+	warning  atomic.Pointer[onceNote]
+	release  atomic.Pointer[onceNote] // see [Supervisor.Release]
 }
 
-// onceWarning is a warning from "lsnode once" to the application process with the start number run.
-type onceWarning struct {
+// onceNote is a text from an "lsnode once" call of the application process with the start number run.
+type onceNote struct {
 	run  uint64
 	text string
 }
 
 // noteDeploy records that "lsnode restart-app" is about to restart the application.
 func (a *Supervisor) noteDeploy() {
+	a.notes.release.Store(nil)
 	if a.epoch() != 0 {
 		a.notes.deployed.Store(a.Cluster.State())
 	}
@@ -34,7 +37,29 @@ func (a *Supervisor) Deployed() *state.State { return a.notes.deployed.Load() }
 // Warn adds a warning from "lsnode once" to the application's status, until the application restarts.
 func (a *Supervisor) Warn(text string) {
 	s, _ := a.mainChild().State()
-	a.notes.warning.Store(&onceWarning{s.Run, text})
+	a.notes.warning.Store(&onceNote{s.Run, text})
+}
+
+// NoteRelease records the release that an "lsnode once" call has named. Only the first call after each start of
+// the application counts, because later ones may come from the job worker, which the followers do not run.
+func (a *Supervisor) NoteRelease(id string) {
+	if a.child == nil {
+		return
+	}
+	s, _ := a.child.State()
+	if last := a.notes.release.Load(); (last == nil || last.run != s.Run) &&
+		a.notes.release.CompareAndSwap(last, &onceNote{s.Run, id}) && a.OnSettings != nil {
+		a.OnSettings()
+	}
+}
+
+// Release returns the release of the application, or "" if it is unknown. An application that runs only on the
+// primary has none, because a follower's files may have changed since it last ran.
+func (a *Supervisor) Release() string {
+	if r := a.notes.release.Load(); r != nil && a.Config.ExecOn == config.ExecAlways {
+		return r.text
+	}
+	return ""
 }
 
 // mainChild returns the application, or the job worker if the node runs nothing else.

@@ -22,7 +22,8 @@ type health struct {
 	err   error     // why the latest health check failed, or nil once the run is healthy
 	// broken means that a new release has persistently responded with a server error, so that its restart need not
 	// wait for the timeout.
-	broken bool
+	broken  bool
+	warning string // why the passed check is no evidence that the run works, or ""
 }
 
 // state returns the state of the process and the health of its current run. The health is zero if no process is

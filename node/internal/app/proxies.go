@@ -28,7 +28,8 @@ type Proxies struct {
 
 	router   *router
 	all      []*proxy.Proxy
-	stopping atomic.Bool // Set when the local application is about to stop and must get no more write requests.
+	origin   atomic.Pointer[origin] // of a recent successful request to the first proxy; nil before the first
+	stopping atomic.Bool            // Set when the local application is about to stop and must get no more write requests.
 }
 
 // NewProxies returns the HTTP proxies that a node runs in front of its applications. They do not listen until

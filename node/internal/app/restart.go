@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/app/once"
 	"github.com/lsnode/lsnode/node/internal/app/rollout"
 )
@@ -77,7 +79,7 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 // While waiting, Restart polls interrupted(). It gives up if that function returns an error, or when the
 // timeout expires.
 func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) (resume func()),
-	interrupted func() error) rollout.Result {
+	interrupted func() error) (result rollout.Result) {
 	if !a.Config.HasApplication() {
 		return rollout.Result{Skipped: "it has no --exec"}
 	}
@@ -113,6 +115,8 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	if err != nil {
 		return rollout.Result{Error: err.Error()}
 	}
+	a.Shared.Events.Add(events.Event{Type: events.Deploy, Change: events.ChangeBegun, Reason: cfg.ExecDir})
+	defer func() { a.Shared.Events.Add(deployEvent(result)) }()
 	// The old job worker must not run during the new release's migrations. Stop it while requests are still served.
 	err = a.stopWorker(ctx, func(f *workerFacts) { f.deploying = true })
 	defer a.updateWorker(func(f *workerFacts) { f.deploying = false })
@@ -120,6 +124,14 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 		return rollout.Result{Error: err.Error()}
 	}
 	return a.deploy(ctx, cfg, program, drain, pause)
+}
+
+// deployEvent returns the event for the end of a restart. It omits the application's output, which may hold secrets.
+func deployEvent(r rollout.Result) events.Event {
+	if r.Error != "" {
+		return events.Event{Type: events.Deploy, Change: events.ChangeFailed, Reason: r.Error}
+	}
+	return events.Event{Type: events.Deploy, Change: events.ChangeDone, Reason: cmp.Or(r.Skipped, r.Warning)}
 }
 
 // deploy restarts the application and then starts the job worker, which [Supervisor.Restart] has stopped. It
@@ -131,11 +143,11 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 		a.recordBaseline(ctx, cfg)
 	}
 	a.settings.Store(&cfg)
+	a.noteDeploy()
 	if a.OnSettings != nil {
 		a.OnSettings()
 	}
 	a.deployEpoch.Store(a.epoch())
-	a.noteDeploy()
 	a.worker.child.Restart(child.Program{Command: cfg.ExecPrimary, Dir: program.Dir, Env: program.Env})
 	began := time.Now()
 	if a.child != nil {
@@ -175,7 +187,7 @@ func (p *process) awaitHealthy(name string, began time.Time, onHealthy func(), p
 			return rollout.Result{Output: s.Output(), Error: fmt.Sprintf("the new release responds with a server error: %v; "+
 				"fix the release, or set --exec-health if that page is expected to fail", h.err)}
 		case healthy && !s.Trial:
-			return rollout.Result{Took: h.since.Sub(began)}
+			return rollout.Result{Took: h.since.Sub(began), Warning: h.warning}
 		}
 		if err := pause(); err != nil {
 			if h.err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/app/rollout"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
@@ -113,4 +114,33 @@ func TestRestartKeepsTheApplication(t *testing.T) {
 	check("--exec-dir")
 	f.next.Exec = ""
 	check("restart lsnode")
+}
+
+func TestRestartEmitsEventsAndWarnsOfInconclusiveCheck(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for settleTime")
+	}
+	t.Parallel()
+	f := newRestartFixture(t)
+	log, err := events.Open(events.Options{Path: t.TempDir() + "/events"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	f.Shared.Events = log
+	f.status.Store(http.StatusMovedPermanently)
+	if r := f.restart(time.Minute, never); r.Error != "" || !strings.Contains(r.Warning, "status 301") {
+		t.Errorf("%+v", r)
+	}
+	f.next.Exec = "exit 3"
+	f.status.Store(http.StatusServiceUnavailable)
+	f.restart(time.Minute, never)
+	all, _, _ := log.Since(0)
+	got := ""
+	for _, e := range all {
+		got += string(e.Type) + " " + e.Change + ", "
+	}
+	if got != "deploy begun, deploy done, deploy begun, deploy failed, " {
+		t.Errorf("events: %s", got)
+	}
 }

@@ -20,7 +20,8 @@ import (
 type Supervisor struct {
 	*role.Roles
 
-	// OnSettings, if set before Run, is called when "lsnode restart-app" has changed the settings in effect.
+	// OnSettings, if set before Run, is called when "lsnode restart-app" has changed the settings in effect, or
+	// when [Supervisor.Release] has changed.
 	OnSettings func()
 
 	process // the application; its child is nil without Config.Exec
@@ -36,6 +37,9 @@ type Supervisor struct {
 	// lastStatus is the HTTP status with which the last working release responded to the default health check, or
 	// 0 if it is unknown.
 	lastStatus atomic.Int32
+	// origin is how health checks address the application. It changes only before a restart, so that both releases
+	// get the same request.
+	origin atomic.Pointer[origin]
 	// restarting is true while [Supervisor.Restart] is restarting the application.
 	restarting atomic.Bool
 	// deployEpoch is the epoch of the last "lsnode restart-app", or 0 if this node was not primary then. If a
@@ -52,8 +56,6 @@ type Supervisor struct {
 }
 
 const (
-	// execGrace is how long the application may take to exit before it is killed.
-	execGrace = 5 * time.Second
 	// With --exec-restart=promote, the application restarts whenever this node becomes primary. To avoid a
 	// restart right after the first start, that start waits until the node's role is settled. roleTimeout
 	// limits the wait.
@@ -71,10 +73,11 @@ func NewSupervisor(r *role.Roles, env []string) *Supervisor {
 	a.settings.Store(a.Config)
 	p := programOf(*a.Config, env)
 	a.worker.child = child.New(child.Config{Name: "job worker", Command: a.Config.ExecPrimary, Dir: p.Dir, Env: p.Env,
-		Supervise: true, NoForward: true, Grace: execGrace, Group: a.Shared.Guard.JobWorker, Logger: a.Shared.Logger})
+		Supervise: true, NoForward: true, Grace: a.Config.ExecStopTimeout, Group: a.Shared.Guard.JobWorker,
+		Logger: a.Shared.Logger})
 	if a.Config.Exec != "" {
 		a.child = child.New(child.Config{Command: p.Command, Dir: p.Dir, Env: p.Env, Supervise: a.Config.ExecSupervise,
-			Grace: execGrace, Group: a.Shared.Guard.Group, Logger: a.Shared.Logger})
+			Grace: a.Config.ExecStopTimeout, Group: a.Shared.Guard.Group, Logger: a.Shared.Logger})
 		a.started = make(chan struct{})
 	}
 	return a

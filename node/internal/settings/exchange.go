@@ -52,13 +52,15 @@ type received struct {
 // New returns the Exchange of a node.
 func New(r *role.Roles) *Exchange {
 	e := &Exchange{roles: r}
-	e.Publish(*r.Config)
+	e.Publish(*r.Config, "")
 	return e
 }
 
-// Publish replaces this node's settings, as after a reload.
-func (e *Exchange) Publish(c config.Config) {
+// Publish replaces this node's settings, as after a reload. The release is the one that the application has
+// passed to "lsnode once", or "" if it is unknown.
+func (e *Exchange) Publish(c config.Config, release string) {
 	r := Of(c)
+	r.add("exec", release != "", release)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.own = &r

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -44,12 +45,7 @@ func Of(c config.Config) Report {
 	archives, proxies, sinks := c.Archive != "", len(c.Proxies) > 0, len(c.ChangesTo) > 0
 	r := Report{Digests: map[string]string{}, Archives: leads && archives,
 		Retention: c.ArchivePolicy.Retention, Detail: c.ArchivePolicy.Detail}
-	add := func(name string, matters bool, values ...string) {
-		if matters {
-			sum := sha256.Sum256(fmt.Appendf(nil, "%q", values))
-			r.Digests[name] = hex.EncodeToString(sum[:8])
-		}
-	}
+	add := r.add
 	// A node that never becomes primary may leave a feature out. If it uses the feature, it must agree.
 	policy := c.ArchivePolicy.WithDefaults()
 	add("archive", leads || archives, destinations(c.Archives())...)
@@ -65,9 +61,26 @@ func Of(c config.Config) Report {
 	add("proxy-sync", proxies, fmt.Sprint(c.ProxyRules.Sync))
 	add("proxy-trusted", proxies, networks(c.ProxyRules.Trusted)...)
 	add("exec-primary", leads, fmt.Sprint(c.ExecPrimary != ""))
+	add("exec-dir", c.HasApplication() && c.ExecDir != "", releaseName(c.ExecDir))
 	add("db-dir", leads, fmt.Sprint(c.DBDir != ""))
 	add("db-dir-nested", c.DBDir != "", fmt.Sprint(c.DBDirNested))
 	return r
+}
+
+// add records the digest of a setting's values, if the setting matters on this node.
+func (r Report) add(name string, matters bool, values ...string) {
+	if matters {
+		sum := sha256.Sum256(fmt.Appendf(nil, "%q", values))
+		r.Digests[name] = hex.EncodeToString(sum[:8])
+	}
+}
+
+// releaseName returns the name of a release's directory, through a link such as "current". Hosts may keep their
+// releases under different paths.
+func releaseName(dir string) string {
+	dir, _ = filepath.Abs(dir) // without a working directory, the application cannot start either
+	target, _ := filepath.EvalSymlinks(dir)
+	return filepath.Base(cmp.Or(target, dir))
 }
 
 func set(values []string) []string { return slices.Compact(slices.Sorted(slices.Values(values))) }

@@ -74,3 +74,22 @@ func TestMinorityIsNamedEvenIfItIsThePrimary(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestMissedDeployIsADifference(t *testing.T) {
+	member := func(name, dir, release string) Member {
+		var e Exchange
+		e.Publish(config.Config{Exec: "serve", ExecDir: dir}, release)
+		return Member{ID: name, Name: name, Report: e.own}
+	}
+	for _, c := range []struct{ dir, release, want string }{
+		{"/elsewhere/v2/", "b", ""}, {"/srv/v2", "", ""}, {"/srv/v1", "b", "exec-dir n2"}, {"/srv/v2", "a", "exec n2"},
+	} {
+		got := ""
+		for _, d := range compare([]Member{member("n1", "/srv/v2", "b"), member("n2", c.dir, c.release)}, "n1").Differences {
+			got += d.Setting + " " + d.Nodes[0]
+		}
+		if got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}

@@ -63,6 +63,8 @@ type Result struct {
 	// the application's last output, if it was restarted and did not become healthy
 	Output string        `json:"output,omitempty"`
 	Took   time.Duration `json:"took,omitempty"`
+	// Warning is set if the health check has passed without evidence that the application works.
+	Warning string `json:"warning,omitempty"`
 	// Stopping means that the node was shutting down, so an error says nothing about the application.
 	Stopping bool `json:"stopping,omitempty"`
 }
@@ -228,7 +230,7 @@ func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Re
 	case result.Skipped != "":
 		r.report(api.RestartStep{Step: api.RestartSkipped, Node: h.Name, Text: result.Skipped})
 	default:
-		r.report(api.RestartStep{Step: api.RestartHealthy, Node: h.Name, Seconds: result.Took.Seconds()})
+		r.report(api.RestartStep{Step: api.RestartHealthy, Node: h.Name, Seconds: result.Took.Seconds(), Text: result.Warning})
 	}
 	return result
 }
