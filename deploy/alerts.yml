@@ -193,6 +193,14 @@ groups:
           summary: "Archive destination {{ $labels.place }} is {{ $value | humanizeDuration }} behind for {{ $labels.database }}"
           description: "One archive destination is slow or unreachable. Until it catches up, recent commits can be restored only from the other destinations."
 
+      - alert: LsnodeSinkStalled
+        expr: lsnode_changes_waiting_seconds > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Changes of {{ $labels.database }} have not reached sink {{ $labels.receiver }} for {{ $value | humanizeDuration }}"
+          description: "The sink is failing, or delivery is paused to protect excluded values. Run lsnode status on the primary to see the reason."
+
       - alert: LsnodeLogDroppedEarly
         expr: increase(lsnode_log_early_dropped_commits_total[1h]) > 0
         labels: {severity: warning}

@@ -59,6 +59,7 @@ func healthy() series {
 			set(name, db, "0x120")
 		}
 		set("lsnode_archive_place_backlog_seconds", db+`,place="file:///b"`, "0x120")
+		set("lsnode_changes_waiting_seconds", db+`,receiver="crm"`, "0x120")
 		set("lsnode_log_early_dropped_commits_total", "", "0x120")
 	}
 	return all
@@ -144,6 +145,7 @@ func TestAlerts(t *testing.T) {
 		"LsnodeArchiveFailing":             {series{`lsnode_archive_state{instance="n1",job="lsnode",state="failing"`: "1x120"}, nil},
 		"LsnodeArchiveUnknown":             {series{`lsnode_archive_state{instance="n2",job="lsnode",state="unknown"`: "1x120"}, nil},
 		"LsnodeArchiveNotExpiring":         {series{`lsnode_archive_expiry_blocked{instance="n1"`: "1x120"}, nil},
+		"LsnodeSinkStalled":                {series{`lsnode_changes_waiting_seconds{instance="n1"`: "600x120"}, nil},
 		"LsnodeSettingDiffers":             {series{`lsnode_setting_differs{instance="n1"`: "1x120"}, nil},
 		// The test clock starts at 0, so a timestamp from days ago is negative.
 		"LsnodeArchiveUnproven":    {series{`lsnode_archive_proven_timestamp_seconds{instance="n1"`: "-200000x120"}, nil},

@@ -20,7 +20,8 @@ type Filter struct {
 	FailStalled bool
 	// CheckCopy, if set, is called when a selected table appears that may receive the rows of an earlier table. An
 	// error ends the stream before any event of the new table.
-	CheckCopy func(Copy) error
+	// It also gets both tables' folded columns; the source's are empty for a rename or an older version's event.
+	CheckCopy func(c Copy, columns, source []string) error
 }
 
 // Wants reports whether the filter selects table.

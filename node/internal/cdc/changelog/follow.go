@@ -344,7 +344,7 @@ func (r *reader) sendPart(data []byte) error {
 			return errCorrupt
 		}
 		decoded = names
-		if err := r.checkCopies(table[0], table[1], table[2:]); err != nil {
+		if err := r.checkCopies(table[0], table[1], table[2:], event); err != nil {
 			return err
 		}
 		var schema []byte

@@ -171,21 +171,24 @@ func TestIndistinguishableColumns(t *testing.T) {
 
 func TestCopiesAreReported(t *testing.T) {
 	w := newFixture(t)
-	w.Commit("CREATE TABLE users(id, email, hash, created_at, updated_at); CREATE TABLE tokens(token)", false)
+	w.Commit("CREATE TABLE gone(v); CREATE TABLE users(id, email, hash, created_at, updated_at); CREATE TABLE tokens(token)", false)
+	w.Commit("INSERT INTO users(id) VALUES(1); INSERT INTO tokens VALUES(1); CREATE TABLE unused(p, q)", false)
 	f, _ := w.startFeed(t.TempDir())
 	w.awaitLogged(f)
 	since := w.At().Bookmark()
+	w.Commit("DROP TABLE gone", false)
+	w.Commit("VACUUM", false) // moves the empty table to the root page that tokens had
 	w.Commit(`CREATE TABLE backup(ID, Hash); CREATE TABLE tags(id, name, created_at, updated_at); CREATE TABLE half(email, x);
-		CREATE TABLE wider(token, a, b)`, false)
+		CREATE TABLE wider(token, a, b); CREATE TABLE twin(p, q); CREATE TABLE new_unused(p, q)`, false)
 	w.Commit("ALTER TABLE tokens RENAME TO keys; INSERT INTO tags(name) VALUES('last')", false)
 	w.Commit("INSERT INTO tags(name) VALUES('end')", false)
 	copies := make(chan Copy, 100)
-	linesThrough(t, followAsync(t, f, since, Filter{CheckCopy: func(c Copy) error { copies <- c; return nil }}), `"end"`)
+	linesThrough(t, followAsync(t, f, since, Filter{CheckCopy: func(c Copy, _, _ []string) error { copies <- c; return nil }}), `"end"`)
 	var got []string
 	for len(copies) > 0 {
 		got = append(got, fmt.Sprint(<-copies))
 	}
-	if slices.Sort(got); fmt.Sprint(got) != "[{backup users false} {keys tokens true} {wider tokens false}]" {
+	if slices.Sort(got); fmt.Sprint(got) != "[{backup users false} {keys tokens true} {new_unused unused false} {wider tokens false}]" {
 		t.Errorf("got %v", got)
 	}
 }

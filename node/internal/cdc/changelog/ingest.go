@@ -94,7 +94,7 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	before := f.tables
 	if err == nil {
 		// Readers check events against the schema without f.mu, so it must be current before they see the transaction.
-		if w.schemaChanged {
+		if w.schemaChanged || schemaCookie(f.copy) != schemaCookie(after) {
 			f.setTables(f.tracker.Tables())
 		}
 		err = w.end()

@@ -1,8 +1,12 @@
 package changelog
 
 import (
+	"encoding/binary"
+	"regexp"
 	"slices"
+	"strings"
 
+	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
@@ -13,9 +17,13 @@ type Copy struct {
 	Renamed       bool // Table is the new name of Source
 }
 
-// sourcesOf returns the names of the earlier tables whose rows may end up in the table that e creates or renames.
-// The change log records them with the event, because a reader sees only the current schema.
-func sourcesOf(e *rows.Event, earlier []*rows.Table) (names []string) {
+// sourcesOf returns the earlier tables whose rows may end up in the table that e creates or renames. The change log
+// records them with the event, because a reader sees only the current schema. For a new table, the source's columns
+// follow its name, each after a NUL byte.
+//
+// An empty table has nothing to copy, as while a new tenant's schema is created. It counts only for a rebuild, which
+// may also copy later rows.
+func (f *Feed) sourcesOf(e *rows.Event) (sources []string) {
 	if e.Was != nil && e.Was.Name != e.Table.Name {
 		return []string{e.Was.Name}
 	}
@@ -23,19 +31,45 @@ func sourcesOf(e *rows.Event, earlier []*rows.Table) (names []string) {
 		return nil
 	}
 	columns := foldedColumns(e.Table)
-	for _, t := range earlier {
-		if !t.Internal && Resembles(columns, foldedColumns(t)) {
-			names = append(names, t.Name)
+	for _, t := range f.tables {
+		theirs, c := foldedColumns(t), Copy{Table: Fold(e.Table.Name), Source: Fold(t.Name)}
+		if !t.Internal && Resembles(columns, theirs) && (c.HasTemporaryName() || !f.wasEmpty(t)) {
+			sources = append(sources, t.Name+"\x00"+strings.Join(theirs, "\x00"))
 		}
 	}
-	return names
+	return sources
+}
+
+// wasEmpty reports whether a table had no rows before the transaction that is being recorded.
+func (f *Feed) wasEmpty(t *rows.Table) bool {
+	empty := true
+	err := f.tracker.Read(f.copy, t, nil, func(int64, []rows.Value) (bool, error) { empty = false; return false, nil })
+	return empty && err == nil
+}
+
+// schemaCookie returns the header field that changes with the schema, and when VACUUM moves the tables' root pages.
+func schemaCookie(p rows.Pages) uint32 {
+	header, err := p.Page(1)
+	if err != nil || len(header) < 44 {
+		return 0
+	}
+	return binary.BigEndian.Uint32(header[40:])
+}
+
+// temporaryAffix matches what migration tools and scripts add to the name of a table that they rebuild.
+var temporaryAffix = regexp.MustCompile(`^([_\d]|new|old|te?mp|temporary|copy|backup|bak|alembic|a|v)+$`)
+
+// HasTemporaryName reports whether the new table is named after its source as in a rebuild, such as new_users.
+func (c Copy) HasTemporaryName() bool {
+	before, after, found := strings.Cut(c.Table, c.Source)
+	return found && temporaryAffix.MatchString(before+after)
 }
 
 // conventionalColumns are added to nearly every table by frameworks, so they alone are no sign of a copy.
 var conventionalColumns = []string{"id", "created_at", "updated_at", "inserted_at", "createdat", "updatedat"}
 
 // Resembles reports whether a new table shares most of its columns with a source table, or has all of the source's
-// columns. The arguments are folded column names.
+// columns. The arguments are folded column names. It only finds candidates; a sink narrows them by its exclusions.
 func Resembles(columns, source []string) bool {
 	columns = slices.Sorted(slices.Values(columns))
 	shared, distinctive := 0, false
@@ -49,12 +83,18 @@ func Resembles(columns, source []string) bool {
 }
 
 // checkCopies passes a new table's possible sources to [Filter.CheckCopy].
-func (r *reader) checkCopies(table, was string, sources []string) error {
+func (r *reader) checkCopies(table, was string, sources []string, event []byte) error {
 	if len(sources) == 0 || r.filter.CheckCopy == nil || !r.filter.Wants(table) {
 		return nil
 	}
+	columns := debezium.Columns(event)
+	for i, name := range columns {
+		columns[i] = Fold(name)
+	}
 	for _, source := range sources {
-		if err := r.filter.CheckCopy(Copy{Table: Fold(table), Source: Fold(source), Renamed: was != ""}); err != nil {
+		names := strings.Split(source, "\x00")
+		c := Copy{Table: Fold(table), Source: Fold(names[0]), Renamed: was != ""}
+		if err := r.filter.CheckCopy(c, columns, names[1:]); err != nil {
 			return err
 		}
 	}

@@ -80,7 +80,7 @@ func (w *writer) emit(e rows.Event) error {
 			was = e.Was.Name
 		}
 		w.schemaChanged = true
-		return w.writeLine(Schema, w.source.AppendSchema(nil, &e), append([]string{was}, sourcesOf(&e, w.feed.tables)...)...)
+		return w.writeLine(Schema, w.source.AppendSchema(nil, &e), append([]string{was}, w.feed.sourcesOf(&e)...)...)
 	case rows.Renumbered:
 		return w.writeLine(Renumbered, w.source.AppendRenumbered(nil, e.Table))
 	}
@@ -149,7 +149,7 @@ func (w *writer) endTable() error {
 
 // writeLine writes one event as three tab-separated fields: its type, a JSON array of table names, and its data.
 // The names are the table's current name, its previous name or "" if the event is not a rename, and the result of
-// [sourcesOf]. The related argument holds all but the first. Older lsnode versions read and write only two names.
+// [Feed.sourcesOf]. The related argument holds all but the first. Older lsnode versions read and write only two names.
 func (w *writer) writeLine(kind string, data []byte, related ...string) error {
 	if !w.begun {
 		w.begun = true

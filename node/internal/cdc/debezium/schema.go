@@ -38,6 +38,22 @@ func IsDrop(event []byte) bool {
 	return bytes.Contains(event, []byte(`"tableChanges":[{"type":"DROP"`))
 }
 
+// Columns returns the names of a table's columns after the schema event.
+func Columns(event []byte) (names []string) {
+	var e struct {
+		TableChanges []struct {
+			Table struct{ Columns []struct{ Name string } }
+		}
+	}
+	_ = json.Unmarshal(event, &e) // Any other event has no columns.
+	for _, change := range e.TableChanges {
+		for _, column := range change.Table.Columns {
+			names = append(names, column.Name)
+		}
+	}
+	return names
+}
+
 // FormerColumns returns the names that an altered table's remaining columns had before the schema event.
 func FormerColumns(event []byte) (names []string) {
 	var e struct {

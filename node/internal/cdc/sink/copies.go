@@ -4,11 +4,39 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 )
+
+// mayCopy reports whether a new table with the given columns can take the excluded values of a source table. A
+// rebuild may rename or add any column, so a temporary name is enough for tables that resemble each other.
+func (s selection) mayCopy(c changelog.Copy, columns, source []string) bool {
+	inNewTable := func(name string) bool { return slices.Contains(columns, name) }
+	switch {
+	case !changelog.Resembles(columns, source):
+		return false
+	case c.HasTemporaryName():
+		return true
+	case !slices.Contains(s.excluded, c.Source):
+		return slices.ContainsFunc(s.excludedColumns(c.Source), inNewTable)
+	}
+	own, theirs := dataColumns(columns), dataColumns(source)
+	if len(theirs) == 0 { // A join table has only keys to compare.
+		return slices.Equal(sorted(columns), sorted(source))
+	}
+	shared := len(theirs) - len(slices.DeleteFunc(slices.Clone(theirs), inNewTable))
+	return 2*shared > max(len(own), len(theirs))
+}
+
+// keyOrTimestamp matches folded names such as id, user_id, userid and expires_at, which unrelated tables share.
+var keyOrTimestamp = regexp.MustCompile(`(id|_at|edat)$`)
+
+func dataColumns(columns []string) []string {
+	return slices.DeleteFunc(slices.Clone(columns), keyOrTimestamp.MatchString)
+}
 
 // checkCopy returns an error if a new table may receive excluded values, and the sink's options neither exclude
 // nor accept it. A migration that rebuilds a table in several commits copies its rows under a temporary name, which

@@ -126,3 +126,34 @@ func TestStatusReportsStalledChangeLog(t *testing.T) {
 	s, _ := sendWith(t, stalledNode{m}, m.cluster, receiver)
 	testenv.Eventually(t, "the stall", func() bool { is := s.Status("app")[0]; return is.Err == changelog.ErrStalled && is.Since.Unix() == 0 })
 }
+
+func TestOnlyPlausibleCopiesCount(t *testing.T) {
+	r, err := ParseReceiver("s=nats://h/s#exclude-column=users.hash&exclude-table=sessions&exclude-table=likes")
+	dbtest.Must(t, err)
+	sources := map[string]string{"users": "name email hash", "sessions": "user_id token ip", "likes": "user_id post_id"}
+	columns := func(names string) []string { return strings.Fields("id created_at updated_at " + names) }
+	for _, c := range []struct {
+		source, table, columns string
+		want                   bool
+	}{
+		{"users", "tags", "name", false}, {"users", "invited_users", "name email phone", false},
+		{"users", "saved", "hash", true}, {"users", "_alembic_tmp_users", "name email digest", true},
+		{"sessions", "posts", "user_id title body", false}, {"sessions", "keys", "user_id token", false},
+		{"sessions", "logins", "user_id token ip agent", true}, {"sessions", "sessions_v2", "user_id token ip a b c", true},
+		{"likes", "comments", "user_id post_id body", false}, {"likes", "staging", "user_id post_id", true},
+	} {
+		if r.selection.mayCopy(changelog.Copy{Table: c.table, Source: c.source}, columns(c.columns), columns(sources[c.source])) != c.want {
+			t.Errorf("%+v", c)
+		}
+	}
+}
+
+func TestOnlyTableWithExcludedColumnHoldsDelivery(t *testing.T) {
+	w, m, shop, receiver := newSetup(t, hiddenRows)
+	s, _ := send(t, m, receiver+"&from=start&exclude-column=orders.note")
+	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	w.Commit("CREATE TABLE jobs(id, status); INSERT INTO jobs VALUES(1, 'queued')", false)
+	waitFor(t, "the unrelated table's row", func() bool { return shop.received("queued") > 0 })
+	w.Commit("CREATE TABLE saved AS SELECT id, note AS NOTE FROM orders", false)
+	wantHeld(t, s, shop, "exclude-column-if-exists=saved.note")
+}

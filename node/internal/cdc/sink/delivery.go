@@ -102,7 +102,12 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 		}
 	}
 	filter := d.to.selection.filter()
-	filter.CheckCopy = func(c changelog.Copy) error { return d.holdCopy(ctx, c) }
+	filter.CheckCopy = func(c changelog.Copy, columns, source []string) error {
+		if len(source) > 0 && !d.to.selection.mayCopy(c, columns, source) {
+			return nil
+		}
+		return d.holdCopy(ctx, c)
+	}
 	started := false
 	err := d.sender.cfg.Node.Follow(ctx, d.database, at.id, filter, func(e changelog.Event) error {
 		err := handle(e)
