@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -89,11 +90,11 @@ func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptio
 }
 
 // realPath returns the absolute path with symbolic links resolved, so that a restore replaces the database and
-// not a link to it. If the file does not exist, no links are resolved.
+// not a link to it. The file need not exist.
 func realPath(path string) (string, error) {
 	real, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return filepath.Abs(path)
+		return filepath.Abs(symlink.Target(path))
 	}
 	if err != nil {
 		return "", err

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/internal/symlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -143,31 +144,7 @@ func FileIdentity(path string) string {
 	if err := unix.Stat(path, &st); err == nil {
 		return fmt.Sprintf("%d:%d", st.Dev, st.Ino)
 	}
-	return realPath(path, maxLinks)
-}
-
-// maxLinks limits the recursion through links and directories in realPath, because links may form a cycle.
-const maxLinks = 64
-
-// realPath resolves the symbolic links in path, even if the path or a link's target does not exist. The left
-// argument limits the depth of recursion.
-func realPath(path string, left int) string {
-	if real, err := filepath.EvalSymlinks(path); err == nil {
-		return real
-	}
-	dir := filepath.Dir(path)
-	if left == 0 || dir == path {
-		return path
-	}
-	path = filepath.Join(realPath(dir, left-1), filepath.Base(path))
-	to, err := os.Readlink(path)
-	if err != nil {
-		return path
-	}
-	if !filepath.IsAbs(to) {
-		to = filepath.Join(filepath.Dir(path), to)
-	}
-	return realPath(to, left-1)
+	return symlink.Resolve(path)
 }
 
 // checkDistinct returns an error if one file would be replicated under two database names, for example through

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 	"github.com/lsnode/lsnode/node/internal/dbname"
 	"github.com/lsnode/lsnode/walstream"
@@ -53,7 +54,7 @@ func (c Config) watchedName(file string) string {
 	if c.DBDir == "" || !DatabaseFile(filepath.Base(file)) {
 		return ""
 	}
-	inside, err := filepath.Rel(realPath(c.DBDir, maxLinks), realPath(file, maxLinks))
+	inside, err := filepath.Rel(symlink.Resolve(c.DBDir), symlink.Resolve(file))
 	if err != nil || !filepath.IsLocal(inside) {
 		return ""
 	}

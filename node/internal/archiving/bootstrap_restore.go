@@ -250,7 +250,7 @@ func (r *bootstrapRestore) restoreDatabase(ctx context.Context, b plannedRestore
 	switch b.occupant {
 	case database.Ours:
 		for _, suffix := range []string{"", "-wal", "-shm"} {
-			if err := durable.Remove(b.d.Path + suffix); err != nil {
+			if err := durable.Remove(b.d.Target() + suffix); err != nil {
 				return err
 			}
 		}

@@ -225,7 +225,7 @@ func (d *Database) replaceReplica(ctx context.Context, authority walstream.Epoch
 	if err := d.Close(ctx); err != nil {
 		return err
 	}
-	for _, path := range []string{d.Path, d.Path + "-wal", d.Path + "-shm"} {
+	for _, path := range []string{d.Target(), d.Target() + "-wal", d.Target() + "-shm"} {
 		if err := durable.Remove(path); err != nil {
 			return err
 		}
@@ -264,13 +264,13 @@ func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *
 	defer func() { err = errors.Join(err, table.Close()) }()
 	options := d.Create
 	options.Table, options.StatePath, options.From = table, d.AppliedPath(), spool.File()
-	err = apply.CreateWith(ctx, d.Path, options, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
+	err = apply.CreateWith(ctx, d.Target(), options, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
 		spool.SumsInto(table, txn.PageCount)
 		return &txn.Header, table, sqlitefile.WriteMark(w, sqlitefile.MarkFenced)
 	})
 	if errors.Is(err, unix.EXDEV) {
 		options.From = ""
-		err = apply.Create(ctx, d.Path, &txn.Header, txn.Pages, options)
+		err = apply.Create(ctx, d.Target(), &txn.Header, txn.Pages, options)
 	}
 	return errors.Join(err, spool.Close())
 }

@@ -61,7 +61,7 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 	defer func() { release() }()
 	options := d.Create
 	options.StatePath = d.AppliedPath()
-	err = apply.CreateWith(ctx, d.Path, options, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
+	err = apply.CreateWith(ctx, d.Target(), options, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
 		h, sums, err := p.Write(ctx, w, sqlitefile.MarkFenced, d.ReportRestore)
 		if err != nil {
 			return nil, nil, err
@@ -109,17 +109,17 @@ func (d *Database) prepareForReplica() error {
 	if err := d.clearStrayWAL(); err != nil {
 		return err
 	}
-	return apply.RemoveLeftovers(d.Path)
+	return apply.RemoveLeftovers(d.Target())
 }
 
 // clearStrayWAL removes the -wal and -shm files if the database file is missing or is a placeholder (an empty
 // read-only database that reserves the path). It renames a non-empty -wal instead of deleting it, because that
 // file may hold data. For example, an operator may be copying a backup into place file by file.
 func (d *Database) clearStrayWAL() error {
-	if _, err := os.Lstat(d.Path); !errors.Is(err, fs.ErrNotExist) && !apply.IsPlaceholder(d.Path) {
+	if _, err := os.Lstat(d.Target()); !errors.Is(err, fs.ErrNotExist) && !apply.IsPlaceholder(d.Target()) {
 		return err
 	}
-	wal := d.Path + "-wal"
+	wal := d.Target() + "-wal"
 	// A non-empty WAL may hold commits, for example if someone moved the database file away without it. Rename
 	// the WAL instead of deleting it.
 	if st, err := os.Lstat(wal); err == nil && st.Size() > 0 {
@@ -129,7 +129,7 @@ func (d *Database) clearStrayWAL() error {
 			return fmt.Errorf("rename orphaned WAL: %w", err)
 		}
 	}
-	return errors.Join(durable.Remove(wal), durable.Remove(d.Path+"-shm"))
+	return errors.Join(durable.Remove(wal), durable.Remove(d.Target()+"-shm"))
 }
 
 // ReportRestore shows the progress of a restore in the database's status, and logs it every few seconds.
@@ -153,7 +153,7 @@ const (
 // PathOccupant classifies the file, if any, that is at the database's path. Call it before restoring a database
 // that has no transaction log yet.
 func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
-	if _, err := os.Lstat(d.Path); errors.Is(err, fs.ErrNotExist) || apply.IsPlaceholder(d.Path) {
+	if _, err := os.Lstat(d.Target()); errors.Is(err, fs.ErrNotExist) || apply.IsPlaceholder(d.Target()) {
 		return free, nil
 	}
 	if _, err := os.Stat(d.AppliedPath()); err != nil {

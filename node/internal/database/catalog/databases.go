@@ -105,7 +105,9 @@ func (s *Set) Peek(name string) *database.Database {
 	if !ok {
 		return nil
 	}
-	return database.New(s.Shared, name, path, s.Config.StateDir(name), nil, func(*database.Database) {})
+	d := database.New(s.Shared, name, path, s.Config.StateDir(name), nil, func(*database.Database) {})
+	d.MayBeLink = s.Registry.Explicit(name)
+	return d
 }
 
 // Get returns the named database, and adds it to the set if necessary.
@@ -123,6 +125,7 @@ func (s *Set) Get(name string) (*database.Database, error) {
 		return nil, err
 	}
 	d := database.New(s.Shared, name, path, s.Config.StateDir(name), s.Metrics.Database(name), s.Moved)
+	d.MayBeLink = s.Registry.Explicit(name)
 	if s.OnReplica != nil {
 		d.Progress.OnReplica = func(visible, maxVisible walstream.Position) { s.OnReplica(name, visible, maxVisible) }
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/quarantine"
 	"github.com/lsnode/lsnode/walstream"
@@ -141,6 +142,8 @@ func (s *Set) purge(ctx context.Context, name string, entries []quarantine.Entry
 	if !placed {
 		path = s.Config.CopyPlace(name, "")
 	}
+	// A link stays, so that the next database of this name is created in the same place.
+	path = symlink.Target(path)
 	kept, err := database.New(s.Shared, name, path, s.Config.StateDir(name), nil, func(*database.Database) {}).Delete(ctx)
 	switch {
 	case err != nil:

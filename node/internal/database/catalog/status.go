@@ -61,7 +61,7 @@ func (s *Set) isPending(name string) bool {
 func (s *Set) Dirs() []string {
 	dirs := []string{s.Config.DataDir}
 	for _, d := range s.All() {
-		dirs = append(dirs, filepath.Dir(d.Path))
+		dirs = append(dirs, filepath.Dir(d.Target()))
 	}
 	// Also include the directories of databases that are not open yet. Elections use this list to check for a
 	// full disk, and the first election can happen before any database is opened.

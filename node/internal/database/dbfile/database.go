@@ -87,6 +87,8 @@ const idleStagger = 10 * time.Millisecond
 type Database struct {
 	*Shared
 	Name, Path string
+	// MayBeLink is set if the operator has named Path, so that lsnode may create files where a link there leads.
+	MayBeLink  bool
 	Dir        string // DATA-DIR/state/NAME
 	Progress   *Progress
 	Counts     *metrics.Database
@@ -188,9 +190,9 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 		return err
 	}
 	st, err := os.Stat(d.Path)
-	if err == nil && apply.IsPlaceholder(d.Path) {
+	if err == nil && apply.IsPlaceholder(d.Target()) {
 		if convert {
-			err = apply.RemovePlaceholder(d.Path)
+			err = apply.RemovePlaceholder(d.Target())
 		}
 		return errors.Join(fmt.Errorf("open %s: %w", d.Path, ErrAbsent), err)
 	}
@@ -391,7 +393,7 @@ func unreadable(refused error) bool {
 }
 
 func (d *Database) newAsidePath() string {
-	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
+	return d.Target() + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
 // AsidePath chooses a new name for a WAL whose database file is missing. The caller appends "-wal" to the
@@ -405,16 +407,16 @@ func (d *Database) newAsidePath() string {
 // file.
 func (d *Database) AsidePath() string {
 	last := ""
-	beside, err := os.ReadDir(filepath.Dir(d.Path)) // ReadDir sorts by name, so a -wal comes after its database file.
+	beside, err := os.ReadDir(filepath.Dir(d.Target())) // ReadDir sorts by name, so a -wal comes after its database file.
 	for _, file := range beside {
-		if strings.HasPrefix(file.Name(), filepath.Base(d.Path)+".replaced-") {
+		if strings.HasPrefix(file.Name(), filepath.Base(d.Target())+".replaced-") {
 			last = file.Name()
 		}
 	}
 	if err != nil || last == "" || strings.HasSuffix(last, "-wal") || strings.HasSuffix(last, "-shm") {
 		return d.newAsidePath()
 	}
-	return filepath.Join(filepath.Dir(d.Path), last)
+	return filepath.Join(filepath.Dir(d.Target()), last)
 }
 
 // MoveAside renames the database file and its WAL, to make room for a replica. It reserves the path with an
@@ -427,20 +429,20 @@ func (d *Database) renameAside(aside string) error {
 		return fmt.Errorf("rename the existing file: %w", err)
 	}
 	for _, suffix := range []string{"", "-wal"} {
-		if err := os.Rename(d.Path+suffix, aside+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Rename(d.Target()+suffix, aside+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("rename the existing file: %w", err)
 		}
 	}
-	if err := durable.Remove(d.Path + "-shm"); err != nil {
+	if err := durable.Remove(d.Target() + "-shm"); err != nil {
 		return err
 	}
 	d.Logger.Warn("renamed an existing file at the replica's path", "database", d.Name, "path", d.Path, "aside", aside)
 	if old != nil {
-		if err := apply.CreatePlaceholderLike(d.Path, old); err != nil {
+		if err := apply.CreatePlaceholderLike(d.Target(), old); err != nil {
 			return err
 		}
 	}
-	return durable.SyncDir(filepath.Dir(d.Path))
+	return durable.SyncDir(filepath.Dir(d.Target()))
 }
 
 // SetCapture sets the running capture, or clears it if c is nil.

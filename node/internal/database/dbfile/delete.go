@@ -20,7 +20,7 @@ import (
 // It leaves a file at the path alone unless that is the replica, and then returns kept = true. The file may be a
 // new database, or a former replica that was released for use.
 func (d *Database) Delete(ctx context.Context) (kept bool, err error) {
-	if err := apply.RemovePlaceholder(d.Path); err != nil {
+	if err := apply.RemovePlaceholder(d.Target()); err != nil {
 		return false, err
 	}
 	replica, err := d.isReplica(ctx)
@@ -30,14 +30,14 @@ func (d *Database) Delete(ctx context.Context) (kept bool, err error) {
 	// The main file goes last. Once it is gone, an application may create a new database, with a WAL of its own.
 	for _, suffix := range []string{"-wal", "-shm", ""} {
 		if err == nil && replica {
-			err = durable.Remove(d.Path + suffix)
+			err = durable.Remove(d.Target() + suffix)
 		}
 	}
-	if _, statErr := os.Lstat(d.Path); !replica && statErr == nil {
+	if _, statErr := os.Lstat(d.Target()); !replica && statErr == nil {
 		kept = true
 	}
 	if err == nil {
-		err = apply.RemoveLeftovers(d.Path)
+		err = apply.RemoveLeftovers(d.Target())
 	}
 	if err == nil && !d.TXLog.Last(d.Name).IsZero() {
 		err = d.TXLog.Forget(d.Name)

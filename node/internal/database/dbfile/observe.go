@@ -60,11 +60,11 @@ func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation
 		s.Path = reconcile.OtherFile
 		return s, nil
 	case !open && d.Missing():
-		if s.Path = reconcile.NoFile; apply.IsPlaceholder(d.Path) {
+		if s.Path = reconcile.NoFile; apply.IsPlaceholder(d.Target()) {
 			s.Path = reconcile.Placeholder
 		}
 		return s, nil
-	case !open && !s.last.IsZero() && !q.waited && !d.matchesRecord() && !sqlitedb.Still(d.Path, d.Path+"-wal"):
+	case !open && !s.last.IsZero() && !q.waited && !d.matchesRecord() && !sqlitedb.Still(d.Path, d.Target()+"-wal"):
 		// An unfamiliar file is still being written at this path, perhaps by someone restoring a backup. Do not
 		// open it yet: that would create a -wal file, and the restore may be about to copy its own.
 		s.Quiescent = false

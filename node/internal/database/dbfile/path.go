@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
@@ -19,6 +20,16 @@ import (
 // errReplaced indicates that the open files can no longer serve as the replica: one was removed, replaced or
 // overwritten, or the WAL or wal-index has become unusable.
 var errReplaced = errors.New("the replica's file, or its -wal or -shm, was removed or replaced while it was open")
+
+// Target returns the path at which to create, rename or remove the database's files. It differs from d.Path if that is
+// a symbolic link. Opening and checking go through d.Path, as applications do, so that a changed link counts as a
+// replaced file.
+func (d *Database) Target() string {
+	if !d.MayBeLink {
+		return d.Path
+	}
+	return symlink.Target(d.Path)
+}
 
 // health reports whether the database's files are usable, and if not, the reason. It has no side effects.
 func (d *Database) health() (reconcile.Health, error) {
@@ -242,14 +253,14 @@ func (d *Database) CreatePlaceholder() error {
 	if err := os.MkdirAll(filepath.Dir(d.Path), 0o755); err != nil {
 		return fmt.Errorf("create replica directory: %w", err)
 	}
-	return apply.CreatePlaceholder(d.Path, d.Create.DefaultMode)
+	return apply.CreatePlaceholder(d.Target(), d.Create.DefaultMode)
 }
 
 // Missing reports whether the database does not exist on this node yet. That is the case if its file is
 // missing, is empty, or is only the empty read-only database with which lsnode reserves the path.
 func (d *Database) Missing() bool {
 	st, err := os.Stat(d.Path)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Path)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Target())
 }
 
 // Unadopted reports whether the database file contains rows but has never been replicated on this node.

@@ -22,7 +22,7 @@ const (
 
 // awaitQuiescent blocks until the files at the database's path stop changing, or until a timeout expires.
 func (d *Database) awaitQuiescent(ctx context.Context) error {
-	atMost, files := replaceTimeout, []string{d.Path, d.Path + "-wal"}
+	atMost, files := replaceTimeout, []string{d.Path, d.Target() + "-wal"}
 	if d.matchesRecord() {
 		atMost, files = overwriteTimeout, files[:1]
 	}
@@ -34,7 +34,7 @@ func (d *Database) awaitQuiescent(ctx context.Context) error {
 // has passed. Replacing a database takes several steps, such as removing the old file, copying the new one
 // and copying its WAL.
 func (d *Database) AwaitReplacement(ctx context.Context) error {
-	return d.pollPath(ctx, sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal").Ended)
+	return d.pollPath(ctx, sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Target()+"-wal").Ended)
 }
 
 // pollPath calls the "ended" function periodically, until it returns true or ctx is done.

@@ -60,9 +60,9 @@ func (d *Database) renewHold(ctx context.Context) error {
 	st, err := os.Stat(d.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		// Ignore ErrNotExist, which means that the database's directory no longer exists.
-		return ignore(apply.CreatePlaceholder(d.Path, d.Create.DefaultMode), fs.ErrNotExist)
+		return ignore(apply.CreatePlaceholder(d.Target(), d.Create.DefaultMode), fs.ErrNotExist)
 	}
-	if err != nil || !st.Mode().IsRegular() || apply.IsPlaceholder(d.Path) {
+	if err != nil || !st.Mode().IsRegular() || apply.IsPlaceholder(d.Target()) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)

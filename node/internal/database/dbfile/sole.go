@@ -66,7 +66,7 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 // file.
 func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	before, err := d.File.Written()
-	placing := sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal")
+	placing := sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Target()+"-wal")
 	if err != nil || d.pollPath(ctx, func() bool { return !d.File.AtPath() || placing.Ended() }) != nil {
 		return false
 	}
