@@ -288,8 +288,8 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 // registerHandlers registers the handlers for replication, verification and archive requests from other
 // nodes.
 func (n *Node) registerHandlers() error {
-	pulls, err := replication.NewPullService(pull.ServerConfig{Log: n.shared.TXLog, Snapshot: n.pullSnapshot, Logger: n.log},
-		n.cluster.State)
+	pulls, err := replication.NewPullService(pull.ServerConfig{Log: n.shared.TXLog, Snapshot: n.pullSnapshot, Logger: n.log,
+		Delta: n.stream.RetainedDelta}, n.cluster.State)
 	if err != nil {
 		return err
 	}

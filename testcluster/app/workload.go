@@ -38,6 +38,10 @@ var workloads = []workload{
 	{name: "insert50", schema: eventSchema, add: addEvents, rows: 50},
 	{name: "update", schema: eventSchema, add: addEvents,
 		commit: `UPDATE event SET at=at+1 WHERE id=(SELECT 1+abs(random()%max(id)) FROM event)`},
+	{name: "update10", schema: `CREATE TABLE IF NOT EXISTS profile(id INTEGER PRIMARY KEY, visits, data)`,
+		add: series + `INSERT INTO profile(visits, data) SELECT 2, randomblob(88) FROM i`,
+		commit: `WITH RECURSIVE i(n) AS (SELECT 1 UNION ALL SELECT n+1 FROM i WHERE n<10)
+			UPDATE profile SET visits=visits+1 WHERE id IN (SELECT 1+abs(random()%(SELECT max(id) FROM profile)) FROM i)`},
 	{
 		name: "queue",
 		schema: `CREATE TABLE IF NOT EXISTS job(id INTEGER PRIMARY KEY, state, due, arguments);

@@ -37,7 +37,7 @@
 //	databases, followers, sizes  lag and CPU as each of these grows
 //	wan         bytes per commit and read replica, the rate on a slow link, and the effect on voters (needs root)
 //
-// The -wan flag selects among the measurements of "wan": bytes, link, fanout and lan. With -against PATH, each
+// The -wan flag selects among the measurements of "wan": bytes, link, outage, fanout and lan. With -against PATH, each
 // also runs on another lsnode binary. LSNODE_BIN names the binary under test, which is otherwise built.
 //
 // A benchmark that cannot run, for example without root for network namespaces or because lsnode lacks a

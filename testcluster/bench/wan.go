@@ -16,6 +16,7 @@ import (
 var wanMeasures = []part{
 	{"bytes", "bytes on a read replica's interface per commit", (*bench).wanBytes},
 	{"link", "commits a second that a replica sustains on 10 Mbit/s", (*bench).wanLink},
+	{"outage", "time and bytes for a replica to catch up after 30 s", (*bench).wanOutage},
 	{"fanout", "bytes and CPU per commit of a primary with 40 replicas", (*bench).wanFanout},
 	{"lan", "lag and commit rates of three voters", (*bench).wanVoters},
 }
@@ -65,7 +66,7 @@ const wanFillMB = 20
 
 // withReplicas starts a primary on one host and read replicas on a second, and calls measure. The database
 // starts with rows for the given workloads.
-func (b *bench) withReplicas(ctx context.Context, v version, replicas int, fill []string,
+func (b *bench) withReplicas(ctx context.Context, v version, replicas, fillMB int, fill []string,
 	measure func(*testcluster.Cluster) error) (err error) {
 	if why := testcluster.NetworkMissing(); why != "" {
 		return &skipError{why}
@@ -86,7 +87,7 @@ func (b *bench) withReplicas(ctx context.Context, v version, replicas int, fill 
 		n.Listen = fmt.Sprint(c.Network.Address(2), ":", 7400+i)
 	}
 	for _, workload := range fill {
-		size := min(b.SizeMB, wanFillMB) * mega
+		size := min(b.SizeMB, fillMB) * mega
 		if _, err := b.runApp("workload", "--db", firstDB(c), "--mode", workload, "--grow-to", fmt.Sprint(size)); err != nil {
 			return err
 		}
@@ -163,7 +164,7 @@ func (b *bench) wanBytes(ctx context.Context) error {
 		loads, fill = slices.DeleteFunc(loads, func(l load) bool { return l.workload == "fts" }), fill[:2]
 	}
 	for _, v := range b.versions() {
-		err := b.withReplicas(ctx, v, 1, fill, func(c *testcluster.Cluster) error {
+		err := b.withReplicas(ctx, v, 1, wanFillMB, fill, func(c *testcluster.Cluster) error {
 			for _, l := range loads {
 				all, err := b.costs(ctx, c, c.Nodes[1], l.workload, l.rate)
 				if err != nil {
@@ -199,7 +200,7 @@ const sustainedLag = 250 * time.Millisecond
 // rate that it sustained.
 func (b *bench) wanLink(ctx context.Context) error {
 	for _, v := range b.versions() {
-		err := b.withReplicas(ctx, v, 1, []string{"insert"}, func(c *testcluster.Cluster) error {
+		err := b.withReplicas(ctx, v, 1, wanFillMB, []string{"insert"}, func(c *testcluster.Cluster) error {
 			if err := c.Network.Throttle(2, 10_000_000); err != nil {
 				return err
 			}
@@ -248,7 +249,7 @@ func (b *bench) wanFanout(ctx context.Context) error {
 	name := fmt.Sprintf("primary with %d replicas, 100 commits/s: ", replicas)
 	var cpu [][]float64
 	for _, v := range b.versions() {
-		err := b.withReplicas(ctx, v, replicas, []string{"insert"}, func(c *testcluster.Cluster) error {
+		err := b.withReplicas(ctx, v, replicas, wanFillMB, []string{"insert"}, func(c *testcluster.Cluster) error {
 			all, err := b.costs(ctx, c, c.Nodes[0], "insert", 100)
 			if err != nil {
 				return err

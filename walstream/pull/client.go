@@ -41,6 +41,7 @@ type Client struct {
 	idle map[*link]*time.Timer // idle connections and the timers that close them; guarded by mu
 
 	refusesBacklog atomic.Bool // the node runs a version without [Client.Backlog]
+	refusesDeltas  atomic.Bool // the node runs a version without [Since.Deltas]
 }
 
 // idleTimeout is how long an idle connection is kept for reuse.

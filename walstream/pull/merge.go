@@ -26,7 +26,7 @@ type Backlog struct {
 	End walstream.Position
 	// Bytes is the size of the transactions, as Since sends them.
 	Bytes int64
-	// LargeBytes is the part of Bytes in transactions that consist of several records.
+	// LargeBytes is the part of Bytes in transactions that are sent as several records.
 	LargeBytes int64
 	// MergedBytes is the size of the newest image of each written page, as Merge sends them.
 	MergedBytes int64
@@ -51,13 +51,14 @@ func decodeBacklog(payload []byte) (Backlog, error) {
 func (c *Client) Backlog(ctx context.Context, q Since) (b Backlog, err error) {
 	err = ErrRefused
 	if !c.refusesBacklog.Load() {
-		request := sinceRequest{database: q.Database, after: q.After, until: q.Until}
-		err = c.requestPooled(ctx, frameBacklog, request.encode(), func(l *link) error {
-			payload, err := l.expect(frameSizes, maxControl)
-			if err == nil {
-				b, err = decodeBacklog(payload)
-			}
-			return err
+		err = c.requestSince(q, func(request *sinceRequest) error {
+			return c.requestPooled(ctx, frameBacklog, request.encode(), func(l *link) error {
+				payload, err := l.expect(frameSizes, maxControl)
+				if err == nil {
+					b, err = decodeBacklog(payload)
+				}
+				return err
+			})
 		})
 	}
 	if errors.Is(err, ErrRefused) {

@@ -15,7 +15,8 @@ import (
 //
 //   - "heads" asks for the log positions of each database.
 //   - "since" asks for the transactions after a position. With its follow option, the server keeps sending new
-//     transactions as they arrive.
+//     transactions as they arrive. With its deltas option, which older servers refuse, a "delta" frame may replace
+//     the records of a transaction.
 //   - "backlog" asks how large the transactions between two positions are, and "merge" asks for the newest
 //     image of each page that they wrote. Older servers refuse both.
 //   - "repair" asks for the pages in which the client's replica differs from the server's database. It includes
@@ -68,6 +69,7 @@ const (
 	frameBacklog  frameType = 12
 	frameSizes    frameType = 13
 	frameMerge    frameType = 14
+	frameDelta    frameType = 15
 	frameHeads    frameType = 20
 	frameHead     frameType = 21
 	frameRepair   frameType = 30
@@ -193,27 +195,39 @@ type sinceRequest struct {
 	// streaming if the follow field is set.
 	until  walstream.Position
 	follow bool // keep streaming records as they are appended
+	deltas bool // the client accepts deltas
 }
+
+// The options of a sinceRequest share one byte.
+const (
+	optionFollow = 1 << iota
+	optionDeltas
+	optionsEnd
+)
 
 func (q *sinceRequest) encode() []byte {
 	b := walstream.AppendPosition(wire.AppendName(nil, q.database), q.after)
 	b = walstream.AppendPosition(b, q.until)
+	var options byte
 	if q.follow {
-		return append(b, 1)
+		options |= optionFollow
 	}
-	return append(b, 0)
+	if q.deltas {
+		options |= optionDeltas
+	}
+	return append(b, options)
 }
 
 func decodeSince(b []byte) (*sinceRequest, error) {
 	r := &wire.Reader{B: b}
 	q := &sinceRequest{database: r.Database(), after: r.Position(), until: r.Position()}
-	follow := r.U8()
-	q.follow = follow == 1
+	options := r.U8()
+	q.follow, q.deltas = options&optionFollow != 0, options&optionDeltas != 0
 	if err := r.End(); err != nil {
 		return nil, err
 	}
-	if follow > 1 {
-		return nil, fmt.Errorf("%w: flag %d", ErrProtocol, follow)
+	if options >= optionsEnd {
+		return nil, fmt.Errorf("%w: flag %d", ErrProtocol, options)
 	}
 	return q, nil
 }

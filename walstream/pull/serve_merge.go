@@ -5,12 +5,17 @@ import (
 	"fmt"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/internal/delta"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
 // maxMergedPages limits the memory for one request. Once a survey tracks this many pages, it ends after the current
 // transaction, and the client requests the rest separately.
 const maxMergedPages = 1 << 20
+
+// maxWholeBeforeDeltas is the size of whole pages after which a survey no longer counts on deltas. Newer deltas may
+// displace them while those pages cross the link.
+const maxWholeBeforeDeltas = delta.HistoryBytes / 4
 
 // survey is the result of reading part of a database's log to find the newest image of each page.
 type survey struct {
@@ -55,7 +60,7 @@ func (s *Server) eachRecord(ctx context.Context, q *sinceRequest,
 // survey reads the records that q selects. It decompresses no page.
 func (s *Server) survey(ctx context.Context, q *sinceRequest) (*survey, error) {
 	v := &survey{Backlog: Backlog{End: q.after}, newest: map[uint32]pageImage{}}
-	h := &v.header
+	h, whole, deltaSize := &v.header, 0, 0
 	err := s.eachRecord(ctx, q, func(index uint32, rec *walstream.Record, size int) bool {
 		if rec.Kind == walstream.KindPages {
 			if h.PageSize != 0 && h.PageSize != rec.PageSize {
@@ -63,8 +68,17 @@ func (s *Server) survey(ctx context.Context, q *sinceRequest) (*survey, error) {
 			}
 			h.PageSize, h.PageCount, h.Time = rec.PageSize, rec.PageCount, rec.Time
 		}
-		if v.Bytes += int64(size); !rec.First || !rec.Last {
-			v.LargeBytes += int64(size)
+		if rec.First {
+			if deltaSize = 0; whole <= maxWholeBeforeDeltas {
+				deltaSize = len(s.cfg.deltaAfter(q, rec.Pre))
+			}
+			v.Bytes += int64(deltaSize)
+		}
+		if deltaSize == 0 {
+			whole += size
+			if v.Bytes += int64(size); !rec.First || !rec.Last {
+				v.LargeBytes += int64(size)
+			}
 		}
 		for no, packed := range rec.Packed {
 			v.newest[no] = pageImage{index, uint32(len(packed))}

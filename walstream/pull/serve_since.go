@@ -51,11 +51,15 @@ func (f *feed) run(ctx context.Context) error {
 	for {
 		// Register for notification before reading the log, so that no append is missed.
 		appended := f.cfg.Log.Notify(f.q.database)
-		done, err := f.sendRecords(ctx)
-		if err != nil {
+		if err := f.sendDeltas(ctx); err != nil {
 			return err
 		}
-		if done || !f.q.follow {
+		if deltaNext, err := f.sendRecords(ctx); err != nil {
+			return err
+		} else if deltaNext {
+			continue
+		}
+		if f.reached() || !f.q.follow {
 			return f.l.sendNow(frameEnd, walstream.AppendPosition(nil, f.after))
 		}
 		if err := f.l.flush(); err != nil {
@@ -68,10 +72,10 @@ func (f *feed) run(ctx context.Context) error {
 }
 
 // sendRecords sends the log records that the client has not received yet, up to the end of the log or the
-// requested end position. The done result reports whether the requested end position has been reached.
-func (f *feed) sendRecords(ctx context.Context) (done bool, err error) {
+// requested end position. It returns true if it stops earlier, because the next transaction has a delta.
+func (f *feed) sendRecords(ctx context.Context) (deltaNext bool, err error) {
 	if f.reached() {
-		return true, nil
+		return false, nil
 	}
 	for b, err := range f.cfg.Log.Records(f.q.database, f.after) {
 		if err != nil {
@@ -93,8 +97,8 @@ func (f *feed) sendRecords(ctx context.Context) (done bool, err error) {
 		}
 		if rec.Last {
 			f.after = rec.Post
-			if f.reached() {
-				return true, nil
+			if f.reached() || f.cfg.deltaAfter(f.q, f.after) != nil {
+				return !f.reached(), nil
 			}
 		}
 		if err := f.ping(time.Now()); err != nil {

@@ -69,6 +69,9 @@ type ServerConfig struct {
 	// error is passed on to the peer, which can recognize ErrUnknownDatabase and ErrBusy with errors.Is.
 	// Required.
 	Snapshot func(ctx context.Context, db string) (*Snapshot, error)
+	// Delta, if set, returns the encoded delta of the transaction that starts at a position, or nil. Package stream's
+	// Publisher retains such deltas.
+	Delta func(db string, after walstream.Position) []byte
 	// Stall is the timeout for sending or receiving one frame. The default is 30s.
 	Stall time.Duration
 	// PingInterval is how often the server pings a client that follows the log ([Since.Follow]). A client that

@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/internal/delta"
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 )
 
@@ -22,6 +23,9 @@ type Since struct {
 	// Follow keeps the request open to stream new transactions as they are logged. Otherwise only existing
 	// transactions are sent.
 	Follow bool
+	// Deltas lets the node send a transaction as the difference from its pages' previous images, if it still has that
+	// difference. See [Pulled.IsDelta].
+	Deltas bool
 }
 
 // Pulled is one transaction pulled from a log. It starts at the position where the previous one ended, and
@@ -35,7 +39,8 @@ type Pulled struct {
 	// Record is the encoded transaction, as stored in the log, if it consists of a single record.
 	Record []byte
 
-	parts *largeTxn // set if the transaction has several records
+	parts *largeTxn    // set if the transaction has several records
+	delta *delta.Delta // set if the transaction arrived as a delta
 }
 
 // Records iterates over the transaction's encoded records, for appending to a log. Each record is valid
@@ -43,6 +48,9 @@ type Pulled struct {
 func (p *Pulled) Records() iter.Seq2[[]byte, error] {
 	if p.parts != nil {
 		return p.parts.records
+	}
+	if p.delta != nil {
+		return func(yield func([]byte, error) bool) { yield(nil, errNotRebuilt) }
 	}
 	return func(yield func([]byte, error) bool) { yield(p.Record, nil) }
 }
@@ -58,14 +66,15 @@ func (p *Pulled) Records() iter.Seq2[[]byte, error] {
 // before an error are valid.
 func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 	return func(yield func(*Pulled, error) bool) {
-		request := sinceRequest{database: q.Database, after: q.After, until: q.Until, follow: q.Follow}
 		send := c.requestPooled
 		if q.Follow {
 			send = c.request
 		}
-		err := send(ctx, frameSince, request.encode(), func(l *link) error {
-			p := &puller{l: l, at: q.After}
-			return p.run(func(x *Pulled) bool { return yield(x, nil) })
+		err := c.requestSince(q, func(request *sinceRequest) error {
+			return send(ctx, frameSince, request.encode(), func(l *link) error {
+				p := &puller{l: l, at: q.After, database: q.Database, deltas: request.deltas}
+				return p.run(func(x *Pulled) bool { return yield(x, nil) })
+			})
 		})
 		if err != nil && err != errStopped {
 			yield(nil, fmt.Errorf("pull %s after %v: %w", q.Database, q.After, err))
@@ -75,13 +84,20 @@ func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 
 // puller reads the transactions that a server sends in response to one call of [Client.Since].
 type puller struct {
-	l  *link
-	at walstream.Position // position after the last complete transaction; initially the requested position
+	l        *link
+	database string
+	deltas   bool               // deltas were requested
+	at       walstream.Position // position after the last complete transaction; initially the requested position
 }
 
 func (p *puller) run(yield func(*Pulled) bool) error {
 	for {
 		rec, raw, err := p.record()
+		if err == nil && rec == nil && raw != nil {
+			if err = p.yieldDelta(raw, yield); err == nil {
+				continue
+			}
+		}
 		if err != nil || rec == nil {
 			return err
 		}
@@ -101,12 +117,16 @@ func (p *puller) run(yield func(*Pulled) bool) error {
 	}
 }
 
-// record returns the next record, or nil at the end of the response. It responds to pings.
+// record returns the next record and its encoded form. For a delta it returns only the encoded form, and at the end of
+// the response neither. It responds to pings.
 func (p *puller) record() (*walstream.Record, []byte, error) {
 	for {
 		t, payload, err := p.l.receive(wire.MaxMessage)
 		if err != nil {
 			return nil, nil, err
+		}
+		if t == frameDelta && p.deltas && len(payload) > 0 {
+			return nil, payload, nil
 		}
 		switch t {
 		case framePing:

@@ -15,23 +15,27 @@ type PageReader = func(no uint32, buf []byte) bool
 
 // PublishDelta sends a transaction to the followers that subscribe to deltas. Those followers receive nothing
 // from [Publisher.Publish] or [Publisher.Announce], so call PublishDelta as well for every transaction, once it
-// is in this node's log. If no follower wants deltas, it reads no pages and sends nothing.
+// is in this node's log. If no follower wants deltas and none are retained, it reads no pages.
 //
 // PublishDelta only copies the pages and their previous images. They are compressed in the background. A
 // transaction without pages is sent whole, and one that is too large is announced.
 //
 // After an error, followers pull the transaction, so the caller can log the error and continue.
 func (p *Publisher) PublishDelta(t *walstream.Txn, previous PageReader) error {
-	if !p.wantsDelta(t.Database) {
+	wanted, retain := p.wantsDelta(t.Database), p.retains != nil && p.retains()
+	if !wanted && !retain {
 		return nil
 	}
 	h := t.Header
-	size, encode, err := p.prepareDelta(t, previous)
+	size, encode, err := p.prepareDelta(t, previous, retain)
 	if err != nil {
 		return fmt.Errorf("publish delta of %s: %w", h.Database, err)
 	}
 	queued := p.encoders.put(h.Database, size, func() {
 		message := encode()
+		if !wanted {
+			return
+		}
 		if message == nil {
 			message = encodeNotice(nil, Announced, &h)
 		}
@@ -45,12 +49,22 @@ func (p *Publisher) PublishDelta(t *walstream.Txn, previous PageReader) error {
 	return nil
 }
 
+// RetainDeltas makes the publisher keep its newest deltas in 64 MiB of memory, even if no follower subscribes to them.
+// The callback is asked for each transaction. Call RetainDeltas before publishing.
+//
+// The returned function is a [pull.ServerConfig].Delta, which serves them to followers that have missed them.
+func (p *Publisher) RetainDeltas(while func() bool) func(db string, after walstream.Position) []byte {
+	p.retains = while
+	return p.history.After
+}
+
 // noticeBytes approximates the memory that a queued transaction without pages occupies.
 const noticeBytes = 512
 
 // prepareDelta copies from t what its message needs, and returns the size of that copy. The returned function
 // encodes the message, or returns nil if the transaction must be announced instead.
-func (p *Publisher) prepareDelta(t *walstream.Txn, previous PageReader) (size int, encode func() []byte, err error) {
+func (p *Publisher) prepareDelta(t *walstream.Txn, previous PageReader,
+	retain bool) (size int, encode func() []byte, err error) {
 	if t.Kind != walstream.KindPages {
 		record, _, err := walstream.EncodeOne(t, MaxRecord)
 		return noticeBytes, func() []byte { return encodeWhole(nil, record) }, err
@@ -62,8 +76,13 @@ func (p *Publisher) prepareDelta(t *walstream.Txn, previous PageReader) (size in
 	if err != nil {
 		return 0, nil, err
 	}
+	db, after := t.Database, t.Pre
 	return noticeBytes + source.Size(), func() []byte {
-		message, err := source.Encode([]byte{messageVersion, byte(Delta)}, MaxRecord)
+		head := []byte{messageVersion, byte(Delta)}
+		message, err := source.Encode(head, MaxRecord)
+		if err == nil && retain {
+			p.history.Add(db, after, message[len(head):])
+		}
 		if err != nil || p.external != nil && !p.external.fits(len(message)) {
 			return nil
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/internal/delta"
 )
 
 // ErrTooLarge means that an encoded transaction does not fit in a message. Use [Publisher.Announce] instead,
@@ -37,6 +38,8 @@ type Publisher struct {
 
 	wantsDelta func(db string) bool // reports whether any follower may subscribe to the database's deltas
 	encoders   encoders
+	retains    func() bool // see RetainDeltas; may be nil
+	history    delta.History
 
 	dropped atomic.Uint64 // number of messages that could not be handed to NATS
 }

@@ -2,6 +2,7 @@ package database
 
 import (
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
@@ -22,10 +23,14 @@ func (f *Follower) transaction(m *stream.Message) (*walstream.Txn, error) {
 	if m.Kind != stream.Delta {
 		return m.Txn, nil
 	}
-	d := f.Database
+	return f.Database.rebuild(m.Rebuild)
+}
+
+// rebuild calls a delta's Rebuild method with the replica's pages. It returns errGap if that fails.
+func (d *Database) rebuild(delta func(*pagesum.Table, stream.PageReader) (*walstream.Txn, error)) (*walstream.Txn, error) {
 	// The header is unreadable only while a checkpoint restarts the WAL. The database file then has every page.
 	wal, _ := d.File.Index().Header()
-	txn, err := m.Rebuild(d.Table, d.PagesAt(wal.MaxFrame))
+	txn, err := delta(d.Table, d.PagesAt(wal.MaxFrame))
 	if err != nil {
 		d.Logger.Warn("cannot rebuild a transaction from its delta; pulling it", "database", d.Name, "error", err)
 		return nil, errGap

@@ -2,12 +2,14 @@ package database
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
@@ -104,5 +106,43 @@ func TestDeltaOnDamagedPageIsAGap(t *testing.T) {
 		s.awaitVisible(m.Header.Post)
 		s.until("count of gaps", func() bool { return s.counted().gaps == 1 })
 	})
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+}
+
+// A replica pulls missed commits as deltas, although nobody subscribed to them. Only a transaction whose delta is
+// missing or does not fit comes as whole pages.
+func TestMissedCommitsArePulledAsDeltas(t *testing.T) {
+	t.Parallel()
+	const rows, noise = 40, 3000
+	primary, s, app, _ := followed(t)
+	app.Run(fmt.Sprintf("CREATE TABLE u AS WITH n(i) AS (SELECT 1 UNION SELECT i+1 FROM n WHERE i < %d) "+
+		"SELECT 2 AS n, randomblob(%d) FROM n;", rows, noise))
+	at := primary.flush()
+	s.follow(primary, 1, timelineOf(), at)
+	for i := range 2 * rows { // a merge would be cheaper than whole pages
+		primary.retain.Store(i != 7)
+		if i == 9 {
+			app.Insert(4)
+		} else {
+			app.Run(fmt.Sprintf("UPDATE u SET n = n+1 WHERE rowid = %d;", 1+i%rows))
+		}
+		next := primary.flush()
+		s.until("the delta is retained as requested", func() bool { return (primary.retained("app", at) != nil) == (i != 7) })
+		at = next
+	}
+	_, err := s.d.File.Main().WriteAt([]byte("damage"), 4096+2000)
+	dbtest.Must(t, err)
+	received := 0
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Deltas: true, MayMerge: func(string) bool { return true },
+		Dial: func(string) pull.Dialer {
+			return func(ctx context.Context) (net.Conn, error) {
+				conn, err := primary.dial()(ctx)
+				return &watchedConn{Conn: conn, onRead: func(n int) { received += n }}, err
+			}
+		}})
+	dbtest.Must(t, f.pullFrom(t.Context(), "n2", at))
+	if last := s.d.TXLog.Last("app"); last != at || received > rows*noise/4 {
+		t.Errorf("received %d bytes and reached %s, want %s", received, last, at)
+	}
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }

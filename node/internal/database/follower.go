@@ -61,6 +61,7 @@ type Upstream struct {
 	Pulls dbfile.Limiter
 	// MayMerge, if not nil, reports whether this node can do without the intermediate commits of a database.
 	MayMerge func(db string) bool
+	Deltas   bool // pull missed transactions as deltas where possible
 	Live     LiveStream
 
 	clients sync.Map // Maps a node ID to its *pull.Client.

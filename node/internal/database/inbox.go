@@ -11,6 +11,7 @@ import (
 
 // Limits on the live messages that wait while a follower pulls earlier transactions. A database whose inbox is full
 // is left out of the subscription until the inbox is empty, so that the link carries nothing that must be dropped.
+// The primary retains deltas meanwhile, so a read replica pulls the omitted transactions at the cost of the stream.
 // Messages that are already in transit are accepted up to one and a half times the limits.
 const (
 	inboxBytes    = 32 << 20

@@ -55,7 +55,7 @@ func (f *Follower) mergeGap(ctx context.Context, node string, g gap) (merged boo
 	if g.single || g.after.Compare(f.replayUntil) < 0 || !f.mayMerge() {
 		return false, nil
 	}
-	b, err := f.Upstream.client(node).Backlog(ctx, pull.Since{Database: f.Database.Name, After: g.after, Until: g.last})
+	b, err := f.Upstream.client(node).Backlog(ctx, f.since(g.after, g.last))
 	if err != nil {
 		return false, nil
 	}
@@ -79,7 +79,7 @@ func (f *Follower) skipBacklog(ctx context.Context) error {
 	paused := false
 	for start := time.Now(); time.Since(start) < maxSkipTime; {
 		after := d.TXLog.Last(d.Name)
-		b, err := f.Upstream.client(primary).Backlog(ctx, pull.Since{Database: d.Name, After: after})
+		b, err := f.Upstream.client(primary).Backlog(ctx, f.since(after, walstream.Position{}))
 		if err != nil {
 			return nil // the stream still delivers
 		}

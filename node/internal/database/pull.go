@@ -97,8 +97,12 @@ func (f *Follower) pullFrom(ctx context.Context, node string, until walstream.Po
 	if !g.until.IsZero() && g.after.Compare(g.until) >= 0 {
 		return nil
 	}
-	return d.pullBy(ctx, f.Upstream.Epoch, f.Upstream.Line, f.Upstream.client(node),
-		pull.Since{Database: d.Name, After: g.after, Until: g.until})
+	return d.pullBy(ctx, f.Upstream.Epoch, f.Upstream.Line, f.Upstream.client(node), f.since(g.after, g.until))
+}
+
+// since returns the request for the transactions between two positions.
+func (f *Follower) since(after, until walstream.Position) pull.Since {
+	return pull.Since{Database: f.Database.Name, After: after, Until: until, Deltas: f.Upstream.Deltas}
 }
 
 // client returns the client for fetching transactions from the given node. All databases share one client per
@@ -130,6 +134,10 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 		if err == nil {
 			err = d.receivePulled(ctx, authority, pulled, buffer)
 		}
+		if errors.Is(err, errGap) { // Only this transaction needs whole pages. The next delta may fit again.
+			err = d.pullBy(ctx, authority, line, client,
+				pull.Since{Database: d.Name, After: pulled.Txn.Pre, Until: pulled.Txn.Post})
+		}
 		if err != nil {
 			return err
 		}
@@ -153,6 +161,13 @@ func onTimeline(line state.Line, name string, p walstream.Position) bool {
 func (d *Database) receivePulled(ctx context.Context, authority walstream.Epoch, pulled *pull.Pulled,
 	buffer *pull.RecordBuffer) error {
 	txn, before := pulled.Txn, d.TXLog.Last(d.Name)
+	if pulled.IsDelta() {
+		txn, err := d.rebuild(pulled.Rebuild)
+		if err != nil {
+			return err
+		}
+		return d.receive(ctx, authority, txn, nil)
+	}
 	if pulled.Record != nil {
 		return d.receive(ctx, authority, txn, pulled.Record)
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,7 +43,9 @@ type testNode struct {
 	d    *Database
 	end  func() // closes the database, log and watcher that the open method created
 
-	broker *stream.Broker // NATS server of the node's latest term as primary
+	broker   *stream.Broker // NATS server of the node's latest term as primary
+	retain   atomic.Bool    // set to retain deltas
+	retained func(string, walstream.Position) []byte
 }
 
 // newTestNode opens a test node in its own temporary directory.
@@ -159,6 +162,7 @@ func (s *testNode) begin(term *Session) (cancel func(), ended func() error) {
 	s.broker = broker
 	publisher, err := broker.Publisher("test")
 	dbtest.Must(s.t, err)
+	s.retained = publisher.RetainDeltas(s.retain.Load)
 	ctx, cancel := context.WithCancel(context.Background())
 	term.OnWrite, term.Publisher = func() {}, publisher
 	if term.Register == nil {
@@ -209,6 +213,7 @@ func (s *testNode) dial() pull.Dialer {
 	return func(ctx context.Context) (net.Conn, error) {
 		server, err := pull.NewServer(pull.ServerConfig{
 			Log:      s.d.TXLog,
+			Delta:    s.retained,
 			Snapshot: func(ctx context.Context, _ string) (*pull.Snapshot, error) { return s.d.Snapshot(ctx) },
 		})
 		if err != nil {

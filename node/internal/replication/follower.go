@@ -74,8 +74,8 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,
 		Now:  func() state.Line { return r.Cluster.State().Line() },
 		Dial: r.PullDialer, Sources: func() []string { return near.order(ctx, r.LiveDataPeers(), t.Primary) },
-		MayMerge: r.mayMerge,
-		Examine:  examine, LookupChecksum: r.checksumLookup(t.Primary), Pulls: make(dbfile.Limiter, maxConcurrentPulls),
+		MayMerge: r.mayMerge, Deltas: r.Config.Nonvoter,
+		Examine: examine, LookupChecksum: r.checksumLookup(t.Primary), Pulls: make(dbfile.Limiter, maxConcurrentPulls),
 	}}
 	if r.Config.Archive != "" {
 		l.upstream.Archive = r.findSeed

@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
@@ -26,6 +27,8 @@ type Link struct {
 	troubles atomic.Pointer[stream.Troubles]
 	// broker is the embedded NATS server. It is set while this node is primary and uses no external server.
 	broker atomic.Pointer[stream.Broker]
+	// deltas looks up the retained deltas. It is set while this node is primary.
+	deltas atomic.Pointer[func(string, walstream.Position) []byte]
 }
 
 // NewLink returns a Link for this node.
@@ -36,6 +39,24 @@ func NewLink(config *config.Config, cluster *cluster.Cluster, logger *slog.Logge
 // Publisher returns a publisher for the live stream, connected to the configured NATS server or to a new
 // embedded one. The caller must call done to close it.
 func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
+	p, disconnect, err := l.connectPublisher()
+	if err != nil {
+		return nil, nil, err
+	}
+	deltas := p.RetainDeltas(func() bool { return hasReadReplica(l.cluster.State().Nodes) })
+	l.deltas.Store(&deltas)
+	return p, func() error { l.deltas.CompareAndSwap(&deltas, nil); return disconnect() }, nil
+}
+
+// RetainedDelta returns the delta that starts at the given position, or nil. Only a primary retains deltas.
+func (l *Link) RetainedDelta(db string, after walstream.Position) []byte {
+	if deltas := l.deltas.Load(); deltas != nil {
+		return (*deltas)(db, after)
+	}
+	return nil
+}
+
+func (l *Link) connectPublisher() (_ *stream.Publisher, done func() error, err error) {
 	if l.config.NATS != "" {
 		troubles, end := l.TrackErrors()
 		p, err := stream.ConnectPublisher(stream.ExternalConfig{

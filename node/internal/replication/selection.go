@@ -40,12 +40,20 @@ func (l *Link) sendsDeltas() bool {
 
 // deltasUsable reports whether the members include a read replica, and all that subscribe understand deltas.
 func deltasUsable(nodes map[string]state.Node, level func(id string) feature.Level) bool {
-	wanted := false
 	for id, n := range nodes {
 		if !n.Witness && level(id) < feature.Reported {
 			return false
 		}
-		wanted = wanted || n.Nonvoter
 	}
-	return wanted
+	return hasReadReplica(nodes)
+}
+
+// hasReadReplica reports whether the members include a read replica, running or not.
+func hasReadReplica(nodes map[string]state.Node) bool {
+	for _, n := range nodes {
+		if n.Nonvoter {
+			return true
+		}
+	}
+	return false
 }

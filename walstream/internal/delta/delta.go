@@ -15,7 +15,7 @@
 //   - Rebuild returns a transaction only if its pages give the database the expected checksum.
 //   - Parse and Rebuild allocate little more than twice [MaxBytes], whatever the input.
 //
-// Deltas exist only on the network. The transaction log and the archive store whole pages.
+// Deltas exist only on the network and in a [History]. The transaction log and the archive store whole pages.
 package delta
 
 import (

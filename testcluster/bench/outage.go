@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+const (
+	outageMB       = 400 // size of the database, unless -mb is lower
+	outageWorkload = "update10"
+	outageRate     = 100 // commits per second
+	outageLength   = 30 * time.Second
+	// outagePatience is how long the writer continues after the outage, if the replica does not catch up.
+	outagePatience = 90 * time.Second
+)
+
+// wanOutage stops a read replica whose link is half full, and measures how it catches up while the writer continues.
+func (b *bench) wanOutage(ctx context.Context) error {
+	size := min(b.SizeMB, outageMB)
+	name := fmt.Sprintf("replica of %d MB on a half-full link, stopped for %v: ", size, outageLength)
+	return b.withReplicas(ctx, version{binary: b.binary}, 1, size, []string{outageWorkload}, func(c *testcluster.Cluster) error {
+		all, err := b.costs(ctx, c, c.Nodes[1], outageWorkload, outageRate)
+		if err != nil {
+			return err
+		}
+		live := median(each(all, func(c cost) float64 { return c.received }))
+		if err := c.Network.Throttle(2, int(2*8*live*outageRate)); err != nil {
+			return err
+		}
+		took, ratio, err := b.outage(ctx, c, live)
+		if err != nil {
+			return err
+		}
+		b.add(medianFigure(name+"current after", "s", []float64{took.Seconds()}, atMost("median", 60)))
+		b.add(medianFigure(name+"bytes ÷ live bytes", "times", []float64{ratio}, atMost("median", 1.5)))
+		return nil
+	})
+}
+
+// outage returns the time from the replica's restart until it is current. It also returns the cost of the missed
+// commits relative to live, the stream's bytes per commit. Everything that the replica receives counts toward that
+// cost, except the live cost of later commits.
+func (b *bench) outage(ctx context.Context, c *testcluster.Cluster, live float64) (took time.Duration, ratio float64, err error) {
+	primary, replica := c.Nodes[0], c.Nodes[1]
+	before, err := replica.Traffic()
+	if err != nil {
+		return 0, 0, err
+	}
+	if err := replica.Terminate(time.Minute); err != nil {
+		return 0, 0, err
+	}
+	write := func(d time.Duration) (commits float64, err error) {
+		r, err := b.runApp("workload", "--db", firstDB(c), "--mode", outageWorkload, "--rate", fmt.Sprint(outageRate),
+			"--for", d.String())
+		return float64(r.Count), err
+	}
+	missed, err := write(outageLength)
+	if err != nil {
+		return 0, 0, err
+	}
+	started, later := time.Now(), 0.0
+	if err := replica.Start(); err != nil {
+		return 0, 0, err
+	}
+	// The replica counts as current once it is less than a quarter of a second behind.
+	for current := false; !current; took = time.Since(started) {
+		if took > outagePatience {
+			return 0, 0, fmt.Errorf("the replica is not current after %v", outagePatience)
+		}
+		commits, err := write(2 * time.Second)
+		if err != nil {
+			return 0, 0, err
+		}
+		later += commits
+		p, err := primary.Status(ctx)
+		if err != nil {
+			return 0, 0, err
+		}
+		r, err := replica.Status(ctx) // fails while the replica starts
+		current = err == nil &&
+			r.Database(testcluster.DatabaseName).TXID+outageRate/4 >= p.Database(testcluster.DatabaseName).TXID
+	}
+	after, err := replica.Traffic()
+	return took, (float64(after.Received-before.Received)/live - later) / missed, err
+}
