@@ -238,6 +238,9 @@ func (o *externalConn) watch(ctx context.Context, nc *nats.Conn, lost <-chan str
 			return true
 		case <-ticker.C:
 		}
+		if nc.IsConnected() {
+			o.cfg.Troubles.resolve(opSend)
+		}
 		o.probeDenied(nc)
 		if small && polls%reconnectAfterPolls == 0 {
 			return false
@@ -258,14 +261,13 @@ func (o *externalConn) checkPayloadLimit(limit int64) bool {
 }
 
 // onAsyncError handles an asynchronous error from the NATS server. If the server denied publishing on a
-// database's subject, it records that subject and reports the problem. It ignores other errors.
+// database's subject, it records that subject and reports the problem. Any other error is reported until the next
+// poll finds the connection up.
 func (o *externalConn) onAsyncError(err error) {
-	if !errors.Is(err, nats.ErrPermissionViolation) {
-		return
-	}
 	_, after, _ := strings.Cut(err.Error(), `Publish to "`)
 	subj, _, _ := strings.Cut(after, `"`)
-	if _, err := databaseOf(o.cfg.Cluster, subj); err != nil {
+	if _, other := databaseOf(o.cfg.Cluster, subj); other != nil || !errors.Is(err, nats.ErrPermissionViolation) {
+		o.cfg.Troubles.report(opSend, err, remedyFor(err))
 		return
 	}
 	o.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -127,22 +128,34 @@ func (s *Subscriber) lostError(ctx context.Context, op string, err error) error 
 	case s.cfg.URL == "" || ctx.Err() != nil:
 	case errors.Is(err, nats.ErrPermissionViolation):
 		s.cfg.Troubles.report(opSubscribe, err, permissionRemedy(s.cfg.Cluster))
+	case errors.Is(err, nats.ErrMaxSubscriptionsExceeded):
+		s.cfg.Troubles.report(opSubscribe, err, remedyFor(err))
 	default:
 		s.cfg.Troubles.report(opConnect, err, remedyFor(err))
 	}
 	return fmt.Errorf("%s: %w: %w", op, ErrLost, err)
 }
 
+// resubscribePings is the number of ping intervals for which a subscriber keeps its connection after an error from
+// the server.
+const resubscribePings = 15
+
 // connect connects once, with automatic reconnection disabled, because only the caller knows which node is
 // primary after a disconnect.
 func (s *Subscriber) connect(ctx context.Context) (*nats.Conn, error) {
+	var retry sync.Once
 	opts := []nats.Option{
 		nats.Name("lsnode subscriber"), nats.NoReconnect(), nats.Timeout(s.cfg.Timeout),
 		nats.PingInterval(s.cfg.PingInterval), nats.MaxPingsOutstanding(2),
 		nats.ErrorHandler(func(nc *nats.Conn, _ *nats.Subscription, err error) {
-			if errors.Is(err, nats.ErrPermissionViolation) {
+			switch {
+			case errors.Is(err, nats.ErrPermissionViolation):
 				// The server denied the subscription. Close the connection, or Run would wait forever for messages.
 				nc.Close()
+			case s.cfg.URL != "" && ctx.Err() == nil && !errors.Is(err, nats.ErrSlowConsumer):
+				// The other subscriptions may still deliver. Only a new connection shows whether the cause is gone.
+				s.cfg.Troubles.report(opSubscribe, err, remedyFor(err))
+				retry.Do(func() { time.AfterFunc(resubscribePings*s.cfg.PingInterval, nc.Close) })
 			}
 		}),
 	}
@@ -171,7 +184,9 @@ func (s *Subscriber) confirm(ctx context.Context, nc *nats.Conn, err error) erro
 		return s.lostError(ctx, "subscribe", err)
 	}
 	s.cfg.Troubles.resolve(opConnect)
-	s.cfg.Troubles.resolve(opSubscribe)
+	if last := nc.LastError(); last == nil || errors.Is(last, nats.ErrSlowConsumer) {
+		s.cfg.Troubles.resolve(opSubscribe)
+	}
 	if s.cfg.Ready != nil {
 		s.cfg.Ready()
 	}

@@ -33,6 +33,7 @@ type trouble struct {
 const (
 	opConnect      = "connect"
 	opPublish      = "publish"
+	opSend         = "send" // any other error on the publisher's connection
 	opSubscribe    = "subscribe"
 	opPublishLarge = "publish large transactions"
 )
@@ -115,6 +116,8 @@ func remedyFor(err error) string {
 	case strings.Contains(text, "authorization") || strings.Contains(text, "authentication"):
 		return "correct the password, the credentials or the nkey of this node, or the user on the server; " +
 			"the login is retried automatically"
+	case errors.Is(err, nats.ErrMaxSubscriptionsExceeded):
+		return "raise max_subscriptions of the server, the account or the user; a read replica needs one for each database"
 	case errors.As(err, &authority):
 		return "specify the server's certificate authority with --nats-ca"
 	case errors.Is(err, nats.ErrSecureConnWanted):

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"net/url"
@@ -272,5 +273,29 @@ func TestMaxMessage(t *testing.T) {
 	sealed := sealer(t, cluster, 1).seal(nil, "db", wiretest.At(1, 1), encodeWhole(nil, make([]byte, MaxRecord)))
 	if len(sealed) != MaxMessage {
 		t.Errorf("%d bytes, want %d", len(sealed), MaxMessage)
+	}
+}
+
+// A subscriber reports the subscriptions that the server rejects, and retries them with a new connection.
+func TestSubscriptionLimitIsReported(t *testing.T) {
+	url := natsWith(t, server.Options{MaxSubs: 2}).ClientURL()
+	troubles := NewTroubles(url, slog.New(slog.DiscardHandler))
+	databases := []string{"a", "b", "c"}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	s, err := NewSubscriber(SubscriberConfig{
+		Cluster: cluster, URL: url, Sealer: sealer(t, cluster, 1), Troubles: troubles, PingInterval: 20 * time.Millisecond,
+		Handle: new(inbox).handle,
+		Select: func() (Selection, <-chan struct{}) { return Selection{Databases: databases}, nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	testenv.Eventually(t, "the limit is reported", func() bool {
+		return s.Run(ctx) != nil && strings.Contains(troubles.String(), "raise max_subscriptions")
+	})
+	databases, s.cfg.Ready, s.cfg.PingInterval = databases[:2], cancel, time.Minute
+	if err := s.Run(ctx); err != nil || troubles.String() != "" {
+		t.Errorf("within the limit: %v, %q", err, troubles)
 	}
 }
