@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -183,4 +184,39 @@ func TestEphemeralChurnLeavesNoTrace(t *testing.T) {
 		}
 		return len(places) < 200
 	})
+}
+
+// An image may be taken after the replica has left, or while it is a member.
+func TestCloneOfEphemeralTakesNewIdentity(t *testing.T) {
+	t.Parallel()
+	for _, departed := range []bool{true, false} {
+		w, n1 := startExpiring(t, time.Hour)
+		e, clone := w.add("e", ephemeralOf(n1)), w.add("clone", ephemeralOf(n1))
+		e.start(n1.c.Address())
+		e.awaitFollower()
+		if !departed {
+			e.kill()
+		} else if err := e.c.Depart(timeoutCtx(t)); err != nil {
+			t.Fatal(err)
+		} else {
+			e.awaitEnd()
+		}
+		if out, err := exec.Command("cp", "-a", e.dir+"/.", clone.dir).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		e.start(n1.c.Address())
+		e.awaitFollower()
+		err := clone.tryStart(n1.c.Address())
+		if err == nil {
+			err = clone.awaitEnd()
+		}
+		if !errors.Is(err, cluster.ErrDropped) {
+			t.Fatalf("departed %t: the clone ended with %v", departed, err)
+		}
+		clone.start(n1.c.Address())
+		clone.awaitFollower()
+		if clone.id == e.id || !n1.isMember("e") || !n1.isMember("clone") || e.c.Removal() != nil {
+			t.Errorf("departed %t: the members are %v", departed, n1.c.State().Members())
+		}
+	}
 }

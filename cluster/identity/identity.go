@@ -144,6 +144,13 @@ func (id *Identity) SetCluster(cluster string) error {
 	return id.save("set cluster", next)
 }
 
+// Renew durably replaces the node's ID with a new one. The data directory must have no Raft state.
+func (id *Identity) Renew() error {
+	next := id.file
+	next.Node, next.Created = NewID(), time.Now().UTC()
+	return id.save("renew identity", next)
+}
+
 // ClearCluster durably removes the cluster ID.
 func (id *Identity) ClearCluster() error {
 	next := id.file

@@ -53,6 +53,11 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 				"upgrade it, then join",
 				r.Node.Name, member.ErrInvalid)
 	}
+	if known, ok := j.member.State().Nodes[r.Node.ID]; ok && known.Address != r.Node.Address {
+		if err := j.checkNoClone(ctx, known, r); err != nil {
+			return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
+		}
+	}
 	if err := j.makeRoom(ctx, term, r.Node); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}

@@ -40,7 +40,7 @@ func (j *Joining) Run(ctx context.Context) {
 			j.member.SetRemoved(member.ErrRemoved)
 			return
 		case errors.Is(err, member.ErrTwin):
-			j.member.SetRemoved(err)
+			j.member.SetRemoved(j.yieldIdentity(err))
 			return
 		case errors.Is(err, member.ErrDropped):
 			if err = j.setDropped(j.member.Acquaintances()); err == nil {

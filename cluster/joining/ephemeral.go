@@ -2,6 +2,7 @@ package joining
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -16,6 +17,11 @@ const reannounceInterval = 10 * time.Second
 // PrepareReturn makes this ephemeral replica, which is no longer a member, join again at its next start. Its Raft
 // state is then discarded, because the cluster may have been recovered or restored in the meantime.
 func (j *Joining) PrepareReturn() error {
+	return saveRejoin(j.config.DataDir, rejoin{Peers: j.returnPeers(), Cluster: j.member.ID()})
+}
+
+// returnPeers returns the addresses through which this ephemeral replica joins again.
+func (j *Joining) returnPeers() []string {
 	// The other read replicas may be gone by then, and their addresses would pile up from one return to the next.
 	var peers []string
 	for _, id := range j.member.VotingHosts() {
@@ -26,8 +32,38 @@ func (j *Joining) PrepareReturn() error {
 	if len(peers) == 0 {
 		peers = j.member.Acquaintances()
 	}
-	return saveRejoin(j.config.DataDir, rejoin{Peers: peers, Cluster: j.member.ID()})
+	return peers
 }
+
+// yieldIdentity returns the reason for this node to stop, given the error twin, which says that another process
+// has its ID. An ephemeral replica first arranges to join with a new ID, because autoscalers start many from one image.
+// Its ID carries no vote and no acknowledged commit.
+func (j *Joining) yieldIdentity(twin error) error {
+	if !j.config.Node.Ephemeral || j.member.IsVoter(j.member.Self()) {
+		return twin
+	}
+	r, err := loadRejoin(j.config.DataDir)
+	if err == nil {
+		if r.Version == 0 {
+			r = rejoin{Peers: j.returnPeers(), Cluster: j.member.ID()}
+		}
+		r.TakenID = j.member.Self()
+		err = saveRejoin(j.config.DataDir, r)
+	}
+	if err != nil {
+		return errors.Join(twin, err)
+	}
+	return clonedError{}
+}
+
+// clonedError ends the run of an ephemeral replica that needs a new ID. It matches [member.ErrDropped], on which
+// callers reopen the node.
+type clonedError struct{}
+
+func (clonedError) Error() string {
+	return "another ephemeral replica has this node's ID, so this one takes a new ID"
+}
+func (clonedError) Unwrap() []error { return []error{member.ErrTwin, member.ErrDropped} }
 
 // expiredError ends the run of an ephemeral replica that has expired. It matches [member.ErrDropped], on which
 // callers reopen the node.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -27,6 +28,7 @@ func (j *Joining) Greet(ctx context.Context) {
 	defer cancel()
 	own := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life, FeatureLevel: feature.Current}
 	var asking sync.WaitGroup
+	var yield sync.Once
 	// Read replicas can be numerous and are often gone, so do not wait for them if other voters can be asked.
 	othersVote := len(j.member.VotingHosts()) > 1
 	for _, m := range j.member.Raft.Configuration() {
@@ -43,7 +45,7 @@ func (j *Joining) Greet(ctx context.Context) {
 				err = j.checkNoClone(ctx, state.Node{ID: m.ID, Name: j.member.Name(), Address: m.Address}, own)
 			}
 			if errors.Is(err, member.ErrTwin) {
-				j.member.SetRemoved(err)
+				yield.Do(func() { j.member.SetRemoved(j.yieldIdentity(err)) })
 			}
 		})
 	}
@@ -90,7 +92,11 @@ func (j *Joining) checkNoClone(ctx context.Context, known state.Node, r nodeRequ
 		there.Life == "" || r.Life == "" || there.Life == r.Life {
 		return nil
 	}
-	j.config.Logger.Error("rejected a duplicate of a member; its data directory was copied, "+
+	level := slog.LevelError
+	if r.Node.Ephemeral { // it returns with a new ID
+		level = slog.LevelInfo
+	}
+	j.config.Logger.Log(ctx, level, "rejected a duplicate of a member; its data directory was copied, "+
 		"for example by cloning a virtual machine",
 		"node", known.Name, "address", known.Address, "copy", r.Node.Address)
 	return fmt.Errorf("%w: node %s at %s; the node started at %s uses a copy of its data directory; "+

@@ -43,6 +43,9 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 			j.noteInbound("")
 			return j.finishJoin(ctx, id)
 		}
+		if errors.Is(err, member.ErrTwin) {
+			return fmt.Errorf("join cluster: %w", j.yieldIdentity(err))
+		}
 		if ctx.Err() != nil && lastErr != nil {
 			return fmt.Errorf("join cluster: %w (%w)", lastErr, ctx.Err())
 		}
@@ -87,7 +90,7 @@ func (j *Joining) requestJoin(ctx context.Context, peers []string, self state.No
 		ctx, cancel := context.WithTimeout(ctx, j.member.Patience())
 		var response joinResponse
 		err := j.member.CallAddress(ctx, peer, method,
-			nodeRequest{Node: self, Cluster: cluster, Promised: j.config.Promised(), KnowsArchiveVote: true,
+			nodeRequest{Node: self, Life: j.member.Life, Cluster: cluster, Promised: j.config.Promised(), KnowsArchiveVote: true,
 				KnowsTimingLevels: true, FeatureLevel: feature.Current, FixedLease: j.fixedLease()}, &response)
 		cancel()
 		if err == nil {

@@ -29,6 +29,8 @@ type rejoin struct {
 	Peers   []string `json:"peers"`
 	// Cluster is set by an ephemeral replica. It is the ID of the only cluster that the replica may rejoin.
 	Cluster string `json:"cluster,omitempty"`
+	// TakenID is set by an ephemeral replica that must replace its ID, because another process uses it.
+	TakenID string `json:"takenID,omitempty"`
 }
 
 func saveRejoin(dataDir string, r rejoin) error {
@@ -169,6 +171,11 @@ func BeginRejoin(dataDir string, identity *identity.Identity, known []string) (p
 	}
 	if err := identity.ClearCluster(); err != nil {
 		return nil, fmt.Errorf("rejoin cluster: %w", err)
+	}
+	if r.TakenID == identity.Node() {
+		if err := identity.Renew(); err != nil {
+			return nil, fmt.Errorf("rejoin cluster: %w", err)
+		}
 	}
 	for _, peer := range append(r.Peers, known...) {
 		if !slices.Contains(peers, peer) {
