@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 const (
@@ -27,7 +28,7 @@ func (b *bench) wanOutage(ctx context.Context) error {
 			return err
 		}
 		live := median(each(all, func(c cost) float64 { return c.received }))
-		if err := c.Network.Throttle(2, int(2*8*live*outageRate)); err != nil {
+		if err := c.Network.Throttle(2, int64(2*8*live*outageRate)); err != nil {
 			return err
 		}
 		took, ratio, err := b.outage(ctx, c, live)
@@ -79,9 +80,13 @@ func (b *bench) outage(ctx context.Context, c *testcluster.Cluster, live float64
 		if err != nil {
 			return 0, 0, err
 		}
-		r, err := replica.Status(ctx) // fails while the replica starts
-		current = err == nil &&
-			r.Database(testcluster.DatabaseName).TXID+outageRate/4 >= p.Database(testcluster.DatabaseName).TXID
+		goal, err := walstream.ParseTXID(p.Database(testcluster.DatabaseName).TXID)
+		if err != nil {
+			return 0, 0, err
+		}
+		r, _ := replica.Status(ctx) // empty while the replica starts
+		at, err := walstream.ParseTXID(r.Database(testcluster.DatabaseName).TXID)
+		current = err == nil && at+outageRate/4 >= goal
 	}
 	after, err := replica.Traffic()
 	return took, (float64(after.Received-before.Received)/live - later) / missed, err

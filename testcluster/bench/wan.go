@@ -66,7 +66,7 @@ const wanFillMB = 20
 
 // withReplicas starts a primary on one host and read replicas on a second, and calls measure. The database
 // starts with rows for the given workloads.
-func (b *bench) withReplicas(ctx context.Context, v version, replicas, fillMB int, fill []string,
+func (b *bench) withReplicas(ctx context.Context, v version, replicas int, fillMB int64, fill []string,
 	measure func(*testcluster.Cluster) error) (err error) {
 	if why := testcluster.NetworkMissing(); why != "" {
 		return &skipError{why}
