@@ -3,6 +3,9 @@ package cluster_test
 import (
 	"fmt"
 	"testing"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func (n *node) setNoPromote(declines bool) {
@@ -12,7 +15,10 @@ func (n *node) setNoPromote(declines bool) {
 }
 
 func TestSurvivorsThatDeclineHoldNoElections(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testSurvivorsThatDeclineHoldNoElections)
+}
+
+func testSurvivorsThatDeclineHoldNoElections(t *testing.T) {
 	w := startThreeLAN(t)
 	lost := w.primary()
 	survivors := w.others(lost)
@@ -21,7 +27,7 @@ func TestSurvivorsThatDeclineHoldNoElections(t *testing.T) {
 	}
 	lost.kill()
 	var leader *node
-	w.eventually("a leader that waits", func() bool {
+	testenv.Eventually(t, "a leader that waits", func() bool {
 		for _, n := range survivors {
 			if n.c.Raft.IsLeader() && n.log.Contains("no reachable voter may be primary") {
 				leader = n
@@ -39,7 +45,10 @@ func TestSurvivorsThatDeclineHoldNoElections(t *testing.T) {
 // A candidate tells the voters that its epoch is fenced before it hands over to a preferred node. If that node
 // fails, the candidate must not be promoted in that epoch, because no voter would grant the lease.
 func TestFailedHandOverStartsNewEpoch(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testFailedHandOverStartsNewEpoch)
+}
+
+func testFailedHandOverStartsNewEpoch(t *testing.T) {
 	w := startThreeLAN(t)
 	preferred := w.others(w.primary())[0]
 	rest := w.others(preferred)
@@ -60,7 +69,7 @@ func TestFailedHandOverStartsNewEpoch(t *testing.T) {
 		old := w.primary()
 		epoch := old.c.State().Primary.Epoch
 		_ = old.c.GoBeyond(timeoutCtx(t), epoch) // ends the term, and always returns an error
-		w.eventually("a new term", func() bool { return old.c.State().Primary.Epoch > epoch })
+		testenv.Eventually(t, "a new term", func() bool { return old.c.State().Primary.Epoch > epoch })
 	}
 	for _, term := range w.primary().c.State().History {
 		if handedOver(fmt.Sprintf("epoch=%d ", term.Epoch)) {

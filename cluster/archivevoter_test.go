@@ -13,6 +13,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // memArchive is an in-memory [cluster.Archive]. In a two-host cluster, the archive acts as the third voter and
@@ -130,19 +132,20 @@ func startTwoWithArchive(t *testing.T) (*testCluster, *store.Memory) {
 	}
 	bootstrapApp(w, w.nodes[0])
 	w.nodes[1].start(w.nodes[0].c.Address())
-	w.eventually("the archive is wanted", func() bool { return w.nodes[0].c.SetArchiveVotes(timeoutCtx(t), true) == nil })
+	testenv.Eventually(t, "the archive is wanted", func() bool { return w.nodes[0].c.SetArchiveVotes(timeoutCtx(t), true) == nil })
 	w.awaitVoters(3)
 	return w, st
 }
 
 // TestArchiveVotes checks that a two-host cluster fails over when the archive casts the third vote. It kills
 // the primary three times. Each time, the other host must take over with all acknowledged commits.
-func TestArchiveVotes(t *testing.T) {
-	t.Parallel()
+func TestArchiveVotes(t *testing.T) { virtualtest.Run(t, testArchiveVotes) }
+
+func testArchiveVotes(t *testing.T) {
 	w, _ := startTwoWithArchive(t)
 	for round := range 3 {
 		old := w.primary()
-		w.eventually("the archive is not needed", func() bool { return !old.c.ArchiveVote().Needed })
+		testenv.Eventually(t, "the archive is not needed", func() bool { return !old.c.ArchiveVote().Needed })
 		other := w.others(old)[0]
 		began := time.Now()
 		old.kill()
@@ -153,7 +156,7 @@ func TestArchiveVotes(t *testing.T) {
 		t.Logf("round %d: %s after %s within %v", round, next.name, old.name, time.Since(began))
 		w.checkAcked(next)
 		old.start()
-		w.eventually(old.name+" follows", func() bool { return old.c.Role() == cluster.RoleFollower })
+		testenv.Eventually(t, old.name+" follows", func() bool { return old.c.Role() == cluster.RoleFollower })
 	}
 	// Now kill the follower instead of the primary. The cluster must keep acknowledging writes.
 	p := w.primary()
@@ -173,8 +176,9 @@ func removed(err error) bool { return err == nil || errors.Is(err, cluster.ErrUn
 //   - When that host is removed, the archive votes again.
 //   - If the archive voter's record is deleted from the store, a new record is created.
 //   - When the second host is removed, a sole voter remains.
-func TestArchiveMakesRoom(t *testing.T) {
-	t.Parallel()
+func TestArchiveMakesRoom(t *testing.T) { virtualtest.Run(t, testArchiveMakesRoom) }
+
+func testArchiveMakesRoom(t *testing.T) {
 	w, st := startTwoWithArchive(t)
 	first := w.primary()
 	votes := func() (ids string) {
@@ -186,19 +190,19 @@ func TestArchiveMakesRoom(t *testing.T) {
 	was := votes()
 	third := w.add("n3", nil)
 	third.start(first.c.Address())
-	w.eventually("three hosts vote, and no archive", func() bool {
+	testenv.Eventually(t, "three hosts vote, and no archive", func() bool {
 		p := w.currentPrimary()
 		return p != nil && len(p.c.VotingHosts()) == 3 && len(p.c.Voters()) == 3 && votes() == ""
 	})
 	third.kill()
-	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })
-	w.eventually("the archive votes again, by another record", func() bool {
+	testenv.Eventually(t, "it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })
+	testenv.Eventually(t, "the archive votes again, by another record", func() bool {
 		p := w.currentPrimary()
 		return p != nil && len(p.c.VotingHosts()) == 2 && len(p.c.Voters()) == 3 && votes() != "" && votes() != was
 	})
 
 	was = votes()
-	if err := st.Delete(t.Context(), st.Keys()...); err != nil {
+	if err := st.Delete(virtualtest.Context(t), st.Keys()...); err != nil {
 		t.Fatal(err)
 	}
 	p := w.primary()
@@ -210,7 +214,7 @@ func TestArchiveMakesRoom(t *testing.T) {
 			n.start()
 		}
 	}
-	w.eventually("a new record", func() bool {
+	testenv.Eventually(t, "a new record", func() bool {
 		p := w.currentPrimary()
 		return p != nil && len(p.c.Voters()) == 3 && votes() != "" && votes() != was
 	})
@@ -218,7 +222,7 @@ func TestArchiveMakesRoom(t *testing.T) {
 
 	p = w.primary()
 	other := w.others(p)[0]
-	w.eventually("the other host is removed", func() bool { return removed(p.c.Remove(timeoutCtx(t), other.name)) })
-	w.eventually("a sole voter", func() bool { return p.c.SoleVoter() && votes() == "" })
+	testenv.Eventually(t, "the other host is removed", func() bool { return removed(p.c.Remove(timeoutCtx(t), other.name)) })
+	testenv.Eventually(t, "a sole voter", func() bool { return p.c.SoleVoter() && votes() == "" })
 	w.checkAcked(w.primary())
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // copyAll copies every object from one store to another, like a bucket sync.
@@ -25,9 +27,9 @@ func copyAll(t *testing.T, from, to *store.Memory) {
 		if content == nil {
 			continue
 		}
-		there, err := to.Stat(t.Context(), key)
+		there, err := to.Stat(virtualtest.Context(t), key)
 		if err == nil || errors.Is(err, store.ErrNotFound) {
-			_, err = to.Replace(t.Context(), key, there.Version, content, nil)
+			_, err = to.Replace(virtualtest.Context(t), key, there.Version, content, nil)
 		}
 		if err != nil && !errors.Is(err, store.ErrChanged) {
 			t.Fatal(err)
@@ -38,7 +40,7 @@ func copyAll(t *testing.T, from, to *store.Memory) {
 // contentOf returns an object's content, or nil if the object has been deleted.
 func contentOf(t *testing.T, st *store.Memory, key string) []byte {
 	t.Helper()
-	body, _, err := st.Get(t.Context(), key, 0, -1)
+	body, _, err := st.Get(virtualtest.Context(t), key, 0, -1)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
@@ -61,7 +63,7 @@ func (n *node) moveTo(st *store.Memory, place string) {
 // wait for a replacement, pass the previous voter ID, which is then not accepted.
 func (w *testCluster) awaitArchiveVoter(st *store.Memory, former string) (id string) {
 	w.t.Helper()
-	w.eventually("a new voter", func() bool {
+	testenv.Eventually(w.t, "a new voter", func() bool {
 		p := w.currentPrimary()
 		if p == nil || !p.c.ArchiveVote().Votes || len(p.c.Voters()) != 3 {
 			return false
@@ -77,18 +79,19 @@ func (w *testCluster) awaitArchiveVoter(st *store.Memory, former string) (id str
 func (w *testCluster) failOver() {
 	w.t.Helper()
 	old := w.primary()
-	w.eventually("the archive is not needed", func() bool { return !old.c.ArchiveVote().Needed })
+	testenv.Eventually(w.t, "the archive is not needed", func() bool { return !old.c.ArchiveVote().Needed })
 	old.kill()
 	w.checkAcked(w.primary())
 	old.start()
-	w.eventually(old.name+" follows", func() bool { return old.c.Role() == cluster.RoleFollower })
+	testenv.Eventually(w.t, old.name+" follows", func() bool { return old.c.Role() == cluster.RoleFollower })
 }
 
 // TestArchiveMoves checks that two hosts that use the archive as a tiebreaker can switch to another object
 // store, one host at a time. Meanwhile the test keeps copying objects between the stores, as a migration tool
 // would. In the end, the new store must be the tiebreaker, under a new voter ID.
-func TestArchiveMoves(t *testing.T) {
-	t.Parallel()
+func TestArchiveMoves(t *testing.T) { virtualtest.Run(t, testArchiveMoves) }
+
+func testArchiveMoves(t *testing.T) {
 	w, st := startTwoWithArchive(t)
 	for _, n := range w.nodes {
 		n.pinAddress()
@@ -102,7 +105,7 @@ func TestArchiveMoves(t *testing.T) {
 	first := w.others(w.primary())[0]
 	copyAll(t, st, next)
 	move(first)
-	w.eventually("nobody votes by a copy", func() bool {
+	testenv.Eventually(t, "nobody votes by a copy", func() bool {
 		if p := w.currentPrimary(); p != nil {
 			copyAll(t, p.archive.store, w.others(p)[0].archive.store)
 		}
@@ -117,8 +120,9 @@ func TestArchiveMoves(t *testing.T) {
 // TestCopyOfArchiveHasNoVote checks that only the original archive can cast the third vote in a two-host
 // cluster. A host that uses a copy of the archive must not become primary with the copy's vote. The copy lacks
 // the commits acknowledged after it was made.
-func TestCopyOfArchiveHasNoVote(t *testing.T) {
-	t.Parallel()
+func TestCopyOfArchiveHasNoVote(t *testing.T) { virtualtest.Run(t, testCopyOfArchiveHasNoVote) }
+
+func testCopyOfArchiveHasNoVote(t *testing.T) {
 	w, st := startTwoWithArchive(t)
 	p := w.primary()
 	other := w.others(p)[0]
@@ -133,7 +137,7 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	p.kill()
 	other.moveTo(copy, "second")
 	other.start()
-	w.eventually(other.name+" says why it is not primary", func() bool { return other.log.Contains("different archive") })
+	testenv.Eventually(t, other.name+" says why it is not primary", func() bool { return other.log.Contains("different archive") })
 	p.start()
 	w.checkAcked(w.primary())
 	other.kill()
@@ -145,8 +149,9 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 // TestRotateTokenWithArchiveVote changes the secret token of a two-host cluster that uses the archive as a
 // tiebreaker, with and without killing the primary. Failover must still work afterward, and the archive must
 // not contain the new token in plain text.
-func TestRotateTokenWithArchiveVote(t *testing.T) {
-	t.Parallel()
+func TestRotateTokenWithArchiveVote(t *testing.T) { virtualtest.Run(t, testRotateTokenWithArchiveVote) }
+
+func testRotateTokenWithArchiveVote(t *testing.T) {
 	w, st := startTwoWithArchive(t)
 	for _, n := range w.nodes {
 		n.pinAddress()
@@ -156,7 +161,7 @@ func TestRotateTokenWithArchiveVote(t *testing.T) {
 		p := w.primary()
 		asked, old := w.others(p)[0], p.c.Token()
 		release, result := make(chan struct{}), make(chan error, 1)
-		confirming, stop := context.WithCancel(t.Context())
+		confirming, stop := context.WithCancel(virtualtest.Context(t))
 		confirmed := make(chan struct{})
 		go func() {
 			defer close(confirmed)
@@ -166,7 +171,7 @@ func TestRotateTokenWithArchiveVote(t *testing.T) {
 			_, err := asked.c.Keys.RotateToken(timeoutCtx(t), secure.Token{}, false)
 			result <- err
 		}()
-		w.eventually("the new token is used", func() bool {
+		testenv.Eventually(t, "the new token is used", func() bool {
 			r := asked.c.State().Rotation()
 			return r != nil && r.Phase == state.RotationUse
 		})
@@ -200,8 +205,9 @@ func TestRotateTokenWithArchiveVote(t *testing.T) {
 // TestArchiveVoteAfterUpgrade checks that the archive cannot be made a voter while a member runs a version
 // without that feature. The request fails on every node, and the error names the outdated member. The request
 // succeeds after the upgrade.
-func TestArchiveVoteAfterUpgrade(t *testing.T) {
-	t.Parallel()
+func TestArchiveVoteAfterUpgrade(t *testing.T) { virtualtest.Run(t, testArchiveVoteAfterUpgrade) }
+
+func testArchiveVoteAfterUpgrade(t *testing.T) {
 	w := newTestCluster(t)
 	w.timing = cluster.TimingLAN()
 	st := store.NewMemory(nil)
@@ -217,7 +223,7 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	second.downgrade(feature.Base)
 	refused := func(n *node) {
 		t.Helper()
-		w.eventually(n.name+" names the older one", func() bool {
+		testenv.Eventually(t, n.name+" names the older one", func() bool {
 			err := n.c.SetArchiveVotes(timeoutCtx(t), true)
 			if err == nil {
 				t.Fatalf("asked at %s: the archive is to vote, at which %s would stop", n.name, second.name)
@@ -232,22 +238,23 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	refused(first) // The request must also fail right after a restart, before the node has loaded the member list.
 	second.kill()
 	second.start()
-	w.eventually("the archive is wanted", func() bool { return first.c.SetArchiveVotes(timeoutCtx(t), true) == nil })
+	testenv.Eventually(t, "the archive is wanted", func() bool { return first.c.SetArchiveVotes(timeoutCtx(t), true) == nil })
 	w.awaitArchiveVoter(st, "")
 }
 
 // A two-host cluster can use either a witness node or its archive as a tie-breaking voter.
 // TestArchiveVoteAndWitness checks that it cannot use both. The errors must explain how to switch from one to
 // the other.
-func TestArchiveVoteAndWitness(t *testing.T) {
-	t.Parallel()
+func TestArchiveVoteAndWitness(t *testing.T) { virtualtest.Run(t, testArchiveVoteAndWitness) }
+
+func testArchiveVoteAndWitness(t *testing.T) {
 	refused := func(what string, err error, says string) {
 		t.Helper()
 		if !errors.Is(err, cluster.ErrInvalid) || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v; want %q", what, err, says)
 		}
 	}
-	_, first, second, witness := startTwoWithWitness(t, stableTiming)
+	_, first, second, witness := startTwoWithWitness(t, cluster.TimingAuto())
 	refused("the archive beside a witness", second.c.SetArchiveVotes(timeoutCtx(t), true), "lsnode remove witness")
 	witness.kill()
 	if err := first.c.Remove(timeoutCtx(t), "witness"); err != nil {
@@ -262,8 +269,9 @@ func TestArchiveVoteAndWitness(t *testing.T) {
 // TestArchiveWaitsForBothHosts checks that a two-host cluster starts using the archive as a tiebreaker only
 // when both hosts have caught up. Otherwise the lagging host could win an election and lose acknowledged
 // commits.
-func TestArchiveWaitsForBothHosts(t *testing.T) {
-	t.Parallel()
+func TestArchiveWaitsForBothHosts(t *testing.T) { virtualtest.Run(t, testArchiveWaitsForBothHosts) }
+
+func testArchiveWaitsForBothHosts(t *testing.T) {
 	w, st := startTwoWithArchive(t)
 	hosts := w.nodes
 	third := w.add("n3", nil)
@@ -274,12 +282,12 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 			return p != nil && len(p.c.Voters()) == n && len(p.c.VotingHosts()) == n
 		}
 	}
-	w.eventually("three hosts vote, and no archive", voters(3))
+	testenv.Eventually(t, "three hosts vote, and no archive", voters(3))
 	// Once the third host is removed, the other two add the archive as a tiebreaker. Slow down the archive to
 	// delay that step. The test then has time to make the follower appear to lag.
 	st.Inject(store.Fault{Delay: 300 * time.Millisecond})
 	third.kill()
-	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })
+	testenv.Eventually(t, "it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })
 	lacks := func(calls int) {
 		for i, n := range hosts {
 			n.data.mu.Lock()
@@ -288,7 +296,7 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 		}
 	}
 	lacks(1 << 30)
-	w.eventually("a decision on the voters", func() bool { p := w.currentPrimary(); return p != nil && len(p.c.Voters()) != 2 })
+	testenv.Eventually(t, "a decision on the voters", func() bool { p := w.currentPrimary(); return p != nil && len(p.c.Voters()) != 2 })
 	if n := len(w.primary().c.Voters()); n != 1 {
 		t.Errorf("%d vote while a host lacks something", n)
 	}

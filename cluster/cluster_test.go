@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,18 +18,13 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/internal/logtest"
-	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// TestMain runs four tests in parallel regardless of the CPU count, because they mostly wait.
-func TestMain(m *testing.M) {
-	testenv.Parallel(6) // the tests mostly wait for elections and leases
-	os.Exit(m.Run())
-}
-
-// testTimeout limits waits for events that take a second or two on an idle machine.
+// testTimeout limits waits, in virtual time.
 const testTimeout = 3 * time.Minute
 
 // node is one member of a test cluster. It can be stopped and restarted.
@@ -36,6 +32,7 @@ type node struct {
 	w         *testCluster
 	name      string
 	dir       string
+	host      string // IP address
 	disk      *disk
 	configure func(*cluster.Config) // adjusts the configuration at each start
 	origin    cluster.Origin        // passed to Bootstrap
@@ -56,36 +53,27 @@ type node struct {
 type testCluster struct {
 	t       *testing.T
 	dir     string // removed after the nodes have stopped
-	host    string // IP address on which the nodes listen
+	net     *virtualtest.Network
 	timing  cluster.Timing
 	referee *referee
 	token   secure.Token
 	nodes   []*node
 }
 
-// stableTiming is for tests that expect no failover. Its lease is so long that it should not expire even on
-// a busy machine. Tests that wait for a lease to expire set their own timing.
-var stableTiming = cluster.Timing{
-	Timing: lease.Timing{Renewal: 100 * time.Millisecond, Lease: 30 * time.Second, Margin: time.Second},
-	Raft:   5 * time.Second,
-}
-
 var hosts atomic.Uint32
 
-// newHost returns a loopback address that concurrent tests are unlikely to share.
-//
-// On 127.0.0.1, an outgoing connection could take a node's port as its source port while the node restarts. A
-// separate address avoids that.
+// newHost returns the IP address of a new host.
 func newHost() string {
-	pid := os.Getpid()
-	return fmt.Sprintf("127.%d.%d.%d", 1+pid>>8%250, pid%256, 1+hosts.Add(1)%250)
+	n := hosts.Add(1)
+	return fmt.Sprintf("127.1.%d.%d", n/250%250, 1+n%250)
 }
 
+// newTestCluster returns a cluster without nodes. The test must run in virtual time.
 func newTestCluster(t *testing.T) *testCluster {
 	if testing.Short() {
 		t.Skip("runs a real cluster")
 	}
-	w := &testCluster{t: t, dir: t.TempDir(), host: newHost(), timing: stableTiming, referee: newReferee(t), token: secure.NewToken()}
+	w := &testCluster{t: t, dir: virtualtest.TempDir(t), net: virtualtest.NetworkOf(t), timing: cluster.TimingAuto(), referee: newReferee(t), token: secure.NewToken()}
 	t.Cleanup(func() {
 		for _, n := range w.nodes {
 			n.stop()
@@ -96,7 +84,7 @@ func newTestCluster(t *testing.T) *testCluster {
 }
 
 func (w *testCluster) add(name string, change func(*cluster.Config)) *node {
-	n := &node{w: w, name: name, dir: filepath.Join(w.dir, fmt.Sprint(len(w.nodes), "-", name)), disk: newDisk(), configure: change}
+	n := &node{w: w, name: name, host: newHost(), dir: filepath.Join(w.dir, fmt.Sprint(len(w.nodes), "-", name)), disk: newDisk(), configure: change}
 	w.nodes = append(w.nodes, n)
 	return n
 }
@@ -116,13 +104,15 @@ func (n *node) tryStart(peers ...string) error {
 		level = slog.LevelDebug
 	}
 	config := cluster.Config{
-		DataDir: n.dir, Name: n.name, Listen: n.w.host + ":0", Token: n.w.token, Timing: n.w.timing,
+		DataDir: n.dir, Name: n.name, Listen: n.host + ":0", Token: n.w.token, Timing: n.w.timing,
 		Logger: slog.New(slog.NewTextHandler(io.MultiWriter(newTestWriter(n.w.t), &n.log), &slog.HandlerOptions{Level: level})).With("node", n.name),
 	}
 	if n.configure != nil {
 		n.configure(&config)
 	}
-	ctx, cancel := context.WithTimeout(n.w.t.Context(), testTimeout)
+	host, _, _ := net.SplitHostPort(config.Listen)
+	onHost := network.With(context.Background(), n.w.net.Start(host))
+	ctx, cancel := context.WithTimeout(onHost, testTimeout)
 	defer cancel()
 	c, err := cluster.Open(ctx, config)
 	if err != nil {
@@ -139,7 +129,7 @@ func (n *node) tryStart(peers ...string) error {
 		}
 	}
 	n.id, n.c, n.data = c.Self(), c, newMemData(c, n.disk, cmp.Or(n.referee, n.w.referee))
-	running, stop := context.WithCancel(context.Background())
+	running, stop := context.WithCancel(onHost)
 	done := make(chan error, 1)
 	n.cancel, n.done = stop, done
 	go func() { done <- c.Run(running, n.data) }()
@@ -215,18 +205,6 @@ func (w *testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// eventually polls condition until it is true, and fails the test after testTimeout.
-func (w *testCluster) eventually(what string, condition func() bool) {
-	w.t.Helper()
-	deadline := time.Now().Add(testTimeout)
-	for !condition() {
-		if time.Now().After(deadline) {
-			w.t.Fatalf("not within %v: %s", testTimeout, what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 // currentPrimary returns the primary, or nil if there is none.
 func (w *testCluster) currentPrimary() *node {
 	for _, n := range w.nodes {
@@ -241,12 +219,12 @@ func (w *testCluster) currentPrimary() *node {
 func (w *testCluster) primary() *node {
 	w.t.Helper()
 	var found *node
-	w.eventually("a primary that takes writes", func() bool {
+	testenv.Eventually(w.t, "a primary that takes writes", func() bool {
 		found = w.currentPrimary()
 		return found != nil
 	})
 	before := w.referee.ackedCount("app")
-	w.eventually("writes at "+found.name, func() bool { return w.referee.ackedCount("app") > before+3 })
+	testenv.Eventually(w.t, "writes at "+found.name, func() bool { return w.referee.ackedCount("app") > before+3 })
 	return found
 }
 
@@ -300,7 +278,7 @@ func (w *testCluster) startThree() {
 
 func (w *testCluster) awaitVoters(n int) {
 	w.t.Helper()
-	w.eventually(fmt.Sprintf("%d voters", n), func() bool {
+	testenv.Eventually(w.t, fmt.Sprintf("%d voters", n), func() bool {
 		for _, node := range w.nodes {
 			if node.c != nil && len(node.c.Voters()) != n {
 				return false

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -150,7 +151,7 @@ type memData struct {
 	blocked    bool           // Handover has locked out writers; guarded by mu
 	onTermEnd  func()         // if set, RunPrimary calls it when its term ends; guarded by mu
 	quit       chan struct{}  // close it to make RunPrimary resign
-	writing    sync.RWMutex   // read-locked during a commit
+	writing    vtime.Mutex    // read-locked during a commit
 }
 
 func newMemData(c *cluster.Cluster, d *disk, r *referee) *memData {
@@ -164,6 +165,9 @@ type appendRequest struct {
 	DB        string
 	Pre, Post state.Position
 }
+
+// commitInterval is the pause between the commits of a primary.
+const commitInterval = 20 * time.Millisecond
 
 var errGap = errors.New("gap")
 
@@ -306,7 +310,7 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	defer wg.Wait()
 	defer cancel()
 	began := map[string]bool{}
-	poll := time.NewTicker(5 * time.Millisecond) // polls for new databases
+	poll := time.NewTicker(commitInterval) // polls for new databases
 	defer poll.Stop()
 	for ended := false; !ended; {
 		for _, db := range m.c.State().Databases {
@@ -364,7 +368,7 @@ func (m *memData) write(ctx context.Context, db string, r cluster.PrimaryTerm) {
 			post = state.Position{Epoch: walstream.Epoch(r.Epoch), TXID: pre.TXID + 1, Checksum: pre.Checksum*31 + walstream.Checksum(r.Epoch)}
 		}
 		select {
-		case <-time.After(5 * time.Millisecond):
+		case <-time.After(commitInterval):
 		case <-ctx.Done():
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -20,7 +21,6 @@ import (
 func splitByRecovery(t *testing.T, change func(*cluster.Config)) (w *testCluster, recovered *node, old []*node) {
 	t.Helper()
 	w = newTestCluster(t)
-	w.timing.Lease, w.timing.Margin = time.Second, 100*time.Millisecond // a restarted voter waits for this lease
 	w.startThree()
 	for _, n := range w.nodes {
 		address := n.c.Address()
@@ -42,7 +42,7 @@ func splitByRecovery(t *testing.T, change func(*cluster.Config)) (w *testCluster
 
 func (n *node) recover() {
 	n.w.t.Helper()
-	r, err := cluster.OpenRecovery(n.w.t.Context(), n.dir, slog.New(slog.DiscardHandler))
+	r, err := cluster.OpenRecovery(virtualtest.Context(n.w.t), n.dir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		n.w.t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func (n *node) recover() {
 func rejoin(w *testCluster, recovered *node, old []*node) {
 	w.t.Helper()
 	for _, n := range old {
-		w.eventually(n.name+" is dropped", func() bool { return errors.Is(n.c.Removal(), cluster.ErrDropped) })
+		testenv.Eventually(w.t, n.name+" is dropped", func() bool { return errors.Is(n.c.Removal(), cluster.ErrDropped) })
 	}
 	for _, n := range old {
 		n.stop()
@@ -93,8 +93,9 @@ func startTogether(old []*node) (terms []int) {
 //
 // Finally, the test forces a failover and restarts the recovered node. That node's Raft snapshot predates the
 // joins, so it still lists the new primary as removed. The recovered node must follow the new primary anyway.
-func TestDroppedNodesReturnTogether(t *testing.T) {
-	t.Parallel()
+func TestDroppedNodesReturnTogether(t *testing.T) { virtualtest.Run(t, testDroppedNodesReturnTogether) }
+
+func testDroppedNodesReturnTogether(t *testing.T) {
 	w, recovered, old := splitByRecovery(t, nil)
 	terms := startTogether(old)
 	rejoin(w, recovered, old)
@@ -103,7 +104,7 @@ func TestDroppedNodesReturnTogether(t *testing.T) {
 	recovered.stop()
 	primary := w.primary()
 	recovered.start()
-	w.eventually("the recovered node follows", func() bool {
+	testenv.Eventually(t, "the recovered node follows", func() bool {
 		s, current := recovered.c.Current()
 		return current && s.Primary.Epoch >= primary.c.State().Primary.Epoch && len(s.Dropped) == 0
 	})
@@ -114,7 +115,10 @@ func TestDroppedNodesReturnTogether(t *testing.T) {
 //
 // If one of them is then recovered as well, it must get a higher epoch than the first recovered node.
 func TestDroppedNodesLearnFromArchive(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testDroppedNodesLearnFromArchive)
+}
+
+func testDroppedNodesLearnFromArchive(t *testing.T) {
 	var archived atomic.Pointer[cluster.ArchivedRecovery] // nil: the archive is unreachable
 	w, recovered, old := splitByRecovery(t, func(c *cluster.Config) {
 		c.ArchivedRecovery = func(context.Context) (cluster.ArchivedRecovery, error) {
@@ -130,12 +134,12 @@ func TestDroppedNodesLearnFromArchive(t *testing.T) {
 		const warning = "the cluster was recovered without this node"
 		before := old[0].log.Count(warning) + old[1].log.Count(warning)
 		terms := startTogether(old)
-		w.eventually("a candidate waits or is promoted", func() bool {
+		testenv.Eventually(t, "a candidate waits or is promoted", func() bool {
 			return old[0].log.Count(warning)+old[1].log.Count(warning) > before || w.currentPrimary() != nil
 		})
 		neverPrimary(t, old, terms)
 		for _, n := range old {
-			w.eventually(n.name+" reports the recovery", n.c.MissedRecovery)
+			testenv.Eventually(t, n.name+" reports the recovery", n.c.MissedRecovery)
 		}
 		for _, n := range old {
 			n.stop()
@@ -145,7 +149,7 @@ func TestDroppedNodesLearnFromArchive(t *testing.T) {
 	awaitCandidate()
 	archived.Store(nil)
 	old[0].start()
-	w.eventually("a node without a quorum reports the recovery", old[0].c.MissedRecovery)
+	testenv.Eventually(t, "a node without a quorum reports the recovery", old[0].c.MissedRecovery)
 	old[0].stop()
 	awaitCandidate()
 
@@ -165,11 +169,7 @@ func TestDroppedNodesLearnFromArchive(t *testing.T) {
 func TestDroppedNodesReturnAfterRotation(t *testing.T) {
 	t.Parallel()
 	for name, reachable := range map[string]bool{"at the election": true, "as primary": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			if !reachable {
-				testenv.Extended(t, "waits out the allowance for clock skew")
-			}
+		virtualtest.RunSub(t, name, func(t *testing.T) {
 			w, recovered, old := splitByRecovery(t, nil)
 			all := w.nodes
 			w.nodes = []*node{recovered}
@@ -185,7 +185,7 @@ func TestDroppedNodesReturnAfterRotation(t *testing.T) {
 			if reachable {
 				recovered.start()
 			} else { // an earlier primary would count as one that never stopped
-				w.eventually("the allowance for clock skew has passed", func() bool { return time.Since(at) > state.ClocksDiffer })
+				testenv.Eventually(t, "the allowance for clock skew has passed", func() bool { return time.Since(at) > state.ClocksDiffer })
 			}
 			w.referee = newReferee(t)
 			terms := startTogether(old)
@@ -193,7 +193,7 @@ func TestDroppedNodesReturnAfterRotation(t *testing.T) {
 				w.primary()
 				recovered.start()
 			}
-			w.eventually("a node of the old cluster is dropped", func() bool {
+			testenv.Eventually(t, "a node of the old cluster is dropped", func() bool {
 				if reachable {
 					neverPrimary(t, old, terms)
 				}

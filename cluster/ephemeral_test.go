@@ -11,12 +11,13 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // startExpiring starts a single-node cluster whose ephemeral replicas expire after the given silence.
 func startExpiring(t *testing.T, expiry time.Duration) (*testCluster, *node) {
 	w := newTestCluster(t)
-	w.timing.Raft = 200 * time.Millisecond // frequent heartbeats; a sole voter needs no long timeout
 	n := w.add("n1", func(c *cluster.Config) { cluster.SetExpiry(c, expiry) })
 	bootstrapApp(w, n)
 	return w, n
@@ -30,7 +31,7 @@ func ephemeralOf(peer *node) func(*cluster.Config) {
 // awaitEnd waits until Run returns, closes the node, and returns Run's error.
 func (n *node) awaitEnd() error {
 	n.w.t.Helper()
-	n.w.eventually(n.name+" stops", func() bool { return len(n.done) > 0 })
+	testenv.Eventually(n.w.t, n.name+" stops", func() bool { return len(n.done) > 0 })
 	err := <-n.done
 	n.done <- nil // refill the channel, because node.stop also receives from it
 	n.stop()
@@ -39,11 +40,14 @@ func (n *node) awaitEnd() error {
 
 func (n *node) awaitFollower() {
 	n.w.t.Helper()
-	n.w.eventually(n.name+" follows", func() bool { return n.c.Role() == cluster.RoleFollower })
+	testenv.Eventually(n.w.t, n.name+" follows", func() bool { return n.c.Role() == cluster.RoleFollower })
 }
 
 func TestEphemeralLeavesAndReturnsUntilRemoved(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testEphemeralLeavesAndReturnsUntilRemoved)
+}
+
+func testEphemeralLeavesAndReturnsUntilRemoved(t *testing.T) {
 	w, n1 := startExpiring(t, time.Hour)
 	e := w.add("e", ephemeralOf(n1))
 	e.start(n1.c.Address())
@@ -77,14 +81,17 @@ func TestEphemeralLeavesAndReturnsUntilRemoved(t *testing.T) {
 }
 
 func TestOnlyEphemeralExpiresAndThenRejoins(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testOnlyEphemeralExpiresAndThenRejoins)
+}
+
+func testOnlyEphemeralExpiresAndThenRejoins(t *testing.T) {
 	w, n1 := startExpiring(t, 500*time.Millisecond)
 	e, r := w.add("e", ephemeralOf(n1)), w.add("r", nonvoter)
 	r.start(n1.c.Address())
 	r.kill()
 	e.start(n1.c.Address())
 	e.kill()
-	w.eventually("it expires", func() bool { return !n1.isMember("e") })
+	testenv.Eventually(t, "it expires", func() bool { return !n1.isMember("e") })
 	e.start()
 	if err := e.awaitEnd(); !errors.Is(err, cluster.ErrDropped) {
 		t.Fatalf("after it expired, it ended with %v", err)
@@ -97,7 +104,10 @@ func TestOnlyEphemeralExpiresAndThenRejoins(t *testing.T) {
 }
 
 func TestEphemeralDisplacesNoHostAndChangesNoCluster(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testEphemeralDisplacesNoHostAndChangesNoCluster)
+}
+
+func testEphemeralDisplacesNoHostAndChangesNoCluster(t *testing.T) {
 	w, n1 := startExpiring(t, time.Hour)
 	host := w.add("host", nil)
 	host.start(n1.c.Address())
@@ -119,8 +129,9 @@ func TestEphemeralDisplacesNoHostAndChangesNoCluster(t *testing.T) {
 	}
 }
 
-func TestRotationSkipsDeadEphemeral(t *testing.T) {
-	t.Parallel()
+func TestRotationSkipsDeadEphemeral(t *testing.T) { virtualtest.Run(t, testRotationSkipsDeadEphemeral) }
+
+func testRotationSkipsDeadEphemeral(t *testing.T) {
 	w, n1 := startExpiring(t, time.Hour)
 	live, dead := w.add("live", ephemeralOf(n1)), w.add("dead", ephemeralOf(n1))
 	live.start(n1.c.Address())
@@ -133,7 +144,7 @@ func TestRotationSkipsDeadEphemeral(t *testing.T) {
 		_, err := n1.c.Keys.RotateToken(timeoutCtx(t), w.token, false)
 		rotated <- err
 	}()
-	w.eventually("the rotation ends", func() bool {
+	testenv.Eventually(t, "the rotation ends", func() bool {
 		if r := n1.c.State().Rotation(); r != nil && r.WaitsForArchive() {
 			n1.c.Keys.ConfirmArchive(timeoutCtx(t), r)
 		}
@@ -142,14 +153,17 @@ func TestRotationSkipsDeadEphemeral(t *testing.T) {
 	if !n1.c.Token().Equal(w.token) || n1.c.State().Rotation() != nil {
 		t.Fatalf("the rotation is %s", n1.c.Keys.RotationWait())
 	}
-	w.eventually("the live replica has the new token", func() bool { return live.c.Token().Equal(w.token) })
+	testenv.Eventually(t, "the live replica has the new token", func() bool { return live.c.Token().Equal(w.token) })
 	dead.start() // with the new token in its configuration, and the old one in its data directory
 	dead.awaitFollower()
 }
 
 // After many starts and kills, the cluster state, the Raft configuration and the primary's caches are as before.
 func TestEphemeralChurnLeavesNoTrace(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testEphemeralChurnLeavesNoTrace)
+}
+
+func testEphemeralChurnLeavesNoTrace(t *testing.T) {
 	starts := 6
 	if os.Getenv("LSNODE_LONG") != "" {
 		starts = 300
@@ -164,18 +178,18 @@ func TestEphemeralChurnLeavesNoTrace(t *testing.T) {
 		e := w.add(fmt.Sprint("e", i), ephemeralOf(n1))
 		e.start(n1.c.Address())
 		if ids = append(ids, e.id); i%3 == 0 {
-			w.eventually("Raft reaches it", func() bool { return e.c.Leader() != "" || e.c.Removal() != nil })
+			testenv.Eventually(t, "Raft reaches it", func() bool { return e.c.Leader() != "" || e.c.Removal() != nil })
 		}
 		e.kill()
 	}
-	w.eventually("all have expired", func() bool { return len(n1.c.Raft.Configuration()) == 1 && len(n1.c.State().Nodes) == 1 })
+	testenv.Eventually(t, "all have expired", func() bool { return len(n1.c.Raft.Configuration()) == 1 && len(n1.c.State().Nodes) == 1 })
 	if after, err := n1.c.State().Encode(); err != nil || string(after) != string(before) {
 		t.Errorf("the state was\n%s\nand is now\n%s (%v)", before, after, err)
 	}
 	if os.Getenv("LSNODE_LONG") == "" {
 		return // gossip needs several seconds to declare the nodes dead
 	}
-	w.eventually("the primary has forgotten them", func() bool {
+	testenv.Eventually(t, "the primary has forgotten them", func() bool {
 		places, _ := os.ReadFile(filepath.Join(n1.dir, "places.json"))
 		for _, id := range ids {
 			if _, known := n1.c.Gossip(id); known {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // startThreeLAN starts three voters with LAN timing, for tests in which the primary fails.
@@ -22,8 +24,9 @@ func startThreeLAN(t *testing.T) *testCluster {
 
 // TestFailOver repeatedly kills the primary. Each time another node takes over with all acknowledged
 // commits, and the killed node restarts at a new address.
-func TestFailOver(t *testing.T) {
-	t.Parallel()
+func TestFailOver(t *testing.T) { virtualtest.Run(t, testFailOver) }
+
+func testFailOver(t *testing.T) {
 	w := startThreeLAN(t)
 	for round := range 4 {
 		old := w.primary()
@@ -33,15 +36,16 @@ func TestFailOver(t *testing.T) {
 		t.Logf("round %d: %s after %s within %v", round, next.name, old.name, time.Since(began))
 		w.checkAcked(next)
 		old.start()
-		w.eventually(old.name+" follows or leads", func() bool {
+		testenv.Eventually(t, old.name+" follows or leads", func() bool {
 			return old.c.Role() == cluster.RoleFollower || old.c.Role() == cluster.RolePrimary
 		})
 	}
 }
 
 // TestRunReportsFailedFence checks that Run returns an error if the databases cannot be fenced at shutdown.
-func TestRunReportsFailedFence(t *testing.T) {
-	t.Parallel()
+func TestRunReportsFailedFence(t *testing.T) { virtualtest.Run(t, testRunReportsFailedFence) }
+
+func testRunReportsFailedFence(t *testing.T) {
 	n := startThreeLAN(t).primary()
 	n.data.mu.Lock()
 	n.data.zombie = true
@@ -56,8 +60,9 @@ func TestRunReportsFailedFence(t *testing.T) {
 
 // TestAllRestart kills and restarts every node. No node may become primary before the last lease expires,
 // and no acknowledged commit may be lost.
-func TestAllRestart(t *testing.T) {
-	t.Parallel()
+func TestAllRestart(t *testing.T) { virtualtest.Run(t, testAllRestart) }
+
+func testAllRestart(t *testing.T) {
 	w := startThreeLAN(t)
 	w.primary()
 	for _, n := range w.nodes {
@@ -73,8 +78,9 @@ func TestAllRestart(t *testing.T) {
 
 // TestUnfencedTermEnds checks that the next primary waits for the lease to expire if the old primary fails to
 // close its databases to writers.
-func TestUnfencedTermEnds(t *testing.T) {
-	t.Parallel()
+func TestUnfencedTermEnds(t *testing.T) { virtualtest.Run(t, testUnfencedTermEnds) }
+
+func testUnfencedTermEnds(t *testing.T) {
 	w := startThreeLAN(t)
 	old := w.primary()
 	old.data.mu.Lock()
@@ -82,7 +88,7 @@ func TestUnfencedTermEnds(t *testing.T) {
 	old.data.mu.Unlock()
 	epoch := old.c.State().Primary.Epoch
 	close(old.data.quit)
-	w.eventually("another term", func() bool { return old.c.State().Primary.Epoch > epoch })
+	testenv.Eventually(t, "another term", func() bool { return old.c.State().Primary.Epoch > epoch })
 	old.data.mu.Lock()
 	old.data.zombie, old.data.quit = false, make(chan struct{})
 	old.data.mu.Unlock()
@@ -91,8 +97,9 @@ func TestUnfencedTermEnds(t *testing.T) {
 
 // TestLeaseLost checks that a primary steps down when its lease renewals get no response, although it is still
 // the Raft leader. Another node must take over.
-func TestLeaseLost(t *testing.T) {
-	t.Parallel()
+func TestLeaseLost(t *testing.T) { virtualtest.Run(t, testLeaseLost) }
+
+func testLeaseLost(t *testing.T) {
 	w := startThreeLAN(t)
 	old := w.primary()
 	for _, n := range w.others(old) {
@@ -101,7 +108,7 @@ func TestLeaseLost(t *testing.T) {
 			return nil, ctx.Err()
 		})
 	}
-	w.eventually(old.name+" is not primary any more", func() bool { return old.c.Role() != cluster.RolePrimary })
+	testenv.Eventually(t, old.name+" is not primary any more", func() bool { return old.c.Role() != cluster.RolePrimary })
 	// A lease needs grants from two of the three nodes. Both followers ignore lease requests, so the old
 	// primary gets only its own grant. A follower gets its own grant and the old primary's, so it can take
 	// over.
@@ -115,11 +122,12 @@ func TestLeaseLost(t *testing.T) {
 // A primary that steps down normally passes Raft leadership to another node. In TestReelectedGoesOn, the
 // primary loses leadership and wins it back before it has finished stepping down. It must then keep leadership
 // and become primary again, in a new epoch.
-func TestReelectedGoesOn(t *testing.T) {
+func TestReelectedGoesOn(t *testing.T) { virtualtest.Run(t, testReelectedGoesOn) }
+
+func testReelectedGoesOn(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("it may take minutes until both were elected in turn: LSNODE_LONG=1")
 	}
-	t.Parallel()
 	w := startThree(t)
 	old := w.primary()
 	other, epoch := w.others(old)[0], old.c.State().Primary.Epoch
@@ -132,7 +140,7 @@ func TestReelectedGoesOn(t *testing.T) {
 	old.data.onTermEnd = func() { <-closed }
 	old.data.mu.Unlock()
 	for _, next := range []*node{other, old} {
-		w.eventually(next.name+" leads", func() bool {
+		testenv.Eventually(t, next.name+" leads", func() bool {
 			for _, n := range w.others(next) { // Send the request from whichever other node is the Raft leader now.
 				if n.c.Leader() == n.id {
 					// Ignore the error: the node may be campaigning already.
@@ -143,7 +151,7 @@ func TestReelectedGoesOn(t *testing.T) {
 		})
 	}
 	closes()
-	w.eventually("another term", func() bool { return old.c.State().Primary.Epoch > epoch })
+	testenv.Eventually(t, "another term", func() bool { return old.c.State().Primary.Epoch > epoch })
 	if next := old.c.State().Primary.Node; next != old.id {
 		t.Errorf("%s leads, and node %s is primary", old.name, next)
 	}
@@ -152,15 +160,16 @@ func TestReelectedGoesOn(t *testing.T) {
 
 // TestBrokenNodeHandsOver checks that a broken node does not block a failover. The node is elected but cannot
 // bring its databases up to date, so it must let another node become primary.
-func TestBrokenNodeHandsOver(t *testing.T) {
-	t.Parallel()
+func TestBrokenNodeHandsOver(t *testing.T) { virtualtest.Run(t, testBrokenNodeHandsOver) }
+
+func testBrokenNodeHandsOver(t *testing.T) {
 	w := startThreeLAN(t)
 	old := w.primary()
 	broken := w.others(old)[0]
 	broken.data.mu.Lock()
 	broken.data.advanceErr = errors.New("disk full")
 	broken.data.mu.Unlock()
-	w.eventually(broken.name+" tries to be primary", func() bool {
+	testenv.Eventually(t, broken.name+" tries to be primary", func() bool {
 		_ = w.primary().c.Switchover(timeoutCtx(t), broken.name) // expected to fail
 		broken.data.mu.Lock()
 		defer broken.data.mu.Unlock()
@@ -181,14 +190,15 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 // A new Raft leader must fetch any missing commits from a source node before it becomes primary.
 // TestSourceLeads checks that the leader passes leadership to the source if the source refuses the fetch. Two
 // of three nodes fail in this way. Most of their leadership transfers must go to the source.
-func TestSourceLeads(t *testing.T) {
-	t.Parallel()
+func TestSourceLeads(t *testing.T) { virtualtest.Run(t, testSourceLeads) }
+
+func testSourceLeads(t *testing.T) {
 	w := startThreeLAN(t)
 	// The test expects leadership to be transferred specifically to the source node. Make the last node the
 	// source. A transfer without a target prefers the first nodes, so choosing one of them could let the test
 	// pass by accident.
 	source := w.nodes[len(w.nodes)-1]
-	w.eventually("the last one is primary", func() bool {
+	testenv.Eventually(t, "the last one is primary", func() bool {
 		if now := w.primary(); now != source {
 			_ = now.c.Switchover(timeoutCtx(t), source.name) // may fail until the target has caught up
 		}
@@ -207,11 +217,11 @@ func TestSourceLeads(t *testing.T) {
 	for range 3 {
 		epoch := source.c.State().Primary.Epoch
 		close(source.data.quit)
-		w.eventually("its term has ended", func() bool { return source.c.Role() != cluster.RolePrimary })
+		testenv.Eventually(t, "its term has ended", func() bool { return source.c.Role() != cluster.RolePrimary })
 		source.data.mu.Lock()
 		source.data.quit = make(chan struct{})
 		source.data.mu.Unlock()
-		w.eventually("it is primary again", func() bool { return source.c.State().Primary.Epoch > epoch && source.c.Role() == cluster.RolePrimary })
+		testenv.Eventually(t, "it is primary again", func() bool { return source.c.State().Primary.Epoch > epoch && source.c.Role() == cluster.RolePrimary })
 	}
 	mu.Lock()
 	defer mu.Unlock()
@@ -231,8 +241,9 @@ func TestSourceLeads(t *testing.T) {
 	}
 }
 
-func TestAbstainingNodeIsNotPrimary(t *testing.T) {
-	t.Parallel()
+func TestAbstainingNodeIsNotPrimary(t *testing.T) { virtualtest.Run(t, testAbstainingNodeIsNotPrimary) }
+
+func testAbstainingNodeIsNotPrimary(t *testing.T) {
 	w := startThreeLAN(t)
 	old := w.primary()
 	abstaining := w.others(old)[0]
@@ -244,14 +255,15 @@ func TestAbstainingNodeIsNotPrimary(t *testing.T) {
 	if next == abstaining {
 		t.Errorf("%s is primary", abstaining.name)
 	}
-	w.eventually(old.name+" is seen to be dead", func() bool { return !next.c.Alive(old.id) })
+	testenv.Eventually(t, old.name+" is seen to be dead", func() bool { return !next.c.Alive(old.id) })
 	w.checkAcked(next)
 }
 
 // TestPreferredButBroken checks that a high-priority node that cannot bring its databases up to date is
 // tried at most four times before another node becomes primary.
-func TestPreferredButBroken(t *testing.T) {
-	t.Parallel()
+func TestPreferredButBroken(t *testing.T) { virtualtest.Run(t, testPreferredButBroken) }
+
+func testPreferredButBroken(t *testing.T) {
 	w := newTestCluster(t)
 	w.timing = cluster.TimingLAN()
 	first := w.add("n1", nil)
@@ -269,7 +281,7 @@ func TestPreferredButBroken(t *testing.T) {
 	old := w.primary()
 	epoch := old.c.State().Primary.Epoch
 	close(old.data.quit) // resign; all three nodes keep running
-	w.eventually("another node is primary", func() bool { return old.c.State().Primary.Epoch > epoch })
+	testenv.Eventually(t, "another node is primary", func() bool { return old.c.State().Primary.Epoch > epoch })
 	old.data.mu.Lock()
 	old.data.quit = make(chan struct{})
 	old.data.mu.Unlock()

@@ -11,13 +11,15 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // downgrade makes a running non-voter behave like a released binary of the given level, until its next start. The
 // node loses the newer RPC methods, and greets the other nodes without a level.
 func (n *node) downgrade(level feature.Level) {
 	n.w.t.Helper()
-	n.w.eventually(n.name+" has announced itself", func() bool { _, ok := n.c.Current(); return ok })
+	testenv.Eventually(n.w.t, n.name+" has announced itself", func() bool { _, ok := n.c.Current(); return ok })
 	for method, since := range map[string]feature.Level{"cluster.features": feature.Reported,
 		"cluster.timing": feature.Timing, "cluster.sent": feature.Sinks, "cluster.tasks": feature.Tasks} {
 		if since > level {
@@ -29,12 +31,13 @@ func (n *node) downgrade(level feature.Level) {
 		if err := n.c.Call(timeoutCtx(n.w.t), other.id, "cluster.greet", greeting, nil); err != nil {
 			n.w.t.Fatal(err)
 		}
-		n.w.eventually(other.name+" knows the level of "+n.name, func() bool { return other.c.FeatureLevel(n.id) == level })
+		testenv.Eventually(n.w.t, other.name+" knows the level of "+n.name, func() bool { return other.c.FeatureLevel(n.id) == level })
 	}
 }
 
-func TestFeatureLevelOutlivesMember(t *testing.T) {
-	t.Parallel()
+func TestFeatureLevelOutlivesMember(t *testing.T) { virtualtest.Run(t, testFeatureLevelOutlivesMember) }
+
+func testFeatureLevelOutlivesMember(t *testing.T) {
 	w, first := startOne(t)
 	first.pinAddress()
 	replica := func(name string) *node {
@@ -50,7 +53,7 @@ func TestFeatureLevelOutlivesMember(t *testing.T) {
 	first.start()
 	w.primary()
 	later := replica("later")
-	w.eventually("the later member knows the levels", func() bool {
+	testenv.Eventually(t, "the later member knows the levels", func() bool {
 		return later.c.FeatureLevel(dead.id) == feature.Current && len(later.c.State().Nodes) == 4
 	})
 	for _, n := range []*node{first, later} {
@@ -64,9 +67,9 @@ func TestFeatureLevelOutlivesMember(t *testing.T) {
 	}
 
 	old.start() // upgrade
-	recordsOnly, cancel := context.WithCancel(t.Context())
+	recordsOnly, cancel := context.WithCancel(virtualtest.Context(t))
 	cancel()
-	w.eventually("the upgrade is known", func() bool { return later.c.AllSupport(recordsOnly, feature.Reported) == nil })
+	testenv.Eventually(t, "the upgrade is known", func() bool { return later.c.AllSupport(recordsOnly, feature.Reported) == nil })
 
 	old.kill()
 	later.kill()

@@ -15,6 +15,9 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/internal/logtest"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // zone is a fake DNS resolver whose SRV records list the nodes started so far.
@@ -46,29 +49,20 @@ type founders struct {
 	log    logtest.Log // shared by all nodes
 }
 
-// startNode opens a node at a free address, and bootstraps or joins as Cluster.Found decides. The begun
+// startNode opens a node on a new host, and bootstraps or joins as Cluster.Found decides. The begun
 // result is true if the node was chosen to bootstrap.
 func (f *founders) startNode(ctx context.Context, name string) (c *cluster.Cluster, begun bool, err error) {
-	// Find a free port by opening and closing a listener. Give the node its own IP address, so that other nodes
-	// cannot take the port before this one listens on it.
 	host := newHost()
-	listener, err := net.Listen("tcp", host+":0")
-	if err != nil {
-		return nil, false, err
-	}
-	address := listener.Addr().(*net.TCPAddr)
-	if err := listener.Close(); err != nil {
-		return nil, false, err
-	}
+	ctx = network.With(ctx, virtualtest.NetworkOf(f.t).Start(host))
 	c, err = cluster.Open(ctx, cluster.Config{
-		DataDir: filepath.Join(f.dir, name), Name: name, Listen: address.String(), Token: f.token, Resolver: f.zone,
+		DataDir: filepath.Join(f.dir, name), Name: name, Listen: host + ":7400", Token: f.token, Resolver: f.zone,
 		Logger: slog.New(slog.NewTextHandler(io.MultiWriter(newTestWriter(f.t), &f.log), nil)).With("node", name),
 	})
 	if err != nil {
 		return nil, false, err
 	}
 	f.zone.mu.Lock()
-	f.zone.records = append(f.zone.records, &net.SRV{Target: host + ".", Port: uint16(address.Port)})
+	f.zone.records = append(f.zone.records, &net.SRV{Target: host + ".", Port: 7400})
 	f.zone.mu.Unlock()
 	peers := []string{"srv:lsnode"}
 	if begun, err = c.Found(ctx, peers, f.expect); err != nil {
@@ -83,9 +77,8 @@ func (f *founders) startNode(ctx context.Context, name string) (c *cluster.Clust
 // Nodes that start concurrently and expect the same cluster size bootstrap exactly one cluster.
 func TestFound(t *testing.T) {
 	for _, size := range []int{3, 5} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			t.Parallel()
-			f := &founders{t: t, zone: &zone{}, token: secure.NewToken(), dir: t.TempDir(), expect: size}
+		virtualtest.RunSub(t, fmt.Sprint(size), func(t *testing.T) {
+			f := &founders{t: t, zone: &zone{}, token: secure.NewToken(), dir: virtualtest.TempDir(t), expect: size}
 			ctx := timeoutCtx(t)
 			var (
 				wg    sync.WaitGroup
@@ -93,7 +86,7 @@ func TestFound(t *testing.T) {
 				ids   = map[string]int{}
 				began int
 			)
-			running, stop := context.WithCancel(t.Context())
+			running, stop := context.WithCancel(virtualtest.Context(t))
 			defer stop()
 			referee := newReferee(t)
 			for i := range size {
@@ -134,10 +127,11 @@ func TestFound(t *testing.T) {
 }
 
 // While fewer nodes than expected are running, no node bootstraps a cluster or votes on which node should.
-func TestFoundNeedsAll(t *testing.T) {
-	t.Parallel()
-	f := &founders{t: t, zone: &zone{}, token: secure.NewToken(), dir: t.TempDir(), expect: 3}
-	short, cancel := context.WithCancel(t.Context())
+func TestFoundNeedsAll(t *testing.T) { virtualtest.Run(t, testFoundNeedsAll) }
+
+func testFoundNeedsAll(t *testing.T) {
+	f := &founders{t: t, zone: &zone{}, token: secure.NewToken(), dir: virtualtest.TempDir(t), expect: 3}
+	short, cancel := context.WithCancel(virtualtest.Context(t))
 	var wg sync.WaitGroup
 	for i := range 2 {
 		wg.Go(func() {
@@ -152,8 +146,7 @@ func TestFoundNeedsAll(t *testing.T) {
 			}
 		})
 	}
-	w := &testCluster{t: t}
-	w.eventually("both have met", func() bool {
+	testenv.Eventually(t, "both have met", func() bool {
 		return f.log.Contains("node=n0", "found 2 of 3 nodes") && f.log.Contains("node=n1", "found 2 of 3 nodes")
 	})
 	cancel()

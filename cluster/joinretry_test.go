@@ -3,13 +3,13 @@ package cluster_test
 import (
 	"testing"
 
-	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 )
 
 // A node that joins through a follower while the leader is dead retries until there is a new leader.
-func TestJoinJustAfterLeaderDied(t *testing.T) {
-	t.Parallel()
-	testenv.Extended(t, "waits out a 30 s lease")
+func TestJoinJustAfterLeaderDied(t *testing.T) { virtualtest.Run(t, testJoinJustAfterLeaderDied) }
+
+func testJoinJustAfterLeaderDied(t *testing.T) {
 	w := startThree(t)
 	primary := w.primary()
 	follower := w.others(primary)[0]

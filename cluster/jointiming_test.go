@@ -10,12 +10,15 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // In a cluster with --timing wan, a new member with --timing lan is rejected. A new member with automatic
 // timing adopts wan and keeps it across a restart.
-func TestJoinFixedTiming(t *testing.T) {
-	t.Parallel()
+func TestJoinFixedTiming(t *testing.T) { virtualtest.Run(t, testJoinFixedTiming) }
+
+func testJoinFixedTiming(t *testing.T) {
 	w := newTestCluster(t)
 	w.timing = cluster.TimingWAN()
 	lan := func(c *cluster.Config) { c.Timing = cluster.TimingLAN() }
@@ -34,7 +37,7 @@ func TestJoinFixedTiming(t *testing.T) {
 	auto := w.add("n3", func(c *cluster.Config) { c.Timing = member.TimingAuto() })
 	auto.start(second.c.Address())
 	w.awaitVoters(3)
-	w.eventually("n3 has recorded the longer lease", func() bool {
+	testenv.Eventually(t, "n3 has recorded the longer lease", func() bool {
 		text, _ := os.ReadFile(filepath.Join(auto.dir, "promise.json")) // ignore the error: the file may not exist yet
 		return strings.Contains(string(text), `"lease":4000000000`)
 	})
@@ -50,8 +53,9 @@ func TestJoinFixedTiming(t *testing.T) {
 
 // A member may restart with a shorter lease than the cluster's, as happens when --timing is changed on one
 // node at a time.
-func TestRestartWithShorterTiming(t *testing.T) {
-	t.Parallel()
+func TestRestartWithShorterTiming(t *testing.T) { virtualtest.Run(t, testRestartWithShorterTiming) }
+
+func testRestartWithShorterTiming(t *testing.T) {
 	w := newTestCluster(t)
 	w.timing = cluster.TimingWAN()
 	w.startThree()
@@ -59,7 +63,7 @@ func TestRestartWithShorterTiming(t *testing.T) {
 	n.stop()
 	n.configure = func(c *cluster.Config) { c.Timing = cluster.TimingLAN() }
 	n.start()
-	w.eventually("the node has a role again", func() bool {
+	testenv.Eventually(t, "the node has a role again", func() bool {
 		return n.c.Role() == cluster.RoleFollower || n.c.Role() == cluster.RolePrimary
 	})
 }

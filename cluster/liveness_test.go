@@ -5,17 +5,18 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/gossip"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A member that gossip cannot reach counts as alive for as long as it responds over TCP.
-func TestMemberWithoutGossipIsAlive(t *testing.T) {
-	t.Parallel()
-	testenv.Extended(t, "waits for gossip to declare a member dead")
+func TestMemberWithoutGossipIsAlive(t *testing.T) { virtualtest.Run(t, testMemberWithoutGossipIsAlive) }
+
+func testMemberWithoutGossipIsAlive(t *testing.T) {
 	w, first := startOne(t)
 	second := w.add("n2", nil)
 	second.start(first.c.Address())
-	w.eventually("gossip sees the member", func() bool { return first.c.Alive(second.id) })
+	testenv.Eventually(t, "gossip sees the member", func() bool { return first.c.Alive(second.id) })
 	if first.c.GossipBlocked(second.id) {
 		t.Error("gossip is reported as blocked while it works")
 	}
@@ -25,9 +26,9 @@ func TestMemberWithoutGossipIsAlive(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w.eventually("the member is alive without gossip", func() bool {
+	testenv.Eventually(t, "the member is alive without gossip", func() bool {
 		return first.c.GossipBlocked(second.id) && first.c.Alive(second.id)
 	})
 	second.kill()
-	w.eventually("the member is dead", func() bool { return !first.c.Alive(second.id) && !first.c.GossipBlocked(second.id) })
+	testenv.Eventually(t, "the member is dead", func() bool { return !first.c.Alive(second.id) && !first.c.GossipBlocked(second.id) })
 }

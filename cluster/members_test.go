@@ -19,19 +19,21 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func timeoutCtx(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(virtualtest.Context(t), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 // TestSoleVoterRestarts checks that a restarted sole voter becomes primary again in a higher epoch, with
 // the same node ID, cluster ID and commits.
-func TestSoleVoterRestarts(t *testing.T) {
-	t.Parallel()
+func TestSoleVoterRestarts(t *testing.T) { virtualtest.Run(t, testSoleVoterRestarts) }
+
+func testSoleVoterRestarts(t *testing.T) {
 	w, n := startOne(t)
 	id, cluster1, epoch := n.c.Self(), n.c.ID(), n.c.State().Primary.Epoch
 	for range 3 {
@@ -55,7 +57,7 @@ func TestBootstrapGoesOn(t *testing.T) {
 	t.Parallel()
 	want := cluster.Origin{ID: identity.NewID(), Epoch: 7, Databases: []string{"app", "log"}}
 	for _, cutOff := range []bool{false, true} {
-		t.Run(fmt.Sprintf("cut off %v", cutOff), func(t *testing.T) {
+		virtualtest.RunSub(t, fmt.Sprintf("cut off %v", cutOff), func(t *testing.T) {
 			n := newTestCluster(t).add("n1", nil)
 			n.origin = want
 			if cutOff {
@@ -66,7 +68,7 @@ func TestBootstrapGoesOn(t *testing.T) {
 				n.origin = want
 			}
 			n.start()
-			n.w.eventually("primary", func() bool { return n.c.Role() == cluster.RolePrimary })
+			testenv.Eventually(t, "primary", func() bool { return n.c.Role() == cluster.RolePrimary })
 			s := n.c.State()
 			if n.c.ID() != want.ID || s.ClusterID != want.ID || !slices.Equal(s.Databases, want.Databases) || s.Primary.Epoch < 1_000_000 {
 				t.Errorf("cluster %s, %s with %v, primary in epoch %d; want %+v", n.c.ID(), s.ClusterID, s.Databases, s.Primary.Epoch, want)
@@ -78,19 +80,20 @@ func TestBootstrapGoesOn(t *testing.T) {
 // A cluster avoids having two voters, because the failure of either would stop it.
 // TestSecondVoterComesWithThird checks that the number of voters goes from one to three when a third eligible
 // member joins, and back to one when that member is removed.
-func TestSecondVoterComesWithThird(t *testing.T) {
-	t.Parallel()
+func TestSecondVoterComesWithThird(t *testing.T) { virtualtest.Run(t, testSecondVoterComesWithThird) }
+
+func testSecondVoterComesWithThird(t *testing.T) {
 	w, n1 := startOne(t)
 	n2 := w.add("n2", nil)
 	n2.start(n1.c.Address())
-	w.eventually("n2 has caught up", func() bool { return n1.data.CaughtUp(n2.c.Self()) })
+	testenv.Eventually(t, "n2 has caught up", func() bool { return n1.data.CaughtUp(n2.c.Self()) })
 	w.primary()
 	if got := len(n1.c.Voters()); got != 1 {
 		t.Errorf("%d voters with two members", got)
 	}
 	replica := w.add("replica", func(c *cluster.Config) { c.Nonvoter = true })
 	replica.start(n2.c.Address()) // join through a follower
-	w.eventually("the replica has caught up", func() bool { return n1.data.CaughtUp(replica.c.Self()) })
+	testenv.Eventually(t, "the replica has caught up", func() bool { return n1.data.CaughtUp(replica.c.Self()) })
 	w.primary()
 	if got := len(n1.c.Voters()); got != 1 {
 		t.Errorf("%d voters with two members and a replica", got)
@@ -105,14 +108,15 @@ func TestSecondVoterComesWithThird(t *testing.T) {
 		t.Fatal(err)
 	}
 	n3.awaitRemoved()
-	w.eventually("one voter is left", func() bool { return len(n1.c.Voters()) == 1 })
+	testenv.Eventually(t, "one voter is left", func() bool { return len(n1.c.Voters()) == 1 })
 	w.checkAcked(w.primary())
 }
 
 // TestReplicaPromisesNothing checks that the primary sends no lease renewals to a member that is configured not
 // to vote. When restarted without that setting, the member must become a voter.
-func TestReplicaPromisesNothing(t *testing.T) {
-	t.Parallel()
+func TestReplicaPromisesNothing(t *testing.T) { virtualtest.Run(t, testReplicaPromisesNothing) }
+
+func testReplicaPromisesNothing(t *testing.T) {
 	w, n1 := startOne(t)
 	count := func(n *node) *atomic.Int64 {
 		asked := new(atomic.Int64)
@@ -125,7 +129,7 @@ func TestReplicaPromisesNothing(t *testing.T) {
 	}
 	replica := w.add("replica", func(c *cluster.Config) { c.Nonvoter = true })
 	none, some := count(replica), count(w.add("n2", nil))
-	w.eventually("another member is asked again and again", func() bool { return some.Load() > 5 })
+	testenv.Eventually(t, "another member is asked again and again", func() bool { return some.Load() > 5 })
 	if n := none.Load(); n > 0 {
 		t.Errorf("the replica was asked for %d promises", n)
 	}
@@ -135,12 +139,13 @@ func TestReplicaPromisesNothing(t *testing.T) {
 	w.awaitVoters(3)
 }
 
-func TestRemovedNodeFindsOut(t *testing.T) {
-	t.Parallel()
+func TestRemovedNodeFindsOut(t *testing.T) { virtualtest.Run(t, testRemovedNodeFindsOut) }
+
+func testRemovedNodeFindsOut(t *testing.T) {
 	w, primary := startOne(t)
 	gone := w.add("n2", nil)
 	gone.start(primary.c.Address())
-	w.eventually("it follows", func() bool { return gone.c.Role() == cluster.RoleFollower })
+	testenv.Eventually(t, "it follows", func() bool { return gone.c.Role() == cluster.RoleFollower })
 	gone.kill()
 	if err := primary.c.Remove(timeoutCtx(t), gone.name); err != nil {
 		t.Fatal(err)
@@ -151,10 +156,11 @@ func TestRemovedNodeFindsOut(t *testing.T) {
 
 // TestRemovedNodeIsNotTold checks that a removed node learns of its removal even if it misses the primary's
 // notification. The node finds out after it has had no Raft leader for a while.
-func TestRemovedNodeIsNotTold(t *testing.T) {
-	t.Parallel()
+func TestRemovedNodeIsNotTold(t *testing.T) { virtualtest.Run(t, testRemovedNodeIsNotTold) }
+
+func testRemovedNodeIsNotTold(t *testing.T) {
 	w, primary := startOne(t)
-	gone := w.add("n2", func(c *cluster.Config) { c.Timing.Raft = cluster.TimingLAN().Raft })
+	gone := w.add("n2", nil)
 	gone.start(primary.c.Address())
 	gone.c.Server.Handle("cluster.removed", nil)
 	if err := primary.c.Remove(timeoutCtx(t), gone.name); err != nil {
@@ -166,13 +172,14 @@ func TestRemovedNodeIsNotTold(t *testing.T) {
 // TestRemovalThatWasCutOff checks that the next primary completes an interrupted removal of a member, and that
 // the member learns of it. The test removes the member from the Raft configuration but leaves it in the
 // cluster's replicated member list.
-func TestRemovalThatWasCutOff(t *testing.T) {
-	t.Parallel()
+func TestRemovalThatWasCutOff(t *testing.T) { virtualtest.Run(t, testRemovalThatWasCutOff) }
+
+func testRemovalThatWasCutOff(t *testing.T) {
 	w := startThree(t)
 	old := w.primary()
-	half := w.add("half", func(c *cluster.Config) { c.Nonvoter = true; c.Timing.Raft = cluster.TimingLAN().Raft })
+	half := w.add("half", func(c *cluster.Config) { c.Nonvoter = true })
 	half.start(old.c.Address())
-	w.eventually("it follows", func() bool { return half.c.Role() == cluster.RoleFollower })
+	testenv.Eventually(t, "it follows", func() bool { return half.c.Role() == cluster.RoleFollower })
 	if err := old.c.ForgetInRaft(timeoutCtx(t), half.id); err != nil {
 		t.Fatal(err)
 	}
@@ -183,11 +190,12 @@ func TestRemovalThatWasCutOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	half.awaitRemoved()
-	w.eventually("its name is free", func() bool { _, ok := w.nodes[0].c.State().Named("half"); return !ok })
+	testenv.Eventually(t, "its name is free", func() bool { _, ok := w.nodes[0].c.State().Named("half"); return !ok })
 }
 
-func TestLeave(t *testing.T) {
-	t.Parallel()
+func TestLeave(t *testing.T) { virtualtest.Run(t, testLeave) }
+
+func testLeave(t *testing.T) {
 	w := startThree(t)
 	old := w.primary()
 	if err := old.c.Leave(timeoutCtx(t)); err != nil {
@@ -196,8 +204,8 @@ func TestLeave(t *testing.T) {
 	old.awaitRemoved()
 	next := w.primary()
 	w.checkAcked(next)
-	w.eventually("it is forgotten", func() bool { _, ok := next.c.State().Named(old.name); return !ok })
-	w.eventually("one voter is left", func() bool { return len(next.c.Voters()) == 1 })
+	testenv.Eventually(t, "it is forgotten", func() bool { _, ok := next.c.State().Named(old.name); return !ok })
+	testenv.Eventually(t, "one voter is left", func() bool { return len(next.c.Voters()) == 1 })
 	if err := next.c.Leave(timeoutCtx(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -209,8 +217,9 @@ func TestLeave(t *testing.T) {
 
 // The sole voter can leave once another member has caught up. This is how a single node moves to another
 // host.
-func TestOnlyVoterLeaves(t *testing.T) {
-	t.Parallel()
+func TestOnlyVoterLeaves(t *testing.T) { virtualtest.Run(t, testOnlyVoterLeaves) }
+
+func testOnlyVoterLeaves(t *testing.T) {
 	w, old := startOne(t)
 	next := w.add("n2", nil)
 	next.start(old.c.Address())
@@ -219,13 +228,14 @@ func TestOnlyVoterLeaves(t *testing.T) {
 	}
 	old.awaitRemoved()
 	w.checkAcked(w.primary())
-	w.eventually("it is alone", func() bool { return next.c.SoleVoter() && len(next.c.State().Nodes) == 1 })
+	testenv.Eventually(t, "it is alone", func() bool { return next.c.SoleVoter() && len(next.c.State().Nodes) == 1 })
 }
 
 // TestLeaveWhileBecomingAVoter removes a member just before it would become a voter. The primary must not
 // make it a voter anyway, because a voter that never responds would enlarge the quorum.
-func TestLeaveWhileBecomingAVoter(t *testing.T) {
-	t.Parallel()
+func TestLeaveWhileBecomingAVoter(t *testing.T) { virtualtest.Run(t, testLeaveWhileBecomingAVoter) }
+
+func testLeaveWhileBecomingAVoter(t *testing.T) {
 	w := startThree(t)
 	p := w.primary()
 	gone := make(chan error, 1)
@@ -241,7 +251,7 @@ func TestLeaveWhileBecomingAVoter(t *testing.T) {
 	if err := <-gone; err != nil {
 		t.Fatal(err)
 	}
-	w.eventually("it was tried", func() bool {
+	testenv.Eventually(t, "it was tried", func() bool {
 		return p.log.Contains("a voter: unknown node") || p.log.Contains("node is a voter now", "voters=4")
 	})
 	if voters := p.c.Voters(); len(voters) != 3 {
@@ -252,8 +262,9 @@ func TestLeaveWhileBecomingAVoter(t *testing.T) {
 
 // TestLostDataDir checks that a node with an emptied data directory joins as a new node and may reuse its
 // name, while the name of a live node is rejected.
-func TestLostDataDir(t *testing.T) {
-	t.Parallel()
+func TestLostDataDir(t *testing.T) { virtualtest.Run(t, testLostDataDir) }
+
+func testLostDataDir(t *testing.T) {
 	w := startThree(t)
 	primary := w.primary()
 	lost := w.others(primary)[0]
@@ -278,13 +289,14 @@ func TestLostDataDir(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-func TestJoinNeedsToken(t *testing.T) {
-	t.Parallel()
+func TestJoinNeedsToken(t *testing.T) { virtualtest.Run(t, testJoinNeedsToken) }
+
+func testJoinNeedsToken(t *testing.T) {
 	w := newTestCluster(t)
 	n1 := w.add("n1", nil)
 	n1.start()
 	for want, token := range map[error]secure.Token{cluster.ErrNoToken: {}, cluster.ErrTokenRefused: secure.NewToken()} {
-		c, err := cluster.Open(timeoutCtx(t), cluster.Config{DataDir: t.TempDir(), Name: "stranger", Listen: "127.0.0.1:0", Token: token})
+		c, err := cluster.Open(timeoutCtx(t), cluster.Config{DataDir: virtualtest.TempDir(t), Name: "stranger", Listen: "127.0.0.1:0", Token: token})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -302,8 +314,9 @@ func TestJoinNeedsToken(t *testing.T) {
 
 // A node started from a copy of a member's data directory, as in a cloned virtual machine, is rejected while
 // the member runs. Once the member has stopped, the copy can take its place.
-func TestCopiedDataDir(t *testing.T) {
-	t.Parallel()
+func TestCopiedDataDir(t *testing.T) { virtualtest.Run(t, testCopiedDataDir) }
+
+func testCopiedDataDir(t *testing.T) {
 	w := startThree(t)
 	p := w.primary()
 	var original *node
@@ -318,7 +331,7 @@ func TestCopiedDataDir(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	original.start()
-	w.eventually("it is back", func() bool { return p.c.State().Nodes[original.id].Address == original.c.Address() })
+	testenv.Eventually(t, "it is back", func() bool { return p.c.State().Nodes[original.id].Address == original.c.Address() })
 	clone.start()
 	select {
 	case err := <-clone.done:
@@ -335,15 +348,15 @@ func TestCopiedDataDir(t *testing.T) {
 	}
 	original.kill()
 	clone.start()
-	w.eventually("the copy is the member", func() bool { return p.c.State().Nodes[clone.id].Address == clone.c.Address() })
+	testenv.Eventually(t, "the copy is the member", func() bool { return p.c.State().Nodes[clone.id].Address == clone.c.Address() })
 	w.checkAcked(w.primary())
 }
 
 // A node started from a copy of a running member's data directory exits with ErrTwin, even if the Raft leader
 // has just died. The test kills the node that bootstrapped the cluster, which is normally the leader.
-func TestCopyIsRefusedWithoutLeader(t *testing.T) {
-	t.Parallel()
-	testenv.Extended(t, "waits out a 30 s lease")
+func TestCopyIsRefusedWithoutLeader(t *testing.T) { virtualtest.Run(t, testCopyIsRefusedWithoutLeader) }
+
+func testCopyIsRefusedWithoutLeader(t *testing.T) {
 	w := startThree(t)
 	original := w.nodes[2]
 	original.kill()
@@ -352,7 +365,7 @@ func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	original.start()
-	w.eventually("it is back", func() bool {
+	testenv.Eventually(t, "it is back", func() bool {
 		p := w.primary()
 		return p.c.State().Nodes[original.id].Address == original.c.Address()
 	})
@@ -371,12 +384,13 @@ func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 }
 
 // A failed join with the wrong token does not prevent a later join with the right one.
-func TestJoinAfterAWrongToken(t *testing.T) {
-	t.Parallel()
+func TestJoinAfterAWrongToken(t *testing.T) { virtualtest.Run(t, testJoinAfterAWrongToken) }
+
+func testJoinAfterAWrongToken(t *testing.T) {
 	w := newTestCluster(t)
 	n1 := w.add("n1", nil)
 	n1.start()
-	dir := t.TempDir()
+	dir := virtualtest.TempDir(t)
 	for _, token := range []secure.Token{secure.NewToken(), n1.c.Token()} {
 		c, err := cluster.Open(timeoutCtx(t), cluster.Config{DataDir: dir, Name: "late", Listen: "127.0.0.1:0", Token: token})
 		if err != nil {
@@ -397,8 +411,9 @@ func TestJoinAfterAWrongToken(t *testing.T) {
 
 // TestUnfinishedBootstrap simulates a crash during bootstrap, before the node has stored its cluster ID. After
 // a restart, the node must refuse to join another cluster, and must finish the bootstrap with the original ID.
-func TestUnfinishedBootstrap(t *testing.T) {
-	t.Parallel()
+func TestUnfinishedBootstrap(t *testing.T) { virtualtest.Run(t, testUnfinishedBootstrap) }
+
+func testUnfinishedBootstrap(t *testing.T) {
 	w := newTestCluster(t)
 	n1 := w.add("n1", nil)
 	n1.start()
@@ -424,11 +439,12 @@ func TestUnfinishedBootstrap(t *testing.T) {
 	if n1.c.ID() != id {
 		t.Errorf("the cluster is %s, was %s", n1.c.ID(), id)
 	}
-	w.eventually("it is primary", func() bool { return n1.c.Role() == cluster.RolePrimary })
+	testenv.Eventually(t, "it is primary", func() bool { return n1.c.Role() == cluster.RolePrimary })
 }
 
-func TestDataDirIsLocked(t *testing.T) {
-	t.Parallel()
+func TestDataDirIsLocked(t *testing.T) { virtualtest.Run(t, testDataDirIsLocked) }
+
+func testDataDirIsLocked(t *testing.T) {
 	w := newTestCluster(t)
 	n1 := w.add("n1", nil)
 	n1.start()

@@ -5,12 +5,15 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // While failover is paused, switchovers work, but no node replaces a dead primary. That primary resumes its
 // role when it restarts. After Resume, another node can take over.
-func TestPause(t *testing.T) {
-	t.Parallel()
+func TestPause(t *testing.T) { virtualtest.Run(t, testPause) }
+
+func testPause(t *testing.T) {
 	w := startThreeLAN(t)
 	old := w.primary()
 	asked := w.others(old)[0]
@@ -18,7 +21,7 @@ func TestPause(t *testing.T) {
 		t.Fatal(err)
 	}
 	heir := w.others(old)[1]
-	w.eventually("a switchover succeeds", func() bool { // a busy machine may be without a primary for a while
+	testenv.Eventually(t, "a switchover succeeds", func() bool { // a busy machine may be without a primary for a while
 		err := asked.c.Switchover(timeoutCtx(t), heir.name)
 		if err != nil && !errors.Is(err, cluster.ErrNoPrimary) {
 			t.Fatal(err)
@@ -28,13 +31,13 @@ func TestPause(t *testing.T) {
 	if next := w.primary(); next != heir {
 		t.Fatalf("%s is primary, and %s was to be", next.name, heir.name)
 	}
-	w.eventually("the heir is no heir any more", func() bool { p := heir.c.State().Paused; return p != nil && p.Heir == "" })
+	testenv.Eventually(t, "the heir is no heir any more", func() bool { p := heir.c.State().Paused; return p != nil && p.Heir == "" })
 
 	before := heir.c.State().Primary.Epoch
 	address := heir.c.Address()
 	heir.configure = func(c *cluster.Config) { c.Listen = address }
 	heir.kill()
-	w.eventually("another node leads", func() bool {
+	testenv.Eventually(t, "another node leads", func() bool {
 		for _, n := range w.others(heir) {
 			// Wait until another node has won the Raft election but stays read-only because failover is paused.
 			// The higher epoch shows that the node has tried to become primary: a new leader raises the epoch
@@ -53,7 +56,7 @@ func TestPause(t *testing.T) {
 	w.checkAcked(heir)
 
 	heir.kill()
-	w.eventually("another node leads", func() bool {
+	testenv.Eventually(t, "another node leads", func() bool {
 		for _, n := range w.others(heir) {
 			if n.c.Leader() == n.id && n.c.Role() == cluster.RoleFenced {
 				return true

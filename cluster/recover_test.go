@@ -6,18 +6,21 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A quorum-loss recovery ("lsnode recover") that is run on one node by mistake does not harm the live majority.
 // The majority continues, and the node rejoins it with its existing data directory. No commit that the majority
 // acknowledged is lost.
-func TestRecoveredBesideAMajority(t *testing.T) {
-	t.Parallel()
+func TestRecoveredBesideAMajority(t *testing.T) { virtualtest.Run(t, testRecoveredBesideAMajority) }
+
+func testRecoveredBesideAMajority(t *testing.T) {
 	w := startThree(t)
 	primary := w.primary()
 	alone := w.others(primary)[0]
 	alone.kill()
-	r, err := cluster.OpenRecovery(t.Context(), alone.dir, slog.New(slog.DiscardHandler))
+	r, err := cluster.OpenRecovery(virtualtest.Context(t), alone.dir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +31,7 @@ func TestRecoveredBesideAMajority(t *testing.T) {
 	// of a separate cluster, so give that node its own referee.
 	alone.referee = newReferee(t)
 	alone.start()
-	w.eventually("it hears of the others", func() bool {
+	testenv.Eventually(t, "it hears of the others", func() bool {
 		select {
 		case err := <-alone.done:
 			alone.done <- err
@@ -40,7 +43,7 @@ func TestRecoveredBesideAMajority(t *testing.T) {
 	alone.stop()
 	alone.referee = nil
 	alone.start(primary.c.Address())
-	w.eventually("it votes again, with the others", func() bool {
+	testenv.Eventually(t, "it votes again, with the others", func() bool {
 		s := alone.c.State()
 		return len(alone.c.Voters()) == 3 && len(s.Nodes) == 3 && s.Recovered == 0 && alone.c.Role() != cluster.RoleFenced
 	})

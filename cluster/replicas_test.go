@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"strings"
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/internal/logtest"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func nonvoter(c *cluster.Config) { c.Nonvoter = true }
@@ -22,7 +23,10 @@ func (n *node) isMember(name string) bool {
 }
 
 func TestNewNodeReplacesDeadReplicaAtItsAddress(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testNewNodeReplacesDeadReplicaAtItsAddress)
+}
+
+func testNewNodeReplacesDeadReplicaAtItsAddress(t *testing.T) {
 	w, n1 := startOne(t)
 	old, host := w.add("old", nonvoter), w.add("host", nil)
 	old.start(n1.c.Address())
@@ -49,11 +53,7 @@ func TestNewNodeReplacesDeadReplicaAtItsAddress(t *testing.T) {
 
 // closedDoor returns an address at which every connection is closed immediately.
 func closedDoor(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
+	l := virtualtest.Listen(t)
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 			conn.Close()
@@ -63,20 +63,23 @@ func closedDoor(t *testing.T) string {
 }
 
 func TestUnreachableNodeIsWarnedAndNotAdmitted(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testUnreachableNodeIsWarnedAndNotAdmitted)
+}
+
+func testUnreachableNodeIsWarnedAndNotAdmitted(t *testing.T) {
 	w, n1 := startOne(t)
 	address := closedDoor(t)
 	var log logtest.Log
-	c, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Name: "nat", Listen: w.host + ":0",
+	c, err := cluster.Open(virtualtest.Context(t), cluster.Config{DataDir: virtualtest.TempDir(t), Name: "nat", Listen: "127.0.0.1:0",
 		Advertise: address, Token: w.token, Timing: w.timing, Nonvoter: true, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(virtualtest.Context(t))
 	joined := make(chan error, 1)
 	go func() { joined <- c.Join(ctx, []string{n1.c.Address()}) }()
-	w.eventually("a warning", func() bool { return len(joined) > 0 || log.Contains("WARN", address, "archive replica") })
+	testenv.Eventually(t, "a warning", func() bool { return len(joined) > 0 || log.Contains("WARN", address, "archive replica") })
 	cancel()
 	if err := <-joined; !errors.Is(err, member.ErrNoInbound) || n1.isMember("nat") {
 		t.Errorf("join: %v; members are %v", err, n1.c.State().Members())
@@ -84,13 +87,16 @@ func TestUnreachableNodeIsWarnedAndNotAdmitted(t *testing.T) {
 }
 
 func TestMemberThatBecomesUnreachableIsWarned(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testMemberThatBecomesUnreachableIsWarned)
+}
+
+func testMemberThatBecomesUnreachableIsWarned(t *testing.T) {
 	w, n1 := startOne(t)
 	r, address := w.add("r", nonvoter), closedDoor(t)
 	r.start(n1.c.Address())
-	w.eventually("it follows", func() bool { return r.c.Role() == cluster.RoleFollower })
+	testenv.Eventually(t, "it follows", func() bool { return r.c.Role() == cluster.RoleFollower })
 	r.stop()
 	r.configure = func(c *cluster.Config) { c.Nonvoter, c.Advertise = true, address }
 	r.start()
-	w.eventually("a warning", func() bool { return r.log.Contains("WARN", address, "archive replica") })
+	testenv.Eventually(t, "a warning", func() bool { return r.log.Contains("WARN", address, "archive replica") })
 }

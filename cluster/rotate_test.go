@@ -15,6 +15,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // autoConfirmArchive stands in for the archiver during token rotations. Some phases of a rotation cannot finish
@@ -69,7 +71,7 @@ func stranger(t *testing.T, token secure.Token) *mux.Mux {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := mux.Listen(t.Context(), mux.Config{Listen: "127.0.0.1:0", Keyring: ring})
+	m, err := mux.Listen(virtualtest.Context(t), mux.Config{Listen: "127.0.0.1:0", Keyring: ring})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +82,7 @@ func stranger(t *testing.T, token secure.Token) *mux.Mux {
 // tryDial tries to connect to a node with the given token.
 func tryDial(t *testing.T, token secure.Token, address string) error {
 	t.Helper()
-	conn, err := stranger(t, token).Dial(t.Context(), address, "lsnode-rpc/1")
+	conn, err := stranger(t, token).Dial(virtualtest.Context(t), address, "lsnode-rpc/1")
 	if err != nil {
 		return err
 	}
@@ -91,7 +93,7 @@ func tryDial(t *testing.T, token secure.Token, address string) error {
 // reports whether the connection has been closed.
 func openIdleConn(t *testing.T, token secure.Token, address string) (ended func() bool) {
 	t.Helper()
-	conn, err := stranger(t, token).Dial(t.Context(), address, "lsnode-rpc/1")
+	conn, err := stranger(t, token).Dial(virtualtest.Context(t), address, "lsnode-rpc/1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +120,7 @@ func (w *testCluster) checkToken(token secure.Token, former secure.Token) {
 		if n.c == nil {
 			continue
 		}
-		w.eventually(n.name+" has done the last step", func() bool { return len(n.c.Tokens()) == 1 && n.c.State().Rotation() == nil })
+		testenv.Eventually(w.t, n.name+" has done the last step", func() bool { return len(n.c.Tokens()) == 1 && n.c.State().Rotation() == nil })
 		kept, err := secure.LoadToken(filepath.Join(n.dir, secure.TokenFile))
 		if err != nil || !n.c.Token().Equal(token) || !kept.Equal(token) {
 			w.t.Errorf("%s goes by %v and keeps %v, %v; want %v", n.name, n.c.Token(), kept, err, token)
@@ -135,14 +137,15 @@ func (w *testCluster) checkToken(token secure.Token, former secure.Token) {
 // Rotating the cluster token under write load does not disrupt the cluster. The test rotates it twice. The
 // primary must keep its role, gossip must lose no node, and the old token must be rejected. In each data
 // directory, only the token file may contain the new token.
-func TestRotateToken(t *testing.T) {
-	t.Parallel()
+func TestRotateToken(t *testing.T) { virtualtest.Run(t, testRotateToken) }
+
+func testRotateToken(t *testing.T) {
 	w := startThree(t)
 	primary := w.primary()
 	for _, n := range w.nodes {
 		n.pinAddress()
 		for _, o := range w.others(n) {
-			w.eventually("gossip knows all", func() bool { return n.c.Alive(o.id) })
+			testenv.Eventually(t, "gossip knows all", func() bool { return n.c.Alive(o.id) })
 		}
 	}
 	w.autoConfirmArchive()
@@ -161,7 +164,7 @@ func TestRotateToken(t *testing.T) {
 			t.Errorf("changed to %v, %s, from %v; wanted %v", now, keyID, old, next)
 		}
 		w.checkToken(now, old)
-		w.eventually("a connection made with the old token alone has ended", ended)
+		testenv.Eventually(t, "a connection made with the old token alone has ended", ended)
 		for _, n := range w.nodes {
 			for _, o := range w.others(n) {
 				if !n.c.Alive(o.id) {
@@ -184,13 +187,13 @@ func TestRotateToken(t *testing.T) {
 	}
 	late.configure = func(c *cluster.Config) { c.Token = now }
 	late.start(primary.c.Address())
-	w.eventually("gossip goes by the present token", func() bool { return primary.c.Alive(late.id) })
+	testenv.Eventually(t, "gossip goes by the present token", func() bool { return primary.c.Alive(late.id) })
 	// Restart a node whose configuration still has a token from before the rotation. It must use the new token
 	// from its data directory instead.
 	other := w.others(primary)[1]
 	other.kill()
 	other.start()
-	w.eventually("it follows", func() bool { return other.c.Role() == cluster.RoleFollower })
+	testenv.Eventually(t, "it follows", func() bool { return other.c.Role() == cluster.RoleFollower })
 	if !other.c.Token().Equal(now) {
 		t.Errorf("%s goes by %v", other.name, other.c.Token())
 	}
@@ -218,22 +221,23 @@ func (w *testCluster) checkTokenNotStored(n *node, token secure.Token) {
 
 // A token rotation waits for a member that is down, which receives the new token when it returns. Until then
 // the old token stays valid.
-func TestRotationWaits(t *testing.T) {
-	t.Parallel()
+func TestRotationWaits(t *testing.T) { virtualtest.Run(t, testRotationWaits) }
+
+func testRotationWaits(t *testing.T) {
 	w := startThree(t)
 	primary := w.primary()
 	w.autoConfirmArchive()
 	away := w.others(primary)[0]
 	away.pinAddress()
 	away.kill()
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(virtualtest.Context(t))
 	defer cancel()
 	result := make(chan error, 1)
 	go func() {
 		_, err := primary.c.Keys.RotateToken(ctx, secure.Token{}, false)
 		result <- err
 	}()
-	w.eventually("the change waits for "+away.name, func() bool {
+	testenv.Eventually(t, "the change waits for "+away.name, func() bool {
 		return primary.log.Contains("token is being rotated") && slices.Equal(primary.c.State().WaitsFor(), []string{away.id})
 	})
 	cancel()
@@ -247,14 +251,14 @@ func TestRotationWaits(t *testing.T) {
 		t.Errorf("another change at the same time: %v", err)
 	}
 	late := w.add("n4", nil)
-	joining, end := context.WithCancel(t.Context())
+	joining, end := context.WithCancel(virtualtest.Context(t))
 	defer end()
-	c, err := cluster.Open(joining, cluster.Config{DataDir: late.dir, Name: "n4", Listen: w.host + ":0", Token: w.token, Logger: late.log.Logger()})
+	c, err := cluster.Open(joining, cluster.Config{DataDir: late.dir, Name: "n4", Listen: "127.0.0.1:0", Token: w.token, Logger: late.log.Logger()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	go func() { result <- c.Join(joining, []string{primary.c.Address()}) }()
-	w.eventually("n4 is told to wait", func() bool {
+	testenv.Eventually(t, "n4 is told to wait", func() bool {
 		return late.log.Contains("cannot join the cluster yet; retrying", cluster.ErrRotating.Error())
 	})
 	end()
@@ -272,22 +276,23 @@ func TestRotationWaits(t *testing.T) {
 }
 
 // A token rotation can be canceled while no node uses the new token yet.
-func TestRotationCancelled(t *testing.T) {
-	t.Parallel()
+func TestRotationCancelled(t *testing.T) { virtualtest.Run(t, testRotationCancelled) }
+
+func testRotationCancelled(t *testing.T) {
 	w := startThree(t)
 	primary := w.primary()
 	w.autoConfirmArchive()
 	away := w.others(primary)[0]
 	away.pinAddress()
 	away.kill()
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(virtualtest.Context(t))
 	defer cancel()
 	result := make(chan error, 1)
 	go func() {
 		_, err := primary.c.Keys.RotateToken(ctx, secure.Token{}, false)
 		result <- err
 	}()
-	w.eventually("both accept the new one", func() bool {
+	testenv.Eventually(t, "both accept the new one", func() bool {
 		r := primary.c.State().Rotation()
 		return r != nil && len(r.Confirmed) == 2
 	})
@@ -306,8 +311,9 @@ func TestRotationCancelled(t *testing.T) {
 
 // A node that was left out of a token rotation detects that its token is rejected. It follows the primary again
 // once it is given the new token.
-func TestLeftBehind(t *testing.T) {
-	t.Parallel()
+func TestLeftBehind(t *testing.T) { virtualtest.Run(t, testLeftBehind) }
+
+func testLeftBehind(t *testing.T) {
 	w := startThree(t)
 	primary := w.primary()
 	w.autoConfirmArchive()
@@ -320,14 +326,14 @@ func TestLeftBehind(t *testing.T) {
 	now := primary.c.Token()
 	w.checkToken(now, w.token)
 	away.start()
-	w.eventually("it knows that its token is refused", away.c.Refused)
+	testenv.Eventually(t, "it knows that its token is refused", away.c.Refused)
 	away.kill()
 	if err := os.WriteFile(filepath.Join(away.dir, secure.TokenFile), []byte(now.Reveal()), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	w.token = now
 	away.start()
-	w.eventually("it follows", func() bool { return away.c.Role() == cluster.RoleFollower && !away.c.Refused() })
+	testenv.Eventually(t, "it follows", func() bool { return away.c.Role() == cluster.RoleFollower && !away.c.Refused() })
 }
 
 // confirmArchive stands in for the archiver until ctx is done. Some phases of a token rotation wait for the
@@ -349,8 +355,9 @@ func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.Rotation
 // All nodes end up with the same token even if a node is killed during a token rotation. A rotation has three
 // phases: accept the new token, use it, and retire the old one. The test kills the primary in the first and
 // third phases, and a follower in the second.
-func TestRotationSurvivesKills(t *testing.T) {
-	t.Parallel()
+func TestRotationSurvivesKills(t *testing.T) { virtualtest.Run(t, testRotationSurvivesKills) }
+
+func testRotationSurvivesKills(t *testing.T) {
 	w := startThreeLAN(t)
 	for _, n := range w.nodes {
 		n.pinAddress()
@@ -370,7 +377,7 @@ func TestRotationSurvivesKills(t *testing.T) {
 			third.kill()
 		}
 		release := make(chan struct{})
-		confirming, stop := context.WithCancel(t.Context())
+		confirming, stop := context.WithCancel(virtualtest.Context(t))
 		var wg sync.WaitGroup
 		wg.Go(func() { confirmArchive(confirming, asked.c, phase, release) })
 		result := make(chan error, 1)
@@ -378,7 +385,7 @@ func TestRotationSurvivesKills(t *testing.T) {
 			_, err := asked.c.Keys.RotateToken(timeoutCtx(t), secure.Token{}, false)
 			result <- err
 		}()
-		w.eventually("phase "+string(phase), func() bool {
+		testenv.Eventually(t, "phase "+string(phase), func() bool {
 			r := asked.c.State().Rotation()
 			return r != nil && r.Phase == phase
 		})

@@ -8,12 +8,15 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestNoteSentAfterUpgrade checks that the progress of change data capture is stored in Raft only once every
 // node is known to support it. An older node would exit on reading such an entry.
-func TestNoteSentAfterUpgrade(t *testing.T) {
-	t.Parallel()
+func TestNoteSentAfterUpgrade(t *testing.T) { virtualtest.Run(t, testNoteSentAfterUpgrade) }
+
+func testNoteSentAfterUpgrade(t *testing.T) {
 	w := newTestCluster(t)
 	first := w.add("n1", nil)
 	bootstrapApp(w, first)
@@ -30,9 +33,9 @@ func TestNoteSentAfterUpgrade(t *testing.T) {
 	}
 	second.kill()
 	second.start() // upgrade
-	w.eventually("n2 is upgraded", func() bool { return first.c.FeatureLevel(second.id) == feature.Current })
+	testenv.Eventually(t, "n2 is upgraded", func() bool { return first.c.FeatureLevel(second.id) == feature.Current })
 	if err := note("a"); err != nil || first.c.State().Sent[key] != "a" {
 		t.Fatalf("not noted: %v", err)
 	}
-	w.eventually("n2 knows it", func() bool { return second.c.State().Sent[key] == "a" })
+	testenv.Eventually(t, "n2 knows it", func() bool { return second.c.State().Sent[key] == "a" })
 }

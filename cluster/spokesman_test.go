@@ -6,6 +6,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // stopSilently closes a node's network and then stops it, so that it fences its databases but cannot notify
@@ -23,9 +25,11 @@ func stopSilently(t *testing.T, n *node) {
 // TestSpokesman checks that a failover starts immediately when the voters are told that the dead primary can no
 // longer write. The notice comes from a Spokesman, the RPC client of the primary's guard process. The lease and
 // the Raft timeout are both far longer than the test, so neither can cause the failover.
-func TestSpokesman(t *testing.T) {
-	t.Parallel()
+func TestSpokesman(t *testing.T) { virtualtest.Run(t, testSpokesman) }
+
+func testSpokesman(t *testing.T) {
 	w := newTestCluster(t)
+	w.timing = cluster.TimingLAN()
 	w.timing.Lease, w.timing.Raft = 10*time.Minute, 10*time.Minute
 	w.startThree()
 	old := w.primary()
@@ -42,7 +46,7 @@ func TestSpokesman(t *testing.T) {
 	}
 	defer s.Close()
 	ctx := timeoutCtx(t)
-	w.eventually("one of the voters takes over", func() bool {
+	testenv.Eventually(t, "one of the voters takes over", func() bool {
 		heard, err := s.TellFenced(ctx, epoch, peers)
 		if err != nil {
 			t.Log(err) // notifying the voters can time out on a busy machine, and is then retried
@@ -70,8 +74,9 @@ func TestSpokesman(t *testing.T) {
 // A Spokesman is the RPC client with which a node's guard process tells the voters that the node has stopped
 // writing. It must fail with the wrong cluster token. It must also fail if a different node than expected
 // answers at a voter's address.
-func TestSpokesmanIsNotBelieved(t *testing.T) {
-	t.Parallel()
+func TestSpokesmanIsNotBelieved(t *testing.T) { virtualtest.Run(t, testSpokesmanIsNotBelieved) }
+
+func testSpokesmanIsNotBelieved(t *testing.T) {
 	w := startThree(t)
 	n := w.primary()
 	peers := n.c.Peers()

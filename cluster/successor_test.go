@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 )
 
 func (n *node) setFull(full bool) {
@@ -35,8 +36,9 @@ func (w *testCluster) neverPrimary(n *node) {
 	}
 }
 
-func TestSwitchoverAvoidsFullDisks(t *testing.T) {
-	t.Parallel()
+func TestSwitchoverAvoidsFullDisks(t *testing.T) { virtualtest.Run(t, testSwitchoverAvoidsFullDisks) }
+
+func testSwitchoverAvoidsFullDisks(t *testing.T) {
 	w := newTestCluster(t)
 	_, full, _ := withFullFavourite(w)
 	refused := func(to string) {
@@ -69,8 +71,9 @@ func TestSwitchoverAvoidsFullDisks(t *testing.T) {
 	}
 }
 
-func TestFailoverAvoidsFullDisks(t *testing.T) {
-	t.Parallel()
+func TestFailoverAvoidsFullDisks(t *testing.T) { virtualtest.Run(t, testFailoverAvoidsFullDisks) }
+
+func testFailoverAvoidsFullDisks(t *testing.T) {
 	w := newTestCluster(t)
 	// A node does not repeat a handover that timed out, so a short stall must not end the first attempt.
 	w.timing = cluster.TimingWAN()

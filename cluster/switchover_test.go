@@ -10,12 +10,15 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestSwitchover requests switchovers on every node, with and without a target. No commit may be lost, even
 // an unacknowledged one.
-func TestSwitchover(t *testing.T) {
-	t.Parallel()
+func TestSwitchover(t *testing.T) { virtualtest.Run(t, testSwitchover) }
+
+func testSwitchover(t *testing.T) {
 	w := startThree(t)
 	for round := range 4 {
 		old := w.primary()
@@ -50,18 +53,18 @@ func TestSwitchover(t *testing.T) {
 	}
 }
 
-func TestSwitchoverIsRefused(t *testing.T) {
-	t.Parallel()
+func TestSwitchoverIsRefused(t *testing.T) { virtualtest.Run(t, testSwitchoverIsRefused) }
+
+func testSwitchoverIsRefused(t *testing.T) {
 	w := newTestCluster(t)
-	w.timing.Lease = 3 * time.Second // how long the dead node still counts as reachable
 	w.startThree()
 	primary := w.primary()
 	replica := w.add("replica", func(c *cluster.Config) { c.Nonvoter = true })
 	replica.start(primary.c.Address())
-	w.eventually("the replica is known", func() bool { _, ok := primary.c.State().Named("replica"); return ok })
+	testenv.Eventually(t, "the replica is known", func() bool { _, ok := primary.c.State().Named("replica"); return ok })
 	dead := w.others(primary)[0]
 	dead.kill()
-	w.eventually("it lacks something", func() bool { return !primary.data.CaughtUp(dead.id) })
+	testenv.Eventually(t, "it lacks something", func() bool { return !primary.data.CaughtUp(dead.id) })
 	for to, want := range map[string]error{"nobody": cluster.ErrUnknownNode, "replica": cluster.ErrNotVoter, dead.name: cluster.ErrUnreachable} {
 		if err := primary.c.Switchover(timeoutCtx(t), to); !errors.Is(err, want) {
 			t.Errorf("switch over to %s: %v, want %v", to, err, want)
@@ -77,8 +80,9 @@ func TestSwitchoverIsRefused(t *testing.T) {
 
 // A switchover without a named target picks the node with the highest priority, skipping nodes that decline to
 // be primary.
-func TestSwitchoverPrefers(t *testing.T) {
-	t.Parallel()
+func TestSwitchoverPrefers(t *testing.T) { virtualtest.Run(t, testSwitchoverPrefers) }
+
+func testSwitchoverPrefers(t *testing.T) {
 	w := startThree(t)
 	old := w.primary()
 	wanted, abstaining := w.others(old)[0], w.others(old)[1]
@@ -90,7 +94,7 @@ func TestSwitchoverPrefers(t *testing.T) {
 		}
 		n.kill()
 		n.start()
-		w.eventually(n.name+" is known anew", func() bool { return old.c.State().Nodes[n.id].Priority > 0 })
+		testenv.Eventually(t, n.name+" is known anew", func() bool { return old.c.State().Nodes[n.id].Priority > 0 })
 	}
 	abstaining.data.mu.Lock()
 	abstaining.data.noPromote = true
@@ -102,7 +106,7 @@ func TestSwitchoverPrefers(t *testing.T) {
 	if primary == wanted { // the preferred node may have taken over during the restarts
 		return
 	}
-	w.eventually("it hands over, once those that were started again answer", func() bool {
+	testenv.Eventually(t, "it hands over, once those that were started again answer", func() bool {
 		return primary.c.Switchover(timeoutCtx(t), "") == nil || w.primary() != primary
 	})
 	if next := w.primary(); next != wanted {
@@ -113,11 +117,13 @@ func TestSwitchoverPrefers(t *testing.T) {
 // A switchover without a target waits a limited time for the follower with the highest priority to catch up.
 // That follower may only seem to lag, because a recently promoted primary may not have heard from it yet.
 func TestSwitchoverAwaitsThePreferred(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testSwitchoverAwaitsThePreferred)
+}
+
+func testSwitchoverAwaitsThePreferred(t *testing.T) {
 	w := newTestCluster(t)
 	// A longer lease makes the switchover wait longer for the preferred follower, which gives that follower
 	// enough time to catch up.
-	w.timing.Lease = 5 * time.Second
 	first := w.add("n1", nil)
 	bootstrapApp(w, first)
 	preferred := w.add("n2", func(c *cluster.Config) { c.Priority = 5 })
@@ -144,8 +150,9 @@ func TestSwitchoverAwaitsThePreferred(t *testing.T) {
 	}
 }
 
-func TestSoleVoterCantSwitchOver(t *testing.T) {
-	t.Parallel()
+func TestSoleVoterCantSwitchOver(t *testing.T) { virtualtest.Run(t, testSoleVoterCantSwitchOver) }
+
+func testSoleVoterCantSwitchOver(t *testing.T) {
 	_, n := startOne(t)
 	if err := n.c.Switchover(timeoutCtx(t), ""); !errors.Is(err, cluster.ErrSoleVoter) {
 		t.Errorf("switch over: %v", err)
@@ -154,7 +161,10 @@ func TestSoleVoterCantSwitchOver(t *testing.T) {
 
 // Concurrent switchovers to the same node all succeed, although only one of them changes the primary.
 func TestConcurrentSwitchoversToOneNode(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testConcurrentSwitchoversToOneNode)
+}
+
+func testConcurrentSwitchoversToOneNode(t *testing.T) {
 	w := newTestCluster(t)
 	first := w.add("n1", nil)
 	bootstrapApp(w, first)
@@ -169,7 +179,7 @@ func TestConcurrentSwitchoversToOneNode(t *testing.T) {
 	var requests sync.WaitGroup
 	for _, n := range w.nodes {
 		requests.Go(func() {
-			if err := n.c.Switchover(t.Context(), target.name); err != nil {
+			if err := n.c.Switchover(virtualtest.Context(t), target.name); err != nil {
 				t.Errorf("on %s: %v", n.name, err)
 			} else if got := n.c.State().Primary.Node; got != target.id {
 				t.Errorf("on %s: %s is primary", n.name, n.c.NameOf(got))

@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -60,7 +61,7 @@ func (w *stallable) changed(cause state.TimingCause) bool {
 // timing change with the given cause.
 func (w *stallable) stallUntil(cause state.TimingCause, length, interval time.Duration) {
 	var last time.Time
-	w.eventually("a change of level because of "+string(cause), func() bool {
+	testenv.Eventually(w.t, "a change of level because of "+string(cause), func() bool {
 		if time.Since(last) > interval && w.nodes[0].c.Timing().Level() == lease.LevelMedium {
 			last = time.Now()
 			w.stall.Store(int64(length))
@@ -70,13 +71,15 @@ func (w *stallable) stallUntil(cause state.TimingCause, length, interval time.Du
 }
 
 func TestTimingRisesAfterStallAndFalls(t *testing.T) {
-	t.Parallel()
-	testenv.Extended(t, "outlasts a lease and several quiet periods")
+	virtualtest.Run(t, testTimingRisesAfterStallAndFalls)
+}
+
+func testTimingRisesAfterStallAndFalls(t *testing.T) {
 	w := newStallable(t, time.Second)
 	medium := w.timing.At(lease.LevelMedium)
 	w.stallUntil(state.TimingStall, medium.Lease+100*time.Millisecond, 8*time.Second)
-	w.eventually("a deadline with a longer margin", func() bool { return w.margin.Load() > int64(medium.Margin) })
-	w.eventually("all nodes are back at medium", func() bool {
+	testenv.Eventually(t, "a deadline with a longer margin", func() bool { return w.margin.Load() > int64(medium.Margin) })
+	testenv.Eventually(t, "all nodes are back at medium", func() bool {
 		return w.changed(state.TimingQuiet) &&
 			!slices.ContainsFunc(w.nodes, func(n *node) bool { return n.c.Timing() != medium })
 	})
@@ -90,16 +93,19 @@ func TestTimingRisesAfterStallAndFalls(t *testing.T) {
 }
 
 func TestTimingRisesAfterSlowRenewals(t *testing.T) {
-	t.Parallel()
-	testenv.Extended(t, "waits for many slow renewals")
+	virtualtest.Run(t, testTimingRisesAfterSlowRenewals)
+}
+
+func testTimingRisesAfterSlowRenewals(t *testing.T) {
 	w := newStallable(t, 2*time.Second)
 	w.stallUntil(state.TimingSlow, 1100*time.Millisecond, 1800*time.Millisecond)
 }
 
 // A node with automatic timing becomes a voter in a cluster with --timing wan, and adopts that timing from
 // the replicated state.
-func TestAutoNodeAdoptsFixedTiming(t *testing.T) {
-	t.Parallel()
+func TestAutoNodeAdoptsFixedTiming(t *testing.T) { virtualtest.Run(t, testAutoNodeAdoptsFixedTiming) }
+
+func testAutoNodeAdoptsFixedTiming(t *testing.T) {
 	w := newTestCluster(t)
 	w.timing = cluster.TimingWAN()
 	first := w.add("n1", nil)
@@ -108,7 +114,7 @@ func TestAutoNodeAdoptsFixedTiming(t *testing.T) {
 	auto := w.add("n3", func(c *cluster.Config) { c.Timing = cluster.TimingAuto() })
 	auto.start(first.c.Address())
 	w.awaitVoters(3)
-	w.eventually("the fixed level is recorded", func() bool {
+	testenv.Eventually(t, "the fixed level is recorded", func() bool {
 		newest, _ := auto.c.State().Timing()
 		return newest.Fixed
 	})
@@ -119,9 +125,9 @@ func TestAutoNodeAdoptsFixedTiming(t *testing.T) {
 
 // The level rises for a distant host before that host votes, although a read replica is dead. A distant read
 // replica has no effect, and a member that is too old blocks the change.
-func TestTimingSuitsDistantHost(t *testing.T) {
-	t.Parallel()
-	testenv.Extended(t, "measures several long round trips")
+func TestTimingSuitsDistantHost(t *testing.T) { virtualtest.Run(t, testTimingSuitsDistantHost) }
+
+func testTimingSuitsDistantHost(t *testing.T) {
 	w := newTestCluster(t)
 	w.timing = cluster.TimingAuto()
 	first := w.add("n1", nil)
@@ -143,13 +149,13 @@ func TestTimingSuitsDistantHost(t *testing.T) {
 	first.pinAddress()
 	first.kill()
 	first.start() // a new leader polls immediately, and knows the dead member only from its file
-	w.eventually("the old member blocks", func() bool { return first.log.Contains("node old runs an older lsnode") })
+	testenv.Eventually(t, "the old member blocks", func() bool { return first.log.Contains("node old runs an older lsnode") })
 	if changes := first.c.State().TimingChanges; len(changes) > 0 {
 		t.Fatalf("the level changed although a member is too old: %+v", changes)
 	}
 	old.kill()
 	old.start() // upgrade
-	w.eventually("a change of level", func() bool { return len(first.c.State().TimingChanges) > 0 })
+	testenv.Eventually(t, "a change of level", func() bool { return len(first.c.State().TimingChanges) > 0 })
 	if got := first.c.State().TimingChanges[0]; got.Level != lease.LevelWAN || !strings.Contains(got.Reason, "n1 and far") {
 		t.Errorf("got %+v, want a level that suits the distant host", got)
 	}
@@ -157,7 +163,10 @@ func TestTimingSuitsDistantHost(t *testing.T) {
 
 // A binary without timing levels rejects a lease of the medium level, so the floor waits for its upgrade.
 func TestAutoTimingStartsAtMediumUnlessMemberIsTooOld(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testAutoTimingStartsAtMediumUnlessMemberIsTooOld)
+}
+
+func testAutoTimingStartsAtMediumUnlessMemberIsTooOld(t *testing.T) {
 	w := newTestCluster(t)
 	w.timing = cluster.TimingAuto()
 	first := w.add("n1", nil)
@@ -168,8 +177,8 @@ func TestAutoTimingStartsAtMediumUnlessMemberIsTooOld(t *testing.T) {
 	old := w.add("old", func(c *cluster.Config) { c.Nonvoter = true })
 	old.start(first.c.Address())
 	old.downgrade(feature.Sinks)
-	w.eventually("the level is lan", func() bool { return first.c.Timing().Level() == lease.LevelLAN })
+	testenv.Eventually(t, "the level is lan", func() bool { return first.c.Timing().Level() == lease.LevelLAN })
 	old.kill()
 	old.start() // upgrade
-	w.eventually("the level is medium", func() bool { return first.c.Timing().Level() == lease.LevelMedium })
+	testenv.Eventually(t, "the level is medium", func() bool { return first.c.Timing().Level() == lease.LevelMedium })
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 )
 
 // appendEntry appends an entry to a stopped node's Raft log, as if a leader of another version had written
@@ -69,7 +70,7 @@ func TestCommandOfLaterVersion(t *testing.T) {
 		"version": {`{"v":2,"init":{"clusterID":"x"}}`, "version 2, supported up to 1"},
 		"kind":    {`{"v":1,"dance":{"tempo":120}}`, `unknown command "dance"`},
 	} {
-		t.Run(name, func(t *testing.T) {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
 			w := newTestCluster(t)
 			n := w.add("n1", nil)
 			bootstrapApp(w, n)
@@ -80,7 +81,7 @@ func TestCommandOfLaterVersion(t *testing.T) {
 				n.expectUpgrade("read entry", "of the Raft log", c.says)
 				n.kill()
 			}
-			_, err := cluster.OpenRecovery(t.Context(), n.dir, slog.New(slog.DiscardHandler))
+			_, err := cluster.OpenRecovery(virtualtest.Context(t), n.dir, slog.New(slog.DiscardHandler))
 			checkUpgrade(t, err, c.says)
 		})
 	}
@@ -88,8 +89,9 @@ func TestCommandOfLaterVersion(t *testing.T) {
 
 // TestEmptyCommandIsSkipped checks that an empty command in the Raft log is skipped. An older version of lsnode
 // writes one when it is asked to propose a command that it does not know.
-func TestEmptyCommandIsSkipped(t *testing.T) {
-	t.Parallel()
+func TestEmptyCommandIsSkipped(t *testing.T) { virtualtest.Run(t, testEmptyCommandIsSkipped) }
+
+func testEmptyCommandIsSkipped(t *testing.T) {
 	w := newTestCluster(t)
 	n := w.add("n1", nil)
 	bootstrapApp(w, n)
@@ -108,8 +110,9 @@ func (s stateOf) Restore([]byte) error      { return nil }
 
 // TestSnapshotOfLaterVersion checks that a Raft snapshot from a newer version prevents both startup and a
 // quorum-loss recovery.
-func TestSnapshotOfLaterVersion(t *testing.T) {
-	t.Parallel()
+func TestSnapshotOfLaterVersion(t *testing.T) { virtualtest.Run(t, testSnapshotOfLaterVersion) }
+
+func testSnapshotOfLaterVersion(t *testing.T) {
 	w := newTestCluster(t)
 	n := w.add("n1", nil)
 	bootstrapApp(w, n)
@@ -121,7 +124,7 @@ func TestSnapshotOfLaterVersion(t *testing.T) {
 	}
 	says := []string{"read cluster state snapshot", "version 99, supported up to"}
 	checkUpgrade(t, n.tryStart(), says...)
-	_, err := cluster.OpenRecovery(t.Context(), n.dir, silent)
+	_, err := cluster.OpenRecovery(virtualtest.Context(t), n.dir, silent)
 	checkUpgrade(t, err, says...)
 	if _, err := os.Stat(filepath.Join(n.dir, "raft", "raft.db")); err != nil {
 		t.Error(err)

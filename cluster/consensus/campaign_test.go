@@ -3,12 +3,16 @@ package consensus_test
 import (
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A follower that campaigns wins even against a healthy leader. On the leader, Campaign does nothing.
-func TestCampaign(t *testing.T) {
-	t.Parallel()
-	w := steady(t)
+func TestCampaign(t *testing.T) { virtualtest.Run(t, testCampaign) }
+
+func testCampaign(t *testing.T) {
+	w := newWorld(t)
 	nodes := w.startThree()
 	leading, err := nodes[0].Lead(w.ctx())
 	if err != nil {
@@ -16,14 +20,13 @@ func TestCampaign(t *testing.T) {
 	}
 	// Wait until node b has every log entry. Otherwise it would lose the election and retry only after the
 	// election timeout.
-	w.eventually("b follows with all entries", func() bool {
+	testenv.Eventually(t, "b follows with all entries", func() bool {
 		return nodes[1].Leader() == "a" && nodes[1].LastIndex() >= nodes[0].LastIndex()
 	})
 	if began, err := nodes[0].Campaign(w.ctx()); !began || err != nil || leading.Err() != nil {
 		t.Errorf("the leader's: %v, %v", err, leading.Err())
 	}
-	// On a busy machine another election may intervene, so campaign repeatedly.
-	w.eventually("b leads", func() bool {
+	testenv.Eventually(t, "b leads", func() bool {
 		if _, err := nodes[1].Campaign(w.ctx()); err != nil {
 			t.Fatal(err)
 		}
@@ -40,18 +43,19 @@ func TestCampaign(t *testing.T) {
 
 // A former leader may not know yet that it has been replaced. Its attempt to transfer leadership must fail.
 // Otherwise the target would start an election and unseat the new leader.
-func TestTransferByAFormerLeader(t *testing.T) {
-	t.Parallel()
-	w := steady(t)
+func TestTransferByAFormerLeader(t *testing.T) { virtualtest.Run(t, testTransferByAFormerLeader) }
+
+func testTransferByAFormerLeader(t *testing.T) {
+	w := newWorld(t)
 	nodes := w.startThree()
 	a, b, c := nodes[0], nodes[1], nodes[2]
-	w.eventually("all follow with all entries", func() bool {
+	testenv.Eventually(t, "all follow with all entries", func() bool {
 		return b.Leader() == "a" && c.Leader() == "a" && b.LastIndex() >= a.LastIndex() && c.LastIndex() >= a.LastIndex()
 	})
 	w.mu.Lock()
 	w.addresses["a"] = "127.0.0.1:1" // make node "a" unreachable
 	w.mu.Unlock()
-	w.eventually("b leads", func() bool {
+	testenv.Eventually(t, "b leads", func() bool {
 		if _, err := b.Campaign(w.ctx()); err != nil {
 			t.Fatal(err)
 		}
@@ -73,8 +77,9 @@ func TestTransferByAFormerLeader(t *testing.T) {
 }
 
 // A sole voter becomes leader without waiting for the heartbeat timeout, also after a restart.
-func TestStandAlone(t *testing.T) {
-	t.Parallel()
+func TestStandAlone(t *testing.T) { virtualtest.Run(t, testStandAlone) }
+
+func testStandAlone(t *testing.T) {
 	w := newWorld(t)
 	w.heartbeat = time.Hour
 	a := w.start("a")
@@ -89,8 +94,9 @@ func TestStandAlone(t *testing.T) {
 
 // A candidate wins its first election even if a voter has restarted, which breaks the candidate's pooled
 // connections to that voter.
-func TestCampaignAfterVoterRestart(t *testing.T) {
-	t.Parallel()
+func TestCampaignAfterVoterRestart(t *testing.T) { virtualtest.Run(t, testCampaignAfterVoterRestart) }
+
+func testCampaignAfterVoterRestart(t *testing.T) {
 	w := newWorld(t)
 	w.heartbeat = time.Hour // With this timeout a failed election is never repeated, so the first one must succeed.
 	nodes := w.startThree()

@@ -12,11 +12,15 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/mux"
+	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-func TestClusterOfOne(t *testing.T) {
-	t.Parallel()
-	w := steady(t)
+func TestClusterOfOne(t *testing.T) { virtualtest.Run(t, testClusterOfOne) }
+
+func testClusterOfOne(t *testing.T) {
+	w := newWorld(t)
 	a := w.start("a")
 	if a.HasState() || a.IsLeader() {
 		t.Error("a new node has a state")
@@ -58,14 +62,15 @@ func TestClusterOfOne(t *testing.T) {
 	w.awaitCommands([]string{"one", "two"}, a)
 }
 
-func TestLeaderDies(t *testing.T) {
-	t.Parallel()
+func TestLeaderDies(t *testing.T) { virtualtest.Run(t, testLeaderDies) }
+
+func testLeaderDies(t *testing.T) {
 	w := newWorld(t)
 	nodes := w.startThree()
 	w.apply("one", nodes[0])
 	w.awaitCommands([]string{"one"}, nodes...)
 	for _, n := range nodes {
-		w.eventually("all know the leader", func() bool { return n.Leader() == "a" })
+		testenv.Eventually(t, "all know the leader", func() bool { return n.Leader() == "a" })
 	}
 	nodes[0].stop()
 	begin := time.Now()
@@ -76,34 +81,36 @@ func TestLeaderDies(t *testing.T) {
 	// The old leader restarts at a new address and catches up.
 	nodes[0] = w.start("a")
 	w.awaitCommands([]string{"one", "two"}, nodes...)
-	w.eventually("it knows the leader", func() bool { return nodes[0].Leader() != "" })
+	testenv.Eventually(t, "it knows the leader", func() bool { return nodes[0].Leader() != "" })
 }
 
 // A node that was down catches up on the Raft log after it restarts.
-func TestReturnsAtOnce(t *testing.T) {
-	t.Parallel()
+func TestReturnsAtOnce(t *testing.T) { virtualtest.Run(t, testReturnsAtOnce) }
+
+func testReturnsAtOnce(t *testing.T) {
 	w := newWorld(t)
 	nodes := w.startThree()
-	w.eventually("no request waits for a live node", func() bool { return !nodes[0].Awaits("c") })
+	testenv.Eventually(t, "no request waits for a live node", func() bool { return !nodes[0].Awaits("c") })
 	nodes[2].stop()
 	for i := range 5 {
 		w.apply(fmt.Sprint(i), nodes[0])
 	}
-	w.eventually("the log waits for c's answer", func() bool { return nodes[0].Awaits("c") })
+	testenv.Eventually(t, "the log waits for c's answer", func() bool { return nodes[0].Awaits("c") })
 	back := w.start("c")
 	w.awaitCommands([]string{"0", "1", "2", "3", "4"}, back)
 }
 
-func TestTransfer(t *testing.T) {
-	t.Parallel()
-	w := steady(t)
+func TestTransfer(t *testing.T) { virtualtest.Run(t, testTransfer) }
+
+func testTransfer(t *testing.T) {
+	w := newWorld(t)
 	nodes := w.startThree()
 	leading, err := nodes[0].Lead(w.ctx())
 	if err != nil {
 		t.Fatal(err)
 	}
 	changed := nodes[1].Changed()
-	w.eventually("b knows all voters", func() bool {
+	testenv.Eventually(t, "b knows all voters", func() bool {
 		return !slices.ContainsFunc(nodes[1].Configuration(), func(m consensus.Member) bool { return !m.Voter }) && len(nodes[1].Configuration()) == 3
 	})
 	nodes[1].Prepare(w.ctx())
@@ -113,8 +120,8 @@ func TestTransfer(t *testing.T) {
 	if err := nodes[0].TransferTo(w.ctx(), "b"); err != nil {
 		t.Fatal(err)
 	}
-	w.eventually("what was made ahead is used", func() bool { return nodes[1].Spares() < 3 })
-	w.eventually("the old leadership ends", func() bool { return leading.Err() != nil })
+	testenv.Eventually(t, "what was made ahead is used", func() bool { return nodes[1].Spares() < 3 })
+	testenv.Eventually(t, "the old leadership ends", func() bool { return leading.Err() != nil })
 	if got := w.leader(nodes...); got.id != "b" {
 		t.Errorf("%s leads", got.id)
 	}
@@ -133,9 +140,10 @@ func TestTransfer(t *testing.T) {
 
 // TestTransferToOneBehind transfers leadership immediately after committing a command. The receiving node may
 // not have stored that command yet, but the transfer must succeed anyway.
-func TestTransferToOneBehind(t *testing.T) {
-	t.Parallel()
-	w := steady(t)
+func TestTransferToOneBehind(t *testing.T) { virtualtest.Run(t, testTransferToOneBehind) }
+
+func testTransferToOneBehind(t *testing.T) {
+	w := newWorld(t)
 	nodes := w.startThree()
 	for i := range 40 {
 		leader := w.leader(nodes...)
@@ -147,16 +155,17 @@ func TestTransferToOneBehind(t *testing.T) {
 		if err := leader.TransferTo(w.ctx(), target.id); err != nil {
 			t.Fatalf("transfer %d, after %v: %v", i, time.Since(begin), err)
 		}
-		w.eventually("it leads", func() bool { return target.IsLeader() })
+		testenv.Eventually(t, "it leads", func() bool { return target.IsLeader() })
 	}
 }
 
 // A leadership transfer to a dead node fails instead of hanging, and the leader still accepts commands.
-func TestTransferToTheDead(t *testing.T) {
-	t.Parallel()
+func TestTransferToTheDead(t *testing.T) { virtualtest.Run(t, testTransferToTheDead) }
+
+func testTransferToTheDead(t *testing.T) {
 	w := newWorld(t)
 	nodes := w.startThree()
-	w.eventually("c follows", func() bool { return nodes[2].Leader() == "a" })
+	testenv.Eventually(t, "c follows", func() bool { return nodes[2].Leader() == "a" })
 	_ = nodes[2].mux.Close()
 	apply := func(when string) {
 		t.Helper()
@@ -167,7 +176,7 @@ func TestTransferToTheDead(t *testing.T) {
 	// Commit an entry that the dead node lacks. The leader may not know yet that the node is dead, so the first
 	// transfer may wait for the node to catch up. That wait must not hang.
 	apply("what c lacks")
-	w.eventually("the dead is known as dead", func() bool {
+	testenv.Eventually(t, "the dead is known as dead", func() bool {
 		err := nodes[0].TransferTo(w.ctx(), "c")
 		if err == nil {
 			t.Fatal("transferred to a dead node")
@@ -183,8 +192,9 @@ func TestTransferToTheDead(t *testing.T) {
 	}
 }
 
-func TestMembership(t *testing.T) {
-	t.Parallel()
+func TestMembership(t *testing.T) { virtualtest.Run(t, testMembership) }
+
+func testMembership(t *testing.T) {
 	w := newWorld(t)
 	nodes := w.startThree()
 	want := []consensus.Member{{"a", w.resolve("a"), true}, {"b", w.resolve("b"), true}, {"c", w.resolve("c"), true}}
@@ -213,7 +223,7 @@ func TestMembership(t *testing.T) {
 	}
 	nodes[2].stop()
 	w.apply("what c lacks", nodes[0])
-	w.eventually("the log waits for c's answer", func() bool { return nodes[0].Awaits("c") })
+	testenv.Eventually(t, "the log waits for c's answer", func() bool { return nodes[0].Awaits("c") })
 	if n := nodes[0].heartbeatTargets(); n != 2 {
 		t.Errorf("%d nodes get heartbeats", n)
 	}
@@ -223,7 +233,7 @@ func TestMembership(t *testing.T) {
 	if got := nodes[0].Configuration(); len(got) != 2 {
 		t.Errorf("configuration is %v", got)
 	}
-	w.eventually("nobody calls a dead node that was removed", func() bool { return nodes[0].heartbeatTargets() == 1 })
+	testenv.Eventually(t, "nobody calls a dead node that was removed", func() bool { return nodes[0].heartbeatTargets() == 1 })
 	if err := nodes[1].Remove(w.ctx(), "a", 0); !errors.Is(err, consensus.ErrNotLeader) {
 		t.Errorf("change by a follower: %v", err)
 	}
@@ -231,7 +241,7 @@ func TestMembership(t *testing.T) {
 	if err := nodes[0].Remove(w.ctx(), "a", 0); err != nil {
 		t.Error(err)
 	}
-	w.eventually("b is the only voter", func() bool { return slices.Equal(nodes[1].Voters(), []string{"b"}) })
+	testenv.Eventually(t, "b is the only voter", func() bool { return slices.Equal(nodes[1].Voters(), []string{"b"}) })
 	if _, err := nodes[1].Campaign(w.ctx()); err != nil {
 		t.Error(err)
 	}
@@ -240,8 +250,9 @@ func TestMembership(t *testing.T) {
 
 // A leader that loses its quorum steps down, and a command proposed to it fails with ErrUnknown or
 // ErrNotLeader.
-func TestMinority(t *testing.T) {
-	t.Parallel()
+func TestMinority(t *testing.T) { virtualtest.Run(t, testMinority) }
+
+func testMinority(t *testing.T) {
 	w := newWorld(t)
 	nodes := w.startThree()
 	leading, err := nodes[0].Lead(w.ctx())
@@ -254,13 +265,14 @@ func TestMinority(t *testing.T) {
 	if !errors.Is(err, consensus.ErrUnknown) && !errors.Is(err, consensus.ErrNotLeader) {
 		t.Errorf("apply: %v", err)
 	}
-	w.eventually("the leadership ends", func() bool { return leading.Err() != nil })
+	testenv.Eventually(t, "the leadership ends", func() bool { return leading.Err() != nil })
 }
 
 // A node that joins after log compaction receives the state as a snapshot.
-func TestSnapshots(t *testing.T) {
-	t.Parallel()
-	w := steady(t)
+func TestSnapshots(t *testing.T) { virtualtest.Run(t, testSnapshots) }
+
+func testSnapshots(t *testing.T) {
+	w := newWorld(t)
 	a := w.start("a")
 	if err := a.Bootstrap(w.ctx()); err != nil {
 		t.Fatal(err)
@@ -285,9 +297,10 @@ func TestSnapshots(t *testing.T) {
 }
 
 // Connections with the wrong token and garbage traffic do not disturb a three-node cluster.
-func TestStrangersDisturbNothing(t *testing.T) {
-	t.Parallel()
-	w := steady(t)
+func TestStrangersDisturbNothing(t *testing.T) { virtualtest.Run(t, testStrangersDisturbNothing) }
+
+func testStrangersDisturbNothing(t *testing.T) {
+	w := newWorld(t)
 	nodes := w.startThree()
 	leading, err := nodes[0].Lead(w.ctx())
 	if err != nil {
@@ -301,14 +314,15 @@ func TestStrangersDisturbNothing(t *testing.T) {
 			t.Error("a stranger was let in")
 			_ = conn.Close()
 		}
-		conn, err := net.Dial("tcp", address)
+		sockets := network.From(w.ctx())
+		conn, err := sockets.Dial(w.ctx(), net.Dialer{}, address)
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, _ = io.WriteString(conn, "\x16\x03\x01garbage that looks a bit like TLS")
 		defer conn.Close()
-		if udp, err := net.Dial("udp", address); err == nil {
-			_, _ = io.WriteString(udp, "garbage")
+		if udp, err := sockets.ListenPacket(w.ctx(), ":0"); err == nil {
+			_, _ = udp.WriteTo([]byte("garbage"), conn.RemoteAddr())
 			_ = udp.Close()
 		}
 		w.apply(fmt.Sprint(i), nodes[0])
@@ -319,9 +333,10 @@ func TestStrangersDisturbNothing(t *testing.T) {
 }
 
 // A new node at the address of an old one, as after wiping its disk, is not mistaken for the old node.
-func TestWrongNodeAtTheAddress(t *testing.T) {
-	t.Parallel()
-	w := steady(t)
+func TestWrongNodeAtTheAddress(t *testing.T) { virtualtest.Run(t, testWrongNodeAtTheAddress) }
+
+func testWrongNodeAtTheAddress(t *testing.T) {
+	w := newWorld(t)
 	nodes := w.startThree()
 	nodes[2].stop()
 	impostor := w.start("d")
@@ -329,22 +344,23 @@ func TestWrongNodeAtTheAddress(t *testing.T) {
 	w.addresses["c"] = w.addresses["d"]
 	w.mu.Unlock()
 	w.apply("on we go", nodes[0])
-	w.eventually("a has called the new node", func() bool { return w.log.Contains("node=a", mux.ErrWrongNode.Error()) })
+	testenv.Eventually(t, "a has called the new node", func() bool { return w.log.Contains("node=a", mux.ErrWrongNode.Error()) })
 	if got := impostor.list.get(); len(got) != 0 || impostor.Leader() != "" {
 		t.Errorf("the new node got %v, meant for the old one", got)
 	}
 }
 
 // A node does not count toward a quorum until Config.Ready is closed.
-func TestNotReady(t *testing.T) {
-	t.Parallel()
-	w := steady(t)
+func TestNotReady(t *testing.T) { virtualtest.Run(t, testNotReady) }
+
+func testNotReady(t *testing.T) {
+	w := newWorld(t)
 	nodes := w.startThree()
 	nodes[1].stop()
 	nodes[2].stop()
 	w.ready = make(chan struct{})
 	late := w.start("c")
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(virtualtest.Context(t), 300*time.Millisecond)
 	defer cancel()
 	if _, err := nodes[0].Apply(ctx, []byte("x")); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("committed by one of three: %v", err)

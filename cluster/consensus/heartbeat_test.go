@@ -12,36 +12,37 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 )
+
+// openNode starts a node that belongs to no cluster yet.
+func openNode(t *testing.T, token secure.Token, id string, resolve func(string) string) *Consensus {
+	credentials, err := secure.NewCredentials(token, id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := mux.Listen(virtualtest.Context(t), mux.Config{Listen: "127.0.0.1:0", Credentials: credentials})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := Open(Config{Dir: virtualtest.TempDir(t), Mux: m, Machine: &concatMachine{}, Resolve: resolve})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close(); _ = m.Close() })
+	return c
+}
 
 // A leader that receives a heartbeat from a later term steps down before it adopts that term. The next
 // proposal is rejected instead of being stored under the new leader's term.
-func TestOldLeaderHearsLaterOne(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+func TestOldLeaderHearsLaterOne(t *testing.T) { virtualtest.Run(t, testOldLeaderHearsLaterOne) }
+
+func testOldLeaderHearsLaterOne(t *testing.T) {
+	ctx, cancel := context.WithTimeout(virtualtest.Context(t), time.Minute)
 	defer cancel()
 	token := secure.NewToken()
-	open := func(id string, resolve func(string) string) *Consensus {
-		credentials, err := secure.NewCredentials(token, id)
-		if err != nil {
-			t.Fatal(err)
-		}
-		m, err := mux.Listen(ctx, mux.Config{Listen: "127.0.0.1:0", Credentials: credentials})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, err := Open(Config{Dir: t.TempDir(), Mux: m, Machine: &concatMachine{}, Resolve: resolve})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = c.Close(); _ = m.Close() })
-		return c
-	}
-	old := open("old", nil)
-	later := open("later", func(string) string { return old.config.Advertise })
+	old := openNode(t, token, "old", nil)
+	later := openNode(t, token, "later", func(string) string { return old.config.Advertise })
 	if err := old.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}

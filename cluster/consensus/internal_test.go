@@ -16,6 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
@@ -44,9 +45,10 @@ func (c *Consensus) Compact() error {
 }
 
 // TestRestartFromSnapshot checks that a restart restores the snapshot and replays the entries after it.
-func TestRestartFromSnapshot(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+func TestRestartFromSnapshot(t *testing.T) { virtualtest.Run(t, testRestartFromSnapshot) }
+
+func testRestartFromSnapshot(t *testing.T) {
+	ctx, cancel := context.WithTimeout(virtualtest.Context(t), 60*time.Second)
 	defer cancel()
 	credentials, err := secure.NewCredentials(secure.NewToken(), "a")
 	if err != nil {
@@ -57,7 +59,7 @@ func TestRestartFromSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	dir := t.TempDir()
+	dir := virtualtest.TempDir(t)
 	for i, want := range []string{"ab", "abab", "ababab"} {
 		machine := &concatMachine{}
 		c, err := Open(Config{Dir: dir, Mux: m, Machine: machine})

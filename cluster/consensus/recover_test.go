@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 )
 
 // fixedSnapshot is a state machine whose Snapshot returns a predetermined state.
@@ -17,8 +18,9 @@ func (d fixedSnapshot) Snapshot() ([]byte, error) { return []byte(d.state), nil 
 
 // After Recover has made one node the only member, a former member that rejoins must adopt the recovered state,
 // even if it had more log entries.
-func TestOldLogAfterRecovery(t *testing.T) {
-	t.Parallel()
+func TestOldLogAfterRecovery(t *testing.T) { virtualtest.Run(t, testOldLogAfterRecovery) }
+
+func testOldLogAfterRecovery(t *testing.T) {
 	w := newWorld(t)
 	nodes := w.startThree()
 	w.apply("one", nodes...)

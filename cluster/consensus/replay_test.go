@@ -3,12 +3,17 @@ package consensus_test
 import (
 	"fmt"
 	"testing"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // After a restart, CaughtUp is false until the whole log has been replayed.
-func TestCaughtUpAfterReplay(t *testing.T) {
+func TestCaughtUpAfterReplay(t *testing.T) { virtualtest.Run(t, testCaughtUpAfterReplay) }
+
+func testCaughtUpAfterReplay(t *testing.T) {
 	const commands = 20
-	w := steady(t)
+	w := newWorld(t)
 	n := w.start("a")
 	if err := n.Bootstrap(w.ctx()); err != nil {
 		t.Fatal(err)
@@ -26,7 +31,7 @@ func TestCaughtUpAfterReplay(t *testing.T) {
 	if err := n.StandAlone(); err != nil {
 		t.Fatal(err)
 	}
-	w.eventually("the replay", n.CaughtUp)
+	testenv.Eventually(t, "the replay", n.CaughtUp)
 	if got := len(n.list.get()); got != commands {
 		t.Errorf("caught up after %d of %d commands", got, commands)
 	}

@@ -5,13 +5,15 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 )
 
 // A Raft leader steps down if it has no quorum for the LeaderLease timeout. TestRetimeExtendsLeaderLease raises
 // the timeouts with Retime and stops the only follower. The leader must stay in office long after the original
 // timeout.
-func TestRetimeExtendsLeaderLease(t *testing.T) {
-	t.Parallel()
+func TestRetimeExtendsLeaderLease(t *testing.T) { virtualtest.Run(t, testRetimeExtendsLeaderLease) }
+
+func testRetimeExtendsLeaderLease(t *testing.T) {
 	const original = 50 * time.Millisecond
 	w := newWorld(t)
 	w.heartbeat = original

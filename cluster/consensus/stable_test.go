@@ -13,6 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 )
 
 var errFull = errors.New("no space left on device")
@@ -56,7 +57,7 @@ func TestWritesAreRepeated(t *testing.T) {
 // openSingle opens a node without peers in dir.
 func openSingle(t *testing.T, dir string) (context.Context, *Consensus) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(virtualtest.Context(t), 60*time.Second)
 	t.Cleanup(cancel)
 	credentials, err := secure.NewCredentials(secure.NewToken(), "a")
 	if err != nil {
@@ -77,9 +78,11 @@ func openSingle(t *testing.T, dir string) (context.Context, *Consensus) {
 
 // A crash during bootstrap can leave a Raft term on disk but no log entry. Such a node must be able to
 // bootstrap again. A node that has voted, however, has been in a cluster, and HasState must say so.
-func TestKilledWhileBootstrapping(t *testing.T) {
+func TestKilledWhileBootstrapping(t *testing.T) { virtualtest.Run(t, testKilledWhileBootstrapping) }
+
+func testKilledWhileBootstrapping(t *testing.T) {
 	for _, voted := range []bool{false, true} {
-		dir := t.TempDir()
+		dir := virtualtest.TempDir(t)
 		b, store := openBoth(t, dir)
 		if err := b.SetUint64([]byte(keyTerm), 1); err != nil {
 			t.Fatal(err)
@@ -112,7 +115,7 @@ func TestKilledWhileBootstrapping(t *testing.T) {
 // The Raft library does not export the keys under which it stores its term and vote, so this package duplicates
 // them. TestTermIsRaftsName checks that they match, by running an election and reading back the stored values.
 func TestTermIsRaftsName(t *testing.T) {
-	ctx, c := openSingle(t, t.TempDir())
+	ctx, c := openSingle(t, virtualtest.TempDir(t))
 	if err := c.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}

@@ -8,13 +8,16 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A failed leadership transfer to a hung follower does not disable the leader. The follower's state machine
 // hangs, but the follower still responds to heartbeats. After two failed transfers, the leader still accepts
 // commands. A transfer succeeds once the follower recovers.
-func TestTransferToOneThatHangs(t *testing.T) {
-	t.Parallel()
+func TestTransferToOneThatHangs(t *testing.T) { virtualtest.Run(t, testTransferToOneThatHangs) }
+
+func testTransferToOneThatHangs(t *testing.T) {
 	w := newWorld(t)
 	w.heartbeat = 1500 * time.Millisecond
 	nodes := w.startThree()
@@ -53,11 +56,11 @@ func TestTransferToOneThatHangs(t *testing.T) {
 	if _, err := b.Campaign(w.ctx()); err != nil {
 		t.Fatal(err)
 	}
-	w.eventually("b leads", func() bool { return b.IsLeader() && !a.IsLeader() })
+	testenv.Eventually(t, "b leads", func() bool { return b.IsLeader() && !a.IsLeader() })
 	c.list.mu.Unlock()
 	hangs = false
 	for _, next := range []*node{c, a} {
-		w.eventually(next.id+" is given the lead", func() bool {
+		testenv.Eventually(t, next.id+" is given the lead", func() bool {
 			_ = w.leader(nodes...).TransferTo(w.ctx(), next.id) // may fail while the target catches up
 			return next.IsLeader()
 		})

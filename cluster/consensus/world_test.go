@@ -19,13 +19,16 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/logtest"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // list is a state machine that records the commands applied to it.
 type list struct {
-	mu       sync.Mutex
-	commands []string // guarded by mu
-	restored int      // number of Restore calls; guarded by mu
+	mu       vtime.Mutex // a test holds it to make the state machine hang
+	commands []string    // guarded by mu
+	restored int         // number of Restore calls; guarded by mu
 }
 
 func (l *list) restores() int {
@@ -67,8 +70,7 @@ type world struct {
 	token secure.Token
 	dirs  map[string]string
 	log   logtest.Log // log output of all nodes
-	// heartbeat is Raft's heartbeat timeout for nodes started from now on. The default is longer than in
-	// production, so that a busy machine does not depose a leader on which a test relies.
+	// heartbeat is Raft's heartbeat timeout for nodes started from now on. The default is that of timing level lan.
 	heartbeat time.Duration
 	ready     chan struct{} // Config.Ready for nodes started from now on; may be nil
 	listen    string        // listen address for nodes started from now on; "" picks a free port
@@ -90,7 +92,7 @@ func newWorld(t *testing.T) *world {
 		t.Skip("runs a real Raft cluster")
 	}
 	return &world{
-		t: t, heartbeat: 3 * time.Second, token: secure.NewToken(), dirs: make(map[string]string),
+		t: t, heartbeat: 400 * time.Millisecond, token: secure.NewToken(), dirs: make(map[string]string),
 		addresses: make(map[string]string),
 	}
 }
@@ -108,19 +110,19 @@ func (w *world) start(id string) *node {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	m, err := mux.Listen(w.t.Context(), mux.Config{Listen: cmp.Or(w.listen, "127.0.0.1:0"), Credentials: credentials})
+	m, err := mux.Listen(virtualtest.Context(w.t), mux.Config{Listen: cmp.Or(w.listen, "127.0.0.1:0"), Credentials: credentials})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	if w.dirs[id] == "" {
-		w.dirs[id] = w.t.TempDir()
+		w.dirs[id] = virtualtest.TempDir(w.t)
 	}
 	n := &node{w: w, mux: m, list: &list{}, id: id}
 	// Label this node's goroutines, so that heartbeatTargets can find them in a goroutine profile.
-	pprof.Do(w.t.Context(), pprof.Labels(n.label()), func(context.Context) {
+	pprof.Do(virtualtest.Context(w.t), pprof.Labels(n.label()), func(context.Context) {
 		n.Consensus, err = consensus.Open(consensus.Config{
 			Dir: w.dirs[id], Mux: m, Resolve: w.resolve, Ready: w.ready, Machine: n.list, Logger: w.log.Logger().With("node", id),
-			Timing: consensus.Timing{Heartbeat: w.heartbeat, Network: 10 * time.Second},
+			Timing: consensus.Timing{Heartbeat: w.heartbeat},
 		})
 	})
 	if err != nil {
@@ -175,20 +177,13 @@ func (n *node) leadAlone() context.Context {
 	return leading
 }
 
-// testTimeout limits waits that take a second or two on an idle machine.
+// testTimeout limits waits, in virtual time.
 const testTimeout = 2 * time.Minute
 
 func (w *world) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(w.t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(virtualtest.Context(w.t), testTimeout)
 	w.t.Cleanup(cancel)
 	return ctx
-}
-
-// steady returns a world whose heartbeat timeout is long enough to prevent spontaneous elections.
-func steady(t *testing.T) *world {
-	w := newWorld(t)
-	w.heartbeat = 20 * time.Second
-	return w
 }
 
 // startThree starts a cluster of three voters with the first as leader.
@@ -248,19 +243,10 @@ func (w *world) apply(command string, nodes ...*node) {
 	}
 }
 
-func (w *world) eventually(what string, ok func() bool) {
-	w.t.Helper()
-	for deadline := time.Now().Add(testTimeout); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			w.t.Fatalf("waited too long: %s", what)
-		}
-	}
-}
-
 func (w *world) awaitCommands(want []string, nodes ...*node) {
 	w.t.Helper()
 	for _, n := range nodes {
-		w.eventually(fmt.Sprintf("%s has %v, want %v", n.id, n.list.get(), want), func() bool {
+		testenv.Eventually(w.t, fmt.Sprintf("%s has %v, want %v", n.id, n.list.get(), want), func() bool {
 			return slices.Equal(n.list.get(), want)
 		})
 	}

@@ -1,11 +1,8 @@
 package gossip_test
 
 import (
-	"bytes"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/logtest"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 type world struct {
@@ -38,15 +38,15 @@ func (w *world) start(id, cluster string) *node {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	m, err := mux.Listen(w.t.Context(), mux.Config{Listen: "127.0.0.1:0", Credentials: credentials})
+	m, err := mux.Listen(virtualtest.Context(w.t), mux.Config{Listen: "127.0.0.1:0", Credentials: credentials})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	address, log := m.Addr().String(), new(logtest.Log)
-	g, err := gossip.Open(w.t.Context(), gossip.Config{
+	g, err := gossip.Open(virtualtest.Context(w.t), gossip.Config{
 		Mux: m, Key: w.token.GossipKey(), Cluster: cluster, Advertise: address,
 		Name: "name-" + id, HTTP: "http-" + id, Version: "v0", Known: w.get,
-		Probe: 200 * time.Millisecond, Rejoin: 100 * time.Millisecond, Logger: log.Logger(),
+		Logger: log.Logger(),
 	})
 	if err != nil {
 		w.t.Fatal(err)
@@ -92,21 +92,9 @@ func (n *node) until(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// eventually polls ok, for conditions that Changed does not signal.
-func (n *node) eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s waits too long: %s", n.id, what)
-		}
-	}
-}
+func TestConvergesAndSeesADeath(t *testing.T) { virtualtest.Run(t, testConvergesAndSeesADeath) }
 
-func TestConvergesAndSeesADeath(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
-	t.Parallel()
+func testConvergesAndSeesADeath(t *testing.T) {
 	w := &world{t: t, token: secure.NewToken()}
 	nodes := []*node{w.start("a", "c1"), w.start("b", "c1"), w.start("c", "c1")}
 	for _, n := range nodes {
@@ -115,8 +103,6 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 	want := gossip.Member{
 		ID: "b", Name: "name-b", Address: nodes[1].mux.Addr().String(), HTTP: "http-b", Version: "v0", Alive: true,
 	}
-	// Wait for the expected state instead of checking once, because on a busy machine a live node may briefly
-	// be reported as dead.
 	nodes[0].until(t, fmt.Sprintf("%+v", want), func() bool {
 		got, _ := nodes[0].Member("b")
 		return got == want
@@ -155,11 +141,9 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 
 // A node that restarts before its death is detected appears at its new address. When gossip later detects the
 // death of the old process, the node stays alive.
-func TestQuickRestart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
-	t.Parallel()
+func TestQuickRestart(t *testing.T) { virtualtest.Run(t, testQuickRestart) }
+
+func testQuickRestart(t *testing.T) {
 	w := &world{t: t, token: secure.NewToken()}
 	a, former := w.start("a", ""), w.start("b", "")
 	a.until(t, "b", func() bool { return a.Alive("b") })
@@ -178,11 +162,9 @@ func TestQuickRestart(t *testing.T) {
 }
 
 // Gossip ignores another cluster with the same token, a node with another token, and random packets.
-func TestOthersAreIgnored(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
-	t.Parallel()
+func TestOthersAreIgnored(t *testing.T) { virtualtest.Run(t, testOthersAreIgnored) }
+
+func testOthersAreIgnored(t *testing.T) {
 	w := &world{t: t, token: secure.NewToken()}
 	a, b := w.start("a", "c1"), w.start("b", "c1")
 	strangers := &world{t: t, token: secure.NewToken(), known: w.get()}
@@ -192,7 +174,7 @@ func TestOthersAreIgnored(t *testing.T) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
-	conn, err := net.Dial("udp", a.mux.Addr().String())
+	conn, err := network.From(virtualtest.Context(t)).ListenPacket(t.Context(), ":0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +188,7 @@ func TestOthersAreIgnored(t *testing.T) {
 			// make the first byte look like a memberlist message type or encryption version
 			noise[0] = byte(random.IntN(15))
 		}
-		if _, err := io.Copy(conn, bytes.NewReader(noise)); err != nil {
+		if _, err := conn.WriteTo(noise, a.mux.PacketConn().LocalAddr()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -218,8 +200,8 @@ func TestOthersAreIgnored(t *testing.T) {
 		return m.Role == "primary"
 	})
 	for _, n := range []*node{a, b} {
-		n.eventually(t, "the other cluster calls", func() bool { return n.log.Contains("unacceptable label") })
-		s.eventually(t, "it is refused", func() bool { return s.log.Contains("call node", n.mux.Addr().String(), "error=") })
+		testenv.Eventually(t, "the other cluster calls", func() bool { return n.log.Contains("unacceptable label") })
+		testenv.Eventually(t, "it is refused", func() bool { return s.log.Contains("call node", n.mux.Addr().String(), "error=") })
 		if n.Alive("o") || n.Alive("s") {
 			t.Errorf("%s knows %+v", n.id, n.Members())
 		}
@@ -233,14 +215,14 @@ func TestTooMuchToSay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := mux.Listen(t.Context(), mux.Config{Listen: "127.0.0.1:0", Credentials: credentials})
+	m, err := mux.Listen(virtualtest.Context(t), mux.Config{Listen: "127.0.0.1:0", Credentials: credentials})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer m.Close()
 	for n, wantErr := range map[int]bool{64: false, 600: true} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			g, err := gossip.Open(t.Context(), gossip.Config{
+			g, err := gossip.Open(virtualtest.Context(t), gossip.Config{
 				Mux: m, Key: token.GossipKey(), Advertise: m.Addr().String(), Name: strings.Repeat("x", n),
 			})
 			if (err != nil) != wantErr {

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // decryptFailure is the message that memberlist logs when none of its keys can decrypt a message.
@@ -11,11 +13,9 @@ const decryptFailure = "no installed keys could decrypt"
 
 // While the gossip key is rotated one node at a time, all nodes can decrypt all messages. Afterward, a node
 // with the old key is rejected.
-func TestRekey(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
-	t.Parallel()
+func TestRekey(t *testing.T) { virtualtest.Run(t, testRekey) }
+
+func testRekey(t *testing.T) {
 	w := &world{t: t, token: secure.NewToken()}
 	nodes := []*node{w.start("a", "c1"), w.start("b", "c1"), w.start("c", "c1")}
 	for _, n := range nodes {
@@ -60,7 +60,7 @@ func TestRekey(t *testing.T) {
 	// A node with valid TLS credentials cannot join if it still uses the old gossip key.
 	late := w.start("late", "c1")
 	for _, n := range nodes {
-		n.eventually(t, "the latecomer calls", func() bool { return n.log.Contains(decryptFailure) })
+		testenv.Eventually(t, "the latecomer calls", func() bool { return n.log.Contains(decryptFailure) })
 		if n.Alive("late") || late.Alive(n.id) {
 			t.Errorf("%s understands the old key", n.id)
 		}

@@ -8,6 +8,7 @@ package virtualtest
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"runtime"
 	"strings"
@@ -61,6 +62,11 @@ func Run(t *testing.T, test func(*testing.T)) {
 	})
 }
 
+// RunSub is like [Run] for a new subtest of t.
+func RunSub(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { Run(t, test) })
+}
+
 // NetworkOf returns the network of a test that [Run] has started.
 func NetworkOf(t testing.TB) *Network {
 	n, ok := networks.Load(t)
@@ -76,6 +82,17 @@ func Context(t testing.TB) context.Context {
 		return t.Context()
 	}
 	return network.With(t.Context(), NetworkOf(t).local)
+}
+
+// Listen opens a free TCP port on 127.0.0.1 in the network of [Context], until the test ends.
+func Listen(t testing.TB) net.Listener {
+	t.Helper()
+	l, err := network.From(Context(t)).Listen(t.Context(), net.ListenConfig{}, "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() }) // the test may have closed it
+	return l
 }
 
 // TempDir is like t.TempDir, but prefers a file system in memory, where fsync costs nothing.

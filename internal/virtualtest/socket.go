@@ -193,6 +193,8 @@ func (c *packetConn) WriteTo(b []byte, address net.Addr) (int, error) {
 	to, err := c.process.resolve(address.String())
 	if c.closed {
 		err = net.ErrClosed
+	} else if passed(c.writeDeadline) {
+		err = os.ErrDeadlineExceeded
 	}
 	if err != nil {
 		return 0, opError("write", err)
