@@ -177,10 +177,10 @@ func TestFenceHeld(t *testing.T) {
 	if err := c.FenceHeld(t.Context(), lock); err != nil {
 		t.Fatal(err)
 	}
-	// The Replica now owns the write lock. Snapshot needs the same lock, so it must time out.
+	// The Replica now owns the write lock. Another attempt to take it must time out.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if _, err := c.db.Snapshot(ctx, false); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := c.db.LockWrite(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("the lock was given twice: %v", err)
 	}
 	if _, err := c.Unfence(t.Context()); err != nil {

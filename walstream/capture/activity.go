@@ -39,7 +39,7 @@ func (c *Capture) Activity() Activity {
 			return Quiet
 		}
 	}
-	if h, ok := c.db.Index().Header(); ok && pointAt(h) == c.at && c.pending == nil && !c.unsealed {
+	if h, ok := c.db.Index().Header(); ok && pointAt(h) == c.at && !c.unsealed {
 		return Shipped
 	}
 	return Active

@@ -23,7 +23,7 @@ type appSpec struct {
 	Seed        int64
 	Writer      int    // keeps the row IDs of concurrent applications distinct
 	Txns        int    // number of transactions; 0 runs until stopped
-	Workload    string // "small", "mixed", "large"
+	Workload    string // "small", "mixed", "large", "deferred"
 	Sync        string // value of PRAGMA synchronous; default NORMAL
 	Auto        int    // wal_autocheckpoint; 0 means 1000, and -1 disables it
 	Checkpoints int    // transactions between explicit checkpoints, which cycle through all modes; 0 for none
@@ -164,6 +164,10 @@ func (a *app) step(n int) error {
 	switch a.s.Workload {
 	case "mixed":
 		err = a.mixed(n)
+	case "deferred":
+		a.next++
+		a.r.IDs = append(a.r.IDs, a.next)
+		err = a.exec("begin", "select max(k) from t", fmt.Sprintf("insert into log values(%d)", a.next), "commit")
 	case "large":
 		err = a.commit("insert into t(v) values(randomblob(500000))")
 	default:

@@ -36,11 +36,10 @@ type Capture struct {
 	update  *pagesum.Update
 	at      walPoint
 	resumed bool
-	pending *batch // commits read into memory but not shipped yet; their frames may be gone from the WAL
 	// unsealed is true if the WAL has committed frames without checksums, which SQLite up to 3.49 can write. It
 	// is cleared once capture has added the checksums.
 	unsealed      bool
-	load          bulkLoad
+	writtenBack   int64 // length of the WAL in bytes at the last writeback
 	forceBackoff  forceSchedule
 	lastSizeCheck time.Time // when shrinkWALLocked last checked the size of the -wal file
 	// lastFileState is the last observed state of the database file. A change since then that no checkpoint
@@ -54,10 +53,10 @@ type Capture struct {
 	// [Capture.Rebase].
 	tainted *Rewritten
 	ignored []uint32 // pages changed outside SQLite that the caller chose to tolerate
-	// forcedSalt is the WAL's salt at the last attempt to force a WAL restart. A restart changes the salt, so
-	// finding the same salt later means that the attempt failed. The field is then cleared.
+	// forcedSalt is the WAL's salt at the last attempt to force a WAL restart.
 	forcedSalt  sqlitefile.Salt
-	checkpoints sync.WaitGroup // background checkpoints started by Run
+	checkpoints sync.WaitGroup // background checkpoints and writebacks started by Run
+	writingBack atomic.Bool
 	// awaited is the wal-index header from the last time that awaitCopied busy-waited for a checkpoint to
 	// finish. A checkpoint can take minutes, so awaitCopied does not wait again until the header changes. Only
 	// the polling loop uses this field.
@@ -143,7 +142,7 @@ func (c *Capture) Close() error {
 	defer c.release()
 	var err error
 	if c.resumed {
-		err = c.tryResealLocked()
+		err = c.tryResealLocked(context.Background(), false)
 	}
 	return errors.Join(err, c.releaseWALLocked())
 }
@@ -201,9 +200,6 @@ func (c *Capture) stepLocked(ctx context.Context) (pollResult, error) {
 	if !c.resumed {
 		return pollResult{}, ErrNotResumed
 	}
-	if err := c.shipPendingLocked(ctx); err != nil {
-		return pollResult{}, err
-	}
 	h, err := c.db.Header(ctx)
 	if err != nil {
 		return pollResult{}, err
@@ -215,20 +211,20 @@ func (c *Capture) stepLocked(ctx context.Context) (pollResult, error) {
 	if l.behind, err = c.switchReadLockLocked(h); err != nil {
 		return l, err
 	}
-	return l, c.tryResealLocked()
+	return l, c.tryResealLocked(ctx, false)
 }
 
 // tryResealLocked adds checksums to the WAL frames that were committed without them, which SQLite up to 3.49
-// can do. It does nothing if another writer holds the write lock.
-func (c *Capture) tryResealLocked() error {
+// can do. It does nothing if a transaction is open; wait allows a short wait for its end.
+func (c *Capture) tryResealLocked(ctx context.Context, wait bool) error {
 	if !c.unsealed {
 		return nil
 	}
-	lock, err := c.db.TryLockWrite()
-	if lock == nil || err != nil {
+	p, err := c.hold.pause(ctx, wait)
+	if p == nil {
 		return err
 	}
-	return errors.Join(c.resealLocked(), lock.Release())
+	return errors.Join(p.withWriteLock(c.resealLocked), p.end())
 }
 
 // switchReadLockLocked chooses which of SQLite's WAL read locks the Capture holds. If every frame is
@@ -374,22 +370,9 @@ func (c *Capture) advanceLocked(to walPoint, pos walstream.Position) {
 }
 
 func (c *Capture) countLocked(commits, pages int) {
-	c.load.noteCapture(commits, pages)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.stats.Transactions++
 	c.mu.stats.Commits += uint64(commits)
 	c.mu.stats.Pages += uint64(pages)
-}
-
-// shipPendingLocked ships any commits that were buffered in memory while writers were blocked.
-func (c *Capture) shipPendingLocked(ctx context.Context) error {
-	if c.pending == nil {
-		return nil
-	}
-	if err := c.shipLocked(ctx, c.pending); err != nil {
-		return err
-	}
-	c.pending = nil
-	return nil
 }

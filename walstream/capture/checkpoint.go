@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/filewatch"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -15,15 +19,15 @@ import (
 
 // Limits for checkpoints and forced WAL restarts.
 const (
-	maxPasses   = 3                      // maximum number of consecutive checkpoints in one background run
-	holdWait    = 250 * time.Millisecond // how long a forced WAL restart waits for the write lock
-	longestHold = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
+	maxPasses   = 3                     // maximum number of consecutive checkpoints in one background run
+	longestHold = 25 * time.Millisecond // how long a pause waits for another process's checkpoint
 	// Forcing a WAL restart blocks writers. holdShare limits that blocking to roughly 1/holdShare of the time.
 	// If a successful restart blocked writers for a duration d, shortenLocked waits at least holdShare*d before
-	// it forces another.
+	// it forces another, unless the WAL reaches urgentFactor times Config.ForceFrames.
 	holdShare       = 10
+	urgentFactor    = 4
 	checkpointRetry = 100 * time.Microsecond
-	minForceBackoff = 100 * time.Millisecond // initial delay after a forced WAL restart fails
+	minForceBackoff = 10 * time.Millisecond // initial delay after a forced WAL restart fails
 	maxForceBackoff = 10 * time.Second
 	// nextPass is the delay before another checkpoint if only a few frames are left to copy. It keeps small
 	// checkpoints from running back to back.
@@ -34,6 +38,8 @@ const (
 // checkpointer runs checkpoints, one at a time.
 type checkpointer struct {
 	db *sqlitedb.DB
+	// captured returns the location up to which checkpoints copy. Capture checks the pages that later frames replace.
+	captured func() walstream.Place
 
 	vtime.Mutex // held while a checkpoint runs
 	last        struct {
@@ -101,28 +107,26 @@ func (k *checkpointer) passes(ctx context.Context) error {
 // busy result is true if the checkpoint could not run, because another one was running or the wal-index needs
 // recovery.
 func (k *checkpointer) pass() (left uint32, busy bool, err error) {
-	before := k.db.Index().Backfill()
-	ran, err := k.db.Checkpoint(sqlitefile.AllFrames)
+	before, limit := k.db.Index().Backfill(), k.captured().Frame
+	ran, err := k.db.Checkpoint(limit)
 	if err != nil {
 		return 0, false, err
 	}
 	h, _ := k.db.Index().Header()
 	copied := k.db.Index().Backfill()
-	k.last.copied, k.last.stuck, k.last.salt, k.last.at = copied, ran && copied == before && copied < h.MaxFrame, h.Salt,
-		time.Now()
+	k.last.copied, k.last.stuck, k.last.salt, k.last.at = copied, ran && copied == before && copied < limit, h.Salt, time.Now()
 	return h.MaxFrame - min(copied, h.MaxFrame), !ran, nil
 }
 
-// copyAll tries to checkpoint the whole WAL and returns the number of frames left. The caller must block
-// writers.
+// copyAll tries to checkpoint the whole WAL during a pause.
 //
 // If another checkpoint is running, copyAll polls for up to longestHold. It does not queue for the checkpoint
 // lock, because taking that lock needlessly can make an application's checkpoint fail.
-func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
+func (k *checkpointer) copyAll(ctx context.Context) error {
 	for start := time.Now(); ; time.Sleep(checkpointRetry) {
 		left, busy, err := k.pass()
 		if err != nil || left == 0 || !busy || ctx.Err() != nil || time.Since(start) > longestHold {
-			return left, err
+			return err
 		}
 	}
 }
@@ -133,7 +137,10 @@ type forceSchedule struct {
 	pause time.Duration
 }
 
-func (b *forceSchedule) ready() bool { return !time.Now().Before(b.next) }
+// ready reports whether an attempt is due. An urgent attempt waits only after a failure.
+func (b *forceSchedule) ready(urgent bool) bool {
+	return urgent && b.pause == 0 || !time.Now().Before(b.next)
+}
 
 // succeeded resets the backoff after a successful WAL restart. The argument is how long writers were
 // blocked. The next attempt is delayed in proportion to that time, which limits the fraction of time that
@@ -147,69 +154,81 @@ func (b *forceSchedule) failed() {
 	b.next = time.Now().Add(b.pause)
 }
 
-// shortenLocked keeps the WAL described by h from growing too long. If necessary, it starts a background
-// checkpoint, or briefly blocks writers so that the WAL can restart. It does nothing if Config.NoCheckpoint is
-// set.
+// shortenLocked keeps the WAL described by h from growing too long. If necessary, it pauses transactions so that the
+// WAL can restart, or starts a background checkpoint. It does nothing if Config.NoCheckpoint is set.
 func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t *filewatch.Target) error {
 	if c.cfg.NoCheckpoint {
 		return nil
 	}
-	copied := c.db.Index().Backfill()
-	if c.ckpt.due(h, copied, c.cfg.CheckpointFrames) {
+	c.startWritebackLocked()
+	if c.restartDueLocked(h) {
+		if err := c.forceRestartLocked(ctx, false); err != nil {
+			return err
+		}
+	}
+	if now, ok := c.db.Index().Header(); ok && c.ckpt.due(now, c.db.Index().Backfill(), c.cfg.CheckpointFrames) {
 		c.checkpoint(ctx, t)
 	}
-	// Forcing a WAL restart blocks writers, so do it only when the WAL is long. Wait until background
-	// checkpoints have copied most frames, to keep the interruption short. Also leave a delay between attempts.
-	if h.MaxFrame < c.cfg.ForceFrames || h.MaxFrame-min(copied, h.MaxFrame) > c.cfg.ForceFrames/2 || !c.forceBackoff.ready() {
-		return nil
+	return nil
+}
+
+// restartDueLocked reports whether to force a restart: a checkpoint has copied a long WAL, but commits continue it.
+func (c *Capture) restartDueLocked(h sqlitefile.IndexHeader) bool {
+	if h.Salt != c.forcedSalt && c.forceBackoff.pause > 0 {
+		c.forceBackoff = forceSchedule{} // The readers that were in the way are gone.
 	}
-	if c.forcedSalt == h.Salt {
-		// The WAL's salt is unchanged, so the last attempt to force a restart failed. Most likely a reader was
-		// active, and SQLite does not restart a WAL that is being read.
-		c.forcedSalt = sqlitefile.Salt{}
-		c.forceBackoff.failed()
-		return nil
+	copied := c.db.Index().Backfill()
+	now, _ := c.db.Index().Header()
+	return copied >= c.cfg.ForceFrames && now.Salt == h.Salt && now.MaxFrame > copied &&
+		c.forceBackoff.ready(now.MaxFrame/urgentFactor >= c.cfg.ForceFrames)
+}
+
+// writebackBytes is how much of the WAL is passed to the disk at a time.
+const writebackBytes = 512 << 10
+
+// startWritebackLocked asks the kernel to write the captured frames to disk. That takes no lock, and leaves little
+// for the fsync with which the application's next checkpoint begins.
+func (c *Capture) startWritebackLocked() {
+	end := sqlitefile.FrameOffset(c.at.frame+1, c.db.PageSize()) / writebackBytes * writebackBytes
+	if end == 0 || end == c.writtenBack || !c.writingBack.CompareAndSwap(false, true) {
+		return
 	}
+	c.writtenBack = end
+	c.checkpoints.Go(func() {
+		defer c.writingBack.Store(false)
+		// This is only a hint. It does not wait for the result, so the next fsync reports any I/O error.
+		_ = unix.SyncFileRange(int(c.db.Wal().Fd()), 0, end, unix.SYNC_FILE_RANGE_WRITE)
+	})
+}
+
+// forceRestartLocked pauses transactions and checkpoints the whole WAL, so that the next writer restarts it. If shrink
+// is true, it also empties the -wal file. If transactions or a checkpoint are in the way, it gives up without an
+// error.
+func (c *Capture) forceRestartLocked(ctx context.Context, shrink bool) error {
 	if !c.ckpt.TryLock() {
-		// A checkpoint is running. The WAL may restart on its own afterwards, so do not block writers yet.
 		return nil
 	}
 	defer c.ckpt.Unlock()
-	return c.forceRestartLocked(ctx)
-}
-
-// forceRestartLocked briefly blocks writers and checkpoints the whole WAL, so that the WAL can restart. If
-// readers or writers are in the way, it gives up without an error.
-//
-// It ships new commits only after it has unblocked writers, because shipping can be slow.
-func (c *Capture) forceRestartLocked(ctx context.Context) error {
-	wait, cancel := context.WithTimeout(ctx, holdWait)
-	defer cancel()
-	lock, err := c.blockWritersLocked(wait)
-	if err != nil {
+	c.forcedSalt = c.at.salt
+	p, err := c.hold.pause(ctx, true)
+	if p == nil {
 		c.forceBackoff.failed()
-		if wait.Err() != nil {
-			return ctx.Err()
-		}
 		return err
 	}
 	start := time.Now()
-	restarted, err := c.restartLocked(ctx)
-	err = errors.Join(err, lock.Release())
-	held := time.Since(start)
+	allowed, err := c.restartLocked(ctx, p)
+	if allowed && err == nil && shrink {
+		err = c.truncateWAL(ctx, p)
+	}
+	err = errors.Join(err, p.end())
+	held := min(time.Since(start), longestPause)
 	c.noteHold(held)
-	if err != nil {
-		return err
-	}
-	if c.forcedSalt = c.at.salt; c.pending != nil {
-		c.forcedSalt = c.pending.to.salt
-	}
-	if restarted {
+	if allowed {
 		c.forceBackoff.succeeded(held)
 	} else {
 		c.forceBackoff.failed()
 	}
-	return c.shipPendingLocked(ctx)
+	return err
 }
 
 const (
@@ -221,90 +240,61 @@ const (
 )
 
 // shrinkWALLocked tries to truncate a -wal file that a large transaction has inflated, once most of the file is
-// unused. SQLite reclaims that space when the last connection closes, which never happens while lsnode has the
-// database open.
+// unused or checkpointed. SQLite reclaims that space when the last connection closes, which never happens while
+// lsnode has the database open.
 func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if time.Since(c.lastSizeCheck) < sizeCheckPolls*c.cfg.Poll || c.cfg.NoCheckpoint ||
-		sqlitefile.FrameOffset(h.MaxFrame+1, c.db.PageSize()) > maxIdleWALBytes/2 {
+		!c.hold.mayRestart() && sqlitefile.FrameOffset(h.MaxFrame+1, c.db.PageSize()) > maxIdleWALBytes/2 {
 		return nil
 	}
 	c.lastSizeCheck = time.Now()
 	if size, err := c.db.WALBytes(); size <= maxIdleWALBytes || err != nil {
 		return err
 	}
-	if !c.ckpt.TryLock() {
-		return nil
-	}
-	defer c.ckpt.Unlock()
-	return c.forceRestartLocked(ctx)
+	return c.forceRestartLocked(ctx, true)
 }
 
-// truncateWAL tries to restart the WAL and truncate its file, if the file is too large. It does not wait for
-// readers. The caller must hold the write lock, which truncateWAL may release. All frames must be checkpointed.
-func (c *Capture) truncateWAL(ctx context.Context) error {
-	if size, err := c.db.WALBytes(); size <= maxIdleWALBytes || err != nil {
-		return err
-	}
+// truncateWAL restarts a fully checkpointed WAL and empties its file, unless the pause expires first.
+func (c *Capture) truncateWAL(ctx context.Context, p *pause) error {
 	if err := c.db.SyncMain(); err != nil { // the process that checkpointed may not have synced the database file
 		return err
 	}
-	w := sqlitefile.NewWriter(c.db.Files())
-	if ok, err := w.TryAcquire(); err != nil || !ok {
-		return err
-	}
 	now, cancel := context.WithCancel(ctx)
-	cancel() // with a canceled context, Restart tries once and does not wait for readers
-	_, err := w.Restart(now, maxIdleWALBytes)
-	// This also releases the caller's write lock, which is no longer needed.
-	return errors.Join(err, w.Release())
+	cancel() // with a canceled context, Restart does not wait for a checkpoint
+	return p.withWriteLock(func() error {
+		w := sqlitefile.NewWriter(c.db.Files())
+		if ok, err := w.TryAcquire(); err != nil || !ok {
+			return err
+		}
+		// Only the restart needs the read locks. Truncating a large file is slow, so it is a second step.
+		restarted, err := p.do(func() (bool, error) { return w.Restart(now, math.MaxInt64) })
+		if restarted && err == nil {
+			_, err = w.Restart(now, maxIdleWALBytes)
+		}
+		return errors.Join(err, w.Release())
+	})
 }
 
-// restartLocked tries to let the next writer restart the WAL, and reports whether it succeeded. The caller must
-// block writers, so that the WAL cannot change between these steps:
-//
-//  1. Read the remaining commits from the WAL into memory.
-//  2. Checkpoint the whole WAL.
-//  3. Switch the Capture to SQLite's read lock 0, which permits a restart.
-//  4. Try to truncate an oversized -wal file.
-func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
-	if ok, err := c.readPendingLocked(ctx); !ok || err != nil {
+// restartLocked ships and checkpoints the remaining commits during a pause, and then switches to read lock 0. It
+// reports whether the WAL may restart.
+func (c *Capture) restartLocked(ctx context.Context, p *pause) (bool, error) {
+	h, ok := c.db.Index().Header()
+	if !ok {
+		return false, nil // SQLite cannot recover the wal-index during the pause.
+	}
+	if err := c.captureLocked(ctx, h); err != nil {
 		return false, err
 	}
-	if left, err := c.ckpt.copyAll(ctx); err != nil || left > 0 {
-		return false, err
+	if c.db.Index().Backfill() != h.MaxFrame {
+		if ok, err := p.allowCheckpoint(); !ok || err != nil {
+			return false, err
+		}
+		// As in the background, a failed checkpoint must not stop capture. The disk may be full.
+		if err := c.ckpt.copyAll(ctx); err != nil {
+			c.log.Warn("checkpoint", "error", fmt.Sprint(err))
+		}
 	}
-	h, err := c.db.Header(ctx)
-	if err != nil {
-		return false, err
-	}
-	allowed, err := c.hold.allowRestart(h)
-	if err == nil && allowed {
-		err = c.truncateWAL(ctx)
-	}
-	return allowed, err
-}
-
-// readPendingLocked reads the uncaptured commits into memory and stores them in c.pending, to be shipped later.
-// It returns false if they exceed Config.MemoryBytes or the wal-index header is torn. Writers must be blocked,
-// and c.pending must be nil.
-func (c *Capture) readPendingLocked(ctx context.Context) (bool, error) {
-	if _, ok := c.db.Index().Header(); !ok {
-		return false, nil // the wal-index header is torn, and SQLite cannot recover it while we hold the write lock
-	}
-	h, err := c.db.Header(ctx)
-	if err != nil {
-		return false, err
-	}
-	if err := c.verifyFileLocked(ctx, h); err != nil {
-		return false, err
-	}
-	b, err := c.readLocked(h)
-	if err != nil || !b.inMemory {
-		return false, err
-	}
-	c.unsealed = c.unsealed || b.unsealed
-	c.pending = b
-	return true, nil
+	return p.allowRestart(c.at)
 }
 
 func (c *Capture) noteHold(d time.Duration) {

@@ -64,11 +64,10 @@ type Config struct {
 	// read from the WAL during iteration. The default is 4 MiB.
 	MemoryBytes int
 	// CheckpointFrames is the WAL length in frames at which capture starts background checkpoints. The default
-	// is 600, so that capture acts before SQLite's automatic checkpoint at 1,000 frames, which runs in the
-	// application.
+	// is 2,000, which leaves checkpoints to an application that runs SQLite's automatic ones at 1,000 frames.
 	CheckpointFrames uint32
-	// ForceFrames is a WAL length in frames. Once the WAL is this long, writers may be blocked briefly so that
-	// it can restart. The default is 900.
+	// ForceFrames is a number of checkpointed frames. If the WAL has that many and still grows, new transactions
+	// are delayed briefly so that it can restart. The default is 1,000.
 	ForceFrames uint32
 	// NoCheckpoint stops capture from running checkpoints and from forcing the WAL to restart. The application
 	// must then keep the WAL short itself.
@@ -87,8 +86,8 @@ func (c Config) withDefaults() Config {
 	c.Poll = cmp.Or(max(c.Poll, 0), time.Second)
 	c.RestAfter = cmp.Or(max(c.RestAfter, 0), 5*time.Second)
 	c.MemoryBytes = cmp.Or(max(c.MemoryBytes, 0), 4<<20)
-	c.CheckpointFrames = cmp.Or(c.CheckpointFrames, 600)
-	c.ForceFrames = cmp.Or(c.ForceFrames, 900)
+	c.CheckpointFrames = cmp.Or(c.CheckpointFrames, 2000)
+	c.ForceFrames = cmp.Or(c.ForceFrames, 1000)
 	return c
 }
 

@@ -38,6 +38,8 @@
 //     page checksums. If neither is possible, it returns an error.
 //   - Capture's read lock does not stall the application's checkpoints. Capture switches to read lock 0 as soon
 //     as every frame has been copied.
+//   - Capture takes the write lock only while no transaction is open. The exceptions are Drain, and a Flush that
+//     must add missing WAL checksums during a long transaction.
 //
 // # SQLite behavior that shaped the design
 //
@@ -54,11 +56,6 @@
 // only if capture switches to read lock 0 before the next commit. Capture spins on the wal-index to catch that
 // moment. This uses CPU time that the application leaves idle while it waits for the disk.
 //
-// During a bulk load the WAL is long after every commit, so the application checkpoints each time and waits for
-// two fsyncs. SQLite skips that checkpoint if another process holds the checkpoint lock. Capture therefore
-// holds the lock during a bulk load and runs the checkpoints itself. If the WAL still grows too long, capture
-// releases the lock so that the application checkpoints too.
-//
 // A checkpoint keeps read lock 0 for a moment after it has copied the last frame. Capture's switch to that lock
 // can therefore fail, and is retried.
 //
@@ -66,10 +63,8 @@
 // no such limit. These checkpoints hold the write lock while they wait. Code that waits for the write lock must
 // therefore hold no read lock, or keep switching read locks (see blockWritersLocked).
 //
-// With several continuous writers, the WAL may never be fully checkpointed. Capture therefore blocks writers
-// briefly to complete a checkpoint, and limits the fraction of time that it does so. The WAL may restart only
-// when the database file is durable. Capture syncs most frames beforehand, and only the last few while writers
-// are blocked.
+// If capture misses that moment, or several writers leave none, it delays new transactions while it completes a
+// checkpoint, and limits the fraction of time that it does so. See the pause type.
 //
 // The kernel removes a one-shot inotify watch inside the application's write call. At a few hundred commits per
 // second, that slows commits by up to a quarter. Capture therefore uses persistent watches. During a burst of

@@ -55,45 +55,18 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 		return fail(err)
 	}
 	defer c.release()
-	for {
-		// Ship the existing commits first. snapshotLocked blocks writers and has to buffer all unshipped
-		// commits in memory, so leave it as few as possible.
-		if _, err := c.stepLocked(ctx); err != nil {
-			return fail(err)
-		}
-		s, err := c.snapshotLocked(ctx)
-		if err != nil {
-			return fail(err)
-		}
-		if s == nil {
-			continue
-		}
-		if err := c.shipPendingLocked(ctx); err != nil {
-			return fail(errors.Join(err, s.Close()))
-		}
-		return s, c.Position(), c.table.Clone(), nil
+	// Ship the backlog first, because an open snapshot limits checkpoints.
+	if _, err := c.stepLocked(ctx); err != nil {
+		return fail(err)
 	}
-}
-
-// snapshotLocked briefly blocks writers and opens a database snapshot. It stores any unshipped commits in
-// c.pending. Once the caller ships those commits, c.Position() matches the snapshot.
-//
-// If the commits do not fit in memory or the wal-index header is torn, it returns (nil, nil) and the caller
-// should retry.
-func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err error) {
-	lock, err := c.blockWritersLocked(ctx)
+	s, err := c.db.Snapshot(ctx, false)
 	if err != nil {
-		return nil, err
+		return fail(err)
 	}
-	defer func() {
-		if err = errors.Join(err, lock.Release()); err != nil && s != nil {
-			s, err = nil, errors.Join(err, s.Close())
-		}
-	}()
-	if ok, err := c.readPendingLocked(ctx); !ok || err != nil {
-		return nil, err
+	if err := c.captureLocked(ctx, s.Header()); err != nil {
+		return fail(errors.Join(err, s.Close()))
 	}
-	return c.db.Snapshot(ctx, true)
+	return s, c.Position(), c.table.Clone(), nil
 }
 
 // blockWritersLocked acquires SQLite's write lock. The caller holds c.sem.
@@ -162,6 +135,10 @@ func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 // waitAndResealLocked waits for the write lock and then adds missing checksums to committed WAL frames. A bug
 // in SQLite up to 3.49 can omit them after a partial rollback.
 func (c *Capture) waitAndResealLocked(ctx context.Context) error {
+	if err := c.tryResealLocked(ctx, true); err != nil || !c.unsealed {
+		return err
+	}
+	// A long reader must not block a sync, although taking the write lock can fail a transaction that has read.
 	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {
 		return fmt.Errorf("acquire the write lock before adding WAL checksums that SQLite omitted: %w", err)

@@ -1,45 +1,89 @@
 package capture_test
 
 import (
-	"strings"
+	"errors"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// During a bulk load (a run of large commits), the Capture holds SQLite's checkpoint lock, so other processes
-// cannot checkpoint. They can checkpoint again once the load ends.
-func TestLoad(t *testing.T) {
+// The application's checkpoints do not report busy during a run of large commits.
+func TestCheckpointsDuringBulkLoad(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
-	wait := startApp(t, appSpec{Path: w.path, Workload: "large", PauseMicros: 5000, Seed: newSeed(t)})
-	testenv.Eventually(t, "checkpoints are left to lsnode", w.db.HoldsCheckpoints)
-	r := wait()
-	w.awaitCaptured()
-	testenv.Eventually(t, "a checkpoint of somebody else succeeds", func() bool {
-		return strings.HasPrefix(shell(t, w.path, "pragma wal_checkpoint(truncate)"), "0|")
-	})
-	t.Logf("%.0f/s, %+v", r.Rate, w.c.Stats())
+	r := startApp(t, appSpec{Path: w.path, Workload: "large", Txns: 24, Checkpoints: 2, PauseMicros: 5000})()
+	if len(r.Checkpoint) > 0 {
+		t.Errorf("checkpoints were busy: %v", r.Checkpoint)
+	}
 	w.finish(r.IDs)
 }
 
-// During a bulk load, a Capture holds SQLite's checkpoint lock so that the application cannot checkpoint. If
-// the Capture is stopped in the middle of the load, it must release that lock.
-func TestLoadOutlastsCapture(t *testing.T) {
+// A sole writer whose transactions read first gets no error, although capture restarts and truncates the WAL.
+func TestSoleWriterIsNeverLockedOut(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
-	w.start(nil)
-	wait := startApp(t, appSpec{Path: w.path, Workload: "large", PauseMicros: 5000, Seed: newSeed(t)})
-	testenv.Eventually(t, "checkpoints are left to lsnode", w.db.HoldsCheckpoints)
-	if err := w.stop(); err != nil {
+	w.start(func(c *capture.Config) { c.CheckpointFrames, c.ForceFrames, c.Poll = 50, 50, 10*time.Millisecond })
+	wait := startApp(t, appSpec{Path: w.path, Workload: "deferred", Auto: -1})
+	testenv.Eventually(t, "restarts are forced", func() bool { return w.c.Stats().Forced >= uint64(scale(20, 200)) })
+	for range 3 {
+		if err := w.db.Wal().Truncate(1 << 30); err != nil {
+			t.Fatal(err)
+		}
+		testenv.Eventually(t, "the WAL shrinks", func() bool { size, _ := w.db.WALBytes(); return size < 1<<30 })
+	}
+	w.finish(wait().IDs)
+}
+
+// With default settings, a sole writer at full speed gets no error, and its WAL stays below 64 MB.
+func TestSoleWriterAtFullSpeed(t *testing.T) {
+	if !long() {
+		t.Skip("set LSNODE_LONG=1")
+	}
+	w := newFixture(t, newDatabase(t))
+	w.start(func(c *capture.Config) { c.Sink, c.Poll = discard{}, time.Hour }) // so that the file never shrinks
+	r := startApp(t, appSpec{Path: w.path, Workload: "deferred", Txns: 200000})()
+	size, err := w.db.WALBytes()
+	t.Logf("%.0f/s, WAL of %d bytes, %+v", r.Rate, size, w.c.Stats())
+	if err != nil || size > 64e6 {
+		t.Errorf("the WAL has %d bytes: %v", size, err)
+	}
+}
+
+// Starting capture and taking a snapshot do not need the write lock.
+func TestSnapshotDuringWriteTransaction(t *testing.T) {
+	w := newFixture(t, newDatabase(t))
+	conn, err := w.db.Conn(t.Context())
+	if err == nil {
+		err = conn.Exec("begin immediate; insert into log values(1)")
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
-	if w.db.HoldsCheckpoints() {
-		t.Error("nobody else can checkpoint")
-	}
-	r := wait()
 	w.start(nil)
-	w.finish(r.IDs)
+	s, _, _, err := w.c.Snapshot(t.Context())
+	if err == nil {
+		err = errors.Join(s.Close(), conn.Exec("commit"), conn.Close())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.finish([]int64{1})
+}
+
+// A pause ends by itself if capture hangs. The delayed transaction succeeds, and capture's read lock survives.
+func TestPauseExpires(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	w := newRebasedFixture(t, nil)
+	if ok, err := w.c.Pause(t.Context()); !ok || err != nil {
+		t.Fatal(ok, err)
+	}
+	shell(t, w.path, "pragma busy_timeout=0", "begin", "select count(*) from log", "insert into log values(1)", "commit",
+		"pragma wal_checkpoint(truncate)", "insert into log values(2)")
+	w.run()
+	w.finish([]int64{1, 2})
 }
 
 // The function capture.Uncaptured counts the commits that have not been shipped yet. It must not fail while an

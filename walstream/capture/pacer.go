@@ -24,9 +24,13 @@ const (
 //   - longWAL is the minimum WAL length, in frames, for busy-waiting. SQLite checkpoints automatically at
 //     1,000.
 //   - longestCopy is the timeout of each wait.
+//   - Between nearCheckpoint and pastCheckpoint frames, a busy database is polled more often, so that a short
+//     checkpoint does not fall between two polls.
 const (
-	longWAL     = 950
-	longestCopy = 20 * time.Millisecond
+	nearCheckpoint = 850
+	pastCheckpoint = 1050
+	longWAL        = 950
+	longestCopy    = 20 * time.Millisecond
 )
 
 // These constants define when a database is under load: its most recent batches of commits arrived in rapid

@@ -103,8 +103,8 @@ func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (er
 	if err := c.releaseWALLocked(); err != nil {
 		return err
 	}
-	c.pending, c.suspect, c.tainted = nil, false, nil
-	c.hold, c.ckpt = newWALHold(c.db), &checkpointer{db: c.db}
+	c.suspect, c.tainted = false, nil
+	c.hold, c.ckpt = newWALHold(c.db), &checkpointer{db: c.db, captured: c.Place}
 	err = c.holdLocked(ctx, snapshot, begin)
 	if err == nil {
 		err = c.findUnsealedLocked(ctx)
@@ -141,28 +141,13 @@ func (c *Capture) holdLocked(ctx context.Context, snapshot bool, begin beginFunc
 	return begin(h, s)
 }
 
-// acquireFirstReadLock takes the initial read lock while briefly holding the write lock. The write lock
-// must come first: an application's RESTART or TRUNCATE checkpoint holds it while waiting for read locks,
-// so the opposite order could deadlock.
+// acquireFirstReadLock takes the initial read lock, and then reads the wal-index header. It does not block writers.
 func (c *Capture) acquireFirstReadLock(ctx context.Context,
 	snapshot bool) (h sqlitefile.IndexHeader, s *sqlitedb.Snapshot, err error) {
-	lock, err := c.db.LockWrite(ctx)
+	if _, err = c.db.Header(ctx); errors.Is(err, sqlitedb.ErrTornIndex) { // a writer died while updating the header
+		err = c.db.Recover(ctx)
+	}
 	if err != nil {
-		return h, nil, err
-	}
-	h, ok := c.db.Index().Header()
-	if !ok {
-		// A writer died and left the header torn. SQLite needs the write lock to recover it.
-		err := errors.Join(lock.Release(), c.db.Recover(ctx))
-		if err != nil {
-			return h, nil, err
-		}
-		if lock, err = c.db.LockWrite(ctx); err != nil {
-			return h, nil, err
-		}
-	}
-	defer func() { err = errors.Join(err, lock.Release()) }()
-	if h, err = c.db.Header(ctx); err != nil {
 		return h, nil, err
 	}
 	for ok := false; !ok; { // retry, because a checkpoint may briefly hold every read lock
@@ -173,8 +158,10 @@ func (c *Capture) acquireFirstReadLock(ctx context.Context,
 			return h, nil, err
 		}
 	}
-	if snapshot {
-		s, err = c.db.Snapshot(ctx, true)
+	if !snapshot {
+		h, err = c.db.Header(ctx)
+	} else if s, err = c.db.Snapshot(ctx, false); err == nil {
+		h = s.Header()
 	}
 	return h, s, err
 }

@@ -48,7 +48,6 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	// Run the loop on the caller's goroutine, so that an idle database needs no extra goroutine.
 	err = c.loop(running, t)
 	c.checkpoints.Wait()
-	err = errors.Join(err, c.db.AllowCheckpoints())
 	if ctx.Err() != nil && (err == nil || errors.Is(err, context.Cause(ctx)) || errors.Is(err, ctx.Err())) {
 		return nil
 	}
@@ -121,9 +120,6 @@ func (c *Capture) pollUntilIdle(ctx context.Context, t *filewatch.Target, timer 
 		if err != nil {
 			return 0, err
 		}
-		if c.db.HoldsCheckpoints() {
-			wait = min(wait, loadPause)
-		}
 		if wait < time.Millisecond && ctx.Err() == nil && t.Nap(wait) {
 			continue
 		}
@@ -164,14 +160,13 @@ func (c *Capture) pollOnce(ctx context.Context, t *filewatch.Target) (pollResult
 	if err != nil {
 		return l, err
 	}
-	c.load.notePoll(l.idle)
 	if l.idle && time.Since(c.lastFileState.at) >= c.cfg.Poll {
 		err = c.verifyFileLocked(ctx, l.header)
 	}
-	if err = errors.Join(err, c.shrinkWALLocked(ctx, l.header)); err != nil {
-		return l, err
+	if err == nil {
+		err = c.shrinkWALLocked(ctx, l.header)
 	}
-	if err := c.holdCheckpointsLocked(l.header.MaxFrame); err != nil || l.idle {
+	if err != nil || l.idle {
 		return l, err
 	}
 	if err := c.shortenLocked(ctx, l.header, t); err != nil {
@@ -189,7 +184,7 @@ func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target)
 	}
 	defer c.release()
 	h, ok := c.db.Index().Header()
-	if !ok || pointAt(h) != c.at || c.pending != nil {
+	if !ok || pointAt(h) != c.at {
 		return nil
 	}
 	if copied := c.db.Index().Backfill(); copied < h.MaxFrame {
@@ -220,7 +215,7 @@ func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target)
 func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	h, ok := c.db.Index().Header()
 	copied := c.db.Index().Backfill()
-	if ok && c.hold != nil && pointAt(h) == c.at && c.pending == nil && !c.unsealed &&
+	if ok && c.hold != nil && pointAt(h) == c.at && !c.unsealed &&
 		c.hold.isBest(copied == h.MaxFrame) {
 		if err := c.checkFileLocked(ctx, h); err != nil {
 			return pollResult{}, err
@@ -239,7 +234,7 @@ func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Ta
 	if l.header.MaxFrame < longWAL || l.copied == l.header.MaxFrame || l.header == c.awaited || runtime.NumCPU() == 1 {
 		return nil
 	}
-	if copying, err := c.copying(true); err != nil || !copying {
+	if copying, err := c.lockHeld(sqlitefile.LockCheckpoint, true); err != nil || !copying {
 		return err
 	}
 	end := t.TryStare()
@@ -270,7 +265,7 @@ func (c *Capture) tryAllowRestart(ctx context.Context, h sqlitefile.IndexHeader)
 		return false, err
 	}
 	defer c.release()
-	if c.hold == nil || pointAt(h) != c.at || c.pending != nil {
+	if c.hold == nil || pointAt(h) != c.at {
 		return true, nil
 	}
 	return c.hold.allowRestart(h)
@@ -298,6 +293,9 @@ func (c *Capture) nextPollDelay(l pollResult, resting bool, p *pacer, t *filewat
 		wait = min(wait, max(p.retryDelay(maxCheckpointDelay), p.interval/4))
 	}
 	if p.underLoad() {
+		if n := l.header.MaxFrame; n >= nearCheckpoint && n < pastCheckpoint {
+			wait = min(wait, c.cfg.Interval/2)
+		}
 		return min(wait, p.interval), nil
 	}
 	wait, err := c.inProgressDelay(l, p, wait)
@@ -329,7 +327,7 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	} else if writing {
 		wait = min(wait, p.retryDelay(maxWriterDelay))
 	}
-	copying, err := c.copying(l.copied != l.header.MaxFrame || l.captured)
+	copying, err := c.lockHeld(sqlitefile.LockCheckpoint, l.copied != l.header.MaxFrame || l.captured)
 	if err != nil {
 		return 0, err
 	}
@@ -345,16 +343,6 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 		}
 	}
 	return wait, nil
-}
-
-// The copying method reports whether a checkpoint is running. To save a system call, it returns false without
-// checking in two cases:
-//
-//   - The caller passes false, because it does not need the answer this time.
-//   - This Capture holds the checkpoint lock, so only the Capture can run a checkpoint. The polling loop is
-//     woken when such a checkpoint ends, and need not watch for it.
-func (c *Capture) copying(matters bool) (bool, error) {
-	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
 
 // lockHeld reports whether someone else holds the given wal-index lock. Checking costs a system call. A caller

@@ -4,13 +4,10 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -79,24 +76,6 @@ func recoveredRows(t *testing.T, path string) string {
 	return shell(t, copied, "select group_concat(id) from log")
 }
 
-// hasLockWaiter reports whether a process is waiting for a lock on the -shm file.
-func (w *fixture) hasLockWaiter() bool {
-	st, err := w.db.Shm().Stat()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	locks, err := os.ReadFile("/proc/locks")
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	for line := range strings.Lines(string(locks)) {
-		if strings.Contains(line, "->") && strings.Contains(line, fmt.Sprintf(":%d ", st.Sys().(*syscall.Stat_t).Ino)) {
-			return true
-		}
-	}
-	return false
-}
-
 // requireUnsealed skips the test unless the WAL has frames without checksums. Only some SQLite versions write
 // such frames.
 func (w *fixture) requireUnsealed() {
@@ -117,18 +96,13 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	// Effectively disable polling, so that the commit below is read by the snapshot code and not by a poll.
 	w := newRebasedFixture(t, func(c *capture.Config) { c.Interval = time.Hour })
 	run, kill := openShell(t, w.path)
-	run(unsealedSQL)
-	done := make(chan error, 1)
-	go func() {
-		s, _, _, err := w.c.Snapshot(t.Context())
-		if err == nil {
-			err = s.Close()
-		}
-		done <- err
-	}()
-	testenv.Eventually(t, "the snapshot waits for it", w.hasLockWaiter)
-	run("commit;")
-	if err := <-done; err != nil {
+	// The open transaction delays the repair.
+	run(unsealedSQL + "commit; begin immediate;")
+	s, _, _, err := w.c.Snapshot(t.Context())
+	if err == nil {
+		err = s.Close()
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 	w.requireUnsealed()

@@ -120,10 +120,7 @@ func (c *Capture) currentFileState(h sqlitefile.IndexHeader) (fileState, error) 
 		return now, err
 	}
 	_, copying, err := sqlitefile.Holder(c.db.Shm(), sqlitefile.LockCheckpoint)
-	if c.db.HoldsCheckpoints() {
-		copying = c.ckpt.running()
-	}
-	if !copying && index.Attempted() == now.attempted && index.Backfill() == now.backfill {
+	if !copying && !c.ckpt.running() && index.Attempted() == now.attempted && index.Backfill() == now.backfill {
 		now.file = file
 	}
 	return now, err

@@ -37,28 +37,25 @@ type Snapshot struct {
 	frames map[uint32]uint32
 }
 
-// Snapshot opens a snapshot of the newest commit. It briefly takes the write lock, unless writeLocked is
-// true. In that case a user of this DB must already hold the lock and must not commit during the call.
-func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err error) {
+// Snapshot opens a snapshot of the newest commit without blocking writers. If writeLocked is true, a user of this
+// DB must hold the write lock and must not commit during the call.
+func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (s *Snapshot, err error) {
+	if !writeLocked {
+		if s, err = db.RecentSnapshot(ctx); err == nil {
+			s.useIndex = false
+		}
+		return s, err
+	}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("snapshot %s: %w", db.path, err)
 		}
 	}()
-	s := &Snapshot{db: db}
+	s = &Snapshot{db: db}
 	if s.conn, err = db.Conn(ctx); err != nil {
 		return nil, err
 	}
-	var lock *WriteLock
-	if !writeLocked {
-		if lock, err = db.LockWrite(ctx); err != nil {
-			return nil, errors.Join(err, s.conn.Close())
-		}
-	}
-	if err = s.begin(ctx); lock != nil {
-		err = errors.Join(err, lock.Release())
-	}
-	if err != nil {
+	if err = s.begin(ctx); err != nil {
 		return nil, errors.Join(err, s.conn.Close())
 	}
 	return s, nil

@@ -4,10 +4,12 @@ package sqlitefile
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,6 +19,8 @@ const (
 	copyBytes = 512 << 10
 	// reserveBytes is the minimum growth of the database file for which a checkpoint preallocates space.
 	reserveBytes = 256 << 10
+	// publishWait limits the wait for another process's checkpoint, which may itself be waiting for this one.
+	publishWait = 20 * time.Millisecond
 )
 
 // AllFrames, passed as the limit of [Checkpoint], means no limit.
@@ -38,7 +42,7 @@ func (e *SyncError) Error() string {
 func (e *SyncError) Unwrap() error { return e.Err }
 
 // Checkpoint copies WAL frames up to limit into the database file. Like SQLite's PASSIVE checkpoint, it copies
-// as much as readers allow and never waits for a lock. [Index.Backfill] reports how far it got.
+// as much as readers allow and never waits for them. [Index.Backfill] reports how far it got.
 //
 // It returns false if another checkpoint is running or the wal-index header is invalid. An error does not
 // change what readers see. As in SQLite, the file is synced only if the whole WAL was copied.
@@ -46,8 +50,10 @@ func (e *SyncError) Unwrap() error { return e.Err }
 // f.Shm must be a descriptor opened just for checkpoints. Locks taken through one descriptor never conflict, so
 // a reader that shared it would go unnoticed.
 //
-// The order of locks and syncs follows walCheckpoint in SQLite's wal.c, with one exception. Read lock 0 is
-// taken before the wal-index header is read, so that a WAL restart cannot outdate that header.
+// The order of locks and syncs follows walCheckpoint in SQLite's wal.c, with two exceptions. Read lock 0 is
+// taken before the wal-index header is read, so that a WAL restart cannot outdate that header. And the checkpoint
+// lock is held only to plan the work and to publish the result, because SQLite reports busy without waiting if it
+// finds that lock taken. In between, read lock 0 keeps other checkpoints from copying; SQLite does wait for that one.
 func Checkpoint(f Files, limit uint32) (ran bool, err error) {
 	if h, ok := f.Index.Header(); ok && f.Index.Backfill() == h.MaxFrame {
 		return true, nil
@@ -60,12 +66,17 @@ func Checkpoint(f Files, limit uint32) (ran bool, err error) {
 		return false, nil
 	}
 	defer func() { err = errors.Join(err, Unlock(f.Shm, LockCheckpoint, 1)) }()
-	return CheckpointHeld(f, limit)
+	return checkpoint(f, limit, (*checkpointer).runUnlocked)
 }
 
 // CheckpointHeld copies WAL frames up to limit into the database file, like [Checkpoint]. The caller must
 // already hold the checkpoint lock through f.Shm, and keeps it.
 func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
+	return checkpoint(f, limit, func(c *checkpointer) (bool, error) { return true, c.run() })
+}
+
+// checkpoint selects the frames, calls run to copy them, and publishes the result if run returns true.
+func checkpoint(f Files, limit uint32, run func(*checkpointer) (bool, error)) (ran bool, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("checkpoint %s: %w", f.Main.Name(), err)
@@ -89,7 +100,32 @@ func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
 	if c.to = min(c.to, limit); c.to <= c.from {
 		return true, nil
 	}
-	return true, c.run()
+	if ran, err = run(&c); ran && err == nil {
+		f.Index.setWord(wordBackfill, c.to)
+	}
+	return ran, err
+}
+
+// runUnlocked copies the frames without the checkpoint lock, and reports whether it got the lock back.
+//
+// The WAL cannot restart meanwhile, because it is not fully checkpointed. Publishing the result needs the lock:
+// otherwise the WAL could restart under a checkpoint that has already read the header. An unpublished checkpoint is
+// as harmless as one whose process died.
+func (c *checkpointer) runUnlocked() (locked bool, err error) {
+	// The checkpoint lock also excludes recovery, which rewrites the wal-index.
+	if ok, err := TryLock(c.Shm, LockRecover, 1, false); !ok || err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, Unlock(c.Shm, LockRecover, 1)) }()
+	if err := Unlock(c.Shm, LockCheckpoint, 1); err != nil {
+		return true, err
+	}
+	if err := c.run(); err != nil {
+		return true, err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), publishWait)
+	defer cancel()
+	return lockWithin(ctx, c.Shm, LockCheckpoint, 1)
 }
 
 // AdmitReaders lets clients without write access to the -shm file read the database. Such clients need a read
@@ -138,7 +174,10 @@ func (c *checkpointer) safeFrame() (uint32, error) {
 			return 0, err
 		}
 		if !ok {
-			safe = min(safe, mark)
+			// An exclusive lock has no reader, and any later reader sees at least the frames of c.header.
+			if !lockedExclusively(c.Shm, LockRead(i), 1) {
+				safe = min(safe, mark)
+			}
 			continue
 		}
 		mark = readMarkUnused
@@ -186,7 +225,6 @@ func (c *checkpointer) run() error {
 			return err
 		}
 	}
-	c.Index.setWord(wordBackfill, c.to)
 	return nil
 }
 

@@ -187,3 +187,26 @@ func TestCheckpointBesideOthers(t *testing.T) {
 		t.Errorf("%d of %d frames copied", f.index.Backfill(), h.MaxFrame)
 	}
 }
+
+// onSyncFailure is called in the middle of a checkpoint whose fsync fails.
+type onSyncFailure func()
+
+func (f onSyncFailure) Record(*sqlitefile.SyncError) { f() }
+
+// SQLite does not report a checkpoint as busy, and copies nothing, while Checkpoint is waiting for the disk.
+func TestCheckpointDoesNotMakeOthersBusy(t *testing.T) {
+	f := openFiles(t, "4096", "insert into t values(1, 'one')")
+	unsyncable, err := os.Open(os.DevNull)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unsyncable.Close()
+	got := ""
+	_, err = sqlitefile.Checkpoint(sqlitefile.Files{
+		Main: f.main, Wal: unsyncable, Shm: f.shm, Index: f.index, PageSize: 4096,
+		SyncFailures: onSyncFailure(func() { got = runShell(t, f.path, "pragma wal_checkpoint") }),
+	}, sqlitefile.AllFrames)
+	if err == nil || !strings.HasPrefix(got, "0|") || f.index.Backfill() != 0 {
+		t.Errorf("error %v, the other checkpoint returned %q, %d frames copied", err, got, f.index.Backfill())
+	}
+}

@@ -19,7 +19,8 @@ import (
 // It waits for readers and checkpoints until ctx is done. It returns false if one is still in the way, or if
 // the WAL is not fully checkpointed.
 //
-// The caller must hold the write lock, have synced the database file and have no transaction in progress.
+// The caller must hold the write lock, have synced the database file and have no transaction in progress. If it
+// also holds all read locks exclusively, it keeps them.
 func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error) {
 	if !w.held || w.dirty || len(w.pages) > 0 {
 		return false, errors.New("restart WAL: write lock not held, or in a transaction")
@@ -36,10 +37,13 @@ func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error)
 	if w.f.Index.Backfill() != w.hdr.MaxFrame {
 		return false, nil
 	}
+	keepLocks := lockedExclusively(w.f.Shm, LockRead(0), ReadLocks)
 	if ok, err := lockWithin(ctx, w.f.Shm, LockRead(1), ReadLocks-1); err != nil || !ok {
 		return false, err
 	}
-	defer func() { err = errors.Join(err, Unlock(w.f.Shm, LockRead(1), ReadLocks-1)) }()
+	if !keepLocks {
+		defer func() { err = errors.Join(err, Unlock(w.f.Shm, LockRead(1), ReadLocks-1)) }()
+	}
 	h := w.hdr
 	h.MaxFrame, h.Salt = 0, nextSalt(h.Salt)
 	if err := w.f.Index.restart(h); err != nil {
@@ -48,6 +52,14 @@ func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error)
 	w.hdr = h
 	w.reset()
 	return true, w.truncateWAL(keep)
+}
+
+// lockedExclusively reports whether one exclusive OFD lock covers n bytes starting at off. Unlike [Holder], it also
+// sees the locks of shm itself.
+func lockedExclusively(shm *os.File, off, n int64) bool {
+	lk := flock(off, n, false)
+	return unix.FcntlFlock(shm.Fd(), unix.F_GETLK, &lk) == nil && lk.Type == unix.F_WRLCK && lk.Pid == -1 &&
+		lk.Start <= off && lk.Start+lk.Len >= off+n
 }
 
 // lockWithin acquires an exclusive lock. It returns false if ctx is done first.

@@ -111,6 +111,10 @@ func (w *fenceRound) run() outcome {
 			}
 		}
 	}
+	// A node that is suspended while it restarts a WAL does not prevent fencing, but would block readers indefinitely.
+	if w.g.node.stopped() {
+		w.killIfHolding(bootTime(), w.jobs, sqlitefile.LockRead(1))
+	}
 	end := fencedAll
 	for _, j := range w.jobs {
 		end = max(end, j.end)
@@ -247,8 +251,16 @@ func (w *fenceRound) killIfHung(now time.Duration, pending []*job) {
 	if !w.hang.hung(sample, w.v.table.Lease) {
 		return
 	}
-	locked := g.node.writeLocks()
-	for _, j := range pending {
+	if !w.killIfHolding(now, pending, sqlitefile.LockWrite, sqlitefile.LockRecover, sqlitefile.LockRead(1)) {
+		w.hang.idle = 0 // an application holds the lock, so the node is only waiting too
+	}
+}
+
+// killIfHolding kills the node if it holds one of the given locks of a job's database, and reports whether it does.
+func (w *fenceRound) killIfHolding(now time.Duration, jobs []*job, locks ...int64) bool {
+	g := w.g
+	locked := g.node.exclusiveLocks(locks...)
+	for _, j := range jobs {
 		if shm, err := shmID(j.Path); err != nil || !locked[shm] {
 			continue
 		}
@@ -257,9 +269,9 @@ func (w *fenceRound) killIfHung(now time.Duration, pending []*job) {
 		if err := g.node.kill(); err != nil {
 			g.log.Error("cannot kill node", "error", err)
 		}
-		return
+		return true
 	}
-	w.hang.idle = 0 // an application holds the lock, so the node is only waiting too
+	return false
 }
 
 // close closes the database files that the guard process opened in order to make them read-only. If a database

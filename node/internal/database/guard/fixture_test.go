@@ -64,6 +64,7 @@ var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisec
 // options string may contain:
 //   - "slow": use a very long lease and safety margin.
 //   - "locked": hold the database's write lock.
+//   - "read locks": with "locked", hold read locks 1 to 4 exclusively instead, as during a forced WAL restart.
 //   - "sole": act as the only voter, whose lease never expires.
 //   - "disk full": call [Client.Locked], as a real node does when a full disk keeps it from marking the
 //     database read-only.
@@ -85,7 +86,13 @@ func beNode(options, dir, path string) error {
 		if err != nil {
 			return err
 		}
-		if _, err := db.LockWrite(ctx); err != nil {
+		defer db.Close()
+		if strings.Contains(options, "read locks") {
+			err = sqlitefile.Lock(ctx, db.Shm(), sqlitefile.LockRead(1), sqlitefile.ReadLocks-1, true)
+		} else {
+			_, err = db.LockWrite(ctx)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -11,8 +11,6 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // process identifies the node's process, so that the guard process can monitor and kill it.
@@ -68,16 +66,16 @@ func statID(path string) (fileID, error) {
 	return fileID{uint64(st.Dev), st.Ino}, err
 }
 
-// writeLocks returns the -shm files in which the process holds the write lock or the recovery lock. The kernel
-// reports no owner for an open file description (OFD) lock, so writeLocks inspects the process's descriptors in
+// exclusiveLocks returns the -shm files in which the process holds one of the given locks exclusively. The kernel
+// reports no owner for an open file description (OFD) lock, so exclusiveLocks inspects the process's descriptors in
 // /proc. It does not open any database's files.
-func (p process) writeLocks() map[fileID]bool {
+func (p process) exclusiveLocks(locks ...int64) map[fileID]bool {
 	dir, locked := fmt.Sprintf("/proc/%d", p.pid), map[fileID]bool{}
 	entries, _ := os.ReadDir(filepath.Join(dir, "fd")) // a process that has exited holds no locks
 	for _, e := range entries {
 		text, _ := os.ReadFile(filepath.Join(dir, "fdinfo", e.Name())) // nor does a closed descriptor
 		for line := range strings.Lines(string(text)) {
-			if !lockCovers(line, sqlitefile.LockWrite) && !lockCovers(line, sqlitefile.LockRecover) {
+			if !slices.ContainsFunc(locks, func(at int64) bool { return lockCovers(line, at) }) {
 				continue
 			}
 			if id, err := statID(filepath.Join(dir, "fd", e.Name())); err == nil {

@@ -44,6 +44,7 @@ func TestNodeHangsWithLock(t *testing.T) {
 	t.Parallel()
 	for what, hang := range map[string]func(*fixture){
 		"locked and stopped, slow": func(s *fixture) { s.command("renew 500ms"); s.signal(syscall.SIGSTOP) },
+		"locked read locks, slow":  func(s *fixture) { s.command("renew 500ms"); s.signal(syscall.SIGSTOP) },
 		"locked":                   func(s *fixture) { s.command("lose") },
 	} {
 		s := newFixture(t, what)
