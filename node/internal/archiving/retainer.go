@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
@@ -42,6 +43,7 @@ type retainer struct {
 	term     *role.Session
 	archiver *archiver.Archiver
 	began    time.Time
+	since    atomic.Pointer[time.Time] // of the decided record; the archiver reads it while decide may hold mu
 
 	mu       sync.Mutex
 	loaded   bool // the record has been read in this term
@@ -107,7 +109,11 @@ func (r *retainer) decide() {
 		hold = archiver.HoldAll
 	}
 	if r.loaded {
+		if d.Record.Since.IsZero() || d.Record.Shortens(was) {
+			d.Record.Since = time.Now().UTC()
+		}
 		r.decision = d
+		r.since.Store(&d.Record.Since)
 		r.logChange(was, d.Record)
 	}
 	base := a.Policy()
@@ -287,7 +293,8 @@ func (r *retainer) status() *api.ArchiveRetention {
 	note(d.Unset, "a shorter setting applies once it is also set on %s")
 	if d.Record.Hold != 0 {
 		notes = append(notes, fmt.Sprintf("restore points from before the recovery in epoch %d do not expire, because "+
-			"the archive had no usable record of their retention; set --archive-retention to let them expire", d.Record.Hold))
+			"the archive had no usable record of their retention; set --archive-retention on all nodes to let them expire",
+			d.Record.Hold))
 	}
 	if err := r.archiver.RemovalErr(); err != nil {
 		notes = append(notes, err.Error())
@@ -302,4 +309,13 @@ func (r *retainer) status() *api.ArchiveRetention {
 // retention returns the retention period in force at the destination, or this node's until that is known.
 func (s *destination) retention() time.Duration {
 	return cmp.Or(s.retainer.Load().record().Periods.Retention(), s.archives.Policy().Retention)
+}
+
+// RetentionSince returns the time since which the destination's retention has not been shortened, or the current time
+// if that is unknown.
+func (a *archiverNode) RetentionSince() time.Time {
+	if r := a.dest.retainer.Load(); r != nil && r.since.Load() != nil {
+		return *r.since.Load()
+	}
+	return time.Now()
 }

@@ -9,10 +9,11 @@ import (
 
 // Member is what the primary knows about one member's settings.
 type Member struct {
-	ID, Name string
-	Replica  bool    // the member is a read replica
-	Report   *Report // its latest report to this primary; nil if there is none
-	Current  bool    // the report is recent, so the member still runs with these settings
+	ID, Name   string
+	Replica    bool    // the member is a read replica
+	Promotable bool    // the member can become primary
+	Report     *Report // its latest report to this primary; nil if there is none
+	Current    bool    // the report is recent, so the member still runs with these settings
 }
 
 // compare finds the settings that differ among the members. It names the members that deviate from the most

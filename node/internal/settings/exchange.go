@@ -83,7 +83,7 @@ func (e *Exchange) Members() (all []Member) {
 	s, reports := e.roles.Cluster.State(), e.reportsLocked()
 	maps.DeleteFunc(reports, func(id string, _ received) bool { return s.Nodes[id].ID == "" })
 	for _, n := range s.Members() {
-		m := Member{ID: n.ID, Name: n.Name, Replica: n.Nonvoter}
+		m := Member{ID: n.ID, Name: n.Name, Replica: n.Nonvoter, Promotable: !n.Nonvoter && !n.Witness && !n.NoPromote}
 		if n.ID == e.roles.Cluster.Self() {
 			m.Report, m.Current = e.own, true
 		} else if r, ok := reports[n.ID]; ok {

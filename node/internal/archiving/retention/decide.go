@@ -4,8 +4,8 @@
 // The rules of [Decide] apply to the retention period and to each level's detail period:
 //   - A longer period applies as soon as any member asks for it.
 //   - A member without a setting asks for nothing, so the recorded period stays.
-//   - A shorter period applies only if it is the longest that a member asks for, and every member except read
-//     replicas has just confirmed its setting.
+//   - A shorter period applies only if it is the longest that a member asks for, every member that can become
+//     primary has a setting, and every member except read replicas has just confirmed its setting.
 //   - While a member has never reported, nothing expires. It may ask for any period.
 //   - An archive without a record gets the longest setting. There, a member without a setting counts with the
 //     default, under which it may have run so far.
@@ -14,6 +14,7 @@ package retention
 import (
 	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/layout"
@@ -75,17 +76,26 @@ type Record struct {
 	Periods Periods `json:"periods"` // in force; zero if the archive has no record yet
 	// Members holds what each member asked for when it last reported, by node ID, for times when it is down.
 	Members map[string]Periods `json:"members,omitempty"`
-	// Overruled holds the settings that lost against another member's default when the record was created. They
-	// apply only once they change or all members have a setting, so that an upgrade shortens nothing.
+	// Overruled holds the last settings that lost against a member without a setting. Only a primary of an older
+	// version reads them, and then does not apply them either.
 	Overruled Periods `json:"overruled,omitzero"`
-	// Hold exempts earlier epochs from expiry until a member sets the retention. Their retention is unknown,
-	// because the nodes that knew it were lost.
+	// Hold exempts earlier epochs from expiry until every member that can become primary sets the retention. Their
+	// retention is unknown, because the nodes that knew it were lost.
 	Hold walstream.Epoch `json:"hold,omitempty"`
+	// Since is when a period was last shortened or the hold was lifted, or a later time. The grace period counts
+	// from there across restarts. Older versions drop the field.
+	Since time.Time `json:"since,omitzero"`
 }
 
 // Equal reports whether two records have the same content.
 func (r Record) Equal(o Record) bool {
-	return r.Periods == o.Periods && r.Overruled == o.Overruled && r.Hold == o.Hold && maps.Equal(r.Members, o.Members)
+	return r.Periods == o.Periods && r.Overruled == o.Overruled && r.Hold == o.Hold && r.Since.Equal(o.Since) &&
+		maps.Equal(r.Members, o.Members)
+}
+
+// Shortens reports whether r lets objects expire that the earlier record retains.
+func (r Record) Shortens(was Record) bool {
+	return r.Periods.Longest(was.Periods) != r.Periods || r.Hold < was.Hold
 }
 
 // Decision is the result of [Decide].
@@ -96,11 +106,11 @@ type Decision struct {
 	Unknown []string
 	// Unconfirmed names the members that a shorter period waits for.
 	Unconfirmed []string
-	// Unset names the members whose default overrules a shorter period.
+	// Unset names the members that can become primary and prevent earlier expiry, because they have no setting.
 	Unset []string
 }
 
-// Decide applies the package's rules to a destination's record. A period that no member sets also grows to that
+// Decide applies the package's rules to a destination's record. A period that not all members set also grows to that
 // of the cluster's other destinations, given in elsewhere, so that a new destination inherits it.
 func Decide(r Record, members []settings.Member, elsewhere Periods) Decision {
 	d := Decision{Record: r}
@@ -122,7 +132,7 @@ func Decide(r Record, members []settings.Member, elsewhere Periods) Decision {
 			absent = append(absent, m.Name)
 		}
 		for i := range ask {
-			if ask[i] == 0 && m.Report != nil && m.Report.Archives {
+			if ask[i] == 0 && m.Promotable {
 				unset[i] = append(unset[i], m.Name)
 			}
 		}
@@ -132,15 +142,14 @@ func Decide(r Record, members []settings.Member, elsewhere Periods) Decision {
 	for i, fallback := range PeriodsOf(defaults.Retention, defaults.Detail) {
 		period := max(r.Periods[i], asked[i])
 		switch {
-		case asked[i] == 0 && first:
-			period = max(fallback, elsewhere[i])
-		case asked[i] == 0:
-			period = max(period, elsewhere[i])
-		case first && unset[i] != nil && fallback > period:
-			period, d.Record.Overruled, d.Unset = fallback, asked, unset[i]
+		case asked[i] == 0 || unset[i] != nil:
+			if period = max(period, elsewhere[i]); first {
+				period = max(period, fallback)
+			}
+			if asked[i] != 0 && (asked[i] < period || i == 0 && r.Hold != 0) {
+				d.Record.Overruled, d.Unset = asked, append(d.Unset, unset[i]...)
+			}
 		case period == asked[i]:
-		case asked[i] == r.Overruled[i] && unset[i] != nil:
-			d.Unset = unset[i]
 		case !sure:
 			d.Unconfirmed = absent
 		default:
@@ -151,7 +160,8 @@ func Decide(r Record, members []settings.Member, elsewhere Periods) Decision {
 	if d.Record.Periods = d.Periods; first && d.Unknown != nil {
 		d.Record.Periods, d.Record.Overruled = Periods{}, Periods{}
 	}
-	if sure && asked.Retention() != 0 {
+	d.Unset = slices.Compact(slices.Sorted(slices.Values(d.Unset)))
+	if sure && asked.Retention() != 0 && unset[0] == nil {
 		d.Record.Hold = 0
 	}
 	return d

@@ -27,6 +27,7 @@ func members(text string) (all []settings.Member) {
 			days, _ := strconv.Atoi(word)
 			m.Report, m.Current = &settings.Report{Archives: !m.Replica, Retention: time.Duration(days) * day}, true
 		}
+		m.Promotable = !m.Replica
 		all = append(all, m)
 	}
 	return all
@@ -37,17 +38,19 @@ func members(text string) (all []settings.Member) {
 func TestDecide(t *testing.T) {
 	for name, history := range map[string][]string{
 		"no setting adopts the record":      {"365 = 365", "365 - = 365", "- - = 365", "- = 365"},
-		"longest setting applies":           {"7 = 7", "7 365 = 365", "7 90 = 90", "7 - = 7", "7 = 7"},
+		"longest setting applies":           {"7 = 7", "7 365 = 365", "7 90 = 90", "7 - = 90", "7 = 7"},
 		"a member that is down still asks":  {"7 365 = 365", "7 ? = 365", "7 = 7"},
-		"a voter that is down may object":   {"365 - = 365", "7 ? = 365", "400 ? = 400", "7 - = 7"},
+		"a voter that is down may object":   {"365 - = 365", "7 ? = 365", "400 ? = 400", "7 7 = 7"},
 		"a replica that is down does not":   {"365 r- = 365", "7 r? = 7", "7 r90 = 90", "7 r? = 90"},
-		"a new member must report":          {"30 = 30", "7 ? = 30 held", "90 ? = 90 held", "7 - = 7"},
+		"a new member must report":          {"30 = 30", "7 ? = 30 held", "90 ? = 90 held", "7 7 = 7"},
 		"first record waits for everybody":  {"7 ? = 0 held", "7 365 = 365"},
 		"first record without settings":     {"- - = 30"},
 		"first record of agreeing nodes":    {"7 7 r- = 7"},
 		"an upgrade keeps the default":      {"7 - = 30", "7 - = 30", "7 ? = 30", "7 7 = 7"},
-		"until the setting changes":         {"7 - = 30", "8 - = 8"},
-		"recovered, until it is set":        {"- = 30 old", "- - = 30 old", "90 ? = 90 old", "90 - = 90", "- - = 90"},
+		"also if the setting changes":       {"7 - = 30", "8 - = 30"},
+		"a replica only lengthens":          {"- = 30", "- r1 = 30", "- r90 = 90", "- r1 = 90", "7 r1 = 7"},
+		"recovered, and a replica asks":     {"- r1 = 30 old"},
+		"recovered, until it is set":        {"- = 30 old", "- - = 30 old", "90 ? = 90 old", "90 - = 90 old", "90 90 = 90", "- - = 90"},
 		"recovered with an explicit period": {"7 = 7"},
 	} {
 		var r Record
@@ -69,6 +72,13 @@ func TestDecide(t *testing.T) {
 				t.Errorf("%s: %s, got %s; decided again: %+v", name, step, got, again)
 			}
 		}
+	}
+}
+
+func TestDecisionNamesMembersWithoutSetting(t *testing.T) {
+	r := Decide(Record{}, members("- - -"), Periods{}).Record
+	if got := Decide(r, members("7 - ? r-"), Periods{}).Unset; !slices.Equal(got, []string{"n2", "n3"}) {
+		t.Errorf("named %v", got)
 	}
 }
 
