@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"os"
 	"slices"
 	"time"
 
@@ -69,42 +68,6 @@ func reasonOf(err error) string {
 		return ""
 	}
 	return err.Error()
-}
-
-// minAuditPause is the minimum pause between two of Audit's passes over all databases.
-const minAuditPause = time.Second
-
-// Audit repeatedly checks all databases on disk and repairs any damage, until ctx is done. One round takes
-// about the configured audit interval.
-func (v *Verifier) Audit(ctx context.Context) error {
-	for ctx.Err() == nil {
-		began := time.Now()
-		for _, d := range v.Databases.All() {
-			_, _, err := v.Check(ctx, d, v.auditThrottle)
-			if err != nil && ctx.Err() == nil && !errors.Is(err, dbfile.ErrAbsent) {
-				v.Shared.Logger.Debug("audit", "database", d.Name, "error", err)
-			}
-		}
-		// Start at most one pass over the databases per audit interval, even if this pass finished early.
-		wait := max(minAuditPause, v.Config.AuditInterval-time.Since(began))
-		backoff.Sleep(ctx, min(wait, v.Config.AuditInterval+minAuditPause))
-	}
-	return nil
-}
-
-// auditThrottle slows the audit, the periodic check of all database files, by sleeping after each chunk that is
-// read. The sleeps spread one complete audit over roughly the configured AuditInterval.
-func (v *Verifier) auditThrottle(ctx context.Context, _ time.Duration) {
-	var bytes int64
-	for _, d := range v.Databases.All() {
-		if info, err := os.Stat(d.Path); err == nil {
-			bytes += info.Size()
-		}
-	}
-	if bytes <= dbfile.ExamineBytes {
-		return
-	}
-	backoff.Sleep(ctx, time.Duration(float64(v.Config.AuditInterval)*dbfile.ExamineBytes/float64(bytes)))
 }
 
 // ExamineWritten checks and repairs a replica that another process has written to.
