@@ -79,7 +79,7 @@ type Database struct {
 	// If the heal field is true, the archive is damaged. The next snapshot must then come from the live
 	// database, not from archived objects.
 	//
-	// This field and the next four need no lock, because a database runs only one maintenance job at a time.
+	// This field and the next five need no lock, because a database runs only one maintenance job at a time.
 	heal bool
 	// The size, by key, of each object that passed the last periodic check of the archive. The next check skips
 	// reading an object whose size is unchanged. The map is cleared if a check or a test restore finds damage
@@ -92,6 +92,8 @@ type Database struct {
 	fullListAt time.Time // when a periodic check last started to list all objects
 	// The encryption keys have changed, and a snapshot with the new keys has already been requested.
 	rekeyRequested bool
+	// renewed is the snapshot of this epoch that was last uploaded again, with the time of its first upload.
+	renewed layout.Listed
 
 	folder folder
 }
@@ -141,13 +143,13 @@ func (a *Archiver) Database(name string) *Database {
 	if last := a.cfg.Log.Last(name); last.TXID != lastReport.TXID || last.Checksum != lastReport.Checksum {
 		d.touchLocked(now)
 	}
+	d.plan.firstCheck = now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach)
 	if lastReport.TXID != 0 {
 		// The Raft state says that this database was archived before. Objects may have been deleted since then,
 		// or the encryption keys may have changed. Check the archive soon, even if the database stays idle.
 		// Also search for expired objects, or a host that restarts often would never get to it.
-		soon := now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach)
-		d.plan.proveBy(soon)
-		d.plan.sweepBy(soon)
+		d.plan.proveBy(d.plan.firstCheck)
+		d.plan.sweepBy(d.plan.firstCheck)
 	}
 	a.scheduleLocked(d, now)
 	return d

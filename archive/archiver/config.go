@@ -38,6 +38,14 @@ type Node interface {
 	Tell(ctx context.Context, db string, r Report) error
 }
 
+// recordKeeper is a [Node] that also keeps the archive's records of its owner and its retention.
+type recordKeeper interface {
+	// ConfirmOwner returns an error unless the archive names this primary as its writer right now.
+	ConfirmOwner(ctx context.Context) error
+	// RetentionSince returns the time since which no primary has shortened the retention. It must not block.
+	RetentionSince() time.Time
+}
+
 // Source is a consistent view of a database at one position. The caller must close it.
 type Source struct {
 	Position  walstream.Position

@@ -20,7 +20,8 @@ const dropInterval = time.Minute
 // runDrops removes the objects of deleted databases after the retention period, until ctx is done.
 func (a *Archiver) runDrops(ctx context.Context) {
 	retryAt := map[string]time.Time{}
-	for store.Pause(ctx, max(time.Second, min(dropInterval, a.policy().Retention/4))) == nil {
+	// The first checks come sooner, because the term may be short.
+	for began := time.Now(); store.Pause(ctx, max(time.Second, min(dropInterval, a.policy().Retention/4, time.Since(began)))) == nil; {
 		for name, m := range a.dueDrops() {
 			if time.Now().Before(retryAt[name]) {
 				continue
@@ -60,7 +61,11 @@ func (a *Archiver) dueDrops() map[string]*marked {
 // mayDropLocked reports whether the current retention and hold have been in force for the grace period, within which
 // an operator can correct a mistake.
 func (a *Archiver) mayDropLocked() bool {
-	return a.cfg.Hold != HoldAll && time.Since(a.shortened) >= a.cfg.Policy.Grace
+	inForce := time.Since(a.shortened)
+	if node, ok := a.cfg.Node.(recordKeeper); ok {
+		inForce = max(inForce, time.Since(node.RetentionSince()))
+	}
+	return a.cfg.Hold != HoldAll && inForce >= a.cfg.Policy.Grace
 }
 
 // drop removes the incarnations of a name whose deletion is older than the retention by the store's clock. It selects

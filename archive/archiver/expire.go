@@ -19,14 +19,29 @@ func (a *Archiver) expired(folders []*epochFolder, now time.Time) (ranges []Rang
 	return sweepable(p, hold, folders, now)
 }
 
+// overdue rebuilds a lost queue of deletions: it returns what an earlier primary would have queued one grace period
+// ago. Otherwise a host that always starts from the archive, and runs for less than that period, would delete nothing.
+func (a *Archiver) overdue(d *Database, folders []*epochFolder, now time.Time) []Range {
+	a.mu.Lock()
+	lost, grace := d.plan.queueLost && a.mayDropLocked(), a.cfg.Policy.Grace
+	a.mu.Unlock()
+	if !lost {
+		return nil
+	}
+	earlier := slices.DeleteFunc(slices.Clone(folders), func(f *epochFolder) bool { return f.Epoch.Epoch >= a.cfg.Epoch })
+	ranges, _ := a.expired(earlier, now.Add(-grace))
+	return ranges
+}
+
 // sweep finds the expired objects in the archive of d and queues them for deletion. They are deleted later,
 // once the queue has been saved in the Raft state.
 func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now time.Time) error {
-	folders, corrupt, err := listFolders(ctx, s, d.name)
+	folders, corrupt, err := a.agedFolders(ctx, s, d)
 	if err != nil {
 		return fmt.Errorf("find expired objects in the archive of %s: %w", d.name, err)
 	}
 	ranges, next := a.expired(folders, now)
+	overdue := a.overdue(d, folders, now)
 	var unjudged error
 	if corrupt != "" {
 		unjudged = fmt.Errorf("the manifest %s is corrupt, so its epoch and earlier epochs do not expire; "+
@@ -39,8 +54,10 @@ func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now ti
 		if !next.IsZero() {
 			next = here.Add(next.Sub(now))
 		}
-		p.swept(ranges, next, here)
-		p.unjudged = unjudged
+		if p.swept(append(overdue, ranges...), next, here); len(overdue) > 0 {
+			p.removeAt = here
+		}
+		p.unjudged, p.queueLost = unjudged, false
 	})
 	return nil
 }
@@ -68,7 +85,7 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 		a.update(d, func(p *planner, here time.Time) { p.removed(done, here.Add(next)) })
 		return nil
 	}
-	folders, _, err := listFolders(ctx, s, d.name)
+	folders, _, err := a.agedFolders(ctx, s, d)
 	if err != nil {
 		return fmt.Errorf("find expired objects in the archive of %s: %w", d.name, err)
 	}

@@ -55,8 +55,10 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 			a.update(d, func(p *planner, now time.Time) {
 				p.found(epoch, e.pos, e.at)
 				p.resume(waiting, now)
-				if lastReport.TXID == 0 { // as after a disaster recovery; otherwise a search is already scheduled
-					p.sweepBy(now.Add(proveAfter))
+				if lastReport.TXID == 0 { // as after a disaster recovery; otherwise both are already scheduled
+					p.queueLost = true
+					p.proveBy(later(p.firstCheck, now))
+					p.sweepBy(later(p.firstCheck, now))
 				}
 			})
 			return nil

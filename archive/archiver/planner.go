@@ -60,6 +60,11 @@ type object struct {
 type planner struct {
 	policy Policy
 	began  time.Time // when this planner was created, normally at the start of the term
+	// firstCheck is the database's turn for the checks at the start of the term.
+	firstCheck time.Time
+	// queueLost is true from a disaster recovery until the first search for expired objects. The deletions that were
+	// waiting for their grace period were lost with the Raft state.
+	queueLost bool
 
 	// The dirty field is the time at which the database started waiting for its next upload, usually because of
 	// a commit. It is zero if no upload is needed.
@@ -81,11 +86,11 @@ type planner struct {
 	pending [][]object
 	due     []time.Time // For each compaction level, when its next merge is due; zero if it has nothing to merge.
 
-	// When the newest snapshot was created or, if that is unknown, when this planner was created.
+	// When the newest snapshot was created. If no report says so, it is zero until the first restorability check.
 	snapshot time.Time
 	// snapshotPos is the position of the last snapshot uploaded since this planner was created.
 	snapshotPos walstream.Position
-	// The changed field is true if this primary has archived transactions that the newest snapshot lacks.
+	// The changed field is true if the archive is known to have transactions that the newest snapshot lacks.
 	changed bool
 	sweepAt time.Time // When to next search for expired objects; zero if not scheduled.
 	proveAt time.Time // When the next restorability check is due; zero if none is scheduled.
@@ -136,9 +141,6 @@ func newPlanner(p Policy, lastReport Report, now time.Time) *planner {
 		snapshot: lastReport.Snapshot,
 		pending:  make([][]object, p.Levels()), due: make([]time.Time, p.Levels()),
 		proven: lastReport.Proven, tests: testState{last: lastReport.Tested, after: now.Add(proveAfter)},
-	}
-	if s.snapshot.IsZero() {
-		s.snapshot = now
 	}
 	if lastReport.TXID != 0 {
 		s.proveAt = later(lastReport.Proven.At.Add(proveIdle), now.Add(proveAfter))
@@ -236,6 +238,15 @@ func (s *planner) snapshotAt() time.Time {
 		return longAgo
 	case !s.healAt.IsZero():
 		return s.healAt
+	}
+	return s.periodicAt()
+}
+
+// periodicAt returns when the schedule calls for the next snapshot, or zero if the age of the last one is unknown.
+func (s *planner) periodicAt() time.Time {
+	switch {
+	case s.snapshot.IsZero():
+		return time.Time{}
 	case !s.changed:
 		return s.renewAt()
 	}

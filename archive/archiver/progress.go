@@ -20,7 +20,7 @@ type Report struct {
 	TXID     walstream.TXID     `json:"txid"`     // last archived transaction
 	Checksum walstream.Checksum `json:"checksum"` // database checksum at TXID
 	Time     time.Time          `json:"time"`     // commit time of TXID
-	// when the newest snapshot was created or, if that is unknown, when archiving resumed
+	// when the newest snapshot was created; zero if that is unknown
 	Snapshot time.Time `json:"snapshot,omitzero"`
 	// The Keep field is the TXID of a requested restore point that is not archived yet, or 0. A segment must
 	// end at this transaction, because a restore cannot stop in the middle of a segment.

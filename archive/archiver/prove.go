@@ -7,6 +7,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/backoff"
@@ -48,19 +49,27 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 	var plan *restore.Plan
 	var outline *restore.Outline
 	var good map[string]int64
+	var trusted map[string]int64
 	archived := a.expectedEnd(d)
 	err := a.withRepair(ctx, s, d, func() (err error) {
-		plan, outline, good, err = restore.NewSource(s, d.name).Prove(ctx, d.outline, a.trustedSizes(d))
+		trusted = a.trustedSizes(d)
+		plan, outline, good, err = restore.NewSource(s, d.name).Prove(ctx, d.outline, trusted)
 		return err
 	})
 	if err == nil {
-		err = checkReaches(plan, archived)
+		err = a.checkEnd(ctx, s, d, plan, archived, trusted)
+	}
+	if err == nil {
+		err = a.learnSnapshot(ctx, s, d, plan)
 	}
 	if Unusable(err) {
 		a.cfg.Observe(Event{Database: d.name, Kind: KindError, Time: time.Now()})
 		d.proven, d.outline, d.heal = nil, nil, true
 		d.folder.invalidateManifest()
-		a.update(d, func(p *planner, now time.Time) { p.broken(now) })
+		a.update(d, func(p *planner, now time.Time) {
+			p.broken(now)
+			d.checked = checked{}
+		})
 		return fmt.Errorf("the archive of %s cannot be restored and continues from a new snapshot: %w", d.name, err)
 	}
 	if err != nil {
@@ -92,14 +101,58 @@ func (a *Archiver) expectedEnd(d *Database) walstream.TXID {
 	return r.TXID
 }
 
-// checkReaches returns an error if the restore plan ends before the transaction that is known to have been
-// archived. An archive that lost only its newest objects looks intact, so planning a restore does not
-// reveal the loss.
-func checkReaches(plan *restore.Plan, archived walstream.TXID) error {
+// errOvertaken means that the archive has a later epoch, which no snapshot of this primary can repair.
+var errOvertaken = errors.New("restores ignore this primary's uploads")
+
+// checkEnd returns an error unless the restore plan ends on this node's timeline, and no earlier than the transaction
+// that is known to have been archived. An archive looks intact if it lost only its newest objects, or if it ends with
+// commits that the cluster has abandoned. passed holds the objects that this primary has checked or uploaded.
+func (a *Archiver) checkEnd(ctx context.Context, s store.Store, d *Database, plan *restore.Plan, archived walstream.TXID,
+	passed map[string]int64) error {
+	if epoch := plan.Manifest().Epoch; epoch > a.cfg.Epoch {
+		return fmt.Errorf("%w: the archive has epoch %d, and this primary is in epoch %d", errOvertaken, epoch, a.cfg.Epoch)
+	}
 	if plan.TXID < archived {
 		return fmt.Errorf("%w: the archive ends at transaction %d, but %d was archived", restore.ErrMissing, plan.TXID,
 			archived)
 	}
+	last := plan.Steps[len(plan.Steps)-1]
+	if _, ok := passed[last.Key()]; ok {
+		return nil
+	}
+	o, err := s.Stat(ctx, last.Key())
+	if err != nil {
+		return err
+	}
+	var c layout.Contents
+	if !layout.Lost(o.Meta) {
+		if c, err = layout.ParseContents(o.Meta); err != nil {
+			return fmt.Errorf("%s: %w", o.Key, err)
+		}
+	}
+	return a.compareWithLog(d, walstream.Position{Epoch: c.Epoch, TXID: plan.TXID, Checksum: c.Post})
+}
+
+// learnSnapshot tells the planner whether the database has changed since the plan's snapshot, and how old that is if
+// no report says so. The schedule of snapshots thus survives restarts, even without a data directory.
+func (a *Archiver) learnSnapshot(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
+	base, known := plan.Steps[0], false
+	a.update(d, func(p *planner, _ time.Time) {
+		p.changed = p.changed || plan.TXID > max(base.Max, p.snapshotPos.TXID)
+		known = !p.snapshot.IsZero()
+	})
+	if known {
+		return nil
+	}
+	o, err := s.Stat(ctx, base.Key())
+	if err != nil {
+		return err
+	}
+	// In a directory, the modification time is that of the last commit, which can be much earlier than the upload.
+	if s.Directory() {
+		o.Modified = later(o.Modified, base.Folder.Manifest.Created)
+	}
+	a.update(d, func(p *planner, now time.Time) { p.snapshot = later(p.snapshot, clampToNow(o.Modified, now)) })
 	return nil
 }
 
@@ -171,7 +224,9 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 	if s.archived.TXID > txid { // An upload finished during the check.
 		s.proveBy(now.Add(proveAfter))
 	}
-	if s.archived.IsZero() && !s.renewAt().After(now) {
+	if due := s.periodicAt(); s.archived.IsZero() && due.After(now) {
+		s.proveBy(due)
+	} else if s.archived.IsZero() {
 		// A fresh snapshot is due. Before it can start, an upload job must look up the last archived position.
 		// Trigger that job by pretending that a commit arrived.
 		s.sawCommit(now)

@@ -18,6 +18,21 @@ func (s *planner) renewAt() time.Time {
 	return s.snapshot.Add(max(s.policy.Retention, s.policy.Snapshot))
 }
 
+// agedFolders is [listFolders], except that a renewed snapshot has the age of its first upload. The objects before a
+// snapshot expire once it is older than the retention, which is just when it is renewed. A later primary needs no
+// such correction, because it renews into its own folder.
+func (a *Archiver) agedFolders(ctx context.Context, s store.Store, d *Database) ([]*epochFolder, string, error) {
+	folders, corrupt, err := listFolders(ctx, s, d.name)
+	for _, f := range folders {
+		for i, o := range f.levels[layout.LevelSnapshot] {
+			if f.Epoch.Epoch == a.cfg.Epoch && o.Max == d.renewed.Max {
+				f.levels[layout.LevelSnapshot][i].Written = d.renewed.Written
+			}
+		}
+	}
+	return folders, corrupt, err
+}
+
 // levelSpare is the compaction level that holds a temporary copy of a new snapshot. Objects cannot be
 // overwritten, so replacing a snapshot requires deleting the old one first. The copy keeps the database
 // restorable in the meantime.
@@ -33,12 +48,17 @@ func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Databa
 	termDir := a.termFolder(d, s)
 	own := termDir.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: f.Header.Max})
 	spare := termDir.Key(layout.Segment{Level: levelSpare, Min: 1, Max: f.Header.Max})
-	_, err := s.Stat(ctx, own)
+	old, err := s.Stat(ctx, own)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return a.putSnapshot(ctx, s, d, f, c)
 	case err != nil:
 		return object{}, err
+	}
+	if d.heal {
+		d.renewed = layout.Listed{} // a snapshot of the live database can have a later commit time
+	} else if d.renewed.Max != f.Header.Max {
+		d.renewed.Max, d.renewed.Written = f.Header.Max, old.Modified
 	}
 	// The variable spare is a temporary key that holds the new snapshot while the old snapshot is deleted.
 	// Uploads cannot overwrite, so first delete anything that an interrupted call left under that key.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
 )
 
@@ -80,7 +81,7 @@ func (d *Database) resetLocked(now time.Time) {
 	d.plan.hold = old.hold
 	d.plan.requestFlush(now)
 	d.testErr, d.uploadedSizes, d.checked, d.retryEnd = nil, nil, checked{}, 0
-	d.heal, d.proven, d.outline, d.rekeyRequested = false, nil, nil, false
+	d.heal, d.proven, d.outline, d.rekeyRequested, d.renewed = false, nil, nil, false, layout.Listed{}
 	d.testWaiters.notify(errReset)
 
 	d.folder.mu.Lock()

@@ -132,12 +132,15 @@ func (a *Archiver) testLocally(ctx context.Context, name string) (restore.Result
 	return restore.NewSource(pace.Reads(s, a.policy().TestRate), name).Test(ctx, restore.Options{Parallelism: 1})
 }
 
-// compareWithLog returns an error if this node's log has the transaction that a test restore reached, but
-// with a different checksum. This detects an archive that is intact but belongs to another timeline. It
-// returns nil if the log lacks that transaction.
+// compareWithLog returns an error if a restore reaches a position that is ahead of the database, or for which this
+// node's log has a different checksum. This detects an archive that is intact but belongs to another timeline. A
+// checksum that pos or the log lacks is not compared.
 func (a *Archiver) compareWithLog(d *Database, pos walstream.Position) error {
+	if last := a.cfg.Log.Last(d.name); pos.TXID > last.TXID {
+		return fmt.Errorf("%w: a restore ends at %s on another timeline; the database is at %s", restore.ErrDamaged, pos, last)
+	}
 	own, ok := a.cfg.Log.At(d.name, pos.TXID)
-	if !ok || own.TXID != pos.TXID || own.Checksum == pos.Checksum {
+	if !ok || own.TXID != pos.TXID || own.Checksum == pos.Checksum || pos.Checksum == 0 {
 		return nil
 	}
 	return fmt.Errorf("%w: the restored position is %s, but the database was at %s", restore.ErrDamaged, pos, own)

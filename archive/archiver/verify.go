@@ -1,7 +1,9 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -27,19 +29,29 @@ type checked struct {
 }
 
 // FlushVerified uploads a database's unarchived commits by calling [Archiver.Flush]. If there is nothing to
-// upload, it also checks that the archive is restorable up to the end of the log. If that check finds damage,
-// FlushVerified starts a repair and waits for the result.
+// upload, or this primary has not checked the objects that the uploads build on, it also checks that the archive is
+// restorable up to the end of the log. If that check finds damage, FlushVerified starts a repair and waits for the result.
 //
 // A database without transactions is not checked.
 func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
+	err := a.flushAndVerify(ctx, name)
+	// Uploads still succeed after a takeover, but no restore reads them.
+	if node, ok := a.cfg.Node.(recordKeeper); ok && (err == nil || errors.Is(err, errOvertaken)) {
+		err = cmp.Or(node.ConfirmOwner(ctx), err)
+	}
+	return err
+}
+
+func (a *Archiver) flushAndVerify(ctx context.Context, name string) error {
 	goal := a.cfg.Log.Last(name).TXID
 	a.mu.Lock()
 	d := a.databases[name]
 	// Record whether Flush has anything to upload. If it has nothing, Flush can succeed even though the
 	// archived objects were deleted from the store. The archive must then be verified separately.
 	uploads := d != nil && d.plan.report().TXID < goal
+	based := d != nil && (d.checked.outline != nil || !d.plan.snapshotPos.IsZero()) && d.plan.healAt.IsZero()
 	a.mu.Unlock()
-	if err := a.Flush(ctx, name); err != nil || uploads || goal == 0 {
+	if err := a.Flush(ctx, name); err != nil || uploads && based || goal == 0 {
 		return err
 	}
 	for retry := (backoff.Backoff{Min: recheckFirst, Max: recheckLongest}); ; {
@@ -71,7 +83,7 @@ func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID)
 	}
 	plan, outline, sizes, err := restore.NewSource(s, name).Prove(ctx, last.outline, last.sizes)
 	if err == nil {
-		err = checkReaches(plan, goal)
+		err = a.checkEnd(ctx, s, d, plan, goal, last.sizes)
 	}
 	a.update(d, func(p *planner, now time.Time) {
 		switch {

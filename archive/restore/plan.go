@@ -23,6 +23,9 @@ type Plan struct {
 	After walstream.TXID
 	// Inexact is set if the target is a time and the plan may lack commits made before that time.
 	Inexact *Inexact
+	// Abandoned is true if the target is a time, and the database's state at that time is not on the newest
+	// timeline, because the cluster was later reset to a disk image.
+	Abandoned bool
 
 	chain Chain // The archive folders, one per epoch, from which the plan was made.
 	// If positive, [Write] fails when a download makes no progress for this long. See [Point.Use].

@@ -230,6 +230,11 @@ func (s *Source) Plan(ctx context.Context, t Target) (*Plan, error) {
 		return nil, fmt.Errorf("plan restore: %w", err)
 	}
 	plan, err := s.planFrom(ctx, chain, t)
+	if t.TXID == 0 && t.Epoch == 0 && !t.Time.IsZero() && chain[0].Manifest.Created.After(t.Time) && (err == nil || absent(err)) {
+		if other, err := s.planAbandoned(ctx, plan, t); other != nil || err != nil {
+			return other, err
+		}
+	}
 	return plan, chain[0].scope.explain(err)
 }
 

@@ -187,7 +187,13 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 
 // checkExact marks the restore point p as inexact if it may lack commits made before the requested time. With
 // --exact, it then returns an error.
+//
+// It also rejects a point of an abandoned history, whose TXID does not say which migrations the rollback undoes.
 func (r *rollback) checkExact(p *restore.Point) error {
+	if p.Plan.Abandoned {
+		return fmt.Errorf("%w: the state at that time was abandoned when the cluster was reset to an earlier one; "+
+			"write it to a file with lsnode restore --timestamp, or select a commit of the current history with --txid", api.ErrRefused)
+	}
 	if r.target.TXID == 0 && !r.target.Time.IsZero() && p.Plan.Newest {
 		if why := archiveBehind(r.d.TXLog, r.d.Name, p.Position.TXID, r.target.Time); why != "" {
 			p.Plan.Inexact = &restore.Inexact{Requested: r.target.Time, TXID: p.Position.TXID, Time: p.Time,

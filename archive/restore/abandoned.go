@@ -1,0 +1,90 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// recoveryStep is the distance of the epochs to which recoveries and takeovers skip. The history that one of those
+// leaves behind may be that of a second cluster, such as a rehearsal, so only [Target.Epoch] selects it.
+const recoveryStep = 1_000_000
+
+// planAbandoned returns a plan for t.Time in a history that a cluster abandoned when it was reset to a disk image. It
+// returns nil unless that history comes closer to the time than current, which is the plan on the newest timeline or nil.
+func (s *Source) planAbandoned(ctx context.Context, current *Plan, t Target) (best *Plan, err error) {
+	s, epochs, err := s.resolve(ctx)
+	if err != nil {
+		return nil, err
+	}
+	read := map[walstream.Epoch]*Folder{}
+	if current != nil {
+		for _, f := range current.chain {
+			read[f.Manifest.Epoch] = f
+		}
+	}
+	for i := len(epochs) - 1; i > 0; i-- {
+		f, previous := read[epochs[i]], epochs[i-1]
+		if f == nil {
+			f = &Folder{Folder: layout.EpochFolder(s.database, epochs[i], s.store.Directory())}
+			if err := s.manifest(ctx, f, epochs[i]); absent(err) {
+				continue
+			} else if err != nil {
+				return nil, err
+			}
+		}
+		m := f.Manifest
+		if !m.Created.After(t.Time) {
+			break
+		}
+		if p := read[previous]; previous/recoveryStep != m.Epoch/recoveryStep ||
+			p != nil && !abandons(m, previous, Chain{p}.newest(math.MaxUint64)) {
+			continue
+		}
+		t.Epoch = previous
+		plan, err := s.Plan(ctx, t)
+		if absent(err) || err == nil && !abandons(m, plan.lastStep().Folder.Manifest.Epoch, plan.TXID) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		at, err := s.endTime(ctx, plan)
+		than, thanErr := s.endTime(ctx, current)
+		if err = errors.Join(err, thanErr); err != nil {
+			return nil, err
+		}
+		if at.After(than) {
+			plan.Abandoned, plan.Newest = true, false
+			best, current = plan, plan
+		}
+	}
+	return best, nil
+}
+
+// abandons reports whether the history of m's epoch omits a transaction in the folder of an earlier epoch.
+func abandons(m layout.Epoch, folder walstream.Epoch, txid walstream.TXID) bool {
+	return m.Parent != 0 && folder > m.Parent && txid > m.Branch ||
+		m.Left(walstream.Position{Epoch: folder, TXID: txid, Checksum: m.Start.Checksum})
+}
+
+// absent reports whether err says that a history has no usable restore point, as opposed to a failed request.
+func absent(err error) bool {
+	return slices.ContainsFunc([]error{ErrTooEarly, ErrTooLate, ErrBetween, ErrMissing, ErrDamaged, ErrNoDatabase, store.ErrSealed},
+		func(target error) bool { return errors.Is(err, target) })
+}
+
+func (p *Plan) lastStep() Step { return p.Steps[len(p.Steps)-1] }
+
+// endTime returns the commit time at which a plan ends, or zero if p is nil.
+func (s *Source) endTime(ctx context.Context, p *Plan) (time.Time, error) {
+	if p == nil {
+		return time.Time{}, nil
+	}
+	return s.timeOf(ctx, p.lastStep())
+}
