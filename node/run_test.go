@@ -28,6 +28,8 @@ type testNode struct {
 	url  string
 	stop func()
 	node atomic.Pointer[Node] // nil while the node is not serving
+
+	stopMayFail bool
 }
 
 // start starts a node on free loopback ports. The node runs until its stop function is called or the test ends.
@@ -58,7 +60,7 @@ func startWith(t *testing.T, cfg Config) *testNode {
 		cancel()
 		select {
 		case err := <-done:
-			if err != nil {
+			if err != nil && !r.stopMayFail {
 				t.Errorf("%s: %v", cfg.Name, err)
 			}
 		case <-time.After(dbtest.Soon):

@@ -281,7 +281,7 @@ func TestTwoClustersOneArchive(t *testing.T) {
 func (a *onS3) checkNamesOwner(n, owner *testcluster.Node) {
 	a.t.Helper()
 	output := n.LogTail(4 << 10)
-	for _, words := range []string{a.status(owner).Cluster, "--adopt-archive", "--token-file"} {
+	for _, words := range []string{a.status(owner).Cluster, "its own archive", "--token-file"} {
 		if !strings.Contains(output, words) {
 			a.t.Errorf("%s does not say %q: %s", n.Name, words, output)
 		}

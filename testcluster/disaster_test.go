@@ -300,7 +300,7 @@ func TestForeignArchive(t *testing.T) {
 	for _, token := range []string{"", wrong} {
 		other.Peers, other.TokenFile = nil, token
 		output := a.refusedStart(other)
-		for _, words := range []string{owned.Cluster, "--adopt-archive", "--token-file"} {
+		for _, words := range []string{owned.Cluster, "its own archive", "--token-file"} {
 			if !strings.Contains(output, words) {
 				t.Errorf("with the token file %q it does not say %q: %s", token, words, output)
 			}

@@ -28,6 +28,11 @@ type Expect struct {
 	// The Recovery field describes this cluster's last restart with "lsnode recover". That command can split a
 	// cluster in two, so [ClaimForEpoch] uses the field to decide which part owns the archive.
 	Recovery Recovery
+	// Term is recorded with the caller's epoch.
+	Term Term
+	// Admit, if set, receives an existing record that has passed the other checks. Its error rejects the claim. Only
+	// the caller can tell what a record of a later term means: that it was deposed, reset or copied.
+	Admit func(Owner) error
 }
 
 // ClaimForEpoch claims an unowned archive or verifies that the cluster owns it, like [Claim]. A primary calls
@@ -66,10 +71,18 @@ func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, ep
 		if errors.Is(beyond, ErrOutlived) {
 			return fmt.Errorf("archive %s: %w", s.URL(), beyond)
 		}
+		if !none && beyond == nil && expect.Admit != nil {
+			if err := expect.Admit(o); err != nil {
+				return err
+			}
+		}
 		old := expect.Fresh > 0 && time.Since(o.Written) > expect.Fresh
 		same := o.Recovered == next.Recovered && o.Refused == next.Refused
 		if !none && !old && same && slices.Equal(o.Members, members) && o.Epoch >= epoch {
 			return beyond
+		}
+		if epoch >= o.Epoch {
+			next.Term = expect.Term
 		}
 		next.Members, next.Epoch = members, max(o.Epoch, epoch)
 		if err = write(ctx, s, o, next); err == nil {
@@ -95,8 +108,8 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 		}
 		return fmt.Errorf("archive %s: %w: it was bootstrapped from the archive at epoch %d with %s; "+
 			"this instance started in epoch %d and can no longer write to the archive; "+
-			"stop one of the two, or give this one its own archive", s.URL(), ErrOutlived, o.Floor, with,
-			began)
+			"stop this instance or give it its own archive; if the other one was a rehearsal or a mistake, "+
+			"stop it and restart a node of this one with lsnode run --adopt-archive", s.URL(), ErrOutlived, o.Floor, with, began)
 	}
 	return o.check(s, cluster, keys...)
 }

@@ -41,9 +41,9 @@ func (e *ForeignError) Error() string {
 	case e.Cluster:
 		who = "same cluster ID, but the archive was claimed with a different token"
 	}
-	return fmt.Sprintf("%s: %v: %s (%s); pass that cluster's token with --token-file to resume it, use another archive, "+
-		"or start with an empty data directory and --adopt-archive to transfer the archive and its databases to a new cluster "+
-		"(the old cluster can then no longer write to it)", e.URL, ErrForeign, e.Cluster, who)
+	return fmt.Sprintf("%s: %v: %s (%s); give this cluster its own archive, and copy databases with lsnode restore; "+
+		"only if that cluster is lost, recover it with its token (--token-file); "+
+		"docs/archive.md covers a lost token and an archive that was taken by mistake", e.URL, ErrForeign, e.Cluster, who)
 }
 
 // Unwrap returns [ErrForeign].
@@ -63,6 +63,8 @@ type Owner struct {
 	// Epoch is the highest epoch in which a primary has verified its ownership of the archive. Each primary
 	// records its epoch here before it archives commits.
 	Epoch uint64
+	// Term describes the primary of that epoch. It is zero if an older version wrote the record.
+	Term Term
 	// "lsnode recover" restarts one node as a separate cluster with the same cluster ID. If the other nodes are
 	// still running, two clusters compete for the archive. These fields decide the winner.
 	//
@@ -82,6 +84,16 @@ type Owner struct {
 	version string // version of cluster.json when it was read, for compare-and-swap
 }
 
+// Term identifies a primary's term. Its epoch does not suffice, because a disk image of the cluster uses the same
+// epochs again.
+type Term struct {
+	Began uint64    `json:"began"`          // the first epoch of the primary's cluster
+	Node  string    `json:"node,omitempty"` // ID of the primary; empty if the archive awaits that cluster's next primary
+	Since time.Time `json:"since,omitzero"` // when the primary was promoted
+	// Stopped is true if the primary was the only voter and has shut down.
+	Stopped bool `json:"stopped,omitempty"`
+}
+
 // Member is a node of the cluster.
 type Member struct {
 	Name    string `json:"name"`
@@ -99,6 +111,7 @@ type file struct {
 	Members []Member `json:"members,omitempty"`
 	Floor   uint64   `json:"floor,omitempty"`
 	Epoch   uint64   `json:"epoch,omitempty"`
+	Term    Term     `json:"term,omitzero"`
 
 	Recovered   uint64    `json:"recovered,omitempty"`
 	RecoveredAt time.Time `json:"recoveredAt,omitzero"`
@@ -176,7 +189,7 @@ func parse(text []byte) (Owner, error) {
 			f.Cluster, len(also))
 	}
 	return Owner{
-		Cluster: f.Cluster, Members: f.Members, Floor: f.Floor, Epoch: f.Epoch,
+		Cluster: f.Cluster, Members: f.Members, Floor: f.Floor, Epoch: f.Epoch, Term: f.Term,
 		Recovered: f.Recovered, RecoveredAt: f.RecoveredAt, Refused: f.Refused, proof: proof, also: also,
 	}, nil
 }
@@ -195,7 +208,7 @@ func (o Owner) withProofs(keys ...[]byte) Owner {
 func (o Owner) encode() ([]byte, error) {
 	f := file{
 		Version: layout.Version, Cluster: o.Cluster, Proof: hex.EncodeToString(o.proof), Also: hex.EncodeToString(o.also),
-		Members: o.Members, Floor: o.Floor, Epoch: o.Epoch,
+		Members: o.Members, Floor: o.Floor, Epoch: o.Epoch, Term: o.Term,
 		Recovered: o.Recovered, RecoveredAt: o.RecoveredAt, Refused: o.Refused,
 	}
 	text, err := json.MarshalIndent(f, "", "  ")
@@ -290,6 +303,15 @@ func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 // cluster took over, the error is a [*ForeignError].
 func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []byte) error {
 	return write(ctx, s, old, Owner{Cluster: cluster}.withProofs(key))
+}
+
+// Replace durably stores next in place of o, as returned by [Read]. If keys are given, they replace the ownership
+// proofs. Errors are those of [Adopt].
+func (o Owner) Replace(ctx context.Context, s store.Store, next Owner, keys ...[]byte) error {
+	if len(keys) > 0 {
+		next = next.withProofs(keys...)
+	}
+	return write(ctx, s, o, next)
 }
 
 // The write function replaces cluster.json by compare-and-swap, after testing that the store supports

@@ -49,7 +49,7 @@ type nodeFlags struct {
 	ArchiveInterval         time.Duration   `help:"How often new commits are archived." default:"1s" group:"Backup:"`
 	ArchiveCompaction       []time.Duration `help:"Compaction interval for each level of segments." default:"30s,5m,1h" placeholder:"DURATION" group:"Backup:"`
 	ArchiveSnapshotInterval time.Duration   `help:"How often a changed database gets a full snapshot." default:"24h" group:"Backup:"`
-	ArchiveRetention        time.Duration   `help:"How far back point-in-time recovery reaches. The longest setting of any node applies. Default: as recorded in the archive, initially 30d." placeholder:"DURATION" group:"Backup:"`
+	ArchiveRetention        time.Duration   `help:"How far back point-in-time recovery reaches. The longest setting of any node applies; to shorten it, set it on every node that can become primary. Default: as recorded in the archive, initially 30d." placeholder:"DURATION" group:"Backup:"`
 	ArchiveDetail           []time.Duration `help:"Retention of compacted segments, per level. Within the first period, restores are accurate to the second. Default: as recorded in the archive, initially 24h,7d." placeholder:"DURATION" group:"Backup:"`
 	ArchiveGrace            time.Duration   `help:"Delay before obsolete objects are deleted. It must exceed the duration of a restore." default:"10m" group:"Backup:"`
 	ArchiveTestInterval     time.Duration   `help:"Interval between test restores, which run on a follower if possible; 0 disables them." default:"7d" group:"Backup:"`

@@ -11,7 +11,7 @@ import (
 type runCmd struct {
 	nodeFlags
 	OrJoin       bool     `help:"Join the archive's cluster if it is running. One command then suits every host, even one that lost its disk." group:"Backup:"`
-	AdoptArchive bool     `help:"Start a new cluster by restoring an archive that belongs to another cluster or whose token is lost. The old cluster can no longer write to it." group:"Backup:"`
+	AdoptArchive bool     `help:"Take the archive from the cluster that uses it, whose backups then stop. An empty node restores it, even without the token. A member takes it back for its own cluster. Pass this flag for one start only." group:"Backup:"`
 	SkipDatabase []string `help:"In a disaster recovery, do not restore this database, for example because its archive is damaged. It then counts as unregistered. May be repeated." placeholder:"NAME" group:"Backup:"`
 	Replace      bool     `help:"Move aside an existing file where a database is to be restored." group:"Databases:"`
 }

@@ -71,7 +71,8 @@ type Config struct {
 	ArchivePolicy policy.Policy
 	// SkipDatabases names the databases that a disaster recovery leaves in the archive. They count as unregistered.
 	SkipDatabases []string
-	// Adopt lets a new cluster take over another cluster's archive, including its databases. Default false.
+	// Adopt lets a new cluster take over another cluster's archive, including its databases. On a member, it takes the
+	// archive back for the member's cluster. Default false.
 	Adopt     bool
 	NATS      string // URL of an external NATS server; by default the node uses its embedded server
 	Token     string // the cluster's secret; default: the token in DataDir, or a new one for a new cluster

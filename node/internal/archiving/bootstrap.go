@@ -75,11 +75,8 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	if err != nil {
 		return cluster.Origin{}, err
 	}
-	for _, p := range ownership.Owned {
-		if b.Config.Adopt {
-			break
-		}
-		if err := b.checkClusterDown(ctx, p.URL, p.Owner, token); err != nil {
+	if !b.Config.Adopt {
+		if err := b.checkClusterDown(ctx, ownership, token); err != nil {
 			return cluster.Origin{}, err
 		}
 	}

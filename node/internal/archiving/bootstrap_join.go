@@ -7,9 +7,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
 )
@@ -33,40 +35,82 @@ func (e *ClusterAliveError) Error() string {
 // long the cluster's former members have to respond.
 const memberProbeTimeout = 5 * time.Second
 
-// checkClusterDown verifies that the cluster that owns an archive is not running. It contacts the members that
-// the archive lists, and returns a [*ClusterAliveError] if any of them responds as a member of that cluster.
-func (b *Bootstrap) checkClusterDown(ctx context.Context, url string, own owner.Owner, token secure.Token) (err error) {
-	s, err := cluster.NewSpokesman(token, b.Cluster.Self())
-	if err != nil {
-		return err
+// checkClusterDown verifies that the cluster that owns an archive is not running. It returns a [*ClusterAliveError]
+// if a member that the archive lists responds. A firewall may hide the members, so it also fails if uploads keep
+// arriving.
+func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, token secure.Token) error {
+	limit, owners := shortWatch, map[string]owner.Owner{}
+	for _, p := range ownership.Owned {
+		alive, hidden, err := b.archives.probeMembers(ctx, p.Owner, token, nil)
+		if err != nil {
+			return err
+		} else if len(alive) > 0 {
+			return &ClusterAliveError{Archive: p.URL, Cluster: p.Owner.Cluster, Members: alive}
+		}
+		if owners[p.URL] = p.Owner; hidden {
+			limit = longWatch + min(b.archives.Policy().Segment, time.Minute)
+		}
 	}
-	defer func() { err = errors.Join(err, s.Close()) }()
+	if len(owners) == 0 {
+		return nil
+	}
+	err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Place) error {
+		for _, at := range sources {
+			st, err := at.Open(ctx)
+			if err == nil {
+				err = b.archives.checkQuiet(ctx, st, owners[at.URL], limit)
+			}
+			if errors.Is(err, errUploading) {
+				return fmt.Errorf("archive %s belongs to running cluster %s: its members (%s) do not respond, but %w; "+
+					"to rehearse a recovery, use a copy of the archive; to replace that cluster, stop it first",
+					at.URL, ownership.Cluster, owners[at.URL].Places(), err)
+			} else if err != nil && len(sources) == 1 { // one of several destinations may be broken
+				return fmt.Errorf("check archive %s for new uploads: %w", at.URL, err)
+			}
+		}
+		return ctx.Err()
+	})
+	if err == nil {
+		b.Shared.Logger.Warn("no member of the archive's cluster responds; bootstrapping the cluster from the archive on this node",
+			"archive", ownership.URLs(), "cluster", ownership.Cluster, "members", ownership.Owned[0].Owner.Places())
+	}
+	return err
+}
+
+// probeMembers contacts the members that an archive lists, except at the addresses to skip. It returns the addresses
+// that respond as members of the archive's cluster. hidden is true if another host did not even reject the connection.
+func (a *Archives) probeMembers(ctx context.Context, own owner.Owner, token secure.Token,
+	skip []string) (alive []string, hidden bool, err error) {
+	s, err := cluster.NewSpokesman(token, a.Cluster.Self())
+	if err != nil {
+		return nil, false, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, memberProbeTimeout)
 	defer cancel()
 	var (
 		mu     sync.Mutex
-		alive  []string
 		probes sync.WaitGroup
 	)
 	for _, m := range own.Members {
+		if slices.Contains(skip, m.Address) {
+			continue
+		}
 		probes.Go(func() {
-			if id, err := s.Meet(ctx, m.Address); err != nil || id != own.Cluster {
-				b.Shared.Logger.Info("a member of the archive's cluster does not respond", "node", m.Name, "address", m.Address,
-					"cluster", id, "error", err)
-				return
-			}
+			id, err := s.Meet(ctx, m.Address)
 			mu.Lock()
 			defer mu.Unlock()
-			alive = append(alive, m.Address)
+			if err == nil && id == own.Cluster {
+				alive = append(alive, m.Address)
+				return
+			}
+			hidden = hidden || err != nil && !errors.Is(err, syscall.ECONNREFUSED) && m.Address != a.Cluster.Address()
+			a.Shared.Logger.Info("a member of the archive's cluster does not respond", "node", m.Name, "address", m.Address,
+				"cluster", id, "error", err)
 		})
 	}
 	probes.Wait()
-	if slices.Sort(alive); len(alive) > 0 {
-		return &ClusterAliveError{Archive: url, Cluster: own.Cluster, Members: alive}
-	}
-	b.Shared.Logger.Warn("no member of the archive's cluster responds; bootstrapping the cluster from the archive on this node",
-		"archive", url, "cluster", own.Cluster, "members", own.Places())
-	return nil
+	slices.Sort(alive)
+	return alive, hidden, s.Close()
 }
 
 // Run bootstraps a cluster. The configured archive may turn out to belong to a cluster that is still running.

@@ -42,7 +42,7 @@ type destination struct {
 
 	members []owner.Member // cluster members as of the last successful ownership check; guarded by mu
 	// epoch is the primary's epoch when this node last verified that the destination belongs to this cluster.
-	// It is guarded by mu.
+	// It is zero until the first such check of this process, and guarded by mu.
 	epoch uint64
 }
 
@@ -71,7 +71,7 @@ func (s *destination) deletableStore(ctx context.Context) (store.Store, error) {
 	now := s.archives.Cluster.State()
 	own, readErr := owner.Read(ctx, s.store)
 	if readErr != nil || own.Check(s.store, s.archives.Cluster.ID(), now.Began(), s.archives.Keys()...) != nil ||
-		own.Epoch > now.Primary.Epoch || own.Recovered != now.Recovered || errors.Is(err, owner.ErrOutlived) {
+		laterTerm(own, now.Primary.Epoch, termOf(now)) || own.Recovered != now.Recovered || errors.Is(err, owner.ErrOutlived) {
 		return nil, err
 	}
 	return s.store, nil
@@ -93,7 +93,8 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 	if time.Since(s.ownerCheckedAt) > ownershipTTL || epoch != s.epoch || !slices.Equal(s.members, members) {
 		marker := s.findMarker(s.store)
 		expect := owner.Expect{There: marker != "" && !newDisk, Fresh: s.retention() / 2,
-			Recovery: s.archives.recovery()}
+			Recovery: s.archives.recovery(), Term: termOf(now),
+			Admit: func(o owner.Owner) error { return s.admitLocked(ctx, o, now) }}
 		err := owner.ClaimForEpoch(ctx, s.store, s.archives.Cluster.ID(), now.Began(), epoch, members, expect,
 			s.archives.Keys()...)
 		if beyond := new(owner.BeyondError); errors.As(err, &beyond) {

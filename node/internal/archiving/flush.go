@@ -123,6 +123,7 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	}
 	_ = group.Wait() // the goroutines always return nil
 	if len(missing) == 0 {
+		a.recordStop(ctx)
 		return nil
 	}
 	slices.Sort(missing)

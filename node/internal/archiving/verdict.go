@@ -136,12 +136,15 @@ func (a *Archives) HandleVerdict(context.Context, string, []byte) (any, error) {
 
 // WatchPrimary polls the primary for the state of the archive while another node is primary, and checks
 // that this node's destinations are the primary's. It runs until ctx is done, and returns immediately if no archive
-// is configured.
+// is configured. With --adopt-archive, it also takes back the destinations that the cluster has lost.
 func (a *Archives) WatchPrimary(ctx context.Context) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	for _, dest := range a.destinations {
 		readers.Go(func() { a.vouch(ctx, dest) })
+		if a.Config.Adopt {
+			readers.Go(func() { a.reclaim(ctx, dest) })
+		}
 	}
 	for len(a.destinations) > 0 {
 		if primary := a.Cluster.State().Primary; primary.Node != "" && primary.Node != a.Cluster.Self() {

@@ -1,0 +1,90 @@
+package archiving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// reclaimPoll is how often a node with --adopt-archive checks whether its cluster has a primary yet.
+const reclaimPoll = 100 * time.Millisecond
+
+// reclaim gives a destination back to this node's cluster if another cluster has taken it. Any member can do so,
+// because restarting the primary with the flag makes another node primary. It acts once per process, so that two
+// clusters with the flag do not take turns.
+func (a *Archives) reclaim(ctx context.Context, dest *destination) {
+	for pause := reclaimPoll; store.Pause(ctx, pause) == nil; {
+		// Without a working primary, this node's state may be outdated.
+		if v := a.primaryVerdicts.Load(); a.Roles.Session() == nil && (v == nil || time.Since(v.at) > verdictTTL) {
+			continue
+		}
+		err := a.reclaimOnce(ctx, dest)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		a.Shared.Logger.Warn("cannot adopt the archive; retrying", "archive", dest.url, "error", err)
+		pause = min(max(2*pause, ownerRetryDelay), vouchRetry)
+	}
+}
+
+// reclaimOnce reserves the destination for this cluster, in an epoch far above all that it holds. The primary moves
+// beyond that epoch at its next ownership check.
+func (a *Archives) reclaimOnce(ctx context.Context, dest *destination) error {
+	st, err := a.OpenStore(ctx, dest.url)
+	if err != nil {
+		return err
+	}
+	o, err := owner.Read(ctx, st)
+	if errors.Is(err, owner.ErrNone) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	now := a.Cluster.State()
+	c := dest.claimant(now)
+	c.held = a.Roles.Session() == nil // another node may have been primary since before the takeover
+	if o.Check(st, a.Cluster.ID(), now.Began(), a.Keys()...) == nil && c.judge(o).refusal == "" {
+		return nil
+	}
+	alive, _, err := a.probeMembers(ctx, o, a.Cluster.Tokens()[0], append(c.peers, c.address))
+	if err != nil {
+		return err
+	} else if len(alive) > 0 {
+		return fmt.Errorf("the cluster that uses it is running at %s; stop that cluster", alive[0])
+	}
+	highest, err := highestEpoch(ctx, st) // an adoption and older versions leave no epoch in cluster.json
+	if err != nil {
+		return err
+	}
+	next := owner.Owner{Cluster: a.Cluster.ID(), Members: a.members(), Floor: min(o.Floor, now.Began()),
+		Epoch: state.Beyond(max(highest, o.Known(), now.Epoch), a.Cluster.Self()), Term: owner.Term{Began: now.Began()},
+		Recovered: now.Recovered, RecoveredAt: now.RecoveredAt}
+	if err := o.Replace(ctx, st, next, a.Keys()...); err != nil {
+		return err
+	}
+	a.Shared.Logger.Warn("took over an archive; its previous cluster can no longer write to it; remove --adopt-archive now",
+		"archive", dest.url, "of", o.Cluster, "members", o.Places())
+	if a.Roles.Session() != nil {
+		_, _ = dest.writableStore(ctx) // ends the term without waiting for the archiver's next attempt
+	}
+	return nil
+}
+
+// highestEpoch returns the highest epoch that has a folder in the archive.
+func highestEpoch(ctx context.Context, st store.Store) (uint64, error) {
+	var highest HighWaterMark
+	err := eachDatabase(ctx, st, func(ctx context.Context, name string) error {
+		epochs, err := restore.NewSource(st, name).Epochs(ctx)
+		for _, epoch := range epochs {
+			highest.Raise(uint64(epoch))
+		}
+		return err
+	})
+	return highest.Load(), err
+}
