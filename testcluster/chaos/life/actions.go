@@ -68,6 +68,17 @@ var actions = []action{
 		do: (*life).returnTogether, can: canLoseNode},
 	{name: "anew", description: "all hosts are lost, and others begin anew from the archive",
 		do: (*life).rebuildFromArchive, can: func(l *life) bool { return withArchive(l) && canLoseNode(l) }},
+	// Hosts with an unexpected past.
+	{name: "image", description: "all hosts are reset to disk images from up to two restarts ago",
+		do: (*life).resetToImages, can: allMembersUp},
+	{name: "new-disk", description: "a host crashes, and its files are copied to a new disk",
+		do: (*life).moveToNewDisk},
+	{name: "no-volume", description: "one host or all restart at their addresses without their files",
+		do: (*life).restartWithoutVolume, can: func(l *life) bool { return withArchive(l) && canLoseNode(l) }},
+	{name: "rehearse", description: "a spare host behind a firewall tries a disaster recovery, and is refused",
+		do: (*life).rehearse, can: func(l *life) bool { return withArchive(l) && canIsolate() }},
+	{name: "take-back", description: "a spare host adopts the archive, and the cluster takes it back",
+		do: (*life).takeArchiveBack, can: func(l *life) bool { return withArchive(l) && allMembersUp(l) }},
 	// Maintenance.
 	{name: "token", description: "the cluster's token is changed",
 		do: (*life).rotate, can: allMembersUp},

@@ -1,6 +1,7 @@
 package life
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ func (l *life) check(ctx context.Context) error {
 		err = errors.Join(l.checkOnce(ctx), l.checkLogs())
 		now, healthErr := l.awaitHealthy(ctx)
 		if err == nil || healthErr != nil || now == epoch {
-			return errors.Join(err, healthErr)
+			return errors.Join(cmp.Or(l.brokenSync, err), healthErr)
 		}
 		l.note("looked again after a failover: %v", err)
 	}
@@ -199,7 +200,7 @@ func (l *life) checkRestores(ctx context.Context, b *ledger) error {
 	if err != nil {
 		return err
 	}
-	if _, err := client(primary).SyncArchived(ctx, b.name, checkTimeout); err != nil {
+	if _, err := l.syncArchived(ctx, primary, b); err != nil {
 		return fmt.Errorf("wait for the archive: %w", err)
 	}
 	now, err := l.restoreRows(ctx, b)
@@ -225,6 +226,34 @@ func (l *life) checkRestores(ctx context.Context, b *ledger) error {
 		return err
 	}
 	return m.checkRows(then, notes, maxRestoreLag)
+}
+
+// syncArchived runs an archived sync and returns its bookmark. A plain restore must then have every row that the primary
+// had before.
+func (l *life) syncArchived(ctx context.Context, primary *testcluster.Node, b *ledger) (bookmark string, err error) {
+	path, err := l.databasePath(ctx, primary, b)
+	if err != nil {
+		return "", err
+	}
+	before, err := oracle.Rows(ctx, path)
+	if err != nil {
+		return "", err
+	}
+	synced, err := client(primary).SyncArchived(ctx, b.name, checkTimeout)
+	if err != nil {
+		return "", err
+	}
+	restored, err := l.restoreRows(ctx, b)
+	for k, crc := range before {
+		if got, ok := restored[k]; err == nil && (!ok || got != crc) {
+			err = fmt.Errorf("it lacks commit %v", k)
+		}
+	}
+	if err != nil && ctx.Err() == nil {
+		err = fmt.Errorf("restore %s after sync --archived confirmed %s: %w", b.name, synced.Bookmark, err)
+		l.brokenSync = errors.Join(l.brokenSync, err)
+	}
+	return synced.Bookmark, err
 }
 
 // restoreRows restores a database with the given extra flags and returns its rows.

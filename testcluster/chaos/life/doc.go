@@ -12,6 +12,7 @@
 //     host. Commits that an action may have discarded are exempt.
 //   - The archive, if there is one, restores the latest state and an earlier one. This is checked a third of
 //     the time.
+//   - After every successful "sync --archived", a plain restore has all commits that the primary had before.
 //   - Every restore point within the longest retention that a member asks for still restores. The nodes have
 //     differing archive settings. The oldest such point is checked after each action, and all of them at the end.
 //   - No node keeps logging the same warning or error.

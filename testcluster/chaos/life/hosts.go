@@ -18,24 +18,32 @@ func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // newHost starts a node and a writer on a new host.
 func (l *life) newHost(name string) error {
-	free, err := ports.Free(2)
+	n, err := l.emptyHost(name)
 	if err != nil {
 		return err
 	}
-	l.hostsCreated++
-	dir := filepath.Join(l.dir, fmt.Sprintf("host%d", l.hostsCreated))
-	n := testcluster.NewNode(testcluster.NodeConfig{
-		Name: name, Binary: l.Binary, DataDir: filepath.Join(dir, "data"), LogFile: filepath.Join(dir, "lsnode.log"),
-		Listen: loopback(free[0]), HTTP: loopback(free[1]),
-		Databases: []string{testcluster.DatabaseName + "=" + filepath.Join(dir, "app", "app.db")},
-		Args:      l.Args, Nice: l.Nice,
-	})
 	l.Nodes = append(slices.Clone(l.Nodes), n)
 	l.randomArchiveSettings(n)
 	if err := l.start(n); err != nil {
 		return err
 	}
 	return l.startWriter(n)
+}
+
+// emptyHost returns a node that has no files and is not running.
+func (l *life) emptyHost(name string) (*testcluster.Node, error) {
+	free, err := ports.Free(2)
+	if err != nil {
+		return nil, err
+	}
+	l.hostsCreated++
+	dir := filepath.Join(l.dir, fmt.Sprintf("host%d", l.hostsCreated))
+	return testcluster.NewNode(testcluster.NodeConfig{
+		Name: name, Binary: l.Binary, DataDir: filepath.Join(dir, "data"), LogFile: filepath.Join(dir, "lsnode.log"),
+		Listen: loopback(free[0]), HTTP: loopback(free[1]),
+		Databases: []string{testcluster.DatabaseName + "=" + filepath.Join(dir, "app", "app.db")},
+		Args:      l.Args, Nice: l.Nice,
+	}), nil
 }
 
 // newName returns a node name that has not been used before.
@@ -182,6 +190,17 @@ func (l *life) recover(ctx context.Context) error {
 
 // rebuildFromArchive kills all hosts and starts a new cluster from the archive.
 func (l *life) rebuildFromArchive(ctx context.Context) error {
+	if err := l.loseAllHosts(ctx); err != nil {
+		return err
+	}
+	if err := l.newHost(l.newName()); err != nil {
+		return err
+	}
+	return l.growToThree(ctx)
+}
+
+// loseAllHosts archives all databases and then kills all hosts permanently.
+func (l *life) loseAllHosts(ctx context.Context) error {
 	kept := map[*ledger]int64{}
 	for _, b := range l.ledgers {
 		kept[b] = app.Clock()
@@ -189,7 +208,7 @@ func (l *life) rebuildFromArchive(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if _, err := client(primary).SyncArchived(ctx, b.name, checkTimeout); err != nil {
+		if _, err := l.syncArchived(ctx, primary, b); err != nil {
 			return err
 		}
 	}
@@ -209,10 +228,7 @@ func (l *life) rebuildFromArchive(ctx context.Context) error {
 			}
 		}
 	}
-	if err := l.newHost(l.newName()); err != nil {
-		return err
-	}
-	return l.growToThree(ctx)
+	return nil
 }
 
 // growToThree waits for a primary and adds hosts until the cluster has three nodes.

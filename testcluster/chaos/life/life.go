@@ -1,6 +1,7 @@
 package life
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,6 +72,7 @@ type life struct {
 	away         *testcluster.Node    // the member that the scenario keeps down on purpose; nil if none
 	logs         map[string]*logWatch // warnings seen in each node's log, by log file path
 	retained     retained
+	brokenSync   error                  // a restore lacked an archived commit, which no failover or retry excuses
 	disk         *testcluster.SmallDisk // holds the archive; nil if there is none, or without root
 	notes        []string               // unexpected events that are not failures
 }
@@ -202,6 +204,7 @@ func (l *life) setUp(ctx context.Context) (err error) {
 	for _, n := range l.Nodes {
 		l.randomArchiveSettings(n)
 	}
+	l.retained.floor = cmp.Or(l.retained.asks[l.Nodes[0]], longRetention) // the first node starts alone
 	l.ledgers = []*ledger{newLedger(testcluster.DatabaseName)}
 	if l.setting == archived {
 		if err := l.startReplica(ctx); err != nil {

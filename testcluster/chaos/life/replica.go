@@ -185,18 +185,18 @@ func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 	if err != nil {
 		return archivedCommit{}, err
 	}
-	synced, err := client(primary).SyncArchived(ctx, testcluster.DatabaseName, checkTimeout)
+	bookmark, err := l.syncArchived(ctx, primary, l.ledgers[0])
 	if err != nil {
 		return archivedCommit{}, fmt.Errorf("wait for the archive: %w", err)
 	}
 	c := archivedCommit{at: time.Now()}
-	if c.position, err = walstream.ParseBookmark(synced.Bookmark); err != nil {
+	if c.position, err = walstream.ParseBookmark(bookmark); err != nil {
 		return c, err
 	}
 	// Record the commit only once every node has it. It then survives a later "lsnode recover" on any node.
 	for _, n := range l.Nodes {
-		if _, err := client(n).Wait(ctx, testcluster.DatabaseName, synced.Bookmark, checkTimeout); err != nil {
-			return c, fmt.Errorf("wait for commit %s on %s: %w", synced.Bookmark, n, err)
+		if _, err := client(n).Wait(ctx, testcluster.DatabaseName, bookmark, checkTimeout); err != nil {
+			return c, fmt.Errorf("wait for commit %s on %s: %w", bookmark, n, err)
 		}
 	}
 	l.replica.mu.Lock()

@@ -52,10 +52,11 @@ func (l *life) longestAsk() (longest time.Duration) {
 	return longest
 }
 
-// membersChanged must be called after each change of the members or their settings. If no member asks for a
+// membersChanged must be called after each change of the members or their settings. Unless every member asks for a
 // retention, the recorded one must stay.
 func (l *life) membersChanged() {
-	if longest := l.longestAsk(); longest != 0 {
+	unset := slices.ContainsFunc(l.members(), func(n *testcluster.Node) bool { return l.retained.asks[n] == 0 })
+	if longest := l.longestAsk(); longest != 0 && !unset {
 		l.retained.floor = min(l.retained.floor, longest)
 	}
 }
@@ -151,7 +152,10 @@ func (l *life) checkRetained(ctx context.Context, b *ledger, most int) error {
 			continue
 		}
 		if most--; !synced {
-			if _, err := l.runOnPrimary(ctx, "sync", b.name, "--archived", "--timeout", checkTimeout.String()); err != nil {
+			if err := l.retryOnFailover(ctx, func(primary *testcluster.Node) error {
+				_, err := l.syncArchived(ctx, primary, b)
+				return err
+			}); err != nil {
 				return err
 			}
 			synced = true

@@ -84,7 +84,7 @@ func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	if _, err := l.WaitPrimary(ctx); err != nil || l.setting != archived {
 		return err
 	}
-	_, err := client(n).SyncArchived(ctx, testcluster.DatabaseName, checkTimeout)
+	_, err := l.syncArchived(ctx, n, l.ledgers[0])
 	return err
 }
 
