@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/walstream/capture"
@@ -159,14 +160,28 @@ type syncWindow struct {
 	term   *role.Session
 	synced uint64    // the ledger's number at the start, or at the last successful sync
 	since  time.Time // by [catalog.FileClock]
+	// open holds the transactions that were unfinished at the start, in databases whose commits are not captured.
+	open map[string]dbfile.Journal
 }
 
 // TrackChanges implements [proxy.ChangeTracker].
 func (r *router) TrackChanges() (sync func(context.Context) error) {
 	w := &syncWindow{router: r, term: r.Roles.Session(), since: catalog.FileClock()}
+	uncaptured := slices.DeleteFunc(r.Shared.Nominees.Names(), func(name string) bool {
+		d := r.Databases.Known(name)
+		return d != nil && d.Captured() || !r.proxied(name)
+	})
+	for _, name := range uncaptured {
+		if j := r.journal(name); j.Open {
+			if w.open == nil {
+				w.open = map[string]dbfile.Journal{}
+			}
+			w.open[name] = j
+		}
+	}
 	// Timestamps do not order the events of one tick. If an unreplicated file was modified in this tick, start the
 	// request in the next one, so that it is not blamed for that.
-	if w.troubled() {
+	if w.rejected() != "" || slices.ContainsFunc(uncaptured, w.modified) {
 		w.since = catalog.NextFileTick()
 	}
 	if w.term != nil {
@@ -175,12 +190,18 @@ func (r *router) TrackChanges() (sync func(context.Context) error) {
 	return w.sync
 }
 
-// troubled reports whether a proxied database whose commits are not being captured was modified in the window.
-func (w *syncWindow) troubled() bool {
-	return w.rejected() != "" || slices.ContainsFunc(w.Shared.Nominees.Names(), func(name string) bool {
-		d := w.Databases.Known(name)
-		return (d == nil || !d.Captured()) && w.proxied(name) && w.Databases.ModifiedSince(name, w.since)
-	})
+// journal returns the unfinished transaction of a database that is not in WAL mode yet.
+func (r *router) journal(name string) dbfile.Journal {
+	if path, placed := r.Databases.Registry.Lookup(name); placed {
+		return dbfile.ReadJournal(path)
+	}
+	return dbfile.Journal{}
+}
+
+// modified reports whether a database's files may have received a commit in the window. They have not if one
+// transaction was open throughout.
+func (w *syncWindow) modified(name string) bool {
+	return w.Databases.ModifiedSince(name, w.since) && !(w.open[name].Open && w.open[name] == w.journal(name))
 }
 
 // rejected returns the path of a modified file that cannot become a database of the cluster, or "".
@@ -248,12 +269,14 @@ func (w *syncWindow) flushModified(ctx context.Context) error {
 // awaitFlush retries the flush of a database if it was modified in the window. The timeouts count from began.
 func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Time) error {
 	timeout := syncTimeout
-	for w.Databases.ModifiedSince(name, w.since) { // the application may remove the file meanwhile
+	for first := true; w.modified(name); first = false { // the application may remove the file meanwhile
 		if d := w.Databases.Known(name); d != nil && d.Progress.NotCreated() {
 			timeout = adoptionTimeout
 			nudge.Send(d.Retry)
 		} else if d != nil && d.Progress.Opening() {
 			timeout = adoptionTimeout
+		} else if d != nil && first { // an import may have kept the database locked until now
+			nudge.Send(d.Retry)
 		}
 		limited, cancel := context.WithDeadline(ctx, began.Add(timeout))
 		err := w.flush(limited, name, true)

@@ -190,7 +190,7 @@ func (r *Primary) logRefused(err error) {
 
 // notCreated reports whether err means that no application has created the database yet.
 func (r *Primary) notCreated(err error) bool {
-	return (errors.Is(err, dbfile.ErrAbsent) || sqlitedb.Refused(err) == sqlitedb.Empty) &&
+	return (errors.Is(err, dbfile.ErrAbsent) || sqlitedb.Refused(err) == sqlitedb.Empty || dbfile.ReadJournal(r.Database.Path).First) &&
 		r.Database.TXLog.Last(r.Database.Name).IsZero()
 }
 

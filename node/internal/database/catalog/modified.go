@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/release"
 	"github.com/lsnode/lsnode/walstream/apply"
 )
@@ -35,7 +36,7 @@ func NextFileTick() time.Time {
 
 // ModifiedSince reports whether a database was created, moved into place or written to at or after a time of
 // [FileClock]. It is the evidence for databases whose WAL lsnode does not read. The fencing of an unregistered database
-// does not count.
+// does not count, and neither does a new file's first transaction until it commits.
 func (s *Set) ModifiedSince(name string, since time.Time) bool {
 	s.mu.Lock()
 	if fenced := s.fencedAt[name]; fenced.After(since) && s.Cluster.State().IsUnregistered(name) {
@@ -43,7 +44,8 @@ func (s *Set) ModifiedSince(name string, since time.Time) bool {
 	}
 	s.mu.Unlock()
 	path, placed := s.Registry.Lookup(name)
-	return placed && modifiedSince(path, s.Registry.appearedAt(path), since)
+	d := s.Known(name)
+	return placed && modifiedSince(path, s.Registry.appearedAt(path), since) && (d == nil || !d.Headerless())
 }
 
 // appearedAt returns when a path appeared in the watched directory, or the zero time.
@@ -65,7 +67,7 @@ func modifiedSince(path string, appeared, since time.Time) bool {
 		return false
 	}
 	changed := time.Unix(info.Sys().(*syscall.Stat_t).Ctim.Unix())
-	return (recent(changed, since) || recent(appeared, since)) && !apply.IsPlaceholder(path)
+	return (recent(changed, since) || recent(appeared, since)) && !apply.IsPlaceholder(path) && !dbfile.ReadJournal(path).First
 }
 
 // recent reports whether a file's timestamp lies between since and now. Some file systems store only seconds. A
