@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
@@ -45,6 +46,11 @@ type Upstream struct {
 	// Archive returns a database's newest restore point in the archive, from which a new replica can be
 	// created. The field is nil if the cluster has no archive.
 	Archive func(ctx context.Context, name string) (*restore.Point, error)
+	// Archived reports whether the cluster has recorded an upload of the database. It is required with Archive.
+	Archived func(name string) bool
+	// Restores, if not nil, limits how many replicas are created from the archive concurrently. Copies from other nodes
+	// have their own limit, so that a store that hangs does not delay them.
+	Restores dbfile.Limiter
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
 	// Last is an optional callback that returns the primary's newest position for a database and the time at
@@ -66,6 +72,8 @@ type Upstream struct {
 
 	clients sync.Map // Maps a node ID to its *pull.Client.
 	meter   sourceMeter
+	// archiveFailed is when a search of the archive last failed, or nil.
+	archiveFailed atomic.Pointer[time.Time]
 }
 
 // Follower replicates one database from the primary for one term. It receives the transactions that the primary
@@ -82,6 +90,8 @@ type Follower struct {
 	// version of the database. The check is expensive, so the flag keeps it from being repeated. Only
 	// [Follower.Run] uses the flag.
 	lookedUp bool
+	// seedAttempts counts the seeds that have tried the nodes first. Only [Follower.Run] uses it.
+	seedAttempts int
 
 	repairMu       sync.Mutex
 	pendingRepairs []repairRequest // repair requests not yet started; guarded by repairMu

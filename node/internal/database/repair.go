@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -34,25 +33,48 @@ var errOffTimeline = errors.New("the source is not on the cluster's timeline")
 // commits that are still valid.
 var errBehind = errors.New("the source is behind")
 
-// seed creates a replica of the database when this node has no file for it. It tries the archive first, which
-// spares other nodes from reading their whole file. It then tries the running nodes in the order of
-// Upstream.Sources, and leaves a slow one for the next.
+// archiveRest is how long replicas are seeded from other nodes after the archive has failed to respond.
+const archiveRest = time.Minute
+
+// seed creates a replica of the database when this node has no file for it. It prefers the archive, which spares other
+// nodes from reading their whole file. The archive comes last if it is failing or is not known to have the database,
+// because a sync of a new database waits for this replica.
 func (f *Follower) seed(ctx context.Context) error {
-	var errs []error
-	if f.Upstream.Archive != nil {
-		err := f.seedFromArchive(ctx)
+	u := f.Upstream
+	if u.Archive == nil {
+		return f.seedFromNodes(ctx)
+	}
+	if u.Archived(f.Database.Name) && !u.archiveFailing() {
+		err := f.seedFromArchive(ctx, u.archiveFailing)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		level := slog.LevelWarn
-		if errors.Is(err, restore.ErrNoDatabase) { // A new database is not in the archive yet, so this needs no warning.
-			level = slog.LevelInfo
-		}
-		f.Database.Logger.Log(ctx, level, "cannot seed this replica from the archive; using another node",
-			"database", f.Database.Name,
+		f.Database.Logger.Warn("cannot seed this replica from the archive; using another node", "database", f.Database.Name,
 			"reason", err)
-		errs = append(errs, err)
+		return f.seedFromNodes(ctx)
 	}
+	err := f.seedFromNodes(ctx)
+	// The first attempts can fail merely because the primary is still opening a new database.
+	if f.seedAttempts++; err == nil || ctx.Err() != nil || f.seedAttempts < nodeSeedAttempts {
+		return err
+	}
+	if archiveErr := f.seedFromArchive(ctx, func() bool { return false }); archiveErr != nil {
+		return errors.Join(err, archiveErr)
+	}
+	return nil
+}
+
+// nodeSeedAttempts is how often seed tries the nodes before it resorts to an archive that is unlikely to help.
+const nodeSeedAttempts = 6
+
+func (u *Upstream) archiveFailing() bool {
+	at := u.archiveFailed.Load()
+	return at != nil && time.Since(*at) < archiveRest
+}
+
+// seedFromNodes tries the running nodes in the order of Upstream.Sources, and leaves a slow one for the next.
+func (f *Follower) seedFromNodes(ctx context.Context) error {
+	var errs []error
 	for nodes := f.Upstream.Sources(); len(nodes) > 0; {
 		source := nodes[0]
 		err := f.Database.RestoreReplica(ctx, f.Upstream.Epoch, func(ctx context.Context) (conn net.Conn, err error) {
@@ -72,15 +94,21 @@ func (f *Follower) seed(ctx context.Context) error {
 }
 
 // seedFromArchive creates the replica from the newest state in the archive. Later transactions are then
-// pulled from the nodes' logs.
-func (f *Follower) seedFromArchive(ctx context.Context) error {
-	done, err := f.Database.FetchLimiter.Acquire(ctx)
+// pulled from the nodes' logs. It gives up if skip returns true when its turn comes.
+func (f *Follower) seedFromArchive(ctx context.Context, skip func() bool) error {
+	done, err := f.Upstream.Restores.Acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
+	if skip() {
+		return errors.New("the archive has just failed for another database")
+	}
 	p, err := f.Upstream.Archive(ctx, f.Database.Name)
 	if err != nil {
+		if ctx.Err() == nil && !errors.Is(err, restore.ErrNoDatabase) && !errors.Is(err, restore.ErrDamaged) {
+			f.Upstream.archiveFailed.Store(new(time.Now()))
+		}
 		return err
 	}
 	if err := f.Database.checkSource(f.Upstream.timeline(), p.Position); err != nil {

@@ -78,7 +78,8 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 		Examine: examine, LookupChecksum: r.checksumLookup(t.Primary), Pulls: make(dbfile.Limiter, maxConcurrentPulls),
 	}}
 	if r.Config.Archive != "" {
-		l.upstream.Archive = r.findSeed
+		l.upstream.Archive, l.upstream.Restores = r.findSeed, dbfile.NewLimiter()
+		l.upstream.Archived = func(name string) bool { return len(r.Cluster.State().Archive[name]) > 0 }
 	}
 	l.heads.client = pull.NewClient(pull.ClientConfig{Dial: r.PullDialer(t.Primary), Logger: r.Shared.Logger})
 	l.upstream.Last, l.exchange = l.heads.get, newExchange(time.Now())
