@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/status"
 	"github.com/lsnode/lsnode/walstream"
@@ -73,7 +74,12 @@ func (n *Node) Status(context.Context) api.Status {
 
 // Ready implements [api.Backend].
 func (n *Node) Ready() error {
-	notCreated, err := n.checkDatabases()
+	return n.ready(n.conditions())
+}
+
+// ready implements [Node.Ready] for the result of [Node.conditions].
+func (n *Node) ready(all []health.Condition, notCreated []string) error {
+	err := n.health.Serving(all)
 	errs := slices.DeleteFunc([]error{n.disks.Err(), n.checkDeletions(), err}, func(err error) bool { return err == nil })
 	if len(errs) == 0 && n.roles.Primary() == "" {
 		errs = append(errs, errors.New("no primary is reachable"))
@@ -91,45 +97,52 @@ func (n *Node) Ready() error {
 	return &api.Error{Code: http.StatusServiceUnavailable, Message: message, Unmade: notCreated}
 }
 
-// checkDatabases returns the databases that keep this node from being ready: the names of those that no application
-// has created yet, and an error for the others. Tenants count together, by the rule of [status.TenantReadiness].
-func (n *Node) checkDatabases() (notCreated []string, err error) {
-	var (
-		errs                       []error
-		tenants                    []status.Tenant
-		emptyTenants               []string
-		explicitServed, anyCreated bool
-	)
-	now := time.Now()
+// conditions returns the conditions of the databases, on which all health checks are based. It lists separately the
+// databases that the node needs and that no application has created yet.
+func (n *Node) conditions() (all []health.Condition, notCreated []string) {
+	var emptyTenants []string
+	now, atStart, deleted := time.Now(), n.caughtUp.Load(), n.cluster.State().Deleted
 	for _, name := range slices.Sorted(maps.Keys(n.requiredDatabases())) {
-		isTenant := n.cfg.DBDir != "" && !n.registry.Explicit(name)
-		var one status.Tenant
+		c := health.Condition{Name: name, Tenant: n.isTenant(name), Empty: n.shared.TXLog.Last(name).IsZero(), LagUnknown: true,
+			Signup: atStart != nil && (!atStart.IsRegistered(name) || atStart.Deleted[name] != deleted[name])}
 		if d := n.databases.Known(name); d == nil {
-			one.Err = fmt.Errorf("%s is not open yet", name)
+			c.Err = fmt.Errorf("%s is not open yet", name)
 		} else if u := d.Progress.Undecided(); u != nil {
-			one.Err, one.Failed, isTenant = fmt.Errorf("%s: %w", name, u), true, isTenant && !u.Blocking
+			c.Err, c.Failed, c.Tenant = fmt.Errorf("%s: %w", name, u), true, c.Tenant && !u.Blocking
 		} else if n.notCreated(d) {
-			if isTenant {
+			if c.Tenant {
 				emptyTenants = append(emptyTenants, name)
 			} else {
 				notCreated = append(notCreated, name)
 			}
 			continue
-		} else if s := d.Progress.Status(name, d.Path, now); !s.State.Served() {
-			one.Err, one.Failed = fmt.Errorf("%s is %s", name, s.State), s.Error != ""
-		}
-		anyCreated = true
-		if isTenant {
-			one.New = one.Err != nil && n.shared.TXLog.Last(name).IsZero()
-			tenants = append(tenants, one)
 		} else {
-			errs, explicitServed = append(errs, one.Err), explicitServed || one.Err == nil
+			s := d.Progress.Status(name, d.Path, now)
+			if c.Lag, c.LagUnknown = s.Unconfirmed, s.LagUnknown; !s.State.Served() {
+				c.Err, c.Failed = fmt.Errorf("%s is %s", name, s.State), s.Error != ""
+			}
 		}
+		all = append(all, c)
 	}
-	if !anyCreated {
+	if len(all) == 0 {
 		notCreated = slices.Sorted(slices.Values(append(notCreated, emptyTenants...)))
 	}
-	return notCreated, errors.Join(append(errs, n.tenantReadiness.Check(tenants, explicitServed))...)
+	return all, notCreated
+}
+
+// isTenant reports whether a database belongs to the watched directory, and is not configured individually.
+func (n *Node) isTenant(name string) bool { return n.cfg.DBDir != "" && !n.registry.Explicit(name) }
+
+// backend gives the HTTP API more than the exported methods of Node.
+type backend struct{ *Node }
+
+// Health returns the conditions for the /replica probe, and their judge.
+func (b backend) Health() ([]health.Condition, *health.Judge) {
+	all, notCreated := b.conditions()
+	for _, name := range notCreated {
+		all = append(all, health.Condition{Name: name, Err: fmt.Errorf("%s is not created yet", name)})
+	}
+	return all, &b.health
 }
 
 // notCreated reports whether, as far as this node knows, no application has created the database yet. A

@@ -16,6 +16,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/disk"
+	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/metrics"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/initial"
@@ -73,7 +74,7 @@ type Node struct {
 	initial  *initial.Files
 	vote     *voter.Archive // lets the archive act as the third voter of a two-host cluster
 
-	tenantReadiness status.TenantReadiness
+	health health.Judge
 
 	// caughtUp is the first cluster state known to have all deletions from before this node started, or nil.
 	caughtUp atomic.Pointer[state.State]

@@ -8,6 +8,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 const (
@@ -32,13 +33,14 @@ func (n *Node) problem() api.Problem {
 	if n.cluster.NoInbound() {
 		return api.ProblemUnreachable
 	}
-	if err := n.Ready(); err != nil {
+	all, notCreated := n.conditions()
+	if err := n.ready(all, notCreated); err != nil {
 		// A database that the application has not created yet is not this replica's problem.
 		if e, ok := errors.AsType[*api.Error](err); !ok || len(e.Unmade) == 0 {
 			return api.ProblemNotReady
 		}
 	}
-	if n.overviews.Lag() > problemLag {
+	if err := health.Current(all, problemLag); err != nil && !errors.Is(err, health.ErrLagUnknown) {
 		return api.ProblemLagging
 	}
 	return ""

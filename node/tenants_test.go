@@ -1,6 +1,8 @@
 package node
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -121,6 +123,12 @@ func TestTenantsAreIndependent(t *testing.T) {
 		})
 	}
 	follower.awaitReady()
+	probes := api.New(api.Config{Backend: backend{follower.node.Load()}}).Handler()
+	follower.waitFor("/replica to pass", func() bool {
+		w := httptest.NewRecorder()
+		probes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/replica?max_lag=1m", nil))
+		return w.Code == http.StatusOK
+	})
 }
 
 // A database with an escaped name waits for a member whose recorded version cannot decode the name.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/units"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -64,35 +65,47 @@ func (s *Server) replica(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	st := s.cfg.Backend.Status(r.Context())
-	if why := replicaProblem(st, maxLag); why != "" {
-		writeError(w, http.StatusServiceUnavailable, why)
+	if err := s.checkReplica(st, maxLag); err != nil {
+		writeError(w, http.StatusServiceUnavailable, err.Error())
 		return
 	}
 	writeJSON(w, http.StatusOK, map[string]any{"node": st.Node, "lag_ms": worstLag(st)})
 }
 
-// replicaProblem returns why the node is unfit for reads, or "" if it is fit. A fit node is a follower with at
-// least one database, and all its databases are in the streaming state. Unless maxLag is negative, each
-// database's lag must also be known and at most maxLag.
-func replicaProblem(st Status, maxLag time.Duration) string {
+// checkReplica returns why the node is unfit for reads, or nil. A negative maxLag sets no limit.
+func (s *Server) checkReplica(st Status, maxLag time.Duration) error {
 	if st.Role != RoleFollower {
-		return fmt.Sprintf("%s is %s, not a follower", st.Node, st.Role)
+		return fmt.Errorf("%s is %s, not a follower", st.Node, st.Role)
 	}
-	if len(st.Databases) == 0 {
-		return fmt.Sprintf("%s has no database yet", st.Node)
+	all, judge := s.conditions(st)
+	if len(all) == 0 {
+		return fmt.Errorf("%s has no database yet", st.Node)
+	}
+	if err := judge.Serving(all); err != nil || maxLag < 0 {
+		return err
+	}
+	return health.Current(all, maxLag)
+}
+
+// healthReporter is a [Backend] that can tell tenants from other databases.
+type healthReporter interface {
+	Health() ([]health.Condition, *health.Judge)
+}
+
+// conditions returns the conditions of a follower's databases. Without a healthReporter, each database is required.
+func (s *Server) conditions(st Status) (all []health.Condition, _ *health.Judge) {
+	if b, ok := s.cfg.Backend.(healthReporter); ok {
+		return b.Health()
 	}
 	for _, db := range st.Databases {
+		c := health.Condition{Name: db.Name, LagUnknown: db.LagUnknown,
+			Lag: max(time.Duration(db.LagMS*float64(time.Millisecond)), db.Unconfirmed)}
 		if db.State != StateStreaming {
-			return fmt.Sprintf("database %s is %s, not streaming", db.Name, db.State)
+			c.Err = fmt.Errorf("database %s is %s, not streaming", db.Name, db.State)
 		}
-		if db.LagUnknown && maxLag >= 0 {
-			return fmt.Sprintf("the lag of database %s is not known yet", db.Name)
-		}
-		if lag := max(time.Duration(db.LagMS*float64(time.Millisecond)), db.Unconfirmed); maxLag >= 0 && lag > maxLag {
-			return fmt.Sprintf("database %s lags by %s, more than %s", db.Name, lag.Round(time.Millisecond), maxLag)
-		}
+		all = append(all, c)
 	}
-	return ""
+	return all, new(health.Judge)
 }
 
 func worstLag(st Status) float64 {

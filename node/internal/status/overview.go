@@ -73,11 +73,6 @@ func (o *Overviews) SampleLag(ctx context.Context) error {
 	return nil
 }
 
-// Lag returns the largest replication lag among this node's databases. It is negative if none reports a lag.
-func (o *Overviews) Lag() time.Duration {
-	return time.Duration(worstLag(o.Databases.All(), time.Now()) * float64(time.Millisecond))
-}
-
 // local returns this node's part of the overview.
 func (o *Overviews) local() api.NodeOverview {
 	return api.NodeOverview{
