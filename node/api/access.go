@@ -54,13 +54,17 @@ type digest [sha256.Size]byte
 // content nor the length of a token.
 type grants struct {
 	admin, read []digest
-	sql         SQLTokens
+	sql         map[digest]SQLTokens // each tenant may have its own tokens
 }
 
 // Set replaces the admin, read and SQL tokens. It then calls [Access.Recheck] to cancel requests whose
 // token is no longer valid.
 func (a *Access) Set(t Tokens) {
-	a.grants.Store(&grants{admin: digests(t.Admin), read: digests(t.Read), sql: t.SQL})
+	sql := map[digest]SQLTokens{}
+	for _, one := range t.SQL {
+		sql[one.token] = append(sql[one.token], one)
+	}
+	a.grants.Store(&grants{admin: digests(t.Admin), read: digests(t.Read), sql: sql})
 	a.Recheck()
 }
 
@@ -153,7 +157,7 @@ func bearer(r *http.Request) (sum digest, given bool) {
 const (
 	minToken     = 16
 	maxToken     = 512
-	maxTokenFile = 64 << 10
+	maxTokenFile = 16 << 20
 )
 
 // ReadTokens reads a file with one token per line. It skips empty lines and comments. A file without any token

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -225,7 +226,7 @@ func TestReadTokens(t *testing.T) {
 		{"words", secret + " " + secret, "white space"},
 		{"binary", secret + "\x00", "white space or a non-ASCII character"},
 		{"long", strings.Repeat(secret, 100), "the token has 1900 characters"},
-		{"large", strings.Repeat(secret+"\n", 10000), "is larger than"},
+		{"large", strings.Repeat(secret+"\n", maxTokenFile/len(secret)), "is larger than"},
 	} {
 		path := file(tt.name, tt.text)
 		if got, err := ReadTokens(path); err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), "secret") || got != nil {
@@ -243,5 +244,19 @@ func TestReadTokens(t *testing.T) {
 	}
 	if got, err := LoadTokens("", ""); err != nil || got.Admin != nil || got.Read != nil {
 		t.Errorf("none: %v, %v", got, err)
+	}
+}
+
+func TestEachTenantCanHaveAToken(t *testing.T) {
+	var text strings.Builder
+	for i := range 5000 {
+		fmt.Fprintf(&text, "%057d tenant%d:write\n", i, i)
+	}
+	path := filepath.Join(t.TempDir(), "tokens")
+	if err := os.WriteFile(path, []byte(text.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if tokens, err := ReadSQLTokens(path); err != nil || len(tokens) != 5000 {
+		t.Errorf("read %d tokens: %v", len(tokens), err)
 	}
 }

@@ -123,7 +123,7 @@ func (s *Server) routeChanges(next http.Handler) http.Handler {
 		sum, given := bearer(r)
 		valid := func() bool {
 			return s.authorized(needCluster, sum, given) ||
-				given && s.cfg.Access.current().sql.grantsChanges(sum, query.Get("changes"))
+				given && s.cfg.Access.current().sql[sum].grantsChanges(sum, query.Get("changes"))
 		}
 		if !valid() {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
@@ -149,7 +149,7 @@ func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool
 		if isClusterToken() {
 			return true, true
 		}
-		return s.cfg.Access.current().sql.permissions(sum, name)
+		return s.cfg.Access.current().sql[sum].permissions(sum, name)
 	}
 	if !given {
 		return refuse(http.StatusUnauthorized, "UNAUTHORIZED",

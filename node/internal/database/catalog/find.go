@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -52,7 +53,8 @@ func findDatabases(dir string, nested bool, in scanScope) (files []foundFile, re
 				refused[path.Join(inside...)] = fmt.Sprintf("scan for databases in %s: %s", filepath.Join(here, e.Name()), why)
 				continue
 			}
-			if err := scan(inside); err != nil { // continue with the other directories
+			// Continue with the other directories. The root of a volume has a lost+found that only root can read.
+			if err := scan(inside); err != nil && !(e.Name() == "lost+found" && errors.Is(err, fs.ErrPermission)) {
 				refused[path.Join(inside...)] = fmt.Sprintf("scan for databases: %v", err)
 			}
 		}
