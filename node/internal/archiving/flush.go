@@ -68,6 +68,9 @@ const (
 	finalFlushTimeout = 3 * time.Second
 	// finalFlushConcurrency limits how many databases are flushed concurrently at shutdown.
 	finalFlushConcurrency = 16
+	// maxFinalChecks is the number of databases up to which shutdown looks even for the idle ones in the store. With
+	// more, there is no time for that, and the recorded progress has to suffice.
+	maxFinalChecks = 8
 )
 
 // Archived blocks until at least one destination has all commits made to the database before the call,
@@ -100,12 +103,16 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 		group   errgroup.Group
 	)
 	group.SetLimit(finalFlushConcurrency)
-	for _, d := range a.Databases.All() {
+	all := a.Databases.All()
+	for _, d := range all {
 		group.Go(func() error {
 			// Copy any remaining commits from the database's WAL to the transaction log, which the archiver
 			// uploads. Even if that fails, the commits already in the log must be archived, so ignore the
 			// error.
 			_, _ = d.Flush(ctx)
+			if len(all) > maxFinalChecks && recordedAsArchived(r.Archiver.Status(d.Name), a.Shared.TXLog.Last(d.Name)) {
+				return nil
+			}
 			lacking, err := r.Archiver.FlushAll(ctx, othersCtx, d.Name)
 			for _, why := range lacking {
 				a.Shared.Logger.Warn("an archive destination lacks the last commits, which another destination has; "+
@@ -130,4 +137,12 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	return fmt.Errorf("archive the last commits before stopping: %w; "+
 		"some commits of %s exist only in this node's files and will be archived when it starts again",
 		why, strings.Join(missing, ", "))
+}
+
+// recordedAsArchived reports whether every destination's recorded progress is at the end of the log, and nothing
+// contradicts it.
+func recordedAsArchived(destinations []archiver.Status, last walstream.Position) bool {
+	return !slices.ContainsFunc(destinations, func(s archiver.Status) bool {
+		return s.TXID != last.TXID || s.Checksum != last.Checksum || !s.Since.IsZero()
+	})
 }
