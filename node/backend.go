@@ -165,10 +165,9 @@ func (n *Node) requiredDatabases() map[string]bool {
 		required[d.Name] = true
 	}
 	if n.roles.Current() == cluster.RolePrimary {
-		for name := range n.registry.Local() {
-			required[name] = required[name] || !n.databases.Unregistered(name)
+		for _, name := range n.databases.Names() {
+			required[name] = true
 		}
-		maps.DeleteFunc(required, func(_ string, required bool) bool { return !required })
 	}
 	return required
 }

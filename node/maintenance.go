@@ -72,6 +72,9 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			}
 		}()
 	}
+	if err := n.yieldEscapedName(ctx, name, path); err != nil {
+		return fmt.Errorf("register %s: %w", name, err)
+	}
 	if err := n.registry.Register(name, path); err != nil {
 		return fmt.Errorf("register %s: %w", name, err)
 	}

@@ -73,8 +73,9 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 			}
 			return n.cluster.ResumeDatabase(ctx, db, r.Epoch, n.shared.TXLog.Last(db))
 		},
-		Sole:     n.cluster.SoleVoter,
-		Compare:  n.compareFiles,
+		Sole:      n.cluster.SoleVoter,
+		Compare:   n.compareFiles,
+		Abandoned: n.abandoned, Withdraw: n.withdraw,
 		HandOver: func(ctx context.Context) error { return n.others.HandOverTo(ctx, "") },
 		Fetch:    func(ctx context.Context, d *database.Database) error { return n.others.FetchMissing(ctx, d, r) },
 	}}
@@ -82,10 +83,8 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	current.Barrier = quorum.NewBarrier(current.Epoch, n.cluster.Self(), r.Voters, ask)
 	current.Barrier.Await = await
 	current.Barrier.DataVoters = func(voters []string) []string { return n.cluster.State().Keepers(voters) }
-	current.Barrier.Replicated = func(db string) bool {
-		_, is := slices.BinarySearch(n.cluster.State().Databases, db)
-		return is
-	}
+	current.Barrier.Replicated = func(db string) bool { return n.cluster.State().IsRegistered(db) }
+	current.Barrier.Deleted = func(db string, pos walstream.Position) bool { return n.cluster.State().Line().IsDeleted(db, pos) }
 	current.Barrier.CheckReachable = func(have, voters []string) error { return n.checkEnoughReplicas(r.Silent, have, voters) }
 	if current.Archiver, err = n.archives.NewArchiver(current); err != nil {
 		n.log.Error("cannot start the archiver; this node will not archive during this term as primary",

@@ -293,7 +293,7 @@ func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Tim
 func (w *syncWindow) syncOne(ctx context.Context, name string) error {
 	for {
 		err := w.Sync(ctx, name)
-		if err == nil || w.deleted(name) {
+		if err == nil || w.deleted(name) || w.removed(name) {
 			return nil
 		}
 		if !errors.Is(err, api.ErrNotServed) || w.checkTerm(w.term) != nil || !backoff.Sleep(ctx, adoptionPoll) {
@@ -306,4 +306,12 @@ func (w *syncWindow) syncOne(ctx context.Context, name string) error {
 func (w *syncWindow) deleted(name string) bool {
 	end, deleted := w.Cluster.State().Deleted[name]
 	return deleted && w.Shared.TXLog.Last(name).Compare(end) <= 0 || w.Databases.KeptLocal(name)
+}
+
+// removed reports whether a database's file is gone, and none of its logged commits still needs a quorum.
+func (w *syncWindow) removed(name string) bool {
+	path, _ := w.Databases.Registry.Lookup(name)
+	_, err := os.Lstat(path)
+	return errors.Is(err, os.ErrNotExist) && w.Databases.Registry.Found(name) &&
+		w.term.Barrier.Majority().TXIDs[name] >= w.Shared.TXLog.Last(name).TXID
 }

@@ -19,6 +19,9 @@ type Database struct {
 	Syncs      batch.Group[api.Synced] // Batches concurrent requests to wait until a quorum has the commits on disk.
 	RollbackMu vtime.Mutex             // Held while an operator rolls the database back to an earlier state.
 	InDirtySet atomic.Bool             // set while the database is on the node's list of changed databases
+	// Disowned is set before a database is removed whose path now belongs to another database, or to none. The file at
+	// the path is then not fenced.
+	Disowned atomic.Bool
 	// Retry makes a primary that waits for the application to create the database check again. It has capacity 1.
 	Retry chan struct{}
 	// When the progress of a seed, repair or restore was last logged, or nil.

@@ -60,12 +60,38 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
+	if !d.File.AtPath() && r.abandoned(ctx) {
+		return errAbandoned
+	}
 	// The database file or its WAL was removed or replaced, but this node still has the originals open. A
 	// switchover must read the last commits from them. If they are damaged, step down immediately instead.
 	if d.File.Check() != nil {
 		return r.refuse(reason)
 	}
 	return r.stepDown(ctx, c, r.refuse(reason))
+}
+
+// errAbandoned ends the replication of a database for which [Session.Abandoned] holds.
+var errAbandoned = errors.New("the new database was removed before another node had it")
+
+func (r *Primary) abandoned(ctx context.Context) bool {
+	return r.Session.Abandoned != nil && r.Session.Abandoned(ctx, r.Database.Name)
+}
+
+// withdraw deletes an abandoned database, and waits for the node to stop this worker. If the deletion fails, the term
+// must end as it does for any other removed file.
+func (r *Primary) withdraw(ctx context.Context) error {
+	d := r.Database
+	if err := d.Close(ctx); err != nil {
+		d.Logger.Debug("cannot close a removed database cleanly", "database", d.Name, "error", err)
+	}
+	d.Disowned.Store(true)
+	if err := r.Session.Withdraw(d); err != nil {
+		d.Disowned.Store(false)
+		return r.refuse(errors.Join(errAbandoned, err))
+	}
+	<-ctx.Done()
+	return errAbandoned
 }
 
 // errWALLost indicates that the database's -wal or -shm file was removed or damaged while this node is the only

@@ -52,6 +52,10 @@ type Session struct {
 	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
 	// can take over.
 	HandOver func(ctx context.Context) error
+	// Abandoned, if not nil, is called for a database whose file is gone. It reports whether that is a new tenant of which
+	// no other copy exists, as after a failed signup. Withdraw then deletes the closed database from the cluster.
+	Abandoned func(ctx context.Context, db string) bool
+	Withdraw  func(d *Database) error
 	// HandOverWithin limits how long a primary looks for a successor after its database file was replaced on
 	// disk. Such a primary steps down because it no longer has the cluster's data. Zero selects the default.
 	HandOverWithin time.Duration
@@ -211,6 +215,8 @@ func (r *Primary) runOnce(ctx context.Context) (err error) {
 		err = errors.Join(err, r.Database.RestoreLostWAL(ctx, valid))
 	}
 	switch {
+	case errors.Is(err, errAbandoned):
+		return r.withdraw(ctx)
 	case ctx.Err() != nil, errors.Is(err, dbfile.ErrDeposed), errors.Is(err, capture.ErrFenced):
 		return err
 	case errors.Is(err, dbfile.ErrDisplaced):
@@ -276,7 +282,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 // A switchover and a clean shutdown do this work themselves, so drainAndFence does nothing during either. It
 // also does nothing if this node is the only voter.
 func (r *Primary) drainAndFence(c *capture.Capture) {
-	if r.Session.HandingOver.Load() || r.Session.Sole() {
+	if r.Session.HandingOver.Load() || r.Session.Sole() || r.Database.Disowned.Load() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), tailWait)
@@ -450,7 +456,11 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 func (r *Primary) findReplica(ctx context.Context) error {
 	d := r.Database
 	if d.Missing() {
-		if err := d.CreatePlaceholder(); err != nil {
+		err := d.CreatePlaceholder()
+		if r.abandoned(ctx) {
+			return errAbandoned
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -92,6 +92,26 @@ func (o *Peers) AnyHasReplica(ctx context.Context, name string) bool {
 	return false
 }
 
+// AnyHasLog reports whether another responding node has ever received the database. The result is complete if there are
+// other permanent members that store databases, and all of them have responded.
+func (o *Peers) AnyHasLog(ctx context.Context, name string) (logged, complete bool) {
+	all := o.inventories(ctx)
+	for _, s := range all {
+		if _, logged := s.Databases[name]; logged {
+			return true, true
+		}
+	}
+	for _, m := range o.Cluster.State().Permanent() {
+		if m.Witness || m.ID == o.Cluster.Self() {
+			continue
+		}
+		if _, complete = all[m.ID]; !complete {
+			break
+		}
+	}
+	return false, complete
+}
+
 // AllAlive reports whether all other members except witnesses and ephemeral replicas appear to be alive.
 func (o *Peers) AllAlive() bool {
 	for id, n := range o.Cluster.State().Nodes {

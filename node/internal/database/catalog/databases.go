@@ -49,6 +49,8 @@ type Set struct {
 	sorted []*database.Database
 	// fencedAt holds the time by which [Set.Drop] had finished writing to each unregistered database. Guarded by mu.
 	fencedAt map[string]time.Time
+	// disowned holds the names of the deleted databases whose path was given up before. Any file there is a new database.
+	disowned sync.Map
 }
 
 // NewDatabases returns an empty Set. The moved callback runs whenever the position that a database's readers
@@ -62,11 +64,11 @@ func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Regist
 
 // Names returns the sorted names of the cluster's databases ([Set.ClusterDatabases]) and of those that the
 // operator specified on this node ([Registry.Local]). It omits databases that were removed from replication
-// with "lsnode unregister".
+// with "lsnode unregister", and files that have vanished before they were replicated.
 func (s *Set) Names() []string {
 	all := s.ClusterDatabases()
 	for name := range s.Registry.Local() {
-		if !s.Unregistered(name) {
+		if !all[name] && !s.Unregistered(name) && !s.Registry.Vanished(name) {
 			all[name] = true
 		}
 	}
@@ -209,7 +211,7 @@ func (s *Set) Drop(d *database.Database) {
 	defer cancel()
 	// Try to make the database read-only, retrying for up to FenceWait. Skip this if the transaction log is
 	// empty: such a database was never replicated, so it may stay writable.
-	for retry := new(backoff.Backoff); !s.Shared.TXLog.Last(d.Name).IsZero(); {
+	for retry := new(backoff.Backoff); !s.Shared.TXLog.Last(d.Name).IsZero() && !d.Disowned.Load(); {
 		// Make the database read-only before closing it, because later writes would not be replicated.
 		err := d.Fence(ctx)
 		if err == nil || errors.Is(err, dbfile.ErrForeign) || ctx.Err() != nil {
@@ -224,12 +226,22 @@ func (s *Set) Drop(d *database.Database) {
 	if err := d.Close(ctx); err != nil {
 		s.Shared.Logger.Warn("cannot close a database that is no longer replicated", "database", d.Name, "error", err)
 	}
+	if d.Disowned.Load() {
+		if err := s.Shared.Guard.Closed(d.Name); err != nil {
+			s.Shared.Logger.Warn("cannot remove a database from the guard's table", "database", d.Name, "error", err)
+		}
+	}
 	if s.deletionPending(d.Name) {
+		if d.Disowned.Load() {
+			s.disowned.Store(d.Name, true)
+		}
 		s.Shared.Logger.Debug("closed a deleted database", "database", d.Name)
 	} else if err := d.MoveUnrepairedAside(); err != nil {
 		s.Shared.Logger.Warn("cannot rename an unrepaired replica", "database", d.Name, "error", err)
 	}
-	if err := s.Registry.Detach(d.Name); err != nil {
+	if s.Registry.Found(d.Name) && !s.Unregistered(d.Name) {
+		s.Shared.Logger.Debug("the name of a vanished file stays available", "database", d.Name)
+	} else if err := s.Registry.Detach(d.Name); err != nil {
 		s.Shared.Logger.Warn("cannot record that a database was unregistered; its file will be fenced again at the next start",
 			"database", d.Name, "error", err)
 	}

@@ -145,10 +145,11 @@ func (s *Set) purge(ctx context.Context, name string, entries []quarantine.Entry
 	// A link stays, so that the next database of this name is created in the same place.
 	path = symlink.Target(path)
 	kept, err := database.New(s.Shared, name, path, s.Config.StateDir(name), nil, func(*database.Database) {}).Delete(ctx)
-	switch {
-	case err != nil:
+	if err != nil {
 		return p, err
-	case kept:
+	}
+	switch _, disowned := s.disowned.LoadAndDelete(name); {
+	case kept && !disowned:
 		p.Kept = path
 		s.Shared.Logger.Warn("a database was deleted, but the file at its path is not its replica and stays; "+
 			"remove the file, or run lsnode register to replicate it", "database", name, "path", path)

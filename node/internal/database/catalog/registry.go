@@ -447,6 +447,13 @@ func (r *Registry) Vacant(name string) bool {
 	return r.gone != nil && (r.found[name] == "" || r.gone[name])
 }
 
+// Vanished reports whether a database is known only from a file that has since left the watched directory.
+func (r *Registry) Vanished(name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.gone[name] && r.flags[name] == "" && r.added[name] == ""
+}
+
 // Refusals returns the entries of the watched directory that were rejected, with the reasons.
 func (r *Registry) Refusals() map[string]string {
 	r.mu.Lock()

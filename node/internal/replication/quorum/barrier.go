@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -35,6 +36,8 @@ type Barrier struct {
 	// Replicated reports whether a database is currently registered for replication. Once a database is
 	// unregistered, the barrier stops asking voters to acknowledge its commits.
 	Replicated func(db string) bool
+	// Deleted, if set, reports whether a position belongs to a deleted database, which no voter will acknowledge.
+	Deleted func(db string, pos walstream.Position) bool
 	// Await, if set, blocks until a voter is ready for another request. That request then covers all commits
 	// that accumulated during the wait.
 	Await func(ctx context.Context, voter string) error
@@ -224,6 +227,9 @@ func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Posit
 			return nodes, nil
 		}
 		if late {
+			if b.Deleted != nil && b.Deleted(db, pos) {
+				return nodes, api.ErrUnknownDatabase
+			}
 			if err := b.CheckReachable(nodes, voters); err != nil {
 				return nodes, err
 			}
