@@ -137,6 +137,8 @@ func TestProxyWithTenants(t *testing.T) {
 	w.subtest("a signup outlasts a host that hangs", signupWithHungHost)
 	w.subtest("a quiet tenant is not visited", quietTenants)
 	w.subtest("trouble affects only its tenant", troubledTenants)
+	w.subtest("an import fails no other write", tenantImports)
+	w.subtest("a failed signup frees its name", failedSignups)
 	w.subtest("bookmarks survive a switchover", tenantBookmarks)
 	w.subtest("a switchover waits for a slow write", slowWriteInSwitchover)
 }
@@ -303,5 +305,84 @@ func tenantBookmarks(t *testing.T, w *trio) {
 			defer resp.Body.Close()
 			return resp.Header.Get("Lsnode-Node") == server.cfg.Name
 		})
+	}
+}
+
+func tenantImports(t *testing.T, w *trio) {
+	primary, b := w.primary(), newTenantBrowser(t)
+	b.want(primary, http.MethodPut, "neighbor", http.StatusOK, 1)
+	const spill = "INSERT INTO t VALUES(randomblob(100000));"
+	for i, begin := range []string{"BEGIN; CREATE TABLE t(v);", "PRAGMA journal_mode=wal; BEGIN; CREATE TABLE t(v);",
+		"PRAGMA locking_mode=exclusive; CREATE TABLE t(v); BEGIN;"} {
+		name := fmt.Sprint("import", i)
+		app := dbtest.NewApplication(t, filepath.Join(primary.path, name+".db"))
+		app.Run("PRAGMA busy_timeout=20000; PRAGMA cache_size=1;" + begin + spill)
+		primary.waitFor("the discovery", func() bool { return primary.node.Load().databases.Known(name) != nil })
+		marker := filepath.Join(primary.path, ".uploading")
+		body, upload := io.Pipe()
+		status := make(chan string, 1)
+		go func() {
+			resp, err := b.Post("http://"+primary.proxyAddr+"/neighbor?upload", "text/plain", body)
+			if err != nil {
+				status <- err.Error()
+				return
+			}
+			defer resp.Body.Close()
+			status <- resp.Status
+		}()
+		primary.waitFor("the request", func() bool { return os.Remove(marker) == nil })
+		app.Run(spill)
+		dbtest.Must(t, upload.Close())
+		if got := <-status; got != "200 OK" {
+			t.Errorf("during %q, another tenant's write got %s", begin, got)
+		}
+		app.Run("COMMIT;")
+		app.Quit()
+		for _, n := range w.nodes {
+			n.waitFor(name, func() bool { return n.state(name).Served() })
+		}
+	}
+}
+
+func failedSignups(t *testing.T, w *trio) {
+	primary, b := w.primary(), newTenantBrowser(t)
+	n := primary.node.Load()
+	term, path := n.roles.Session(), filepath.Join(primary.path, "failed", "app.db")
+	dbtest.Must(t, os.Mkdir(filepath.Dir(path), 0o755))
+	dbtest.Must(t, os.WriteFile(path, nil, 0o644))
+	primary.waitFor("the empty file", func() bool { return primary.state("failed--app") == api.StateUnmade })
+	dbtest.Must(t, os.Remove(path))
+	primary.waitFor("the empty file to be forgotten", func() bool { return n.databases.Known("failed--app") == nil })
+
+	var held []func() // keeps the followers from copying
+	for _, f := range w.others(primary) {
+		limiter := f.node.Load().shared.FetchLimiter
+		for range cap(limiter) {
+			done, err := limiter.Acquire(t.Context())
+			dbtest.Must(t, err)
+			held = append(held, done)
+		}
+	}
+	// The second file replaces the first, as when a signup is repeated immediately.
+	deletions := n.cluster.State().Deletions
+	for i := range uint64(2) {
+		dbtest.CreateTable(t, path+".new")
+		dbtest.Must(t, os.Rename(path+".new", path))
+		primary.waitFor("the adoption", func() bool {
+			return n.cluster.State().Deletions == deletions+i && n.cluster.State().IsRegistered("failed--app") &&
+				primary.state("failed--app") == api.StatePrimary
+		})
+	}
+	dbtest.Must(t, os.RemoveAll(filepath.Dir(path)))
+	primary.waitFor("the deletion", func() bool {
+		return n.cluster.State().Deletions == deletions+2 && len(n.databases.PendingDeletions()) == 0
+	})
+	for _, done := range held {
+		done()
+	}
+	b.want(primary, http.MethodPut, "failed", http.StatusOK, 1)
+	w.wantOnMajority(primary, "failed--app")
+	if n.roles.Session() != term {
+		t.Error("the term has ended")
 	}
 }

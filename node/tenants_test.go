@@ -1,11 +1,13 @@
 package node
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -155,4 +157,40 @@ func TestEscapedNameWaitsForUpgrade(t *testing.T) {
 	follower.start().waitFor("the replica", func() bool {
 		return follower.state(name).Served() && dbtest.TrySQLite(follower.path("kim@example.com"), "SELECT * FROM t") == "2"
 	})
+}
+
+func TestDiscoveredFileCanBeRegisteredUnderAnotherName(t *testing.T) {
+	const escaped = "kim_40example.com---"
+	h := newTenantHost(t, t.TempDir(), "n1")
+	path := h.path("kim@example.com")
+	dbtest.CreateTable(t, path)
+	h.start().waitFor("the discovery", func() bool { return h.state(escaped) == api.StatePrimary })
+	n := h.node.Load()
+	if err := n.Register(t.Context(), "not a name", path); err == nil || !n.cluster.State().IsRegistered(escaped) {
+		t.Fatalf("an invalid name: %v; registered: %v", err, n.cluster.State().Databases)
+	}
+	dbtest.Must(t, n.Register(t.Context(), "kim", path))
+	_, err := n.Delete(t.Context(), escaped)
+	dbtest.Must(t, err)
+	dbtest.SQLite(t, path, "PRAGMA busy_timeout=10000; INSERT INTO t VALUES(1)")
+	_, err = n.Sync(t.Context(), "kim")
+	if got := n.databases.Names(); err != nil || !slices.Equal(got, []string{"kim"}) {
+		t.Errorf("databases %v: %v", got, err)
+	}
+}
+
+func TestStopWithIdleTenantsNeedsNoArchive(t *testing.T) {
+	testenv.Extended(t, "archives ten databases and restarts")
+	dir := t.TempDir()
+	h := newTenantHost(t, dir, "n1")
+	for i := range 10 {
+		dbtest.CreateTable(t, h.path(fmt.Sprint("t", i)))
+	}
+	h.start().awaitReady()
+	h.waitFor("the reports", func() bool { return len(h.node.Load().cluster.State().Archive) == 10 })
+	h.stop()
+	dbtest.Must(t, os.RemoveAll(filepath.Join(dir, "archive")))
+	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "archive"), nil, 0o644))
+	h.start().awaitReady()
+	dbtest.Must(t, h.node.Load().archives.FlushOnShutdown(0))
 }

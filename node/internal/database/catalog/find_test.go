@@ -7,8 +7,11 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
@@ -122,5 +125,17 @@ func TestWatchedFolderDisappears(t *testing.T) {
 				dbtest.Within(t, changed, name)
 			}
 		})
+	}
+}
+
+func TestUnreadableLostAndFoundIsIgnored(t *testing.T) {
+	dir := t.TempDir()
+	dbtest.Must(t, errors.Join(os.Mkdir(dir+"/lost+found", 0), os.Mkdir(dir+"/private", 0)))
+	// Root reads everything, unless this thread gives up its capabilities. The thread exits with the test.
+	runtime.LockOSThread()
+	dbtest.Must(t, unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &new([2]unix.CapUserData)[0]))
+	_, refused, err := findDatabases(dir, true, scanScope{visit: func([]string, string) {}})
+	if err != nil || len(refused) != 1 || refused["private"] == "" {
+		t.Errorf("rejected %q: %v", refused, err)
 	}
 }
