@@ -152,7 +152,7 @@ func (n *Node) notCreated(d *database.Database) bool {
 		return d.Progress.NotCreated()
 	}
 	return n.roles.Current() == cluster.RoleFollower && n.roles.Primary() != "" && n.shared.TXLog.Last(d.Name).IsZero() &&
-		!slices.Contains(n.cluster.State().Databases, d.Name)
+		!n.cluster.State().IsRegistered(d.Name)
 }
 
 // requiredDatabases returns the names of the databases that this node must serve to be ready:

@@ -62,7 +62,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		},
 		Registered: func(db string) bool {
 			s := n.cluster.State()
-			return slices.Contains(s.Databases, db) || s.IsUnregistered(db)
+			return s.IsRegistered(db) || s.IsUnregistered(db)
 		},
 		Newest: func(ctx context.Context, db string) error {
 			if _, promoted := r.Start[db]; promoted || n.shared.TXLog.Last(db).Epoch == walstream.Epoch(r.Epoch) {
@@ -129,6 +129,9 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 // node's file with the other nodes' files. If another node has the file that the cluster should use,
 // compareFiles tries to hand the primary role to that node and returns a [*dbfile.Undecided].
 func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
+	if err := catalog.CheckRoom(n.cluster.State(), d.Name); err != nil {
+		return err
+	}
 	if err := n.databases.CheckNameSupported(ctx, d.Name); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -69,6 +70,9 @@ func (n *Node) yieldEscapedName(ctx context.Context, name, path string) error {
 	old := n.registry.EscapedOwner(name, path)
 	if old == "" {
 		return nil
+	}
+	if err := catalog.CheckRoom(n.cluster.State(), name); err != nil {
+		return err
 	}
 	// Stopping halfway would leave the file writable and unreplicated.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)

@@ -172,7 +172,10 @@ func Apply(s *State, entry []byte) (*State, uint64, error) {
 	if err != nil {
 		return s, 0, err
 	}
-	next := s.clone()
+	next := new(*s)
+	if c != (Command{Version: c.Version, Archive: c.Archive}) { // each database reports, so a report copies only its map
+		next = s.clone()
+	}
 	if err := next.apply(c); err != nil {
 		return s, 0, err
 	}
@@ -356,9 +359,8 @@ func (s *State) addDatabase(c AddDatabase) error {
 		}
 	}
 	s.Unregistered = slices.DeleteFunc(s.Unregistered, func(n string) bool { return n == c.Name })
-	if !slices.Contains(s.Databases, c.Name) {
-		s.Databases = append(s.Databases, c.Name)
-		slices.Sort(s.Databases)
+	if i, found := slices.BinarySearch(s.Databases, c.Name); !found {
+		s.Databases = slices.Insert(s.Databases, i, c.Name)
 	}
 	return nil
 }
@@ -388,12 +390,13 @@ func (s *State) startDatabase(db string, epoch uint64) error {
 }
 
 func (s *State) removeDatabase(c RemoveDatabase) error {
-	if !slices.Contains(s.Databases, c.Name) {
+	if !s.IsRegistered(c.Name) {
 		return nil
 	}
 	s.Databases = slices.DeleteFunc(s.Databases, func(n string) bool { return n == c.Name })
 	s.Unregistered = append(s.Unregistered, c.Name)
 	slices.Sort(s.Unregistered)
+	s.Archive = maps.Clone(s.Archive)
 	delete(s.Archive, c.Name)
 	s.deleteCursors(c.Name)
 	s.untrackDatabase(c.Name)
@@ -406,6 +409,8 @@ func (s *State) candidacy(c Candidacy) error {
 	}
 	s.Epoch = max(s.Epoch, c.Floor) + 1
 	s.Candidate = c.Node
+	// The candidate sends the history to the voters. An older binary may have let it outgrow that message.
+	s.History = trimHistory(s.History)
 	return nil
 }
 
@@ -419,7 +424,7 @@ func (s *State) promote(c Promote) error {
 	start := map[string]Position{}
 	for db, p := range c.Start {
 		switch {
-		case !line.OnLine(db, p) || uint64(p.Epoch) >= c.Epoch:
+		case !line.OnLine(db, p) && !line.trimmed(db, p) || uint64(p.Epoch) >= c.Epoch:
 			return fmt.Errorf("promote node %s in epoch %d: database %s at %s: %w", c.Node, c.Epoch, db, p, ErrOffLine)
 		case p.IsZero() && len(line.Segments(db)) > 0:
 			// The new primary has none of this database's earlier commits. A start position of zero would mark
@@ -446,7 +451,7 @@ func (s *State) promote(c Promote) error {
 // trimHistory drops the oldest entries from the history of primaries. Each entry lists the positions from which
 // one primary continued the databases.
 //
-// The history is limited to MaxHistory entries and to MaxStarts positions in total. The newest entry for each
+// The history is limited to MaxHistory entries and to MaxStarts positions in total. The newest position of each
 // database is kept regardless of these limits.
 func trimHistory(history []Term) []Term {
 	// Count how many of the newest history entries fit within the size limits.
@@ -469,17 +474,18 @@ func trimHistory(history []Term) []Term {
 			newest[db] = true
 		}
 	}
-	// Among the history entries beyond the size limits, keep those that hold the newest start position of some
-	// database.
+	// Of the entries beyond the limits, keep only the positions that are the newest of their database.
 	var kept []Term
 	for i := excess - 1; i >= 0; i-- {
-		needed := false
-		for db := range history[i].Start {
-			needed = needed || !newest[db]
-			newest[db] = true
+		term := history[i]
+		term.Start = map[string]Position{}
+		for db, start := range history[i].Start {
+			if !newest[db] {
+				term.Start[db], newest[db] = start, true
+			}
 		}
-		if needed {
-			kept = append(kept, history[i])
+		if len(term.Start) > 0 {
+			kept = append(kept, term)
 		}
 	}
 	slices.Reverse(kept)
@@ -487,10 +493,10 @@ func trimHistory(history []Term) []Term {
 }
 
 func (s *State) recordArchiveProgress(c Archive) error {
-	if !slices.Contains(s.Databases, c.Database) {
+	if !s.IsRegistered(c.Database) {
 		return fmt.Errorf("record archive of database %q: %w: it is not registered", c.Database, ErrInvalid)
 	}
-	if s.Archive == nil {
+	if s.Archive = maps.Clone(s.Archive); s.Archive == nil {
 		s.Archive = map[string]json.RawMessage{}
 	}
 	s.Archive[c.Database] = c.Progress

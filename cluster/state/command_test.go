@@ -279,3 +279,26 @@ func FuzzApply(f *testing.F) {
 		}
 	})
 }
+
+// An older binary retains a whole term for each unregistered database, until no election's message can hold them.
+func TestCandidacyDropsUnneededStarts(t *testing.T) {
+	const tenants, terms = 3000, 14
+	s := cluster(t)
+	for s.Epoch = 1; s.Epoch <= terms; s.Epoch++ {
+		start := map[string]Position{}
+		for i := s.Epoch; i < tenants; i++ { // one tenant leaves in each term
+			start[fmt.Sprint("t", i)] = pos(s.Epoch-1, 1)
+		}
+		s.History = append(s.History, Term{Epoch: s.Epoch, Start: start})
+	}
+	s = applyUnchecked(t, s, candidacy("n1"))
+	starts := 0
+	for _, term := range s.History {
+		starts += len(term.Start)
+	}
+	if _, kept := s.Line().Start("t2", 2); !kept || starts > MaxStarts+terms {
+		t.Errorf("%d positions; the newest of an unregistered database is kept: %v", starts, kept)
+	}
+	// The older binary's promotion must succeed here too.
+	applyUnchecked(t, s, Command{Promote: &Promote{Epoch: s.Epoch, Node: "id-n1", Start: map[string]Position{"t99": pos(2, 1)}}})
+}

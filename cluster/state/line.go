@@ -152,6 +152,19 @@ func (l Line) OnLine(db string, p Position) bool {
 	return false
 }
 
+// trimmed reports whether p is older than the retained part of a database's timeline. Commands accept such a position.
+// Their proposer has checked it against its own history, of which other versions retain more, and all nodes must agree
+// on the outcome.
+func (l Line) trimmed(db string, p Position) bool {
+	segments := l.Segments(db)
+	if len(segments) == 0 || p.IsZero() || l.IsDeleted(db, p) {
+		return false
+	}
+	oldest := segments[len(segments)-1].Epoch
+	_, complete := l.Start(db, uint64(oldest))
+	return !complete && p.Epoch < oldest
+}
+
 // Lookup returns the last position in a database's log that is at or before (epoch, txid), comparing the
 // epoch first. It returns false if there is none.
 type Lookup func(epoch walstream.Epoch, txid walstream.TXID) (Position, bool)

@@ -38,7 +38,7 @@ func (s *State) resumeDatabase(c ResumeDatabase) error {
 	if _, begun := line.Start(c.Name, c.Epoch); begun {
 		return nil
 	}
-	if !line.Resumable(c.Name, c.Epoch, c.From) {
+	if !line.Resumable(c.Name, c.Epoch, c.From) && !line.trimmed(c.Name, c.From) {
 		return fmt.Errorf("resume database %s in epoch %d at %s: %w", c.Name, c.Epoch, c.From, ErrOffLine)
 	}
 	start := map[string]Position{c.Name: c.From}

@@ -48,7 +48,7 @@ func (s *State) recordSent(c Sent) error {
 		if !namePattern.MatchString(receiver) || len(cursor) > MaxSentPlace {
 			return fmt.Errorf("record cursor of sink %.64q: %w", key, ErrInvalid)
 		}
-		if slices.Contains(s.Databases, db) { // skip databases that were unregistered meanwhile
+		if s.IsRegistered(db) { // skip databases that were unregistered meanwhile
 			next[key] = cursor
 		}
 	}
@@ -104,7 +104,7 @@ func (s *State) IsNewSink(name string) bool {
 func (s *State) Knows(sent Sent) bool {
 	for key, cursor := range sent.Places {
 		_, db, _ := strings.Cut(key, "/")
-		if s.Sent[key] != cursor && slices.Contains(s.Databases, db) {
+		if s.Sent[key] != cursor && s.IsRegistered(db) {
 			return false
 		}
 	}

@@ -233,6 +233,5 @@ func (s *State) clone() *State {
 	c.Unregistered = slices.Clone(s.Unregistered)
 	c.Files = maps.Clone(s.Files)
 	c.History = slices.Clone(s.History)
-	c.Archive = maps.Clone(s.Archive)
 	return &c
 }

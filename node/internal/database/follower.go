@@ -11,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
@@ -171,9 +172,15 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	if err := f.Database.ResolveComparison(ctx, f.lookupChecksum); err != nil {
 		return err
 	}
-	found, forceRepair := f.startRepairs()
 	release := f.Database.OpenLimiter.AcquireBriefly(ctx)
-	repair, err := f.Database.Settle(ctx, f.Upstream.timeline())
+	line, outdated, err := f.settlingTimeline(ctx)
+	if err != nil {
+		release()
+		return err
+	}
+	found, forceRepair := f.startRepairs()
+	repair, err := f.Database.Settle(ctx, line)
+	repair = repair || outdated
 	if errors.Is(err, dbfile.ErrForeign) && f.recognise(ctx) {
 		// Only the database's checksum has identified the file, and equal changes to two pages cancel out in it. So
 		// compare the pages. Forgetting the position makes a later attempt do so too, if this one is interrupted.
@@ -208,6 +215,30 @@ func (f *Follower) runOnce(ctx context.Context) error {
 		return err
 	}
 	return f.stream(ctx)
+}
+
+// settlingTimeline returns the timeline against which the replica is checked for lost commits.
+//
+// With many databases, the cluster retains only a few terms, and cannot judge an older position. If the primary's
+// database has passed through the same content, nothing was lost. The timeline then accepts the position, and outdated
+// tells the caller to continue by comparing pages.
+func (f *Follower) settlingTimeline(ctx context.Context) (line state.Line, outdated bool, err error) {
+	line, name := f.Upstream.timeline(), f.Database.Name
+	last, segments := f.Database.TXLog.Last(name), line.Segments(name)
+	if last.IsZero() || len(segments) == 0 || last.Epoch >= segments[len(segments)-1].Epoch || line.IsDeleted(name, last) {
+		return line, false, nil
+	}
+	at := segments[len(segments)-1].End
+	if at.Checksum != last.Checksum {
+		// A primary that responds with an error cannot tell, so the replica is quarantined.
+		if at, err = f.lookupChecksum(ctx, last.Checksum); err != nil && !errors.As(err, new(*rpc.Error)) {
+			return line, false, fmt.Errorf("check position %s with the primary: %w", last, err)
+		}
+	}
+	if at.TXID < last.TXID {
+		return line, false, nil
+	}
+	return state.Line{}, true, nil
 }
 
 // recognise asks the primary whether an unknown file at the replica's path is an earlier state of the database.

@@ -38,3 +38,29 @@ func TestImportWithoutJournalIsHeaderlessUntilItCommits(t *testing.T) {
 		t.Errorf("headerless before the commit: %v; after it: %v", before, s.d.Headerless())
 	}
 }
+
+func TestReplicaOlderThanTheHistoryIsQuarantinedOnlyIfItDiverged(t *testing.T) {
+	t.Parallel()
+	old, away, next := newTestNode(t), newTestNode(t), newTestNode(t)
+	dbtest.CreateTable(t, old.path)
+	stop := old.lead(1)
+	shared := old.reach(1)
+	away.follow(old, 1, timelineOf(), shared)
+	next.follow(old, 1, timelineOf(), shared)
+	dbtest.SQLite(t, old.path, "INSERT INTO t VALUES(1)")
+	old.reach(2)
+	stop()
+	stop = next.lead(2)
+	dbtest.SQLite(t, next.path, "INSERT INTO t VALUES(2)")
+	line := timelineOf(shared, next.reach(2))
+	stop()
+	next.lead(3)
+	line.Terms = line.Terms[2:]
+	for want, s := range []*testNode{away, old} {
+		s.following(next, 3, line, func(*Follower) { s.awaitVisible(next.d.TXLog.Last("app")) })
+		dbtest.WantRows(t, s.path, "2")
+		if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != want {
+			t.Errorf("quarantined %+v, want %d entries: %v", entries, want, err)
+		}
+	}
+}

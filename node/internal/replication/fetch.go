@@ -26,7 +26,7 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 		return database.ErrNoSource
 	}
 	all := o.inventories(ctx)
-	if slices.Contains(o.Cluster.State().Databases, d.Name) {
+	if o.Cluster.State().IsRegistered(d.Name) {
 		return o.fetchRegistered(ctx, d, r, all)
 	}
 	var holders []string
@@ -128,7 +128,7 @@ func (o *Peers) pendingAdoption(ctx context.Context) string {
 	s := o.Cluster.State()
 	for name := range o.Databases.Registry.Local() {
 		d := o.Databases.Known(name)
-		if d == nil || slices.Contains(s.Databases, name) || s.IsUnregistered(name) ||
+		if d == nil || s.IsRegistered(name) || s.IsUnregistered(name) ||
 			!d.Progress.Status(name, d.Path, time.Now()).State.Replicated() {
 			continue
 		}

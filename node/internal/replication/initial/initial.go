@@ -102,7 +102,7 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	if err != nil {
 		return Holder{}, err
 	}
-	registered := slices.Contains(f.Cluster.State().Databases, d.Name)
+	registered := f.Cluster.State().IsRegistered(d.Name)
 	if own == nil && (registered || f.isChosen(d.Name)) {
 		return Holder{}, nil
 	}

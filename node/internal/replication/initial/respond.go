@@ -3,7 +3,6 @@ package initial
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/node/api"
@@ -121,7 +120,7 @@ func (f *Files) accept(o outcome) error {
 	if d == nil {
 		return err
 	}
-	if !slices.Contains(f.Cluster.State().Databases, d.Name) {
+	if !f.Cluster.State().IsRegistered(d.Name) {
 		d.Progress.SetState(api.StateFenced, o.err())
 	}
 	return record(d, o)

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/ledger"
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+func TestMessagesFitAtTheMaximumOfDatabases(t *testing.T) {
+	var (
+		s        state.State
+		overview api.NodeOverview
+	)
+	pos, positions, synced := dbtest.At(1<<40, 1<<40), map[string]walstream.Position{}, map[string]walstream.TXID{}
+	last := map[string]quorum.LastTxn{}
+	for i := range catalog.MaxDatabases {
+		name, hex := fmt.Sprintf("%064d", i), pos.TXID.String()
+		dbtest.Must(t, catalog.CheckRoom(&s, name))
+		s.Databases, positions[name], synced[name] = append(s.Databases, name), pos, pos.TXID
+		last[name] = quorum.LastTxn{TXID: pos.TXID, Epoch: pos.Epoch, At: time.Now()}
+		overview.Databases = append(overview.Databases, api.Database{Name: name, Path: strings.Repeat("p", 200), TXID: hex,
+			Checksum: hex, SyncedTXID: hex, Bookmark: pos.Bookmark(), State: api.StateCatchingUp, Error: strings.Repeat("e", 150)})
+	}
+	if catalog.CheckRoom(&s, "another") == nil || catalog.CheckRoom(&s, s.Databases[0]) != nil {
+		t.Error("a full cluster must reject new databases, and only those")
+	}
+	for name, message := range map[string]any{
+		"election":  state.Line{Terms: slices.Repeat([]state.Term{{Start: positions}}, state.MaxStarts/catalog.MaxDatabases+1)},
+		"status":    overview,
+		"heartbeat": quorum.Heartbeat{Positions: positions, Synced: synced},
+		"inventory": quorum.Inventory{Databases: last, Files: s.Databases, Lacks: s.Databases, Used: s.Databases},
+		"ledger":    ledger.New(pos.Epoch, positions).Since(ledger.Mark{}),
+	} {
+		if text, err := json.Marshal(message); err != nil || len(text) > rpc.MaxFrame*9/10 {
+			t.Errorf("%s: %d bytes, but a frame holds %d: %v", name, len(text), rpc.MaxFrame, err)
+		}
+	}
+}
