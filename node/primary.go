@@ -172,6 +172,7 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 		deleted := n.databases.PendingDeletions() // before Names, which then omits them
 		names := n.databases.Names()
 		waiting := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return workers[name] != nil })
+		var turn chan struct{}
 		for _, name := range catalog.InUseFirst(waiting, n.shared.TXLog.LastHeader, n.shared.Clock.Now()) {
 			d, err := n.databases.Get(name)
 			if err != nil {
@@ -179,9 +180,11 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 			}
 			w, ctx := catalog.NewWorker(ctx, d)
 			workers[name] = w
+			primary := database.NewPrimary(d, current.Session)
+			turn = primary.Queue(turn)
 			group.Go(func() error {
 				defer close(w.Done)
-				return database.NewPrimary(d, current.Session).Run(ctx)
+				return primary.Run(ctx)
 			})
 		}
 		n.databases.KeepOnly(ctx, names, workers, func(name string) {

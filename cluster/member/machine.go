@@ -1,10 +1,12 @@
 package member
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -22,7 +24,16 @@ type Machine struct {
 	// unreadable data thus stays in the Raft log until this node is upgraded.
 	failed    atomic.Pointer[error]
 	onFailure func(error) // if not nil, called when an entry or snapshot requires a newer version
+	// reportPending is set while a notification of archive reports is scheduled.
+	reportPending atomic.Bool
 }
+
+// Each database sends archive reports, and many watchers of the state visit every database. The reports within
+// reportDelay therefore share one notification.
+const reportDelay = time.Second
+
+// archiveReport starts the encoding of a [state.Archive] command.
+var archiveReport = fmt.Appendf(nil, `{"v":%d,"archive":`, state.CommandVersion)
 
 var _ consensus.Machine = (*Machine)(nil)
 
@@ -53,7 +64,14 @@ func (m *Machine) Apply(index uint64, command []byte) any {
 		return Result{Err: err}
 	}
 	m.current.Store(next)
-	m.changed.Notify()
+	if !bytes.HasPrefix(command, archiveReport) {
+		m.changed.Notify()
+	} else if !m.reportPending.Swap(true) {
+		time.AfterFunc(reportDelay, func() {
+			m.reportPending.Store(false)
+			m.changed.Notify()
+		})
+	}
 	return Result{epoch: epoch}
 }
 

@@ -103,6 +103,24 @@ type Primary struct {
 	// live application writes from commits found during startup, which may be old.
 	capturing bool
 	termEnded bool // the term has ended, and its last commits are being captured
+	// started is closed once the first attempt to open the database has its slot. after is that channel of the database
+	// that goes first. Both may be nil.
+	started, after chan struct{}
+}
+
+// Queue makes r wait for the given channel, unless that is nil, before it opens its database. It returns the channel
+// for the next database. Goroutines would otherwise reach the limiter in any order. Call it before Run.
+func (r *Primary) Queue(after chan struct{}) chan struct{} {
+	r.after, r.started = after, make(chan struct{})
+	return r.started
+}
+
+// passTurn lets the next database proceed.
+func (r *Primary) passTurn() {
+	if r.started != nil {
+		close(r.started)
+		r.started = nil
+	}
 }
 
 // NewPrimary returns a Primary that replicates d during the given term.
@@ -112,6 +130,10 @@ func NewPrimary(d *Database, term *Session) *Primary { return &Primary{Database:
 // may still be writable afterward, so the caller is responsible for making it read-only. Run retries after
 // transient errors. A returned error means that this node can no longer be primary.
 func (r *Primary) Run(ctx context.Context) error {
+	defer r.passTurn()
+	if r.after != nil {
+		backoff.Until(ctx, r.after)
+	}
 	retry, last := backoff.Backoff{}, ""
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -204,6 +226,7 @@ func (r *Primary) notCreated(err error) bool {
 func (r *Primary) runOnce(ctx context.Context) (err error) {
 	var c *capture.Capture
 	release := r.Database.OpenLimiter.AcquireBriefly(ctx)
+	r.passTurn()
 	// Call r.begin on a temporary goroutine, so that the stack of this long-lived goroutine stays small.
 	sqlitedb.Apart(func() { c, err = r.begin(ctx) })
 	release()

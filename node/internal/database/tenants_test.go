@@ -3,9 +3,13 @@ package database
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
@@ -63,4 +67,35 @@ func TestReplicaOlderThanTheHistoryIsQuarantinedOnlyIfItDiverged(t *testing.T) {
 			t.Errorf("quarantined %+v, want %d entries: %v", entries, want, err)
 		}
 	}
+}
+
+func TestQueuedPrimariesOpenInOrder(t *testing.T) {
+	s := newTestNode(t)
+	synctest.Test(t, func(t *testing.T) {
+		s.d.OpenLimiter = make(dbfile.Limiter, 1)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var (
+			turn chan struct{}
+			all  []*Primary
+		)
+		opened := make(chan int)
+		for i := range 10 {
+			d := New(s.d.Shared, fmt.Sprint(i), s.path, s.dir, nil, nil)
+			r := NewPrimary(d, &Session{Compare: func(ctx context.Context, _ *Database) error {
+				opened <- i
+				<-ctx.Done()
+				return ctx.Err()
+			}})
+			turn, all = r.Queue(turn), append(all, r)
+		}
+		for _, r := range slices.Backward(all) {
+			go func() { _ = r.Run(ctx) }() // returns nil once ctx is done
+		}
+		for want := range all {
+			if got := <-opened; got != want {
+				t.Errorf("database %d was opened in place %d", got, want)
+			}
+		}
+	})
 }

@@ -43,6 +43,7 @@ func (l *FollowerSession) run(ctx context.Context) error {
 			l.follower.Databases.Reclaim()
 		}
 		l.follower.fetchFileNames(ctx, l.upstream.Primary, names)
+		l.follower.Databases.Registry.AssignPaths(names)
 		for _, name := range names {
 			f, err := l.addWorker(name)
 			// Retry later instead of returning the error. A return would hang in the deferred workers.Wait,

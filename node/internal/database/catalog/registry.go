@@ -231,6 +231,25 @@ func (r *Registry) AssignPath(name, file string) (string, error) {
 	return path, nil
 }
 
+// AssignPaths is like [Registry.Path] for many databases, but writes the registry only once. It skips those that fail,
+// for which Path then reports the error.
+func (r *Registry) AssignPaths(names []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	chosen := map[string]string{}
+	for _, name := range names {
+		if _, known := r.knownLocked(name); known || !walstream.ValidName(name) {
+			continue
+		}
+		if path := r.replicaPath(name, r.File(name)); os.MkdirAll(filepath.Dir(path), 0o755) == nil {
+			chosen[name] = path
+		}
+	}
+	if len(chosen) > 0 {
+		_ = r.changeLocked(func() { maps.Copy(r.remembered, chosen) })
+	}
+}
+
 // Misnamed reports whether a replica has the wrong file name, such as app.db where the cluster uses app.sqlite.
 // Older lsnode versions created such replicas, and they do not decode an escaped name either. Misnamed also returns
 // the current path and the correct one.

@@ -10,7 +10,9 @@ import (
 // Missing returns the databases that have no file yet. An empty file counts as missing, and so does a
 // placeholder (an empty read-only database that reserves a replica's path).
 func (s *Set) Missing() (names []string) {
-	for _, name := range s.Names() {
+	all := s.Names()
+	s.Registry.AssignPaths(all)
+	for _, name := range all {
 		if d, err := s.Get(name); err == nil && d.Missing() {
 			names = append(names, name)
 		}

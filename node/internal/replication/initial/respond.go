@@ -77,7 +77,7 @@ func (f *Files) Handle() {
 // configured returns the named database if it is configured on this host and has not been unregistered, or
 // nil.
 func (f *Files) configured(name string) (*database.Database, error) {
-	if _, ok := f.Databases.Registry.Local()[name]; !ok || f.Databases.Unregistered(name) {
+	if r := f.Databases.Registry; !r.Found(name) && !r.Explicit(name) || f.Databases.Unregistered(name) {
 		return nil, nil
 	}
 	return f.Databases.Get(name)
