@@ -13,12 +13,14 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/guard"
 	"github.com/lsnode/lsnode/node/internal/host/logwriter"
 	"github.com/lsnode/lsnode/node/internal/sql/engine"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // guardArgument is the first command-line argument when a program re-executes itself as the node's guard
@@ -110,16 +112,17 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 	}
 	runCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	r := &Running{stop: stop, done: make(chan struct{}), changes: make(chan Change, 1)}
-	serving := make(chan struct{})
+	serving, started := make(chan struct{}), make(chan struct{}, 1)
 	var once sync.Once
 	go func() { // Stop waits for this goroutine
 		defer close(r.done)
 		r.err = run(runCtx, cfg, func(n *Node) {
 			r.node.Store(n)
+			nudge.Send(started)
 			once.Do(func() { close(serving) })
 		})
 	}()
-	go r.watch() // the goroutine exits when r.done is closed
+	go r.watch(started) // the goroutine exits when r.done is closed
 	var err error
 	select {
 	case <-serving:
@@ -152,18 +155,18 @@ func (r *Running) Done() <-chan struct{} { return r.done }
 // callers share the same channel.
 func (r *Running) Changes() <-chan Change { return r.changes }
 
-// watch sends state changes to r.changes until the node has stopped.
-func (r *Running) watch() {
+// watch sends state changes to r.changes until the node has stopped. The started channel signals a new r.node.
+func (r *Running) watch(started <-chan struct{}) {
 	defer close(r.changes)
 	var last *Change
-	tick := time.NewTicker(catalog.WritablePollInterval) // poll: nothing signals when the databases become writable
-	defer tick.Stop()
+	recheck := backoff.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 	for {
 		var changed <-chan struct{}
 		if n := r.node.Load(); n != nil {
 			changed = n.cluster.Changed()
 			if now := n.currentState(); last == nil || *last != now {
 				last = &now
+				recheck.Reset()
 				select {
 				case <-r.changes: // drop the previous value, which was not received
 				default:
@@ -175,7 +178,8 @@ func (r *Running) watch() {
 		case <-r.done:
 			return
 		case <-changed:
-		case <-tick.C:
+		case <-started:
+		case <-aligned.After(recheck.Next()): // no notification reports contact with the primary, or a hung disk
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/extension"
@@ -19,11 +18,10 @@ import (
 //
 // Confirm still succeeds if a switchover is known to have put the commit on a quorum. The node forgets that
 // switchover when it next becomes primary.
-func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
-	tick := time.NewTicker(databasePollInterval)
-	defer tick.Stop()
-	for {
-		synced, err := n.Sync(ctx, name)
+func (n *Node) Confirm(ctx context.Context, name string, begun int64) (_ string, err error) {
+	for range n.databases.Changes(ctx) {
+		var synced api.Synced
+		synced, err = n.Sync(ctx, name)
 		if d := n.databases.Known(name); err == nil && d != nil && d.ClosedAt.Load() > begun {
 			return "", fmt.Errorf("sync %s: the database has been read-only in the meantime: %w", name, extension.ErrUnknowable)
 		}
@@ -41,12 +39,8 @@ func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, e
 		case !notPrimary && !errors.Is(err, api.ErrNotServed):
 			return "", err
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return "", err
-		}
 	}
+	return "", err
 }
 
 // SQL implements [extension.Node].

@@ -20,7 +20,7 @@ import (
 // records the length of the outage.
 func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.Time) {
 	began := time.Now()
-	if !n.databases.AwaitWritable(ctx) {
+	if !n.databases.Await(ctx, n.roles.Opened) || ctx.Err() != nil {
 		return
 	}
 	n.queuePromoteHook(uint64(r.Epoch))

@@ -10,15 +10,11 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/rpc"
-	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
-
-// databasePollInterval is how often a request that waits for a database to change state checks it again.
-const databasePollInterval = 10 * time.Millisecond
 
 // Pause implements [api.Maintenance].
 func (n *Node) Pause(ctx context.Context) error { return toAPIError(n.cluster.Pause(ctx)) }
@@ -122,9 +118,7 @@ func (n *Node) reregister(ctx context.Context, name string) error {
 // error if the file cannot be replicated or has not been created, if this node stops being primary, or if
 // ctx is done.
 func (n *Node) awaitCaptured(ctx context.Context, r *role.Session, name, path string) error {
-	tick := time.NewTicker(databasePollInterval)
-	defer tick.Stop()
-	for {
+	for range n.databases.Changes(ctx) {
 		if d := n.databases.Known(name); d != nil {
 			switch s := d.Progress.Status(name, path, time.Now()); s.State {
 			case api.StatePrimary:
@@ -133,14 +127,11 @@ func (n *Node) awaitCaptured(ctx context.Context, r *role.Session, name, path st
 				return fmt.Errorf("register %s: %w: %s", name, api.ErrRefused, s.Error)
 			}
 		}
-		select {
-		case <-tick.C:
-		case <-r.Ctx.Done():
+		if r.Ctx.Err() != nil {
 			return fmt.Errorf("register %s: %w", name, n.roles.NotPrimary())
-		case <-ctx.Done():
-			return fmt.Errorf("register %s: wait for replication to start: %w", name, ctx.Err())
 		}
 	}
+	return fmt.Errorf("register %s: wait for replication to start: %w", name, ctx.Err())
 }
 
 // Unregister implements [api.Maintenance].
@@ -170,10 +161,8 @@ func (n *Node) unregister(ctx context.Context, name string) error {
 			return toAPIError(err)
 		}
 	}
-	for n.databases.Known(name) != nil {
-		if !backoff.Sleep(ctx, databasePollInterval) {
-			return fmt.Errorf("the database is unregistered, but this node has not closed it yet: %w", ctx.Err())
-		}
+	if !n.databases.Await(ctx, func() bool { return n.databases.Known(name) == nil }) {
+		return fmt.Errorf("the database is unregistered, but this node has not closed it yet: %w", ctx.Err())
 	}
 	return nil
 }

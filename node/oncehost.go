@@ -11,10 +11,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/app/once"
-	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
@@ -117,12 +115,12 @@ func (h onceHost) refusalReason(db string) string {
 //
 // It returns "" if there is nothing to replicate: the name is unknown, or the file is missing or empty. If the
 // file cannot be replicated, the error wraps [api.ErrRefused].
-func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
+func (h onceHost) SyncBookmark(ctx context.Context, db string) (_ string, err error) {
 	wait, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()
-	for {
-		synced, err := h.Sync(ctx, db)
-		if err == nil {
+	for range h.databases.Changes(wait) {
+		var synced api.Synced
+		if synced, err = h.Sync(ctx, db); err == nil {
 			return synced.Bookmark, nil
 		}
 		if !errors.Is(err, api.ErrUnknownDatabase) && !errors.Is(err, api.ErrNotServed) {
@@ -136,10 +134,8 @@ func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
 		} else if st, statErr := os.Stat(path); errors.Is(statErr, os.ErrNotExist) || statErr == nil && st.Size() == 0 {
 			return "", nil // An empty file counts as missing, because merely opening a missing database creates one.
 		}
-		if !backoff.Sleep(wait, catalog.WritablePollInterval) {
-			return "", err
-		}
 	}
+	return "", err
 }
 
 // Wait blocks until the local replica has reached pos. It returns immediately if this node is a witness or is

@@ -73,6 +73,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 			}
 			return n.cluster.ResumeDatabase(ctx, db, r.Epoch, n.shared.TXLog.Last(db))
 		},
+		Changed:   n.cluster.Changed,
 		Sole:      n.cluster.SoleVoter,
 		Compare:   n.compareFiles,
 		Abandoned: n.abandoned, Withdraw: n.withdraw,
@@ -299,6 +300,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 		if err != nil { // the handover failed, so this node stays primary: let writers continue
 			undoErr := h.Undo(r.Valid)
 			r.HandingOver.Store(false)
+			n.cluster.Notify()
 			if undoErr != nil {
 				r.End(undoErr)
 			}

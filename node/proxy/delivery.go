@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 var (
@@ -22,6 +25,15 @@ var (
 const (
 	minRetryInterval = 5 * time.Millisecond
 	maxRetryInterval = 25 * time.Millisecond
+)
+
+// If more than fewHeld requests are held, their retries would slow down the failover that they are waiting for. Each
+// then also waits for a notification, but at most for heldSpacing per held request. Together they still retry
+// every few milliseconds, and the first that succeeds wakes the others.
+const (
+	fewHeld     = 8
+	heldSpacing = 10 * time.Millisecond
+	maxHeldWait = time.Second
 )
 
 // delivery is the state of one request across all attempts to deliver it to an application. Only the request's
@@ -74,6 +86,9 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 	for interval := time.Duration(0); ; {
 		view, deliveries := t.p.cfg.Cluster.View(), t.deliveries
 		outcome, err := t.try(sendBy, r, view)
+		if err == nil && interval > 0 {
+			t.p.delivered.Notify()
+		}
 		if err == nil || t.isPermanent(err) {
 			return outcome, err
 		}
@@ -81,21 +96,34 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 			holdUntil, sendBy = t.p.deadlines(time.Now())
 		}
 		if interval == 0 {
-			if interval = minRetryInterval; t.p.held.Add(1) > int64(t.p.cfg.MaxHeld) {
+			if t.p.held.Add(1) > int64(t.p.cfg.MaxHeld) {
 				t.p.held.Add(-1)
 				return Failed, fmt.Errorf("%w: %w", errTooMany, err)
 			}
 			release = func() { t.p.held.Add(-1) }
 		}
-		select {
-		case <-view.Changed:
-		case <-time.After(min(interval, time.Until(holdUntil))):
-			interval = min(2*interval, maxRetryInterval)
-		case <-r.Context().Done():
-		}
+		interval = backoff.Double(interval, minRetryInterval, maxRetryInterval)
+		t.p.awaitRetry(r.Context(), view, interval, holdUntil)
 		if r.Context().Err() != nil || !time.Now().Before(holdUntil) {
 			return Failed, err
 		}
+	}
+}
+
+// awaitRetry blocks until a held request, whose last attempt used view, should be retried.
+func (p *Proxy) awaitRetry(ctx context.Context, view View, interval time.Duration, holdUntil time.Time) {
+	var delivered <-chan struct{}
+	defer p.waiting.Add(-1)
+	if held := p.waiting.Add(1); held > fewHeld {
+		delivered = p.delivered.Next()
+		backoff.Sleep(ctx, min(interval, time.Until(holdUntil))) // limits the rate if notifications are frequent
+		interval = min(rand.N(min(time.Duration(held)*heldSpacing, maxHeldWait)), time.Until(holdUntil)-maxRetryInterval)
+	}
+	select {
+	case <-view.Changed:
+	case <-delivered:
+	case <-time.After(min(interval, time.Until(holdUntil))):
+	case <-ctx.Done():
 	}
 }
 

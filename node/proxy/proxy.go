@@ -15,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/internal/host/listener"
+	"github.com/lsnode/lsnode/walstream/notify"
 	"github.com/lsnode/lsnode/walstream/rawio"
 )
 
@@ -34,8 +35,10 @@ type Proxy struct {
 	peerTransport *upstream // connects to other nodes to forward requests; the host in its URLs is a node ID
 	local         *httputil.ReverseProxy
 	remote        *httputil.ReverseProxy
-	held          atomic.Int64 // number of requests being held for a retry
-	writes        inFlight     // writes in flight at the local application
+	held          atomic.Int64    // number of requests being held for a retry
+	waiting       atomic.Int64    // number of held requests that are between attempts
+	delivered     notify.Notifier // notified when a held request has been delivered
+	writes        inFlight        // writes in flight at the local application
 	// requests counts the requests in flight at the local application, except open WebSockets and event
 	// streams. Drain uses it to block new requests and to wait for the current ones.
 	requests inFlight

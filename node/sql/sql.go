@@ -32,7 +32,7 @@ const (
 	// retrying in that case. After that time, the primary is assumed to run an older version without SQL
 	// forwarding.
 	startupGrace = time.Second
-	// pollInterval is how often to check for a primary.
+	// pollInterval is how often to ask for the outcome of a request whose connection broke.
 	pollInterval = 20 * time.Millisecond
 	// maxIdleConns is the number of idle connections retained per peer.
 	maxIdleConns = 64
@@ -266,11 +266,9 @@ func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summar
 func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (T, error)) (got T, err error) {
 	held, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	began := time.Now()
 	why := errors.New("no primary is known")
-	for {
+	for range s.Databases.Changes(held) {
 		if primary := s.Primary(); primary != "" {
 			if got, err = do(primary); !errors.Is(err, errRefused) {
 				return got, err
@@ -283,12 +281,8 @@ func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (
 			}
 			why = err
 		}
-		select {
-		case <-tick.C:
-		case <-held.Done():
-			return got, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary,
-				Message: fmt.Sprintf("no primary accepted the request within %s, and nothing was changed: %v; retry it",
-					primaryTimeout, why)}
-		}
 	}
+	return got, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary,
+		Message: fmt.Sprintf("no primary accepted the request within %s, and nothing was changed: %v; retry it",
+			primaryTimeout, why)}
 }

@@ -102,7 +102,7 @@ func (p *Proxies) Halt(ctx context.Context, timeout time.Duration) (resume func(
 	}
 	r.Leaving.Store(true)
 	p.drain(ctx, timeout)
-	return func() { r.Leaving.Store(false) }
+	return func() { r.Leaving.Store(false); p.Cluster.Notify() }
 }
 
 // StopWrites permanently stops passing write requests to the local application, and waits up to

@@ -8,10 +8,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
@@ -166,7 +164,11 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitRole(ctx) {
 		return
 	}
-	for logged := false; !a.mayCreate(); logged = true {
+	logged := false
+	for range a.Databases.Changes(ctx) {
+		if a.mayCreate() {
+			break
+		}
 		missing := a.Databases.Missing()
 		if len(missing) == 0 && !a.awaitsComparison() && (a.Config.DBDir == "" || len(a.Databases.Names()) > 0) {
 			break
@@ -174,9 +176,10 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 		if !logged {
 			a.Shared.Logger.Info("waiting for the replicas before starting the application", "databases", missing)
 		}
-		if !backoff.Sleep(ctx, catalog.WritablePollInterval) {
-			return
-		}
+		logged = true
+	}
+	if ctx.Err() != nil {
+		return
 	}
 	a.child.Want(a.initialLife())
 	close(a.started)
@@ -209,12 +212,8 @@ func (a *Supervisor) awaitsComparison() bool {
 func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	wait, cancel := context.WithTimeout(ctx, roleTimeout)
 	defer cancel()
-	for a.Cluster.Role() != cluster.RoleFollower && !a.Roles.Opened() {
-		if !backoff.Sleep(wait, catalog.WritablePollInterval) {
-			return ctx.Err() == nil
-		}
-	}
-	return true
+	a.Databases.Await(wait, func() bool { return a.Cluster.Role() == cluster.RoleFollower || a.Roles.Opened() })
+	return ctx.Err() == nil
 }
 
 // The Primary method runs the processes that are tied to a term, until ctx is done: the job worker, and an
@@ -236,7 +235,7 @@ func (a *Supervisor) Primary(ctx context.Context) {
 			return
 		}
 	}
-	if !a.Databases.AwaitWritable(ctx) {
+	if !a.Databases.Await(ctx, a.Databases.Writable) || ctx.Err() != nil {
 		return
 	}
 	if a.perTerm() {

@@ -32,6 +32,8 @@ type Session struct {
 	// separate process, makes the databases read-only if lsnode hangs. If that has happened in this epoch,
 	// Valid returns false.
 	Valid func() bool
+	// Changed returns a channel that is closed when HandingOver may have been cleared.
+	Changed func() <-chan struct{}
 	// HandingOver is set while a switchover or clean shutdown makes the databases read-only. It tells the
 	// goroutines that replicate them not to treat that as a failure.
 	HandingOver atomic.Bool
@@ -80,16 +82,13 @@ func (t *Session) mayWrite() bool { return !t.HandingOver.Load() && t.Valid() }
 // awaitWritable blocks until applications may write again, for example after a late lease renewal or a failed
 // switchover. It returns false if ctx is done.
 func (t *Session) awaitWritable(ctx context.Context) bool {
-	for !t.mayWrite() {
-		if !backoff.Sleep(ctx, termPollInterval) {
-			return false
+	// A late renewal is not signaled, but it arrives soon or never.
+	for recheck := (backoff.Backoff{Min: 10 * time.Millisecond, Max: time.Second}); ; {
+		if changed := t.Changed(); t.mayWrite() || !recheck.WaitOr(ctx, changed) {
+			return ctx.Err() == nil
 		}
 	}
-	return ctx.Err() == nil
 }
-
-// termPollInterval is how often awaitWritable checks whether applications may write again.
-const termPollInterval = 20 * time.Millisecond
 
 // Primary replicates one database for one term as primary. It reads commits from the WAL, appends them to the
 // transaction log and publishes them to the followers. [Primary.Run] does this work in a single goroutine.

@@ -165,6 +165,7 @@ func (s *testNode) begin(term *Session) (cancel func(), ended func() error) {
 	s.retained = publisher.RetainDeltas(s.retain.Load)
 	ctx, cancel := context.WithCancel(context.Background())
 	term.OnWrite, term.Publisher = func() {}, publisher
+	term.Changed = func() <-chan struct{} { return nil }
 	if term.Register == nil {
 		term.Register = func(context.Context, string) error { return nil }
 	}

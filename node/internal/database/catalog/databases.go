@@ -41,6 +41,7 @@ type Set struct {
 	RemoveChangeLog func(name string) error
 
 	purgedAll atomic.Uint64 // a value of State.Deletions at which no deletion was pending
+	pending   pendingScan
 
 	mu        sync.Mutex
 	databases map[string]*database.Database // guarded by mu
@@ -256,5 +257,6 @@ func (s *Set) Drop(d *database.Database) {
 		s.OnReplica(d.Name, walstream.Position{}, walstream.Position{})
 	}
 	s.Metrics.Forget(d.Name)
+	s.Shared.StateChanged.Notify()
 	s.Shared.Logger.Info("database is no longer replicated", "database", d.Name, "path", d.Path)
 }

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
@@ -25,22 +24,6 @@ func (s *Set) Status(now time.Time) (all []api.Database) {
 		all = append(all, api.Database{Name: name, State: api.StateRefused, Error: why})
 	}
 	return all
-}
-
-// Writable reports whether this primary has finished making its databases writable. It ignores databases that
-// are not expected to become writable, such as one whose file lsnode cannot replicate.
-func (s *Set) Writable() bool { return s.lastPending() == "" }
-
-// lastPending returns a database that the primary has yet to make writable, or "" if there is none. Databases
-// are opened roughly in name order, so the last names are the most likely to be pending. The search therefore
-// starts there.
-func (s *Set) lastPending() string {
-	for _, name := range slices.Backward(s.Names()) {
-		if s.isPending(name) {
-			return name
-		}
-	}
-	return ""
 }
 
 // isPending reports whether a database is expected to become writable but is not yet.

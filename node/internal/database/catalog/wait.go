@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
@@ -14,14 +17,14 @@ import (
 // ErrWitness indicates that an operation needs a database, but this node is a witness.
 var ErrWitness = errors.New("this node is a witness and stores no databases")
 
-// WritablePollInterval is how often to check whether all databases are writable. No notification reports
-// that change, so waiters must poll.
-const WritablePollInterval = 10 * time.Millisecond
-
-// relistInterval is how often AwaitWritable rechecks all databases. In between, it saves work by polling just
-// one database that is not writable yet. Without the recheck, it could wait forever if that database were
-// removed.
-const relistInterval = 200 * time.Millisecond
+const (
+	// changeSpacing is the shortest time between the later iterations of [Set.Changes], because thousands of
+	// databases change together in a failover.
+	changeSpacing = 20 * time.Millisecond
+	// recheckInterval is the longest time between them. No notification reports a late lease renewal, a recovered
+	// disk, or most conditions on another node.
+	recheckInterval = 200 * time.Millisecond
+)
 
 // Wait blocks until local readers see the given position of a database. It fails if the database is
 // unknown, the position was lost in a failover, or ctx is done.
@@ -51,16 +54,63 @@ func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) err
 	}
 }
 
-// AwaitWritable blocks until [Set.Writable] holds and returns true, or returns false when ctx is done.
-func (s *Set) AwaitWritable(ctx context.Context) bool {
-	closed, listed := s.lastPending(), time.Now()
-	for closed != "" {
-		if !backoff.Sleep(ctx, WritablePollInterval) {
-			return false
-		}
-		if !s.isPending(closed) || time.Since(listed) > relistInterval {
-			closed, listed = s.lastPending(), time.Now()
+// Changes yields immediately, and again whenever the cluster, this node's term as primary or the state of a database
+// may have changed. It ends when ctx is done.
+func (s *Set) Changes(ctx context.Context) iter.Seq[struct{}] {
+	return func(yield func(struct{}) bool) {
+		spacing := backoff.Backoff{Min: time.Millisecond, Max: changeSpacing}
+		recheck := backoff.Backoff{Min: 10 * time.Millisecond, Max: recheckInterval}
+		for {
+			cluster, database := s.Cluster.Changed(), s.Shared.StateChanged.Next()
+			if !yield(struct{}{}) || !spacing.Wait(ctx) {
+				return
+			}
+			select {
+			case <-cluster:
+			case <-database:
+			case <-time.After(recheck.Next()):
+			case <-ctx.Done():
+				return
+			}
 		}
 	}
-	return ctx.Err() == nil
+}
+
+// Await checks a condition after each of [Set.Changes]. It returns false if ctx is done before the condition holds.
+func (s *Set) Await(ctx context.Context, holds func() bool) bool {
+	for range s.Changes(ctx) {
+		if holds() {
+			return true
+		}
+	}
+	return false
+}
+
+// Writable reports whether this primary has finished making its databases writable. It ignores databases that
+// are not expected to become writable, such as one whose file lsnode cannot replicate.
+func (s *Set) Writable() bool { return s.pending.done(s.Names, s.isPending) }
+
+// pendingScan finds a database that is not writable yet. Every waiting request needs the result, so a scan continues
+// where the previous scan stopped. It is safe for concurrent use.
+type pendingScan struct{ rest atomic.Pointer[pendingList] }
+
+type pendingList struct {
+	names  []string
+	listed time.Time
+}
+
+// done reports whether no database is pending. It lists the databases only to confirm that, and periodically in case
+// the pending database was removed.
+func (s *pendingScan) done(list func() []string, isPending func(string) bool) bool {
+	anyPending := func(names []string, listed time.Time) bool {
+		i := slices.IndexFunc(names, isPending)
+		if i >= 0 {
+			s.rest.Store(&pendingList{names[i:], listed})
+		}
+		return i >= 0
+	}
+	if p := s.rest.Load(); p != nil && time.Since(p.listed) < recheckInterval && anyPending(p.names, p.listed) {
+		return false
+	}
+	return !anyPending(list(), time.Now())
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/filewatch"
+	"github.com/lsnode/lsnode/walstream/notify"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/txlog"
@@ -71,6 +72,8 @@ type Shared struct {
 	// ForgetSQL makes the SQL worker close its pooled connections to the file at path. It may be nil.
 	ForgetSQL func(ctx context.Context, path string) error
 	Nominees  Nominees
+	// StateChanged is notified when a database changes its state or is dropped.
+	StateChanged notify.Notifier
 
 	openCount atomic.Int64 // number of open databases
 }

@@ -16,8 +16,9 @@ func Clock() int64 {
 	return t.Nano()
 }
 
-// emitStateChange emits an event for a change of the database's state.
+// emitStateChange wakes waiters and emits an event for a change of the database's state.
 func (d *Database) emitStateChange(was, now api.State, reason string) {
+	d.StateChanged.Notify()
 	d.Events.Add(events.Event{
 		Type: events.Database, Change: events.ChangeState, Database: d.Name, State: string(now), Was: string(was),
 		Reason: reason,

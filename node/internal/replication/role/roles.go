@@ -11,7 +11,6 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
-	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
@@ -21,11 +20,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// pollInterval is how often Serving checks whether a term has started or ended.
-const pollInterval = 10 * time.Millisecond
-
 // Roles tracks this node's current role and holds the dependencies that the node's components share. It is
 // safe for concurrent use.
+//
+// The cluster's notifier (Cluster.Changed) also signals that a term has started, opened its databases, resumed after
+// a failed switchover, or ended. Wait for it with [catalog.Set.Await] instead of polling.
 type Roles struct {
 	Config    *config.Config
 	Cluster   *cluster.Cluster
@@ -55,7 +54,9 @@ func (r *Roles) Lease() *cluster.Lease { return r.lease.Load() }
 // SetSession records t as the state of this node's current term as primary, until unset is called.
 func (r *Roles) SetSession(t *Session) (unset func()) {
 	r.session.Store(t)
-	return func() { r.session.Store(nil) }
+	r.Cluster.Notify()
+	context.AfterFunc(t.Ctx, r.Cluster.Notify)
+	return func() { r.session.Store(nil); r.Cluster.Notify() }
 }
 
 // Session returns the state of this node's current term as primary, or nil if it is not serving as primary.
@@ -131,8 +132,8 @@ func (r *Roles) Opened() bool {
 	if t == nil {
 		return false
 	}
-	if !t.opened.Load() && r.Databases.Writable() {
-		t.opened.Store(true)
+	if !t.opened.Load() && r.Databases.Writable() && !t.opened.Swap(true) {
+		r.Cluster.Notify()
 	}
 	return t.opened.Load()
 }
@@ -141,15 +142,19 @@ func (r *Roles) Opened() bool {
 // is ending. It returns an error that wraps [api.ErrNotPrimary] if the node is not primary or ctx is done
 // first.
 func (r *Roles) Serving(ctx context.Context) (*Session, error) {
-	for r.Current() == cluster.RolePrimary {
-		if t := r.session.Load(); t != nil {
-			return t, nil
-		}
-		if !backoff.Sleep(ctx, pollInterval) {
-			return nil, fmt.Errorf("%w: this node's term as primary is starting or ending: %w", api.ErrNotPrimary, ctx.Err())
-		}
+	var t *Session
+	var primary bool
+	settled := func() bool {
+		primary, t = r.Current() == cluster.RolePrimary, r.session.Load()
+		return !primary || t != nil
 	}
-	return nil, r.NotPrimary()
+	if !settled() && !r.Databases.Await(ctx, settled) { // every sync gets here, so check before subscribing
+		return nil, fmt.Errorf("%w: this node's term as primary is starting or ending: %w", api.ErrNotPrimary, ctx.Err())
+	}
+	if !primary {
+		return nil, r.NotPrimary()
+	}
+	return t, nil
 }
 
 // NotPrimary returns an error that wraps [api.ErrNotPrimary] and names the current primary, if it is known.
