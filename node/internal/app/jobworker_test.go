@@ -120,7 +120,7 @@ func TestWorkerStopTimeout(t *testing.T) {
 			c.ExecPrimary = "trap 'sleep " + job + "; touch finished; exit' TERM; touch ready; while :; do sleep 0.05; done"
 		})
 		end = f.promote(t, 5)
-		await(t, "the job starts", exists("ready"))
+		testenv.Eventually(t, "the job starts", exists("ready"))
 		return f, end, exists("finished")
 	}
 	for _, c := range []struct {

@@ -151,9 +151,9 @@ func TestOnlyPlausibleCopiesCount(t *testing.T) {
 func TestOnlyTableWithExcludedColumnHoldsDelivery(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, hiddenRows)
 	s, _ := send(t, m, receiver+"&from=start&exclude-column=orders.note")
-	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	testenv.Eventually(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
 	w.Commit("CREATE TABLE jobs(id, status); INSERT INTO jobs VALUES(1, 'queued')", false)
-	waitFor(t, "the unrelated table's row", func() bool { return shop.received("queued") > 0 })
+	testenv.Eventually(t, "the unrelated table's row", func() bool { return shop.received("queued") > 0 })
 	w.Commit("CREATE TABLE saved AS SELECT id, note AS NOTE FROM orders", false)
 	wantHeld(t, s, shop, "exclude-column-if-exists=saved.note")
 }
