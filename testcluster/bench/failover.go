@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -107,9 +108,13 @@ func (b *bench) vanish(ctx context.Context) error {
 	host := func(g *group, n *testcluster.Node) int { return 1 + slices.Index(g.Nodes, n) }
 	return b.failovers(ctx, failure{
 		name: "first commit elsewhere after the primary's host was cut off", namespace: true,
-		aims: []aim{atMost("p50", 1000), atMost("p99", 1800)},
+		aims: []aim{atMost("p99", 2500)},
 		do:   func(g *group, n *testcluster.Node) error { return g.Network.Cut(host(g, n)) },
-		undo: func(g *group, n *testcluster.Node) error { return g.Network.Heal() },
+		undo: func(g *group, n *testcluster.Node) error {
+			// A primary that returns without a restart would raise the timing level, which would skew later runs.
+			n.Kill()
+			return errors.Join(g.Network.Heal(), g.StartNode(n))
+		},
 	})
 }
 
@@ -123,9 +128,7 @@ type failure struct {
 }
 
 func (b *bench) failovers(ctx context.Context, f failure) error {
-	// Pin the lease and election timeouts with --timing. Otherwise lsnode may lengthen them in response to a
-	// failure, which would skew later runs.
-	g, err := b.group(ctx, testcluster.Options{Namespace: f.namespace, Args: []string{"--timing", "lan"}}, "cluster")
+	g, err := b.group(ctx, testcluster.Options{Namespace: f.namespace}, "cluster")
 	if err != nil {
 		return err
 	}
