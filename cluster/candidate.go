@@ -149,6 +149,8 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 	for _, v := range d.voters {
 		wg.Go(func() { d.retryPositionRequest(ctx, v, results) })
 	}
+	reachable := make(chan bool, 1)
+	wg.Go(func() { reachable <- d.probeLastPrimary(ctx) })
 	var (
 		answers []promote.Answer
 		// pending lists the hosts whose database positions have been requested, with neither a response nor an
@@ -172,7 +174,7 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 				answers = append(answers, r.answer)
 			}
 		case <-grace:
-			return d.awaitLastPrimary(ctx, results, answers)
+			return d.awaitLastPrimary(ctx, results, answers, reachable)
 		case <-timeout:
 			return nil, fmt.Errorf("request positions in epoch %d: %w: %d of %d voters", d.epoch, promote.ErrNoMajority,
 				len(answers), len(d.voters))
@@ -184,7 +186,7 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 			continue
 		}
 		if len(pending) == 0 {
-			return d.awaitLastPrimary(ctx, results, answers)
+			return d.awaitLastPrimary(ctx, results, answers, reachable)
 		}
 		if len(pending) == 1 && pending[0] == d.previous.Node {
 			grace = time.After(gracePeriod - time.Since(asked))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/adaptive"
@@ -38,6 +39,7 @@ type Cluster struct {
 	// leadership. Only Run's goroutine uses it.
 	handOvers map[string]handOver
 	delayed   delays
+	returning atomic.Bool // this node has asked the voters to wait for its restart
 
 	// Open sets these fields after reading the data directory. They do not change afterwards.
 	*member.Member                // connections, Raft and the replicated state
@@ -62,6 +64,9 @@ type Cluster struct {
 	// epochFloor is the epoch that this node's next attempt to become primary must exceed. It rises when a
 	// voter rejects an attempt because the voter has already seen a higher epoch. Guarded by mu.
 	epochFloor uint64
+	// announced is the newest request of a stopping primary, and announcedAt its time of receipt. Guarded by mu.
+	announced   returnRequest
+	announcedAt time.Time
 }
 
 // Open locks the data directory and returns this node's Cluster. If another process holds the lock, the error

@@ -61,32 +61,60 @@ func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 	c.Notify()
 }
 
+// reportWait is how long a reachable former primary may take to report its positions. It must first fence its
+// databases and fsync its log, which may end with a large transaction.
+const reportWait = 3 * time.Second
+
+// probeLastPrimary reports whether the previous primary responds and its disks work. The timeout is the margin, which
+// the voters spend waiting for a silent primary's lease anyway.
+func (d *candidate) probeLastPrimary(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, d.c.Timing().Margin)
+	defer cancel()
+	last := d.previous.Node
+	return last != d.c.Self() && slices.Contains(d.voters, last) && d.c.succession.Willing(ctx, last)
+}
+
 // awaitLastPrimary gives the previous primary more time to report its database positions, and returns the
 // responses with any new ones added. After a power failure, for example, that node may have the newest commits
 // but boot more slowly.
 //
-// The first matching case decides how long to wait:
-//   - This process has renewed that primary's lease, as in an ordinary failover: no wait.
-//   - That primary is no longer a voter: no wait.
-//   - The responding nodes with databases form a quorum: wait at most until [member.StartTogether] after this
-//     node started. Any two quorums overlap, so one of those nodes was in contact with the primary when its
-//     writes stopped.
-//   - The quorum needs a witness, which stores no databases: wait with no timeout, because any number of
+// It does not wait if that primary is no longer a voter. Otherwise the longest of these waits applies:
+//   - That primary is reachable: up to reportWait. A dead one causes no wait in an ordinary failover.
+//   - That primary has called [Cluster.AnnounceReturn]: up to returnWait.
+//   - This process has never renewed that primary's lease, and the responding nodes with databases form a quorum:
+//     until [member.StartTogether] after this node started. Any two quorums overlap, so one of those nodes was in
+//     contact with the primary when its writes stopped.
+//   - Likewise, but the quorum needs a witness, which stores no databases: no timeout, because any number of
 //     commits could be missing.
 func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positionResult,
-	answers []promote.Answer) ([]promote.Answer, error) {
+	answers []promote.Answer, reachable <-chan bool) ([]promote.Answer, error) {
 	last, c := d.previous.Node, d.c
 	has := func(a promote.Answer) bool { return a.Node == last }
-	if !slices.Contains(d.voters, last) || c.contacts.Followed(d.previous) || slices.ContainsFunc(answers, has) {
+	followed := c.contacts.Followed(d.previous)
+	// After a switchover, this node already has all commits.
+	if !slices.Contains(d.voters, last) || followed && d.chosen || slices.ContainsFunc(answers, has) {
+		return answers, nil
+	}
+	wait := time.Until(c.returnDeadline(d.previous))
+	if wait > 0 {
+		c.logger.Warn("waiting for the last primary to restart, because it stopped with commits that no quorum has",
+			"primary", c.NameOf(last), "at_most", wait.Round(time.Second))
+	}
+	if <-reachable {
+		wait = max(wait, reportWait)
+	}
+	if !followed {
+		wait = max(wait, member.StartTogether-time.Since(c.opened))
+	} else if wait <= 0 {
 		return answers, nil
 	}
 	waiting, forgo := context.WithCancel(ctx)
 	defer forgo()
-	together := time.NewTimer(member.StartTogether - time.Since(c.opened))
-	defer together.Stop()
+	limit := time.NewTimer(wait)
+	defer limit.Stop()
 	defer c.setAwaited(nil)
 	for warned := false; !slices.ContainsFunc(answers, has); {
-		timeout, alone := together.C, !d.replicasFormQuorum(answers)
+		timeout, alone := limit.C, !followed && !d.replicasFormQuorum(answers)
 		if alone {
 			timeout = nil
 		}

@@ -18,8 +18,9 @@ const (
 	methodTasks      = "cluster.tasks"      // succeeds if the node's version supports tasks (commands that run once per cluster)
 	// methodSent is an RPC that probes a node's lsnode version. It succeeds if that version supports the Raft
 	// entries that record the progress of change data capture.
-	methodSent    = "cluster.sent"
-	methodRemoved = "cluster.removed" // sent by the leader to notify a node that it was removed
+	methodSent      = "cluster.sent"
+	methodRemoved   = "cluster.removed"   // sent by the leader to notify a node that it was removed
+	methodReturning = "cluster.returning" // stopping primary to the voters: wait for my restart
 )
 
 // registerHandlers registers the RPC handlers of this package and of the components that Cluster runs. Package
@@ -35,6 +36,7 @@ func (c *Cluster) registerHandlers() {
 	c.Know(methodTasks)
 	c.Know(methodSent)
 	c.Know(methodResume)
+	c.Server.Handle(methodReturning, member.Method(c.handleReturning))
 	c.Server.Handle(methodRemoved, member.Method(c.handleRemoved))
 	member.AnswerAtLeader(c.Member, methodRemove, c.removeMember)
 	member.AnswerAtLeader(c.Member, methodDepart, c.handleDepart)

@@ -72,6 +72,12 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	})
 	c.setData(data)
 	defer c.setData(nil)
+	// If this node reported its positions while it exits, the election would stop waiting for its restart.
+	defer context.AfterFunc(ctx, func() {
+		if c.returning.Load() {
+			c.setData(nil)
+		}
+	})()
 
 	p := backoff.Backoff{Max: time.Second}
 	var err error
