@@ -3,10 +3,10 @@ package node
 import (
 	"log/slog"
 	"sync/atomic"
-	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/internal/app"
 	"github.com/lsnode/lsnode/node/internal/app/hook"
 	"github.com/lsnode/lsnode/node/internal/app/once"
@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/disk"
 	"github.com/lsnode/lsnode/node/internal/health"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
 	"github.com/lsnode/lsnode/node/internal/metrics"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/initial"
@@ -47,7 +48,15 @@ type Node struct {
 	http       *httpEndpoints
 	shared     *dbfile.Shared
 
-	stopStarted atomic.Pointer[time.Time] // when shutdown started; nil before that
+	claims   dbfile.PathClaims
+	pulls    *replication.PullService
+	notifier systemd.Notifier
+
+	deadline stopDeadline
+	stopping atomic.Bool // a shutdown has started while this node was a member
+	// handoverMu is held while a handover takes or uses the databases' write locks.
+	handoverMu vtime.Mutex
+
 	// The reclaimed flag keeps this process from asking for the primary role more than once. A former primary
 	// may ask after an upgrade, when its host may be the only one with a new database migration. Migrations run
 	// only on the primary.

@@ -25,8 +25,8 @@ import (
 
 const (
 	// handoverTimeout limits how long a primary that gives up its role waits for open transactions to finish
-	// and for its last commits to reach other nodes. It applies in a switchover and at shutdown. Writers are
-	// blocked during that time.
+	// and for its last commits to reach other nodes. Writers are blocked during that time. A shutdown
+	// repeats the attempt until its own deadline.
 	handoverTimeout = 5 * time.Second
 	// flushInterval is how often a primary writes each database's page checksums to disk, so that a restart has
 	// little of the log to replay.
@@ -123,6 +123,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	if err := group.Wait(); err != nil {
 		current.End(err)
 	}
+	n.unblockWriters(current)
 	return n.endTerm()
 }
 
@@ -275,12 +276,21 @@ func (n *Node) flushTables(ctx context.Context) {
 // Handover implements [cluster.Data]. It blocks writers on all databases, sends the remaining commits,
 // waits until the target node has them on disk, and then makes the databases read-only.
 func (n *Node) Handover(ctx context.Context, target string) (err error) {
+	r, err := n.roles.Serving(ctx)
+	if err != nil {
+		return err
+	}
+	n.handoverMu.Lock()
+	defer n.handoverMu.Unlock()
 	// The job worker may take seconds to finish a job, so stop it while the proxies still pass writes.
 	if err := n.app.HaltWorker(ctx, n.cluster.State().Primary.Epoch); err != nil {
 		n.app.Resume()
 		return err
 	}
-	resumeProxies := n.proxies.Halt(ctx, n.drainTimeout())
+	h, resumeProxies := r.Blocked.Load(), func() {}
+	if h == nil {
+		h, resumeProxies = database.NewHandover(), n.proxies.Halt(ctx, n.drainTimeout())
+	}
 	n.app.Halt(ctx)
 	defer func() {
 		if err != nil {
@@ -290,14 +300,11 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	}()
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
-	r, err := n.roles.Serving(ctx)
-	if err != nil {
-		return err
-	}
 	n.sql.Drain(ctx)
-	h := database.NewHandover()
 	defer func() {
-		if err != nil { // the handover failed, so this node stays primary: let writers continue
+		// After a failure this node stays primary, so let writers continue. A stopping node keeps its locks for
+		// the next attempt, unless fencing has consumed some of them.
+		if err != nil && (h != r.Blocked.Load() || r.HandingOver.Load()) {
 			undoErr := h.Undo(r.Valid)
 			r.HandingOver.Store(false)
 			n.cluster.Notify()

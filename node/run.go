@@ -27,6 +27,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/disk"
 	"github.com/lsnode/lsnode/node/internal/host/clock"
 	"github.com/lsnode/lsnode/node/internal/host/ownership"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/initial"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
@@ -109,7 +110,7 @@ func runMember(ctx context.Context, cfg *Config, onServing func(*Node)) (err err
 // open opens the state in the data directory and creates the node's components. It does not open any database
 // yet.
 func open(ctx context.Context, cfg Config) (_ *Node, err error) {
-	n := &Node{cfg: cfg, log: cfg.Logger, dirty: status.NewDirtySet()}
+	n := &Node{cfg: cfg, log: cfg.Logger, dirty: status.NewDirtySet(), notifier: systemd.OwnNotifier()}
 	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log, Network: network.From(ctx)}
 	n.shared = &dbfile.Shared{
 		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
@@ -223,10 +224,28 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.initial = initial.New(n.roles)
 }
 
+// claimPaths claims the configured database paths. It fails if this node is about to join with a path that another
+// node uses. A member starts anyway, and refuses only that database.
+func (n *Node) claimPaths() error {
+	n.claims = dbfile.PathClaims{}
+	if n.cfg.Witness {
+		return nil
+	}
+	for _, db := range n.cfg.Databases {
+		if err := n.claims.Add(db.Path, n.cluster.Self()); err != nil && n.cluster.Fresh() && len(n.cfg.Peers) > 0 {
+			return err
+		}
+	}
+	return nil
+}
+
 // enterCluster joins or bootstraps a cluster if this node is not a member yet, and then registers the
 // node's RPC handlers.
 func (n *Node) enterCluster(ctx context.Context) (err error) {
 	n.logStartup()
+	if err := n.claimPaths(); err != nil {
+		return err
+	}
 	if n.cluster.Fresh() {
 		if err := n.http.checkPortsFree(); err != nil {
 			return err
@@ -293,6 +312,7 @@ func (n *Node) registerHandlers() error {
 	if err != nil {
 		return err
 	}
+	n.pulls = pulls
 	n.initial.Handle()
 	n.handleDeletions()
 	ends := &quorum.Responder{Shared: n.shared, Ends: n.heartbeats.Ends, OnHeartbeat: n.heartbeats.Receive,
@@ -338,7 +358,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	began()
 	runCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
-	group, runCtx := errgroup.WithContext(runCtx)
+	group, failed := errgroup.WithContext(runCtx)
 	group.Go(func() error { return server.Run(runCtx, listener) })
 	group.Go(func() error { return n.serveForwarded(runCtx, server.ForwardedHandler()) })
 	// The proxies have their own context so that, on shutdown, they finish their requests while the node still
@@ -380,11 +400,16 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	})
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
+	context.AfterFunc(failed, func() {
+		if n.deadline.start(); runCtx.Err() == nil {
+			leave() // a task has failed, but a primary can still hand over
+		}
+	})
 	stopApp := n.app.Run(leave)
 	handoverErr := make(chan error, 1)
 	stop := context.AfterFunc(ctx, func() {
-		began := time.Now()
-		n.stopStarted.Store(&began)
+		n.deadline.start()
+		n.stopping.Store(true)
 		if n.cfg.Exec != "" {
 			n.proxies.StopWrites(runCtx, n.drainTimeout())
 		}
@@ -438,9 +463,10 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 // close releases everything that is open. It also works on a node that open initialized only partly.
 func (n *Node) close() error {
 	var errs []error
-	ctx, cancel := context.WithTimeout(context.Background(), catalog.FenceWait)
+	ctx, cancel := context.WithTimeout(context.Background(), n.closeTimeout())
 	defer cancel()
-	fence := n.stopStarted.Load() != nil && !n.cluster.SoleVoter()
+	defer n.claims.Release()
+	fence := n.stopping.Load() && !n.cluster.SoleVoter()
 	// This node may be reading its database files so that another node can compare them with its own. Cancel
 	// the reading now, or cluster.Close would wait for it.
 	n.initial.Close()

@@ -1,77 +1,34 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
-	"github.com/lsnode/lsnode/walstream"
 )
 
 const (
-	// stepDownBudget limits how long a graceful shutdown tries to hand the primary role to another node. The
-	// timeout of the final archive upload is computed from what remains of this budget. The same value also
-	// caps the time for the user's hook commands at shutdown.
+	// stepDownBudget limits how long a stopping primary looks for a successor although a quorum has all commits.
 	stepDownBudget = 8 * time.Second
 	// unreachableTimeout is how long a stopping primary tries to hand over its role if no other voter responds.
 	// It is short because all nodes may be stopping together.
 	unreachableTimeout = 1500 * time.Millisecond
-	// tailTimeout limits how long a primary that stops without a successor waits for its last commits to reach
-	// a quorum.
+	// tailTimeout is how long one check waits for the last commits to reach a quorum.
 	tailTimeout = time.Second
-	// shutdownBudget is the time that the whole shutdown should fit into. The systemd, Kubernetes and Compose
-	// files in deploy/ allow 30 s before they kill the node.
-	shutdownBudget = 24 * time.Second
 )
 
-// hookTimeLeft returns the time available to the hooks, which run last during shutdown. That is the unused
-// part of shutdownBudget, but at least one second and at most stepDownBudget.
-func (n *Node) hookTimeLeft() time.Duration {
-	left := shutdownBudget
-	if began := n.stopStarted.Load(); began != nil {
-		left -= time.Since(*began)
-	}
-	return min(max(left, time.Second), stepDownBudget)
-}
+var errPaused = errors.New("failover is paused, so there is no primary until this node returns or you run lsnode resume")
 
-// handoverTimeLeft returns stepDownBudget minus the time since shutdown started, which may be negative. It
-// returns zero if the node is not shutting down.
-func (n *Node) handoverTimeLeft() time.Duration {
-	if began := n.stopStarted.Load(); began != nil {
-		return stepDownBudget - time.Since(*began)
-	}
-	return 0
-}
-
-// fenceTimeout returns how long to wait for open write transactions when making the databases read-only. The
-// result is smaller late in a shutdown, to leave part of shutdownBudget for the remaining steps.
-func (n *Node) fenceTimeout() time.Duration {
-	began := n.stopStarted.Load()
-	if began == nil {
-		return catalog.FenceWait
-	}
-	return min(max(shutdownBudget-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
-}
-
-// drainTimeout returns how long to wait for write requests that the proxies have passed to the application. The
-// result is smaller in a shutdown, to leave part of stepDownBudget for the handover.
-func (n *Node) drainTimeout() time.Duration {
-	timeout := n.cfg.ProxyRules.SettleTimeout()
-	if n.stopStarted.Load() == nil {
-		return timeout
-	}
-	return min(timeout, max(n.handoverTimeLeft()-3*time.Second, time.Second))
-}
-
-// handOverBeforeStop tries to make another node primary before this primary stops. It returns an error if some
-// commits may not have reached a quorum or the archive.
+// handOverBeforeStop blocks the writers of a stopping primary, and tries to make another node primary. It returns an
+// error if some commits may not have reached a quorum or the archive.
 //
 // If no other voter takes over, it tries to replicate and archive the remaining commits and to make the
 // databases read-only. A cluster's only voter just archives its commits.
@@ -80,91 +37,177 @@ func (n *Node) handOverBeforeStop() error {
 		return nil
 	}
 	if n.cluster.SoleVoter() {
-		return n.archives.FlushOnShutdown(n.handoverTimeLeft())
+		return n.archives.FlushOnShutdown(n.deadline.transferLeft())
 	}
-	cause := errors.New("failover is paused, so there is no primary until this node returns or you run lsnode resume")
-	if n.cluster.State().Paused == nil {
-		if cause = n.handOverToAny(); cause == nil {
-			n.recordHandover()
-			return nil
-		}
-	}
-	n.log.Warn("stopping without a handover; the other nodes can elect a primary when the lease expires", "error", cause)
-	tailErr, err := n.fenceWithoutHandover()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go func() {
+		defer cancel()
+		n.deadline.awaitTransferEnd(ctx, n.pulls.SentToVoters, n.notifier.ExtendTimeout)
+	}()
+	r, err := n.roles.Serving(ctx)
 	if err != nil {
-		// Failing to make the databases read-only is only a warning here, because the node tries again when its
-		// term as primary ends.
-		n.log.Warn("cannot fence the databases before stopping", "error", err)
-		if tailErr == nil && n.cluster.Role() == cluster.RolePrimary {
-			tailErr = fmt.Errorf("cannot confirm that other nodes have the last commits: %w", err)
-		}
+		return nil // the term has ended
 	}
-	if tailErr != nil {
-		return fmt.Errorf("hand over before stopping: %w; %w", cause, tailErr)
+	d := &departure{n: n, term: r, locks: database.NewHandover(), began: time.Now()}
+	stopWatching := background(d.watchTail)
+	d.blockWriters(ctx)
+	cause := d.handOverToAny(ctx)
+	stopWatching()
+	if cause == nil {
+		d.announce(nil)
+		n.recordHandover()
+		return nil
+	}
+	n.log.Warn("stopping without a handover", "error", cause)
+	if err := d.fenceWithoutHandover(); err != nil {
+		return fmt.Errorf("hand over before stopping: %w; %w", cause, err)
 	}
 	return nil
 }
 
-// handOverToAny tries to hand the primary role to any other node before a shutdown. It retries, because the
-// chosen node may be shutting down too. The retries end after a timeout, or when this node is no longer
-// primary. The timeout is shorter if no other voter responds.
-func (n *Node) handOverToAny() error {
-	ctx, cancel := context.WithTimeout(context.Background(), stepDownBudget)
+// A departure is the shutdown of a primary in a cluster with other voters.
+type departure struct {
+	n     *Node
+	term  *role.Session
+	locks *database.Handover
+	began time.Time
+	// behind lists the databases whose last commits no quorum had at the last check. watchTail owns it while it runs.
+	behind []string
+}
+
+// blockWriters takes the write locks, so that the followers' backlog stops growing. It waits for open transactions
+// until ctx is done.
+func (d *departure) blockWriters(ctx context.Context) {
+	n := d.n
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var retry backoff.Backoff
+	defer context.AfterFunc(d.term.Ctx, cancel)()
+	n.handoverMu.Lock()
+	defer n.handoverMu.Unlock()
+	d.term.Blocked.Store(d.locks)
+	if d.term.Ctx.Err() != nil || d.term.HandingOver.Load() { // a switchover came first
+		return
+	}
+	n.proxies.Halt(ctx, n.drainTimeout())
+	n.sql.Drain(ctx)
+	if err := d.locks.Drain(ctx, n.databases.All()); err != nil { // each later step tries again
+		n.log.Warn("cannot block all writers before stopping", "error", err)
+	}
+}
+
+// unblockWriters releases the write locks that a shutdown still holds at the end of the term.
+func (n *Node) unblockWriters(term *role.Session) {
+	h := term.Blocked.Load()
+	if h == nil {
+		return
+	}
+	n.handoverMu.Lock()
+	defer n.handoverMu.Unlock()
+	if err := h.Undo(func() bool { return false }); err != nil {
+		n.log.Debug("release the write locks before stopping", "error", err)
+	}
+}
+
+// handOverToAny tries to hand the primary role to any other node. It retries, because the chosen node may lag or be
+// shutting down too. While a reachable quorum lacks commits, it continues until ctx is done.
+func (d *departure) handOverToAny(ctx context.Context) error {
+	c, retry := d.n.cluster, backoff.Backoff{Max: 200 * time.Millisecond}
 	for began := time.Now(); ; retry.Wait(ctx) {
-		err := n.cluster.StepDown(ctx)
-		alone := errors.Is(err, cluster.ErrUnreachable) && !errors.Is(err, cluster.ErrNotCaughtUp) &&
-			time.Since(began) > unreachableTimeout
-		if err == nil || alone || ctx.Err() != nil || n.cluster.Role() != cluster.RolePrimary {
+		err := errPaused
+		if c.State().Paused == nil {
+			err = c.StepDown(ctx)
+		}
+		lagging, unreachable := errors.Is(err, cluster.ErrNotCaughtUp), errors.Is(err, cluster.ErrUnreachable)
+		if err == nil || ctx.Err() != nil || d.term.Ctx.Err() != nil {
 			return err
+		}
+		alone := unreachable && time.Since(began) > unreachableTimeout
+		ineligible := !unreachable && errors.Is(err, cluster.ErrInvalid)
+		if err == errPaused || !lagging && (alone || ineligible) || time.Since(began) > stepDownBudget {
+			if _, tailErr := d.replicateTail(ctx); !errors.Is(tailErr, context.DeadlineExceeded) {
+				return err
+			}
 		}
 	}
 }
 
-// fenceWithoutHandover makes all databases read-only on a primary that stops without a successor. It first
-// sends the last commits to the other nodes and, if they reach a quorum, archives them. The tailErr result
-// describes commits that did not reach a quorum or the archive.
-func (n *Node) fenceWithoutHandover() (tailErr, err error) {
-	r := n.roles.Session()
-	if r == nil {
-		return nil, nil
+// watchTail keeps the voters informed of whether they must wait for this node's restart, until ctx is done. It does
+// not wait for the deadline, because a service manager may kill the node sooner.
+func (d *departure) watchTail(ctx context.Context) {
+	for backoff.Sleep(ctx, tailTimeout) {
+		if behind, _ := d.replicateTail(ctx); ctx.Err() == nil && d.term.Valid() {
+			d.announce(behind)
+		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
-	defer cancel()
-	r.Leaving.Store(true)
-	n.sql.Drain(ctx)
-	h := database.NewHandover()
-	if err := h.Drain(ctx, n.databases.All()); err != nil {
-		return nil, errors.Join(err, h.Undo(r.Valid))
+}
+
+func (d *departure) announce(behind []string) {
+	if len(behind) > 0 || len(d.behind) > 0 {
+		d.n.cluster.AnnounceReturn(context.Background(), uint64(d.term.Epoch), len(behind) > 0)
 	}
-	if err := n.shared.TXLog.Sync(ctx); err != nil {
-		return nil, errors.Join(err, h.Undo(r.Valid))
-	}
-	if behind := n.replicateTail(ctx, r); len(behind) > 0 {
-		tailErr = fmt.Errorf("the last commits of %s are only on this node; "+
-			"restart it before the other nodes continue without them",
-			strings.Join(behind, ", "))
-	} else {
-		tailErr = n.archives.FlushOnShutdown(n.handoverTimeLeft())
-	}
-	r.HandingOver.Store(true)
-	// Use a new timeout, because the steps above may have used up ctx.
-	closing, stop := context.WithTimeout(context.Background(), handoverTimeout)
-	defer stop()
-	return tailErr, h.Fence(closing, tailErr == nil)
+	d.behind = behind
 }
 
 // replicateTail waits up to tailTimeout for a quorum to have every logged commit. It returns the databases
-// for which that did not happen.
-func (n *Node) replicateTail(ctx context.Context, r *role.Session) (behind []string) {
+// for which that did not happen, and the last cause.
+func (d *departure) replicateTail(ctx context.Context) (behind []string, cause error) {
+	n, r := d.n, d.term
+	ends := n.heartbeats.Ends().Positions
+	syncing, stop := context.WithTimeout(ctx, min(n.fenceTimeout(), handoverTimeout))
+	defer stop()
+	syncErr := n.shared.TXLog.Sync(syncing)
+	if syncErr == nil {
+		r.Barrier.MarkDurable(n.cluster.Self(), ends)
+	}
 	ctx, cancel := context.WithTimeout(ctx, tailTimeout)
 	defer cancel()
-	for name, pos := range n.heartbeats.Ends().Positions {
-		r.Barrier.MarkDurable(n.cluster.Self(), map[string]walstream.Position{name: pos})
+	for name, pos := range ends {
+		if pos.Epoch != r.Epoch { // this primary has not written to the database
+			continue
+		}
 		if _, err := r.Barrier.Wait(ctx, r.Ctx, name, pos); err != nil {
-			behind = append(behind, name)
+			behind, cause = append(behind, name), cmp.Or(syncErr, err)
 		}
 	}
-	return behind
+	slices.Sort(behind)
+	return behind, cause
+}
+
+// fenceWithoutHandover makes all databases read-only on a primary that stops without a successor. If a quorum has the
+// last commits, it archives them first. The error describes commits that did not reach a quorum or the archive.
+func (d *departure) fenceWithoutHandover() error {
+	n, r := d.n, d.term
+	n.handoverMu.Lock()
+	defer n.handoverMu.Unlock()
+	if r.HandingOver.Load() || r.Ctx.Err() != nil || !r.Valid() { // the end of the term fences the databases
+		return d.tailError()
+	}
+	ctx, cancel := context.WithTimeout(r.Ctx, n.fenceTimeout())
+	defer cancel()
+	err := d.locks.Drain(ctx, n.databases.All())
+	behind, _ := d.replicateTail(r.Ctx)
+	d.announce(behind)
+	if err != nil {
+		return fmt.Errorf("cannot confirm that other nodes have the last commits: %w", err)
+	}
+	tailErr := d.tailError()
+	if tailErr == nil {
+		tailErr = n.archives.FlushOnShutdown(min(n.deadline.transferLeft(), stepDownBudget-time.Since(d.began)))
+	}
+	r.HandingOver.Store(true)
+	closing, stop := context.WithTimeout(context.Background(), n.closeTimeout())
+	defer stop()
+	if err := d.locks.Fence(closing, tailErr == nil); err != nil { // the end of the term tries again
+		n.log.Warn("cannot fence the databases before stopping", "error", err)
+	}
+	return tailErr
+}
+
+func (d *departure) tailError() error {
+	if len(d.behind) == 0 || d.n.handedOver.Load() {
+		return nil
+	}
+	return fmt.Errorf("the last commits of %s are only on this node; "+
+		"restart it before the other nodes continue without them", strings.Join(d.behind, ", "))
 }

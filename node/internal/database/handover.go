@@ -3,6 +3,7 @@ package database
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/vtime"
@@ -11,28 +12,33 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// A handover stops writes during a switchover or shutdown. [handover.Drain] takes the databases' write locks.
-// [handover.Fence] then makes the databases read-only, and each database takes ownership of its lock.
+// A Handover stops writes during a switchover or shutdown. [Handover.Drain] takes the databases' write locks.
+// [Handover.Fence] then makes the databases read-only, and each database takes ownership of its lock.
 //
-// If Fence fails or is never called, the caller must release the locks with [handover.Undo].
-type handover struct {
-	mu   vtime.Mutex
-	held map[*Database]*sqlitedb.WriteLock // guarded by mu
+// If Fence fails or is never called, the caller must release the locks with [Handover.Undo].
+type Handover struct {
+	mu      vtime.Mutex
+	held    map[*Database]*sqlitedb.WriteLock // guarded by mu, unless fencing is set
+	fencing bool                              // Fence or Undo owns the locks; guarded by mu
 }
 
-// undoWait is the timeout for [handover.Undo].
+// undoWait is the timeout for [Handover.Undo].
 const undoWait = 5 * time.Second
 
 // fenceConcurrency is the number of databases fenced in parallel; each waits for an fsync.
 const fenceConcurrency = 8
 
 // NewHandover returns a handover that holds no locks yet.
-func NewHandover() *handover { return &handover{held: map[*Database]*sqlitedb.WriteLock{}} }
+func NewHandover() *Handover { return &Handover{held: map[*Database]*sqlitedb.WriteLock{}} }
 
 // Drain concurrently acquires the write lock of each database and appends the remaining commits in its WAL to
-// the transaction log. It skips databases whose commits this node is not currently capturing.
-func (h *handover) Drain(ctx context.Context, all []*Database) error {
+// the transaction log. It skips databases that h has locked already, and those whose commits this node is not
+// currently capturing.
+func (h *Handover) Drain(ctx context.Context, all []*Database) error {
 	group, ctx := errgroup.WithContext(ctx)
+	h.mu.Lock()
+	all = slices.DeleteFunc(slices.Clone(all), func(d *Database) bool { return h.held[d] != nil })
+	h.mu.Unlock()
 	for _, d := range all {
 		group.Go(func() error {
 			c := d.AwaitCapture(ctx)
@@ -52,12 +58,33 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	return group.Wait()
 }
 
-// Fence makes the databases read-only, durably. [handover.Drain] must have locked them. After an error, some
+// take passes the lock of a drained database to the caller. It returns nil if h is nil or has no such lock to spare.
+func (h *Handover) take(d *Database) *sqlitedb.WriteLock {
+	if h == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.fencing {
+		return nil
+	}
+	defer delete(h.held, d)
+	return h.held[d]
+}
+
+func (h *Handover) setFencing(on bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.fencing = on
+}
+
+// Fence makes the databases read-only, durably. [Handover.Drain] must have locked them. After an error, some
 // may be read-only while the others remain locked.
 //
 // Pass replicated=true if the next primary has every commit of these databases. Fence records that fact. Even
 // after stepping down, this node can then tell an application that its commit was replicated.
-func (h *handover) Fence(ctx context.Context, replicated bool) error {
+func (h *Handover) Fence(ctx context.Context, replicated bool) error {
+	h.setFencing(true)
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)
 	failed := make([]error, 0, len(h.held))
@@ -95,7 +122,9 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 // After an error, a database may remain unwritable, so the node must step down.
 //
 // Undo uses its own timeout, because the switchover's context may already be canceled.
-func (h *handover) Undo(valid func() bool) error {
+func (h *Handover) Undo(valid func() bool) error {
+	h.setFencing(true)
+	defer h.setFencing(false)
 	ctx, cancel := context.WithTimeout(context.Background(), undoWait)
 	defer cancel()
 	var errs []error

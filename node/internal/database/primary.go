@@ -37,7 +37,9 @@ type Session struct {
 	// HandingOver is set while a switchover or clean shutdown makes the databases read-only. It tells the
 	// goroutines that replicate them not to treat that as a failure.
 	HandingOver atomic.Bool
-	Register    func(ctx context.Context, db string) error // adds a new database to the cluster state
+	// Blocked holds the write locks from the start of a shutdown until the databases are fenced.
+	Blocked  atomic.Pointer[Handover]
+	Register func(ctx context.Context, db string) error // adds a new database to the cluster state
 	// Registered reports whether a database was ever added to the cluster state. It also returns true for a
 	// removed database, so that the primary does not add it again. A nil function is treated as returning true.
 	Registered func(db string) bool
@@ -311,7 +313,12 @@ func (r *Primary) drainAndFence(c *capture.Capture) {
 	defer cancel()
 	r.termEnded = true
 	defer func() { r.termEnded = false }()
-	lock, err := c.Drain(ctx)
+	// Releasing a shutdown's lock first would let a waiting writer commit, possibly too late to be captured.
+	var err error
+	lock := r.Session.Blocked.Load().take(r.Database)
+	if lock == nil {
+		lock, err = c.Drain(ctx)
+	}
 	if err == nil {
 		err = r.Database.FenceHeld(ctx, lock)
 	}

@@ -164,3 +164,21 @@ func TestFollowersFileWrittenOverWhileStopped(t *testing.T) {
 	}
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
+
+// If the term ends during a shutdown, the database is fenced without a gap in which a writer could commit.
+func TestEndOfTermTakesOverLockOfShutdown(t *testing.T) {
+	t.Parallel()
+	s := newTestNode(t)
+	dbtest.CreateTable(t, s.path)
+	term := &Session{Epoch: 1, Valid: always, AfterSwitchover: true, Sole: func() bool { return false }}
+	stop, h := s.leadAs(term), NewHandover()
+	term.Blocked.Store(h)
+	for range 2 {
+		dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
+	}
+	stop()
+	dbtest.Must(t, h.Undo(always))
+	if marked, err := s.d.HasFenceMark(); !marked || err != nil {
+		t.Errorf("fenced: %v, %v", marked, err)
+	}
+}

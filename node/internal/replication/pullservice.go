@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"net"
+	"sync/atomic"
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/walstream/pull"
@@ -15,6 +16,7 @@ import (
 type PullService struct {
 	state            func() *state.State
 	voters, replicas *pull.Server
+	sent             atomic.Int64
 }
 
 // NewPullService returns a PullService. The callback returns the current cluster state.
@@ -32,5 +34,20 @@ func (s *PullService) Serve(ctx context.Context, conn net.Conn, from string) err
 	if s.state().Nodes[from].Nonvoter {
 		return s.replicas.Serve(ctx, conn)
 	}
-	return s.voters.Serve(ctx, conn)
+	return s.voters.Serve(ctx, sentCounter{conn, &s.sent})
+}
+
+// SentToVoters returns the number of bytes sent to nodes that may vote.
+func (s *PullService) SentToVoters() int64 { return s.sent.Load() }
+
+// sentCounter counts the bytes written to a connection.
+type sentCounter struct {
+	net.Conn
+	sent *atomic.Int64
+}
+
+func (c sentCounter) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.sent.Add(int64(n))
+	return n, err
 }

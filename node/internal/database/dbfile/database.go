@@ -209,6 +209,9 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 		return err
 	}
 	file, err := sqlitedb.Open(ctx, d.Path, sqlitedb.Options{Convert: convert, Shared: d.Embedded})
+	if err == nil {
+		err = d.claimFile(file)
+	}
 	if err != nil {
 		return err
 	}

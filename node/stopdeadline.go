@@ -1,0 +1,79 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+)
+
+const (
+	// killTimeout is how long the systemd, Kubernetes and Compose files in deploy/ wait before they kill the node.
+	killTimeout = 30 * time.Second
+	// shutdownBudget is the time that the whole shutdown should fit into.
+	shutdownBudget = 24 * time.Second
+	// closingReserve is the part of shutdownBudget for the steps after the transfer of the last commits.
+	closingReserve = 4 * time.Second
+	// maxExtension limits how long a slow transfer can postpone the deadline, because writers are blocked meanwhile.
+	maxExtension = 10 * time.Minute
+	// maxHookTime limits the user's hook commands at shutdown.
+	maxHookTime = 8 * time.Second
+	// maxDrainTime limits the wait for proxied write requests at shutdown.
+	maxDrainTime = 5 * time.Second
+)
+
+// stopDeadline is the one deadline from which the steps of a shutdown derive their timeouts. It is safe for
+// concurrent use.
+type stopDeadline struct{ at atomic.Pointer[time.Time] }
+
+// start sets the deadline, unless the shutdown has started already.
+func (d *stopDeadline) start() { d.at.CompareAndSwap(nil, new(time.Now().Add(shutdownBudget))) }
+
+// left returns the time until the deadline, which may be negative. Before a shutdown, it is the whole budget.
+func (d *stopDeadline) left() time.Duration {
+	if at := d.at.Load(); at != nil {
+		return time.Until(*at)
+	}
+	return shutdownBudget
+}
+
+// transferLeft returns the time that remains for sending the last commits.
+func (d *stopDeadline) transferLeft() time.Duration { return d.left() - closingReserve }
+
+// awaitTransferEnd blocks until the time for the transfer is over or ctx is done. Whenever the count of sent bytes
+// has grown, it asks the service manager for more time, and restarts the budget if that succeeds.
+func (d *stopDeadline) awaitTransferEnd(ctx context.Context, sent func() int64, extend func(time.Duration) bool) {
+	began, before := time.Now(), sent()
+	for d.transferLeft() > 0 && backoff.Sleep(ctx, min(time.Second, d.transferLeft())) {
+		if now := sent(); now > before && time.Since(began) < maxExtension && extend(killTimeout) {
+			before = now
+			d.at.Store(new(time.Now().Add(shutdownBudget)))
+		}
+	}
+}
+
+// hookTimeLeft returns the time available to the hooks, which run last during shutdown.
+func (n *Node) hookTimeLeft() time.Duration {
+	return min(max(n.deadline.left(), time.Second), maxHookTime)
+}
+
+// fenceTimeout returns how long to wait for open write transactions when making the databases read-only.
+func (n *Node) fenceTimeout() time.Duration {
+	return min(max(n.deadline.transferLeft(), time.Second), catalog.FenceWait)
+}
+
+// closeTimeout returns the time available for closing the databases.
+func (n *Node) closeTimeout() time.Duration {
+	return min(max(n.deadline.left(), closingReserve), catalog.FenceWait)
+}
+
+// drainTimeout returns how long to wait for write requests that the proxies have passed to the application.
+func (n *Node) drainTimeout() time.Duration {
+	timeout := n.cfg.ProxyRules.SettleTimeout()
+	if !n.stopping.Load() {
+		return timeout
+	}
+	return min(timeout, max(maxDrainTime-(shutdownBudget-n.deadline.left()), time.Second))
+}

@@ -1,0 +1,31 @@
+package node
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestShutdownIsExtendedOnlyWhileTransferProgresses(t *testing.T) {
+	const budget = shutdownBudget - closingReserve
+	for name, c := range map[string]struct {
+		progress, want time.Duration
+		systemd        bool
+	}{
+		"no systemd":  {time.Hour, budget, false},
+		"no progress": {0, budget, true},
+		"stalls":      {time.Minute, time.Minute + budget, true},
+		"never ends":  {time.Hour, maxExtension - time.Second + budget, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var d stopDeadline
+			d.start()
+			began := time.Now()
+			d.awaitTransferEnd(t.Context(), func() int64 { return int64(min(time.Since(began), c.progress)) },
+				func(time.Duration) bool { return c.systemd })
+			if got := time.Since(began); got != c.want {
+				t.Errorf("%s: the transfer got %v, want %v", name, got, c.want)
+			}
+		})
+	}
+}
