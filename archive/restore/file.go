@@ -13,10 +13,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 var (
-	// ErrExists means that a file already exists at the target path, or that a -wal, -shm or -journal file
+	// ErrExists means that a non-empty file already exists at the target path, or that a -wal, -shm or -journal file
 	// exists next to it.
 	ErrExists = errors.New("a file already exists at the output path")
 	// ErrInUse means that the database to be replaced is open in SQLite or lsnode.
@@ -122,7 +123,7 @@ func renameIntoPlace(f *os.File, path string, force bool) (placed bool, err erro
 		}
 	}
 	rename := durable.Place
-	if force {
+	if force || old.empty {
 		rename = os.Rename
 	}
 	err = rename(f.Name(), path)
@@ -132,7 +133,11 @@ func renameIntoPlace(f *os.File, path string, force bool) (placed bool, err erro
 	if err != nil {
 		return false, err
 	}
-	return true, durable.SyncDir(filepath.Dir(path))
+	if old.empty {
+		// SQLite deletes the WAL of an empty database, and a connection to the old file would find the new file's WAL.
+		err = old.main.Truncate(sqlitefile.MinPageSize)
+	}
+	return true, errors.Join(err, durable.SyncDir(filepath.Dir(path)))
 }
 
 // createTemp creates the temporary file for a restore to path. If file locks are supported, the file stays

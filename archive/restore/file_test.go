@@ -250,3 +250,21 @@ func TestFileSurvivesPowerLoss(t *testing.T) {
 		write(t, path, "something else")
 	}
 }
+
+// An application that opens a missing database leaves an empty file, and a deletion can leave a dangling link.
+func TestFileReplacesEmptyFileAndFollowsLink(t *testing.T) {
+	st, w, plan := smallArchive(t)
+	for _, empty := range []bool{true, false} {
+		link, path := filepath.Join(t.TempDir(), "link.db"), filepath.Join(t.TempDir(), "a.db")
+		if empty {
+			write(t, path, "")
+		}
+		if err := os.Symlink(path, link); err != nil {
+			t.Fatal(err)
+		}
+		_, err := restore.File(t.Context(), st, plan, link, restore.FileOptions{})
+		if b, _ := os.ReadFile(path); err != nil || !bytes.Equal(b, w.At(1, 3)) {
+			t.Errorf("empty %t: restored %d bytes, %v", empty, len(b), err)
+		}
+	}
+}

@@ -26,10 +26,11 @@ const (
 type existingFiles struct {
 	main, shm *os.File // nil if the file does not exist
 	sidecars  []string // which of "-wal", "-shm" and "-journal" exist next to the database
+	empty     bool     // the database file exists and has no content
 }
 
-// lockExisting locks the database at path and its -shm file, if they exist. If force is false, an existing
-// database or -wal, -shm or -journal file is an error. If force is true, they must be regular files, and the
+// lockExisting locks the database at path and its -shm file, if they exist. If force is false, a non-empty
+// database or a -wal, -shm or -journal file is an error. If force is true, they must be regular files, and the
 // database must not be in use.
 func lockExisting(path string, force bool) (_ *existingFiles, err error) {
 	s := &existingFiles{}
@@ -45,6 +46,7 @@ func lockExisting(path string, force bool) (_ *existingFiles, err error) {
 			continue
 		case err != nil:
 			return s, err
+		case suffix == "" && info.Mode().IsRegular() && info.Size() == 0: // opening a missing database creates such a file
 		case !force:
 			return s, fmt.Errorf("%w: %s", ErrExists, path+suffix)
 		case !info.Mode().IsRegular():
@@ -56,6 +58,15 @@ func lockExisting(path string, force bool) (_ *existingFiles, err error) {
 	}
 	if s.main, err = lock(path, mainLockOffset, mainLockLength); err != nil {
 		return s, err
+	}
+	if s.main != nil {
+		info, err := s.main.Stat()
+		if err != nil {
+			return s, err
+		}
+		if s.empty = info.Size() == 0; !s.empty && !force {
+			return s, fmt.Errorf("%w: %s", ErrExists, path)
+		}
 	}
 	s.shm, err = lock(path+"-shm", sqlitefile.LockWrite, sqlitefile.LockDMS-sqlitefile.LockWrite+1)
 	return s, err
