@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/member"
@@ -58,8 +57,11 @@ func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err erro
 		return api.Deleted{}, err
 	}
 	if s.IsRegistered(name) {
-		if err := n.archiveLastCommits(ctx, r, name); err != nil {
-			return api.Deleted{}, err
+		resume, err := n.archiveLastCommits(ctx, r, name)
+		defer resume()
+		if err != nil {
+			return api.Deleted{}, fmt.Errorf("%w: the archive lacks the last commits, so nothing was deleted; "+
+				"to delete the database without them, unregister it first: %w", api.ErrRefused, err)
 		}
 	}
 	// A concurrent request may have deleted this database already, and its name may be in use again.
@@ -85,41 +87,25 @@ func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err erro
 			"the database; the primary keeps trying: %v", err)
 	}
 	result.Incarnation = (previous + 1).String()
-	result.Archived = r.Archiver != nil && (s.IsRegistered(name) || n.inArchive(ctx, name, previous+1))
+	if result.Archived = r.Archiver != nil; result.Archived && !s.IsRegistered(name) {
+		end := n.archivedUpTo(ctx, name, previous+1)
+		if result.Archived = end > 0; result.Archived && end < c.End.TXID && result.Warning == "" {
+			result.Warning = fmt.Sprintf("the archive lacks transactions %d to %d", uint64(end+1), uint64(c.End.TXID))
+		}
+	}
 	return result, nil
 }
 
-// inArchive reports whether an incarnation was found in the archive. A database that was unregistered before its
-// deletion may never have been uploaded.
-func (n *Node) inArchive(ctx context.Context, name string, incarnation walstream.TXID) bool {
+// archivedUpTo returns the last archived transaction of an incarnation, or 0 if none was found. A database that was
+// unregistered before its deletion may never have been uploaded, or only in part.
+func (n *Node) archivedUpTo(ctx context.Context, name string, incarnation walstream.TXID) walstream.TXID {
 	ctx, cancel := context.WithTimeout(ctx, markTimeout)
 	defer cancel()
-	_, err := n.archives.FindIn(ctx, n.archives.RestoreSources(), name, restore.Target{Incarnation: incarnation}, markTimeout/2)
-	return err == nil
-}
-
-// archiveLastCommits uploads the commits of a database that is about to be deleted, so that it can be undeleted.
-func (n *Node) archiveLastCommits(ctx context.Context, r *role.Session, name string) error {
-	if r.Archiver == nil {
-		for _, m := range n.settings.Members() {
-			if m.Report != nil && m.Report.Archives {
-				return fmt.Errorf("%w: %s has an archive, but the primary has no --archive, so nothing was deleted; "+
-					"to delete the database without archiving its last commits, unregister it first", api.ErrRefused, m.Name)
-			}
-		}
-		return nil
+	p, err := n.archives.FindIn(ctx, n.archives.RestoreSources(), name, restore.Target{Incarnation: incarnation}, markTimeout/2)
+	if err != nil {
+		return 0
 	}
-	d := n.databases.Known(name)
-	if d == nil {
-		return nil
-	}
-	// If the file is unusable, the log still has the commits that can be archived.
-	_, _ = d.Flush(ctx)
-	if err := r.Archiver.Flush(ctx, name); err != nil && !errors.Is(err, archiver.ErrUnknown) {
-		return fmt.Errorf("%w: the archive lacks the last commits, so nothing was deleted; "+
-			"to delete the database without them, unregister it first: %w", api.ErrRefused, err)
-	}
-	return nil
+	return p.Plan.TXID
 }
 
 // markInArchive gives the archive a moment to record the registration of a name, in case the node stops next.

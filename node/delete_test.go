@@ -15,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/quarantine"
 	"github.com/lsnode/lsnode/walstream"
@@ -319,4 +320,33 @@ func TestDeleteDoesNotAwaitEphemeralReplicas(t *testing.T) {
 		t.Errorf("delete: %+v, %v", done, err)
 	}
 	replica.waitFor("the removal", func() bool { return len(replica.traces("gone")) == 0 })
+}
+
+func TestUnregisterArchivesTheLastCommits(t *testing.T) {
+	h := newTenantHost(t, t.TempDir(), "n1").start()
+	h.create("tenant", 4096, 1)
+	dbtest.SQLite(t, h.path("tenant"), "PRAGMA busy_timeout=10000; INSERT INTO t VALUES(2)")
+	ctx, n := t.Context(), h.node.Load()
+	want, err := n.databases.Known("tenant").Flush(ctx)
+	dbtest.Must(t, err)
+	dbtest.Must(t, n.Unregister(ctx, "tenant"))
+	if got := n.archivedUpTo(ctx, "tenant", 1); got != want.TXID {
+		t.Errorf("the archive ends at transaction %d, want %d", got, want.TXID)
+	}
+}
+
+// The configured path is a link, whose target is deleted and then created again.
+func TestDeletedConfiguredFileIsReplicatedAgain(t *testing.T) {
+	h := newTenantHost(t, t.TempDir(), "n1")
+	cfg, target := h.cfg, filepath.Join(t.TempDir(), "data.db")
+	dbtest.Must(t, os.Symlink(target, h.path("app")))
+	cfg.DBDir, cfg.Databases = "", []config.Database{{Name: "app", Path: h.path("app")}}
+	h.testNode = start(t, cfg)
+	h.create("app", 4096, 1)
+	_, err := h.node.Load().Delete(t.Context(), "app")
+	if left, _ := filepath.Glob(target + "*"); err != nil || slices.Contains(left, target) {
+		t.Fatalf("delete: %v; left %v", err, left)
+	}
+	h.create("app", 4096, 2)
+	dbtest.Must(t, h.node.Load().Register(t.Context(), "app", h.path("app")))
 }

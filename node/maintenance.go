@@ -43,6 +43,10 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 	}
 	wasUnregistered := n.cluster.State().IsUnregistered(name)
 	if n.databases.Known(name) != nil && !wasUnregistered {
+		// The file of an undeleted database is registered automatically if it is restored to its former path.
+		if at, _ := n.registry.Lookup(name); at == path && !n.registry.Purged(name).End.IsZero() {
+			return n.awaitCaptured(ctx, r, name, path)
+		}
 		return fmt.Errorf("register %s: %w: a database with this name is already registered", name, api.ErrRefused)
 	}
 	if slices.Contains(n.databases.PendingDeletions(), name) {
@@ -132,22 +136,6 @@ func (n *Node) awaitCaptured(ctx context.Context, r *role.Session, name, path st
 		}
 	}
 	return fmt.Errorf("register %s: wait for replication to start: %w", name, ctx.Err())
-}
-
-// Unregister implements [api.Maintenance].
-func (n *Node) Unregister(ctx context.Context, name string) error {
-	r, err := n.roles.Serving(ctx)
-	if err == nil && !n.cluster.State().IsRegistered(name) {
-		err = api.ErrUnknownDatabase
-	}
-	if err == nil {
-		err = n.unregister(ctx, name)
-	}
-	if err != nil {
-		return fmt.Errorf("unregister %s: %w", name, err)
-	}
-	_ = n.markInArchive(ctx, r, name)
-	return nil
 }
 
 // unregister stops the replication of a database, unless that has happened already, and waits until this node has

@@ -170,7 +170,7 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 		changed, found, roundStart := n.cluster.Changed(), n.registry.Changed(), time.Now()
 		n.registerRecreated(ctx, vacant)
 		n.databases.Reclaim()
-		n.databases.AttachRecreated()
+		poll := n.databases.AttachRecreated()
 		deleted := n.databases.PendingDeletions() // before Names, which then omits them
 		names := n.databases.Names()
 		waiting := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return workers[name] != nil })
@@ -199,6 +199,8 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 		var retry <-chan time.Time
 		if _, err := n.databases.Purge(ctx, deleted); err != nil {
 			retry = time.After(backoff.MaxDelay)
+		} else if poll {
+			retry = aligned.After(time.Second)
 		}
 		backoff.Throttle(ctx, time.Since(roundStart))
 		select {

@@ -42,6 +42,9 @@ func (c *unregisterCmd) Run(a *app) error {
 			"to make one an ordinary database again, run:\n",
 			c.DB)
 		left.printReleaseCommands(a)
+		if st.Archive.State == api.ArchiveFailing {
+			a.messagef("Warning: the archive is failing, so it may lack the last commits.\n")
+		}
 		if st.Archive.URL != "" {
 			a.messagef("The archive keeps the database indefinitely. To remove it there and on all hosts, run:\n"+
 				"  lsnode unregister %s --delete\n", c.DB)

@@ -26,6 +26,8 @@ type Database struct {
 	Retry chan struct{}
 	// When the progress of a seed, repair or restore was last logged, or nil.
 	reported atomic.Pointer[time.Time]
+	// The primary's current or last run of its capture, or nil.
+	captureRun atomic.Pointer[captureRun]
 }
 
 // New returns an unopened database that stores its state in dir. The moved callback is called whenever the

@@ -143,6 +143,9 @@ func (r *Primary) Run(ctx context.Context) error {
 			return nil
 		}
 		switch {
+		case errors.Is(err, errSuspended):
+			r.awaitResumed(ctx)
+			continue
 		case errors.Is(err, dbfile.ErrDeposed), errors.Is(err, capture.ErrFenced) && r.fencedBySwitchover():
 			if !r.Session.awaitWritable(ctx) {
 				return nil
@@ -241,7 +244,7 @@ func (r *Primary) runOnce(ctx context.Context) (err error) {
 	switch {
 	case errors.Is(err, errAbandoned):
 		return r.withdraw(ctx)
-	case ctx.Err() != nil, errors.Is(err, dbfile.ErrDeposed), errors.Is(err, capture.ErrFenced):
+	case ctx.Err() != nil, errors.Is(err, dbfile.ErrDeposed), errors.Is(err, capture.ErrFenced), errors.Is(err, errSuspended):
 		return err
 	case errors.Is(err, dbfile.ErrDisplaced):
 		return errors.Join(err, r.Database.CloseDisplaced(ctx))
@@ -259,7 +262,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 	r.Database.SetCapture(c)
 	r.capturing = true
 	defer func() {
-		if ctx.Err() != nil {
+		if ctx.Err() != nil && !errors.Is(err, errSuspended) {
 			r.drainAndFence(c)
 		}
 		r.capturing = false
@@ -271,7 +274,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 		r.Database.Progress.SetVisible(c.Position())
 		r.Database.Progress.SetState(api.StatePrimary, nil)
 		started := time.Now()
-		err := r.run(ctx, c)
+		err := r.runUntilSuspended(ctx, c)
 		if ctx.Err() == nil && displaced(err) {
 			if err = r.handleDisplaced(ctx, c, err); err != nil {
 				return err
@@ -286,7 +289,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			r.Database.Logger.Info("the lease was renewed just in time; capture continues", "database", r.Database.Name)
 			continue
 		}
-		if ctx.Err() != nil || unrecoverable(err) {
+		if ctx.Err() != nil || unrecoverable(err) || errors.Is(err, errSuspended) {
 			return err
 		}
 		if time.Since(started) > backoff.MaxDelay {

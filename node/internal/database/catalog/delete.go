@@ -159,12 +159,10 @@ func (s *Set) purge(ctx context.Context, name string, entries []quarantine.Entry
 	return p, nil
 }
 
-// AttachRecreated lets a primary replicate the new files in the watched directory that have the name of a deleted
-// database. They then start like any other new database.
-func (s *Set) AttachRecreated() {
-	if s.Config.DBDir == "" {
-		return
-	}
+// AttachRecreated lets a primary replicate the new files that have the name of a deleted database, in the watched
+// directory or at a configured path. They then start like any other new database. Configured paths are not watched,
+// so AttachRecreated reports whether it must be called again after a while.
+func (s *Set) AttachRecreated() (poll bool) {
 	now := s.Cluster.State()
 	for name, end := range now.Deleted {
 		if !now.IsRegistered(name) && !now.IsUnregistered(name) {
@@ -172,8 +170,10 @@ func (s *Set) AttachRecreated() {
 				s.Shared.Logger.Error("cannot replicate a new database with the name of a deleted one", "database", name,
 					"error", err)
 			}
+			poll = poll || s.Registry.Explicit(name) && s.Unregistered(name)
 		}
 	}
+	return poll
 }
 
 // attachRecreated implements [Set.AttachRecreated] for a name whose last database ended at the given position.
@@ -186,8 +186,17 @@ func (r *Registry) attachRecreated(name string, end walstream.Position) error {
 		return nil
 	case p.Kept != "" && !exists(p.Kept):
 		return r.changeLocked(func() { r.purged[name] = Purged{End: end} })
-	case p.Kept == "" && r.found[name] != "" && exists(r.found[name]):
+	case p.Kept == "" && r.found[name] != "" && exists(r.found[name]), p.Kept == "" && hasContent(r.flags[name]):
 		return r.changeLocked(func() { delete(r.detached, name) })
 	}
 	return nil
+}
+
+// hasContent reports whether path leads to a file that is not empty.
+func hasContent(path string) bool {
+	if path == "" {
+		return false
+	}
+	st, err := os.Stat(path)
+	return err == nil && st.Size() > 0
 }

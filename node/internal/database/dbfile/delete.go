@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
 // Delete removes the replica, the log and the state directory of a closed database. It can be repeated after a crash,
@@ -27,11 +28,8 @@ func (d *Database) Delete(ctx context.Context) (kept bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("identify %s: %w", d.Path, err)
 	}
-	// The main file goes last. Once it is gone, an application may create a new database, with a WAL of its own.
-	for _, suffix := range []string{"-wal", "-shm", ""} {
-		if err == nil && replica {
-			err = durable.Remove(d.Target() + suffix)
-		}
+	if replica {
+		err = d.removeReplica(ctx)
 	}
 	if _, statErr := os.Lstat(d.Target()); !replica && statErr == nil {
 		kept = true
@@ -48,12 +46,38 @@ func (d *Database) Delete(ctx context.Context) (kept bool, err error) {
 	return kept, err
 }
 
+// removeReplica unlinks the replica's files. It first locks out the connections that have them open, which would
+// otherwise serve the deleted rows in place of the next database with this name.
+func (d *Database) removeReplica(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
+	defer cancel()
+	if lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded); err != nil { // a deletion must work on a full disk
+		d.Logger.Warn("open connections can still read a deleted database", "database", d.Name, "error", err)
+	} else {
+		defer lockout.Close()
+	}
+	// The main file goes last. Once it is gone, an application may create a new database, with a WAL of its own.
+	for _, suffix := range []string{"-wal", "-shm", ""} {
+		if err := durable.Remove(d.Target() + suffix); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // isReplica reports whether the file at the path is the one that this node has replicated, and is not released.
 // It makes a released file writable again if this node has fenced it since, unless the node is embedded.
 func (d *Database) isReplica(ctx context.Context) (bool, error) {
 	r, err := apply.Recorded(d.AppliedPath(), d.Path)
-	if err != nil || !r.Mine {
+	if err != nil {
 		return false, err
+	}
+	if !r.Mine {
+		if !d.isCopiedReplica(ctx) {
+			return false, ctx.Err()
+		}
+		// After a crash between the unlinks, the content would no longer identify the file.
+		return true, ignore(apply.RecordOpen(d.AppliedPath(), d.Path), fs.ErrNotExist)
 	}
 	state, err := os.Stat(d.AppliedPath())
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -64,6 +65,28 @@ func (d *Database) mainFileLogged(ctx context.Context) (bool, error) {
 		}
 	}
 	return false, ctx.Err()
+}
+
+// isCopiedReplica reports whether the closed file at the path is fenced and has the content of a logged commit.
+func (d *Database) isCopiedReplica(ctx context.Context) bool {
+	if !d.logged() || d.Missing() {
+		return false
+	}
+	if ordinary, released := apply.Ordinary(ctx, d.Path, d.Embedded); ordinary || released {
+		return false
+	}
+	file, err := sqlitedb.Open(ctx, d.Path, sqlitedb.Options{Shared: d.Embedded})
+	if err != nil {
+		return false
+	}
+	defer file.Close() // nothing is written
+	snapshot, err := file.RecentSnapshot(ctx)
+	if err != nil {
+		return false
+	}
+	defer snapshot.Close()
+	found, err := capture.Scan(ctx, snapshot, pagesum.New(file.PageSize()))
+	return err == nil && found.Marked && d.inLog(found.Update().Checksum())
 }
 
 // inLog reports whether the log shows that the database once had the given checksum.
