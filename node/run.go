@@ -405,10 +405,19 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 			leave() // a task has failed, but a primary can still hand over
 		}
 	})
-	stopApp := n.app.Run(leave)
+	endApp := n.app.Run(leave)
+	stopApp := func() error {
+		defer time.AfterFunc(n.deadline.transferLeft()-handoverReserve, n.app.Kill).Stop()
+		return endApp()
+	}
 	handoverErr := make(chan error, 1)
 	stop := context.AfterFunc(ctx, func() {
 		n.deadline.start()
+		if n.app.HasLongJobs() {
+			n.deadline.awaitJobs(failed, n.cfg.ExecStopTimeout, n.notifier.ExtendTimeout, func(ctx context.Context) {
+				_ = n.app.HaltWorker(ctx, n.cluster.State().Primary.Epoch) // stopApp ends a job worker that is left
+			})
+		}
 		n.stopping.Store(true)
 		if n.cfg.Exec != "" {
 			n.proxies.StopWrites(runCtx, n.drainTimeout())

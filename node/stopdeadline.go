@@ -22,6 +22,10 @@ const (
 	maxHookTime = 8 * time.Second
 	// maxDrainTime limits the wait for proxied write requests at shutdown.
 	maxDrainTime = 5 * time.Second
+	// maxJobTime limits the wait for the job worker alone if the deadline cannot be extended.
+	maxJobTime = 10 * time.Second
+	// handoverReserve is the part of the transfer's time that the application cannot use up by stopping slowly.
+	handoverReserve = 5 * time.Second
 )
 
 // stopDeadline is the one deadline from which the steps of a shutdown derive their timeouts. It is safe for
@@ -52,6 +56,21 @@ func (d *stopDeadline) awaitTransferEnd(ctx context.Context, sent func() int64, 
 			d.at.Store(new(time.Now().Add(shutdownBudget)))
 		}
 	}
+}
+
+// awaitJobs calls halt, which stops the job worker while the node still serves requests. If the service manager grants
+// the worker's timeout, the budget restarts afterwards. Otherwise the wait is part of the budget.
+func (d *stopDeadline) awaitJobs(ctx context.Context, timeout time.Duration, extend func(time.Duration) bool,
+	halt func(context.Context)) {
+	if extend(timeout + killTimeout) {
+		d.at.Store(new(time.Now().Add(timeout + shutdownBudget)))
+		defer func() { d.at.Store(new(time.Now().Add(shutdownBudget))) }()
+	} else {
+		timeout = min(timeout, maxJobTime)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	halt(ctx)
 }
 
 // hookTimeLeft returns the time available to the hooks, which run last during shutdown.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,6 +26,24 @@ func TestShutdownIsExtendedOnlyWhileTransferProgresses(t *testing.T) {
 				func(time.Duration) bool { return c.systemd })
 			if got := time.Since(began); got != c.want {
 				t.Errorf("%s: the transfer got %v, want %v", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestLongJobLeavesTimeForTheHandover(t *testing.T) {
+	for _, c := range []struct {
+		systemd      bool
+		waited, left time.Duration
+	}{{true, time.Hour, shutdownBudget}, {false, maxJobTime, shutdownBudget - maxJobTime}} {
+		synctest.Test(t, func(t *testing.T) {
+			var d stopDeadline
+			d.start()
+			began := time.Now()
+			d.awaitJobs(t.Context(), time.Hour, func(by time.Duration) bool { return c.systemd && by > c.waited+c.left },
+				func(ctx context.Context) { <-ctx.Done() })
+			if time.Since(began) != c.waited || d.left() != c.left {
+				t.Errorf("%+v: waited %v, and %v are left", c, time.Since(began), d.left())
 			}
 		})
 	}

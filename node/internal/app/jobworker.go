@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/child"
@@ -77,9 +78,20 @@ func (a *Supervisor) runWorker(ctx context.Context, epoch uint64) {
 	a.worker.child.Kill()
 }
 
+// shortStop is how long a job may delay a handover while the application serves no requests.
+const shortStop = 5 * time.Second
+
+// HasLongJobs reports whether this node is primary and its job worker may take longer than shortStop to exit.
+func (a *Supervisor) HasLongJobs() bool {
+	return a.Config.ExecStopTimeout > shortStop && a.hasWorker() && a.epoch() != 0
+}
+
 // HaltWorker stops the job worker for a switchover that ends the given epoch, and waits for it to exit. If the
 // switchover fails, call [Supervisor.Resume].
 func (a *Supervisor) HaltWorker(ctx context.Context, epoch uint64) error {
+	if a.child != nil && !a.isHealthy() {
+		defer time.AfterFunc(shortStop, a.worker.child.Kill).Stop()
+	}
 	return a.stopWorker(ctx, func(f *workerFacts) { f.halted = epoch })
 }
 

@@ -270,3 +270,12 @@ func (a *Supervisor) Resume() {
 		a.child.Want(child.Life{})
 	}
 }
+
+// Kill ends the application and the job worker immediately, when a shutdown has no more time for them.
+func (a *Supervisor) Kill() {
+	for _, c := range []*child.Child{a.child, a.worker.child} {
+		if c != nil {
+			c.Kill()
+		}
+	}
+}
