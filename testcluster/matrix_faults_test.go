@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 // A fileFault is something that happens to a database file in [TestFileMatrix].
@@ -27,10 +28,10 @@ var fileFaults = []fileFault{
 		}
 		m.tryCommit(m.target, m.updateColdRows(1))
 	}},
-	{"checkpointed-update", false, func(m *matrixRun, _ string) { m.tryCommit(m.target, m.updateColdRows(1)) }},
+	{"checkpointed-update", false, func(m *matrixRun, _ string) { m.commitAndCheckpoint(1) }},
 	{"checkpointed-commits", false, func(m *matrixRun, _ string) {
 		m.tryCommit(m.target, m.insertRow())
-		m.tryCommit(m.target, m.updateColdRows(4))
+		m.commitAndCheckpoint(4)
 	}},
 	{"older-copy", true, func(m *matrixRun, path string) { m.must(os.WriteFile(path, m.olderCopy, 0o644)) }},
 	{"foreign-copied", true, func(m *matrixRun, path string) {
@@ -53,6 +54,27 @@ var fileFaults = []fileFault{
 	{"lost-wal", true, func(m *matrixRun, path string) { m.must(os.RemoveAll(path + "-wal")) }},
 	{"lost-shm", false, func(m *matrixRun, path string) { m.must(os.RemoveAll(path + "-shm")) }},
 	{"empty", true, func(m *matrixRun, path string) { m.must(os.Truncate(path, 0)) }},
+}
+
+func (f fileFault) checkpoints() bool { return strings.HasPrefix(f.name, "checkpointed") }
+
+// commitAndCheckpoint updates cold rows on the target, and moves them from the WAL into the database file. Closing
+// the connection does not do that while lsnode has the file open.
+func (m *matrixRun) commitAndCheckpoint(rows int) {
+	// A primary without a quorum fences its file when its lease ends.
+	mayBeFenced := m.topology == threeHosts && m.othersDown && m.when != afterRelease
+	if !m.tryCommit(m.target, m.updateColdRows(rows)) {
+		if !mayBeFenced {
+			m.t.Fatal("there is no commit to checkpoint")
+		}
+		return
+	}
+	path := m.path(m.target)
+	m.waitUntil("the commit is checkpointed", func() bool {
+		err := execSQLite(path, "PRAGMA wal_checkpoint(TRUNCATE)")
+		content, _ := os.ReadFile(path)
+		return err != nil && mayBeFenced || bytes.Contains(content, []byte(coldValue(rows, "later")))
+	})
 }
 
 // foreignValue identifies the only row of the foreign database.

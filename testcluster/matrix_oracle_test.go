@@ -85,6 +85,28 @@ func rowsAt(path string) (rowSet, error) {
 	return readRows(db)
 }
 
+// checkIntegrity runs SQLite's check, which also covers the pages that no query of the oracle reads.
+func checkIntegrity(path string) error {
+	db := openSQLite(path)
+	defer db.Close()
+	var result string
+	if err := db.QueryRow("PRAGMA integrity_check").Scan(&result); err != nil || result == "ok" {
+		return err
+	}
+	return fmt.Errorf("integrity_check: %s", result)
+}
+
+// checkTransitions fails if a node has left the table of its file's state machine.
+func (m *matrixRun) checkTransitions() {
+	for _, n := range m.hosts {
+		for line := range strings.Lines(n.LogTail(1 << 20)) {
+			if strings.Contains(line, "invalid transition") {
+				m.t.Errorf("%s: %s", n, line)
+			}
+		}
+	}
+}
+
 // prepare creates the tables in the first node's file, and saves that state as the older copy.
 func (m *matrixRun) prepare() {
 	path, script := m.path(m.Nodes[0]), matrixSchema
@@ -222,7 +244,7 @@ func (m *matrixRun) converged(primary *testcluster.Node) error {
 		}
 		rows, err := rowsAt(m.path(n))
 		if err == nil {
-			err = m.valid(rows)
+			err = errors.Join(m.valid(rows), checkIntegrity(m.path(n)))
 		}
 		if err == nil && !maps.Equal(rows, want) {
 			err = fmt.Errorf("the rows differ from those on %s", primary)
@@ -243,8 +265,9 @@ func (m *matrixRun) restoreArchive(flags ...string) string {
 }
 
 func (m *matrixRun) checkArchive() {
-	restored, err := rowsAt(m.restoreArchive())
-	m.must(err)
+	path := m.restoreArchive()
+	restored, err := rowsAt(path)
+	m.must(errors.Join(err, checkIntegrity(path)))
 	want, err := rowsAt(m.path(m.primary()))
 	m.must(errors.Join(err, m.valid(restored)))
 	if !maps.Equal(restored, want) {

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -55,10 +54,16 @@ func (c matrixCell) String() string {
 }
 
 // fenced reports whether the target's file must reject commits at the time of the fault. A follower whose
-// primary is down may have taken over.
+// primary is down may have taken over, if it has a quorum.
 func (c matrixCell) fenced() bool {
 	stopped := c.when == afterStop || c.when == afterKill
-	return c.topology != singleVoter && c.when != afterRelease && (stopped || c.onFollower && !c.othersDown)
+	follows := c.onFollower && (!c.othersDown || c.topology == threeHosts)
+	return c.topology != singleVoter && c.when != afterRelease && (stopped || follows)
+}
+
+// keepsPrimary reports whether the cell leaves the primary, its file and its quorum intact.
+func (c matrixCell) keepsPrimary() bool {
+	return !c.othersDown && (c.onFollower || c.when == whileRunning && !c.limits().unsyncedLost)
 }
 
 // matrixCells enumerates all cells. A single voter has neither followers nor other hosts, and a fenced file has
@@ -73,7 +78,7 @@ func matrixCells() (cells []matrixCell) {
 				for _, when := range []moment{whileRunning, afterStop, afterKill, afterCrash, afterRelease} {
 					for _, fault := range fileFaults {
 						cell := matrixCell{topology, onFollower, othersDown, when, fault}
-						if !cell.fenced() || !strings.HasPrefix(fault.name, "checkpointed") {
+						if !cell.fenced() || !fault.checkpoints() {
 							cells = append(cells, cell)
 						}
 					}
@@ -90,7 +95,8 @@ const sampledCells = 3
 // TestFileMatrix injects each file fault at each moment, on each role and topology. It uses only the binary,
 // SQLite and a record of its own commits, and checks that:
 //   - everything that the primary had at a successful sync survives;
-//   - the replicas and the archive converge, without damaged or foreign rows;
+//   - the replicas and the archive converge, without damaged or foreign rows, and pass integrity_check;
+//   - no election follows a fault that leaves the primary intact, or follows the recovery;
 //   - any other commit, and any foreign file, survives in the cluster, in quarantine or in a renamed file.
 //
 // The exceptions are the limits in docs/guarantees.md, which [matrixCell.limits] lists. LSNODE_LONG=1 runs
@@ -191,12 +197,16 @@ func (m *matrixRun) run() {
 	m.awaitArchived()
 	m.awaitConverged()
 	m.target = m.awaitWriter()
+	epoch := m.epoch()
 	if m.onFollower {
 		m.target = m.otherHosts()[0]
 	}
 	if m.othersDown {
 		for _, n := range m.otherHosts() {
 			n.Crash()
+		}
+		if m.onFollower && m.fault.checkpoints() && m.topology != threeHosts && m.when != afterRelease {
+			m.must(second(m.target.WaitFor(m.ctx, "the takeover, after which it accepts commits", testcluster.IsPrimary)))
 		}
 		// This commit is only in the target's log, so that the returning hosts are behind.
 		m.tryCommit(m.target, m.insertRow())
@@ -215,10 +225,24 @@ func (m *matrixRun) run() {
 	m.awaitForeignSaved()
 	m.awaitConverged()
 	m.commitAndSync()
+	if !m.keepsPrimary() {
+		epoch = m.epoch()
+	}
 	m.awaitConverged()
 	m.awaitArchived()
 	m.checkArchive()
 	m.checkNothingDropped()
+	m.checkTransitions()
+	if now := m.epoch(); now != epoch {
+		m.t.Errorf("needless failover from epoch %d to %d", epoch, now)
+	}
+}
+
+// epoch returns the primary's epoch.
+func (m *matrixRun) epoch() uint64 {
+	s, err := m.primary().Status(m.ctx)
+	m.must(err)
+	return s.Epoch
 }
 
 func (m *matrixRun) startCluster() {
