@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // reclaimPoll is how often a node with --adopt-archive checks whether its cluster has a primary yet.
@@ -29,7 +30,7 @@ func (a *Archives) reclaim(ctx context.Context, dest *destination) {
 			return
 		}
 		a.Shared.Logger.Warn("cannot adopt the archive; retrying", "archive", dest.url, "error", err)
-		pause = min(max(2*pause, ownerRetryDelay), vouchRetry)
+		pause = backoff.Double(pause, ownerRetryDelay, vouchRetry)
 	}
 }
 
