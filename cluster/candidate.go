@@ -36,6 +36,9 @@ type candidate struct {
 	voters   []string
 	previous state.Primary // the previous primary
 
+	ifFailed setbacks        // the value for Cluster.setbacks if this candidacy fails
+	declines map[string]bool // whether each voter that has responded declines to be primary
+
 	record state.Failover // the entry for the failover history; filled in step by step
 	// selfFenced is closed once this node's databases are read-only and their positions are known. The
 	// candidate requests the archive's vote only after that. The request can erase this node's old lease from
@@ -91,7 +94,14 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 	d.record.Answered, d.record.Candidates = state.Wall(time.Now()), d.candidates(answers)
 	in := promote.Input{Self: d.c.Self(), Voters: d.voters, Databases: d.c.State().Databases, Line: d.timeline,
 		Answers: answers, Chosen: d.chosen, Former: d.previous.Node, Excluded: append(d.c.barred(d.voters), d.c.failedHandOvers()...)}
+	d.declines = map[string]bool{}
+	for _, a := range answers {
+		d.declines[a.Node] = a.NoPromote
+	}
 	p, err := promote.Choose(in)
+	if err != nil || p.HandOver != "" {
+		d.c.setbacks = d.ifFailed
+	}
 	if err != nil || p.HandOver == "" {
 		return p.Targets, true, err
 	}
@@ -224,7 +234,8 @@ func (d *candidate) retryPositionRequest(ctx context.Context, node string, resul
 }
 
 func (d *candidate) requestPositions(ctx context.Context, node string) (promote.Answer, error) {
-	request := positionRequest{Epoch: d.epoch, Line: d.timeline, Recovered: &d.c.State().Recovered}
+	request := positionRequest{Epoch: d.epoch, Line: d.timeline, Recovered: &d.c.State().Recovered,
+		Failure: d.c.noteFailure(failedCandidacy{})}
 	switch {
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
@@ -264,6 +275,8 @@ type positionRequest struct {
 	// Recovered is the epoch of the last run of "lsnode recover" that the requesting node knows of, or zero if
 	// there was none. Older versions omit the field.
 	Recovered *uint64 `json:"recovered,omitempty"`
+	// Failure lets the voter report why there is no primary. Older versions omit it.
+	Failure failedCandidacy `json:"failure,omitzero"`
 }
 
 // positionResponse is a voter's response to a positionRequest. If Promised is above the requested epoch,
@@ -287,6 +300,7 @@ func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone b
 	if data == nil {
 		return promote.Answer{}, fmt.Errorf("report positions in epoch %d: the node is not running yet", r.Epoch)
 	}
+	c.noteFailure(r.Failure)
 	if err := c.voter.Ask(ctx, r.Epoch, r.Line.Newest(), alone); err != nil {
 		return promote.Answer{}, err
 	}

@@ -38,6 +38,7 @@ type Cluster struct {
 	// handOvers holds, by node ID, this node's last attempt to make that node primary by transferring Raft
 	// leadership. Only Run's goroutine uses it.
 	handOvers map[string]handOver
+	setbacks  setbacks // only Run's goroutine uses it
 	delayed   delays
 	returning atomic.Bool // this node has asked the voters to wait for its restart
 
@@ -58,6 +59,7 @@ type Cluster struct {
 	// The awaited field is non-nil while this node's election is waiting for a response from the previous
 	// primary, which may have newer commits. Guarded by mu.
 	awaited *lastPrimaryWait
+	failure failedCandidacy // guarded by mu
 	// removalAt is when this node, as a Raft leader that is not primary, last received a request to remove a member.
 	// Guarded by mu.
 	removalAt time.Time

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -196,11 +195,13 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 		return c.leadAsWitness(ctx)
 	}
 
+	ifFailed := c.backOff(ctx)
 	began := time.Now()
 	d, err := c.beginCandidacy(ctx, data)
 	if err != nil {
 		return c.ignoreIfCanceled(ctx, err)
 	}
+	d.ifFailed = ifFailed
 	// An operator may have paused failover. This check must come after beginCandidacy, which brings the local
 	// copy of the cluster state up to date.
 	if !c.State().MayBePrimary(c.Self()) {
@@ -212,7 +213,7 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 	}
 	targets, answered, err := d.plan(ctx)
 	if errors.Is(err, errHandOverFailed) {
-		return nil // campaign again without a pause
+		return nil // campaign again
 	}
 	if err != nil {
 		if answered {
@@ -224,7 +225,7 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 		if errors.Is(err, promote.ErrAbstain) {
 			return c.leadWithoutSuccessor(ctx, d.epoch)
 		}
-		return c.abortCandidacy(ctx, err)
+		return d.abort(ctx, err)
 	}
 	t := &primary{c: c, data: data, epoch: d.epoch, raftTerm: d.raftTerm, switches: make(chan *switchRequest)}
 	t.stopped, t.chosen = d.stopped, d.chosen
@@ -252,7 +253,7 @@ func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targe
 		stopRenewing()
 		wg.Wait()
 		c.notifyFenced(ctx, d.epoch, succession.TermEnd{})
-		return c.abortCandidacy(ctx, err)
+		return d.abort(ctx, err)
 	}
 	c.voter.BecomePrimary(d.epoch)
 	c.setRole(RolePrimary, d.epoch, fmt.Sprintf("promoted within %v", time.Since(began).Round(time.Millisecond)))
@@ -344,28 +345,6 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 	// would become primary alongside the new cluster's primary.
 	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 && !c.joining.Replaced() {
 		if transferErr := c.transfer(context.WithoutCancel(ctx), ""); transferErr != nil {
-			c.logger.Info("keep leading", "reason", transferErr)
-		}
-	}
-	return err
-}
-
-// abortCandidacy handles this node's failure to become primary. If another node has a chance of becoming
-// primary, it passes Raft leadership on.
-func (c *Cluster) abortCandidacy(ctx context.Context, err error) error {
-	if lost := c.ignoreIfCanceled(ctx, nil); lost != nil || ctx.Err() != nil {
-		return lost
-	}
-	if len(c.Voters()) > 1 && !errors.Is(err, promote.ErrNoMajority) && !errors.Is(err, promise.ErrPromised) {
-		if source := new(SourceError); errors.As(err, &source) &&
-			!slices.Contains(append(c.barred(c.Voters()), c.failedHandOvers()...), source.Node) {
-			c.handOvers[source.Node] = handOver{time.Now(), c.State().Epoch}
-			c.logger.Info("hand over candidacy", "to", c.NameOf(source.Node), "reason", "only that node can open its databases")
-			if transferErr := c.transfer(ctx, source.Node); transferErr == nil || !c.Raft.IsLeader() {
-				return c.awaitLeadershipLoss(ctx)
-			}
-		}
-		if transferErr := c.transfer(ctx, ""); transferErr != nil {
 			c.logger.Info("keep leading", "reason", transferErr)
 		}
 	}

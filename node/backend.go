@@ -61,6 +61,9 @@ func (n *Node) Status(context.Context) api.Status {
 	if vote := report.Archive.Vote; vote != nil {
 		vote.MayFail = report.Voters.MayFail
 	}
+	if err := n.cluster.ElectionError(); err != nil && primary == "" {
+		report.Voters.Note = strings.TrimSuffix(err.Error()+". "+report.Voters.Note, ". ")
+	}
 	if primary == "" && n.cluster.MissedRecovery() {
 		report.SetMissedRecovery()
 	}
