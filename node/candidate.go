@@ -140,6 +140,12 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		return err
 	}
 	err = n.fetchTarget(ctx, d, epoch, line, target, repair)
+	// A voter that lags but may be primary can take over instead, which saves copying the database.
+	for _, id := range n.roles.LiveDataPeers() {
+		if err != nil && haveTarget && d.Missing() && n.cluster.State().Nodes[id].NoPromote && !slices.Contains(target.From, id) {
+			err = d.RebuildFromOlder(ctx, epoch, n.roles.PullDialer(id), line)
+		}
+	}
 	if err != nil && haveTarget && n.others.NoneHasReplica(ctx, d) {
 		d.Progress.SetState(api.StateRefused, database.ErrLost)
 		return database.ErrLost

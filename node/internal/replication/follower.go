@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -63,7 +64,7 @@ type FollowerSession struct {
 func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	examine func(context.Context, *database.Database)) error {
 	if t.Primary == "" || t.Primary == r.Cluster.Self() {
-		return r.stayFenced(ctx)
+		return r.stayFenced(ctx, t.Line)
 	}
 	r.Databases.Metrics.CountRoleChange(cluster.RoleFollower)
 	r.fetchFileNames(ctx, t.Primary, r.Config.Taken(r.Cluster.State().Databases))
@@ -92,10 +93,19 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 
 // stayFenced closes all databases to writers and blocks until ctx is done. It is used while there is no
 // primary to follow.
-func (r *Follower) stayFenced(ctx context.Context) error {
+func (r *Follower) stayFenced(ctx context.Context, line state.Line) error {
 	r.Databases.Metrics.CountRoleChange(cluster.RoleFenced)
 	if err := r.Databases.Fence(ctx); err != nil && ctx.Err() == nil {
 		return err
+	}
+	// A former primary leaves its files as they are, because it keeps their unlogged commits if it is reelected. If
+	// it cannot be, it turns them into replicas, from which a candidate can fetch.
+	if r.Config.NoPromote && line.Newest() > 0 {
+		for _, name := range r.Cluster.State().Databases {
+			if d := r.Databases.Known(name); d != nil && !slices.Contains(r.Databases.PendingDeletions(), name) {
+				_, _ = d.Settle(ctx, line) // the follower role retries and reports a failure
+			}
+		}
 	}
 	<-ctx.Done()
 	return nil
