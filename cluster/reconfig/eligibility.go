@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // planWitnessVote decides whether the witness, a member without databases, should be a voter. A witness helps
@@ -53,6 +55,14 @@ func (vs *Voters) awaitEligible(ctx context.Context, id string) error {
 		return vs.AwaitCaughtUp(ctx, func() error { return vs.MajorityOf(voters) })
 	case vs.copies.CaughtUp(id):
 		return nil
+	default: // commits were acknowledged since the member was selected
+		ctx, cancel := context.WithTimeout(ctx, ExpectAtMost)
+		defer cancel()
+		for backoff.Sleep(ctx, 2*time.Millisecond) {
+			if vs.copies.CaughtUp(id) {
+				return nil
+			}
+		}
 	}
 	return fmt.Errorf("%w: it is no longer eligible to vote", member.ErrNotCaughtUp)
 }

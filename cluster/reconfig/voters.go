@@ -458,6 +458,7 @@ func (vs *Voters) AddVoter(ctx context.Context, m consensus.Member) error {
 		if !slices.ContainsFunc(vs.member.Raft.Configuration(), func(now consensus.Member) bool { return now.ID == m.ID }) {
 			return member.ErrUnknownNode
 		}
+		defer vs.Expect([]string{m.ID})()
 		if err := vs.awaitEligible(ctx, m.ID); err != nil {
 			return err
 		}
