@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"runtime"
 	"strings"
@@ -27,6 +28,11 @@ import (
 func init() {
 	// Only virtual time lacks a monotonic reading. Run verifies this.
 	vtime.InBubble = func() bool { now := time.Now(); return now == now.Round(0) }
+	go func() {
+		for do := range outside {
+			go do()
+		}
+	}()
 }
 
 var networks sync.Map // from *testing.T to *Network
@@ -93,6 +99,36 @@ func Listen(t testing.TB) net.Listener {
 	}
 	t.Cleanup(func() { _ = l.Close() }) // the test may have closed it
 	return l
+}
+
+// HTTPClient returns a client on the network of [Context].
+func HTTPClient(t testing.TB) *http.Client {
+	sockets := network.From(Context(t))
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+		return sockets.Dial(ctx, net.Dialer{}, address)
+	}}
+	t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport}
+}
+
+// outside receives the functions to run outside any test's virtual time.
+var outside = make(chan func())
+
+// InRealTime calls do, which waits for a child process. If that takes long, virtual time continues at about real speed,
+// because the child may be waiting for a node's file lock.
+func InRealTime(do func()) {
+	if !vtime.Active() {
+		do()
+		return
+	}
+	var done atomic.Bool
+	outside <- func() { do(); done.Store(true) }
+	for naps := 0; !done.Load(); naps++ {
+		_ = unix.Nanosleep(&unix.Timespec{Nsec: 1e6}, nil) // waking early is fine
+		if naps > 500 {
+			time.Sleep(time.Millisecond)
+		}
+	}
 }
 
 // TempDir is like t.TempDir, but prefers a file system in memory, where fsync costs nothing.

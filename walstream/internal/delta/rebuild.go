@@ -8,6 +8,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
@@ -22,8 +23,13 @@ func (d *Delta) Rebuild(table *pagesum.Table, previous PageReader) (*walstream.T
 	if table.PageSize() != h.PageSize || table.Checksum() != h.Pre.Checksum {
 		return nil, fmt.Errorf("rebuild %s: %w: the database is not at %s", h.Post, ErrMismatch, h.Pre)
 	}
-	c := decompressors.Get().(*decompressor)
-	defer decompressors.Put(c)
+	var c *decompressor
+	if vtime.Active() { // a decoder has a channel, which tests in virtual time cannot share
+		c = new(decompressor)
+	} else {
+		c = decompressors.Get().(*decompressor)
+		defer decompressors.Put(c)
+	}
 	size := int(h.PageSize)
 	c.dict = slices.Grow(c.dict[:0], len(d.entries)*size)
 	for _, e := range d.entries {

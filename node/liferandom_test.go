@@ -1,0 +1,294 @@
+// The post-quantum key exchange would take a tenth of a random life's CPU time.
+//go:debug tlsmlkem=0
+
+package node
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+var (
+	lifeCount = flag.Uint64("lives", 0, "number of lives in TestRandomLives; the default depends on the tier")
+	lifeSeed  = flag.Uint64("lives.seed", 1, "seed of the first life in TestRandomLives")
+)
+
+// TestRandomLives draws clusters, faults and operator commands, and checks safety and liveness throughout. A seed
+// fixes the draws but not the scheduling, so repeat a failed life with -lives 1 -lives.seed SEED -count 20.
+func TestRandomLives(t *testing.T) {
+	t.Parallel()
+	count := testenv.ByTier[uint64](24, 24, 200)
+	if testing.Short() {
+		count = 2
+	}
+	if *lifeCount > 0 {
+		count = *lifeCount
+	}
+	for seed := *lifeSeed; seed < *lifeSeed+count; seed++ {
+		virtualtest.RunSub(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
+			r := rand.New(rand.NewPCG(seed, 0))
+			trip := draw(r, 1, 1, 5, 20, 80, 150, 300, 600) * int(time.Millisecond)
+			l := &randomLife{life: newLife(t, time.Duration(trip)), rand: r}
+			l.live()
+		})
+	}
+}
+
+type randomLife struct {
+	*life
+	rand     *rand.Rand
+	events   int           // since the cluster was last healthy
+	commands []func() bool // whether each operator command has ended
+}
+
+func draw[T any](r *rand.Rand, from ...T) (one T) {
+	if i := r.Uint32(); len(from) > 0 {
+		one = from[i%uint32(len(from))]
+	}
+	return one
+}
+
+func (l *randomLife) chance(percent int) bool { return l.rand.IntN(100) < percent }
+
+func (l *randomLife) live() {
+	l.build()
+	for round := range 3 {
+		if round > 0 && (l.chance(40) || !l.mustServe()) {
+			l.settle()
+		}
+		for range 1 + l.rand.IntN(3) {
+			l.pass(draw[time.Duration](l.rand, 0, 1, 3, 10, 25) * lifeStep)
+			draw(l.rand, l.crash, l.crash, l.terminate, l.blackout, l.restart, l.partition, l.partition, l.loseFile,
+				l.join, l.remove, l.switchover, l.create, l.delete)()
+			l.events++
+		}
+		l.checkLiveness()
+	}
+	l.settle()
+	l.checkCalm(5 * time.Second)
+	l.audit()
+}
+
+// build starts two to five hosts.
+func (l *randomLife) build() {
+	l.base.Timing = draw(l.rand, "auto", "auto", "wan")
+	if l.chance(25) && l.roundTrip <= 5*time.Millisecond {
+		l.base.Timing = "lan"
+	}
+	l.note("round trip %v, timing %s", l.roundTrip, l.base.Timing)
+	size := draw(l.rand, 2, 3, 3, 3, 4, 5)
+	if votes := size == 2 && l.chance(80); votes || l.chance(20) {
+		l.useArchive(votes)
+	}
+	l.addHost(Config{Priority: l.rand.IntN(3)})
+	l.repair()
+	for len(l.hosts) < size {
+		if len(l.hosts) == 2 && !l.hosts[1].cfg.Nonvoter && l.chance(20) {
+			l.addHost(Config{Witness: true})
+		} else {
+			l.join()
+		}
+	}
+	l.repair()
+}
+
+// settle repairs the cluster and repeats the commands that faults have interrupted, as an operator would.
+func (l *randomLife) settle() {
+	l.events = 0
+	l.repair()
+	for pending, rounds := true, 0; pending; rounds++ {
+		for _, ended := range l.commands {
+			l.await("a command ends", ended)
+		}
+		if len(l.commands) > 0 {
+			l.repair()
+		}
+		l.commands = nil
+		s := l.primary.node().cluster.State()
+		for _, h := range l.where(isLeaving) {
+			l.removeHost(h)
+		}
+		for _, d := range l.databases {
+			if _, deleted := s.Deleted[d.name]; d.doomed && !deleted {
+				l.deleteDatabase(d)
+			}
+		}
+		if pending = len(l.commands) > 0; pending && rounds == 5 {
+			l.fail("a command keeps failing in a healthy cluster")
+		}
+	}
+}
+
+// command sends an operator's command to the primary, without waiting for the result.
+func (l *randomLife) command(what string, do func(context.Context, *Node) error) {
+	l.note("%s", what)
+	n := l.primary.node()
+	l.commands = append(l.commands, l.background(func(ctx context.Context) {
+		err := do(ctx, n)
+		fmt.Fprintln(&l.log, "====", l.clock(), what, "returned", err)
+	}))
+}
+
+func (l *randomLife) hasPrimary() bool {
+	return l.primary != nil && l.primary.running() && l.primary.node() != nil
+}
+
+// victim returns a running host, preferably the primary, or nil.
+func (l *randomLife) victim() *lifeHost {
+	h := draw(l.rand, l.where((*lifeHost).running)...)
+	if l.chance(50) && l.hasPrimary() {
+		return l.primary
+	}
+	return h
+}
+
+func (l *randomLife) crash() {
+	if h := l.victim(); h != nil {
+		if h.crash(l.chance(50)); l.chance(25) {
+			h.start()
+		}
+	}
+}
+
+func (l *randomLife) terminate() {
+	if h := l.victim(); h != nil {
+		h.terminate()
+	}
+}
+
+func (l *randomLife) restart() {
+	if h := draw(l.rand, l.where(func(h *lifeHost) bool { return !h.running() })...); h != nil {
+		h.start()
+	}
+}
+
+// blackout crashes all hosts. One may lose files, and one may stay down.
+func (l *randomLife) blackout() {
+	dead := draw(l.rand, l.victim(), l.victim(), nil)
+	for _, h := range l.where((*lifeHost).running) {
+		h.crash(true)
+	}
+	if l.chance(60) {
+		l.loseFile()
+	}
+	for _, h := range l.where(func(h *lifeHost) bool { return h != dead }) {
+		h.start()
+	}
+}
+
+// partition separates one or two hosts from the others or from one other, in one direction or both.
+func (l *randomLife) partition() {
+	one, two := l.victim(), draw(l.rand, l.members()...)
+	if one == nil {
+		return
+	}
+	few := []*lifeHost{one}
+	if l.chance(20) && two != one {
+		few = append(few, two)
+	}
+	rest := l.where(func(h *lifeHost) bool { return !slices.Contains(few, h) })
+	if l.chance(15) && slices.Contains(rest, two) {
+		rest = []*lifeHost{two}
+	}
+	direction := draw(l.rand, "both", "both", "out", "in")
+	if direction != "in" {
+		l.cut(few, rest)
+	}
+	if direction != "out" {
+		l.cut(rest, few)
+	}
+	if l.chance(50) && l.archive != nil {
+		l.note("cut %s from the archive: %s", one, direction)
+		if direction == "in" {
+			l.net.Cut(storeIP, one.ip)
+		} else {
+			l.net.Cut(one.ip, storeIP)
+		}
+	}
+}
+
+// intact reports whether every member that stores databases has a file of each.
+func (l *randomLife) intact() bool {
+	return !slices.ContainsFunc(l.databases, func(d *lifeDatabase) bool {
+		return d.live() && len(l.where(func(h *lifeHost) bool { return !h.cfg.Witness && d.seen[h] == nil })) > 0
+	})
+}
+
+// loseFile removes one or all databases of a host, if other voters have them. A sole voter would wait for its file.
+func (l *randomLife) loseFile() {
+	h := draw(l.rand, l.where(func(h *lifeHost) bool { return !h.cfg.Witness })...)
+	lost := slices.DeleteFunc(slices.Clone(l.databases), func(d *lifeDatabase) bool { return !d.live() })
+	if one := draw(l.rand, lost...); l.chance(50) {
+		lost = []*lifeDatabase{one}
+	}
+	// After a fault, the file of one other voter may have diverged.
+	spares := len(l.where(func(o *lifeHost) bool { return o != h && !o.cfg.Witness && slices.Contains(l.voters, o.id) }))
+	if len(l.voters) >= 3 && (spares > 1 || l.events == 0) && l.intact() && len(l.commands) == 0 {
+		l.loseFiles(h, lost...)
+	}
+}
+
+func (l *randomLife) join() {
+	flags := draw(l.rand, Config{}, Config{}, Config{Priority: 1}, Config{Priority: 2}, Config{NoPromote: true},
+		Config{NoPromote: true}, Config{Nonvoter: true})
+	near := draw(l.rand, l.hosts...)
+	if len(l.members()) == 5 {
+		return
+	}
+	if h := l.addHost(flags); l.chance(30) {
+		l.note("%s is near %s", h, near)
+		l.net.SetRoundTrip(h.ip, near.ip, time.Millisecond)
+	}
+}
+
+// remove removes a follower, dead or alive.
+func (l *randomLife) remove() {
+	h := draw(l.rand, l.where(func(h *lifeHost) bool { return h != l.primary && h.id != "" })...)
+	if h != nil && l.hasPrimary() && l.intact() && len(l.members()) > 2 && len(l.where(isLeaving)) == 0 {
+		l.removeHost(h)
+	}
+}
+
+func (l *randomLife) removeHost(h *lifeHost) {
+	h.leaving = true
+	if h == l.primary {
+		l.command(h.cfg.Name+" leaves", func(ctx context.Context, n *Node) error { return n.Leave(ctx) })
+		return
+	}
+	l.command("remove "+h.cfg.Name, func(ctx context.Context, n *Node) error { return n.Remove(ctx, h.cfg.Name) })
+}
+
+func (l *randomLife) switchover() {
+	if to := draw(l.rand, "", draw(l.rand, l.members()...).cfg.Name); l.hasPrimary() {
+		l.command(fmt.Sprintf("switchover to %q", to), func(ctx context.Context, n *Node) error { return n.Switchover(ctx, to) })
+	}
+}
+
+func (l *randomLife) create() {
+	if l.hasPrimary() {
+		l.createDatabase(l.primary, fmt.Sprint("tenant", len(l.databases)))
+	}
+}
+
+func (l *randomLife) delete() {
+	if len(l.databases) == 1 {
+		l.create()
+		l.pass(time.Second + 6*l.roundTrip)
+	}
+	if d := draw(l.rand, l.databases[1:]...); d != nil && d.live() && l.hasPrimary() {
+		l.deleteDatabase(d)
+	}
+}
+
+func (l *randomLife) deleteDatabase(d *lifeDatabase) {
+	d.doomed = true
+	l.command("delete "+d.name, func(ctx context.Context, n *Node) error { _, err := n.Delete(ctx, d.name); return err })
+}

@@ -1,0 +1,118 @@
+package node
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+)
+
+// startLife starts a healthy cluster whose primary is the first host.
+func startLife(t *testing.T, others ...Config) (*life, []*lifeHost) {
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
+	l := newLife(t, time.Millisecond)
+	l.addHost(Config{})
+	for _, flags := range others {
+		l.addHost(flags)
+	}
+	l.repair()
+	return l, l.hosts
+}
+
+// After a power failure, the primary stays dead, the second host has lost its file, and the third only votes.
+func TestCandidateFetchesFileFromVoterThatDeclines(t *testing.T) {
+	t.Parallel()
+	for _, voter := range []string{"up to date", "behind", "the last primary"} {
+		virtualtest.RunSub(t, voter, func(t *testing.T) {
+			l, h := startLife(t, Config{}, Config{NoPromote: true})
+			source := h[2]
+			switch voter {
+			case "behind":
+				source.crash(true)
+				l.pass(3 * time.Second)
+			case "the last primary":
+				source = h[0]
+			}
+			l.step()
+			for _, up := range l.where((*lifeHost).running) {
+				up.crash(true)
+			}
+			l.loseFiles(h[1], l.databases...)
+			source.cfg.NoPromote = true
+			source.start()
+			h[1].start()
+			if l.checkLiveness(); l.primary != h[1] {
+				l.fail("the primary is %v", l.primary)
+			}
+			l.repair()
+			l.audit()
+		})
+	}
+}
+
+func TestHopelessCandidatesBackOffAndSayWhy(t *testing.T) {
+	t.Parallel()
+	for name, third := range map[string]Config{"two candidates": {}, "one candidate": {NoPromote: true}} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			l, h := startLife(t, Config{}, third)
+			for _, one := range h {
+				one.crash(true)
+			}
+			for _, one := range h[1:] {
+				l.loseFiles(one, l.databases...)
+				one.start()
+			}
+			if l.pass(time.Minute); l.epoch > 22 {
+				l.fail("%d epochs within a minute", l.epoch)
+			}
+			for _, one := range h[1:] {
+				if note := one.node().Status(t.Context()).Voters.Note; !strings.Contains(note, "no node that answers has a copy") {
+					l.fail("%s reports %q", one, note)
+				}
+			}
+			l.repair()
+			if err := h[2].node().cluster.ElectionError(); err != nil {
+				l.fail("after the recovery: %v", err)
+			}
+			l.audit()
+		})
+	}
+}
+
+// The second host always lacks the newest synced commit, unless the primary waits for it.
+func TestDistantHostBecomesVoterDuringSyncs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := newLife(t, 300*time.Millisecond)
+		l.base.Timing = "wan"
+		l.useArchive(true)
+		for range 2 {
+			l.addHost(Config{})
+			l.repair()
+		}
+	})
+}
+
+// Raft may elect a leader at any time, so only the lease keeps it from writing beside an isolated primary. The new
+// leader also lacks a synced commit.
+func TestEarlyElectionWaitsForLeaseAndCommits(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{}, Config{})
+		l.pass(5 * time.Second)
+		for app, from := l.databases[0], l.databases[0].last(); app.last() == from || app.last().id%3 != 2; {
+			l.step() // until the next commit is one that the application syncs
+		}
+		l.cut(h[:1], h[1:2])
+		l.pass((stepsPerUse + 1) * lifeStep)
+		l.cut(h[:1], h[1:])
+		l.cut(h[1:], h[:1])
+		if _, err := h[1].node().cluster.Raft.Campaign(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		l.checkLiveness()
+		l.repair()
+		l.audit()
+	})
+}
