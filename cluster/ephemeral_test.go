@@ -202,7 +202,10 @@ func testEphemeralChurnLeavesNoTrace(t *testing.T) {
 
 // An image may be taken after the replica has left, or while it is a member.
 func TestCloneOfEphemeralTakesNewIdentity(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testCloneOfEphemeralTakesNewIdentity)
+}
+
+func testCloneOfEphemeralTakesNewIdentity(t *testing.T) {
 	for _, departed := range []bool{true, false} {
 		w, n1 := startExpiring(t, time.Hour)
 		e, clone := w.add("e", ephemeralOf(n1)), w.add("clone", ephemeralOf(n1))

@@ -7,14 +7,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // If a node finds its archive directory empty, as when a disk is not mounted, it writes nothing there and
 // reports the problem. It resumes archiving when the archive is back.
-func TestArchiveNotMounted(t *testing.T) {
-	t.Parallel()
+func TestArchiveNotMounted(t *testing.T) { virtualtest.Run(t, testArchiveNotMounted) }
+
+func testArchiveNotMounted(t *testing.T) {
 	k := newTestArchive(t)
 	cfg := k.config()
 	path := cfg.Databases[0].Path
@@ -43,20 +45,19 @@ func TestArchiveNotMounted(t *testing.T) {
 // An unmounted archive disk looks like an empty directory, and a new primary must not start a fresh archive
 // there. The node saw the real archive while it was a follower, so it reports an error and writes nothing.
 func TestArchiveNotMountedAfterSwitchover(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	virtualtest.Run(t, testArchiveNotMountedAfterSwitchover)
+}
+
+func testArchiveNotMountedAfterSwitchover(t *testing.T) {
 	k := newTestArchive(t)
 	cfg := k.config()
-	cfg.Timing = "wan"
 	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	n := start(t, cfg)
 	n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 	var next *testNode
 	for _, name := range []string{"second", "third"} {
 		joining := k.config()
-		joining.Name, joining.Timing, joining.Peers = name, "wan", []string{n.peer()}
+		joining.Name, joining.Peers = name, []string{n.peer()}
 		next = start(t, joining)
 		next.waitFor("the marker file", func() bool {
 			_, err := os.Stat(filepath.Join(joining.DataDir, "archive", "known"))
@@ -83,8 +84,9 @@ func TestArchiveNotMountedAfterSwitchover(t *testing.T) {
 
 // After the archive's disk is replaced by an empty one, snapshots fail until the operator passes --new-disk.
 // The test replaces the disk twice: with the node running, and with the node stopped.
-func TestArchiveOnNewDisk(t *testing.T) {
-	t.Parallel()
+func TestArchiveOnNewDisk(t *testing.T) { virtualtest.Run(t, testArchiveOnNewDisk) }
+
+func testArchiveOnNewDisk(t *testing.T) {
 	k := newTestArchive(t)
 	cfg := k.config()
 	path := cfg.Databases[0].Path

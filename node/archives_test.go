@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
@@ -35,8 +36,9 @@ func (k *testArchive) makeUnavailable() (back func()) {
 // A cluster can archive to two destinations, and each can restore every committed row. A destination that is
 // added later receives all existing data. While one destination is unavailable, archiving to the other
 // continues. The unavailable one catches up when it returns.
-func TestTwoDestinations(t *testing.T) {
-	t.Parallel()
+func TestTwoDestinations(t *testing.T) { virtualtest.Run(t, testTwoDestinations) }
+
+func testTwoDestinations(t *testing.T) {
 	a := newTestArchive(t)
 	b := a.newDestination()
 	cfg := a.config()
@@ -99,7 +101,10 @@ func TestTwoDestinations(t *testing.T) {
 // Each archive destination stores a proof of ownership that is derived from the cluster token. A token rotation
 // must update all these proofs, so it waits for a destination that is unavailable.
 func TestRotationWaitsForAllDestinations(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testRotationWaitsForAllDestinations)
+}
+
+func testRotationWaitsForAllDestinations(t *testing.T) {
 	a := newTestArchive(t)
 	b := a.newDestination()
 	cfg := a.config()
@@ -155,8 +160,7 @@ func TestBootstrapFromDestinations(t *testing.T) {
 			fillOlder(k)
 		}, says: owner.ErrForeign.Error()},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
+		virtualtest.RunSub(t, tt.name, func(t *testing.T) {
 			a := newTestArchive(t)
 			b := a.newDestination()
 			tt.a(a)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
@@ -12,7 +13,10 @@ import (
 // A follower's status and metrics show the archive state that the primary sees, even while no commits are
 // made.
 func TestFollowerReportsArchiveState(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testFollowerReportsArchiveState)
+}
+
+func testFollowerReportsArchiveState(t *testing.T) {
 	k := newTestArchive(t)
 	cfg := k.config()
 	// Use a fixed port, so that the follower finds the primary again after the primary restarts.

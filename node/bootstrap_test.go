@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream"
@@ -103,9 +104,9 @@ func tryBootstrap(t *testing.T, cfg Config) error {
 	cfg.Listen, cfg.HTTP, cfg.Logger = "127.0.0.1:0", "127.0.0.1:0", slog.New(slog.NewTextHandler(io.Discard, nil))
 	cfg, err := cfg.WithDefaults()
 	dbtest.Must(t, err)
-	n, err := open(t.Context(), cfg)
+	n, err := open(virtualtest.Context(t), cfg)
 	dbtest.Must(t, err)
-	_, err = archiving.NewBootstrap(n.roles, n.archives).Origin(t.Context())
+	_, err = archiving.NewBootstrap(n.roles, n.archives).Origin(virtualtest.Context(t))
 	dbtest.Must(t, n.close())
 	return err
 }
@@ -124,8 +125,9 @@ func (k *testArchive) wantPrimary(cfg Config, name, path, rows string) *testNode
 // A node that has only the archive and the token restores the cluster. The restored cluster has the same ID and
 // uses higher epochs. Transaction IDs continue where the archive ends. A database with a configured path is
 // restored there, and any other goes to the default location.
-func TestBootstrapFromArchive(t *testing.T) {
-	t.Parallel()
+func TestBootstrapFromArchive(t *testing.T) { virtualtest.Run(t, testBootstrapFromArchive) }
+
+func testBootstrapFromArchive(t *testing.T) {
 	k := newTestArchive(t)
 	k.claim()
 	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
@@ -153,9 +155,6 @@ func TestBootstrapFromArchive(t *testing.T) {
 // The next start completes a bootstrap that was interrupted during or after the restore, and removes the
 // temporary files.
 func TestBootstrapResumes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
 	t.Parallel()
 	for name, cut := range map[string]func(t *testing.T, cfg Config){
 		"when all was restored": func(*testing.T, Config) {},
@@ -172,7 +171,7 @@ func TestBootstrapResumes(t *testing.T) {
 			dbtest.Run(t, "sh", "-c", "rm -f "+path+"*")
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
 			k := newTestArchive(t)
 			k.claim()
 			k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
@@ -201,7 +200,7 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 		},
 		"letter": func(t *testing.T, path string) { dbtest.Must(t, os.WriteFile(path, []byte("Dear Sir"), 0o600)) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
 			k := newTestArchive(t)
 			k.claim()
 			k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
@@ -232,8 +231,9 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 
 // A bootstrap fails if the archive belongs to a cluster with a different token. Nothing is restored, and the
 // archive's owner is unchanged. With Config.Adopt, a new cluster takes over the archive.
-func TestBootstrapForeignArchive(t *testing.T) {
-	t.Parallel()
+func TestBootstrapForeignArchive(t *testing.T) { virtualtest.Run(t, testBootstrapForeignArchive) }
+
+func testBootstrapForeignArchive(t *testing.T) {
 	k := newTestArchive(t)
 	k.claim()
 	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
@@ -263,7 +263,10 @@ func TestBootstrapForeignArchive(t *testing.T) {
 // If a node crashes right after taking over another cluster's archive with Config.Adopt, the new cluster still
 // owns the archive at the next start. That start does not need Config.Adopt.
 func TestBootstrapAdoptedThenCrashed(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testBootstrapAdoptedThenCrashed)
+}
+
+func testBootstrapAdoptedThenCrashed(t *testing.T) {
 	k := newTestArchive(t)
 	k.claim()
 	at := k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
@@ -282,8 +285,9 @@ func TestBootstrapAdoptedThenCrashed(t *testing.T) {
 
 // A new cluster becomes the owner of an empty archive immediately. If the archive contains databases but
 // records no owner, the bootstrap requires Config.Adopt.
-func TestBootstrapUnownedArchive(t *testing.T) {
-	t.Parallel()
+func TestBootstrapUnownedArchive(t *testing.T) { virtualtest.Run(t, testBootstrapUnownedArchive) }
+
+func testBootstrapUnownedArchive(t *testing.T) {
 	k := newTestArchive(t)
 	cfg := k.config()
 	dbtest.CreateTable(t, cfg.Databases[0].Path)
@@ -310,8 +314,9 @@ func TestBootstrapUnownedArchive(t *testing.T) {
 
 // A damaged archive causes an error that names the damaged object. Neither the database file nor the
 // cluster is created.
-func TestBootstrapDamagedArchive(t *testing.T) {
-	t.Parallel()
+func TestBootstrapDamagedArchive(t *testing.T) { virtualtest.Run(t, testBootstrapDamagedArchive) }
+
+func testBootstrapDamagedArchive(t *testing.T) {
 	k := newTestArchive(t)
 	k.claim()
 	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
@@ -325,7 +330,7 @@ func TestBootstrapDamagedArchive(t *testing.T) {
 	_, err = f.WriteAt([]byte{0xff}, 200)
 	dbtest.Must(t, errors.Join(err, f.Close()))
 	cfg := k.config()
-	ctx, cancel := context.WithTimeout(t.Context(), dbtest.Soon)
+	ctx, cancel := context.WithTimeout(virtualtest.Context(t), dbtest.Soon)
 	defer cancel()
 	cfg.Listen, cfg.HTTP, cfg.Logger = "127.0.0.1:0", "127.0.0.1:0", slog.New(slog.DiscardHandler)
 	if err := Run(ctx, cfg); err == nil || !strings.Contains(err.Error(), filepath.Base(segments[0])) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
@@ -31,7 +32,7 @@ type tenantHost struct {
 // newTenantHost returns a host that has not been started. All hosts under dir share one archive.
 func newTenantHost(t *testing.T, dir, name string) *tenantHost {
 	cfg := Config{Name: name, DataDir: filepath.Join(dir, name), DBDir: filepath.Join(dir, name+"-db"), AuditInterval: -1,
-		Timing: "wan", Changes: []string{"*"}, Archive: "file://" + filepath.Join(dir, "archive")}
+		Changes: []string{"*"}, Archive: "file://" + filepath.Join(dir, "archive")}
 	dbtest.Must(t, errors.Join(os.Mkdir(cfg.DBDir, 0o755), os.MkdirAll(filepath.Join(dir, "archive"), 0o755)))
 	return &tenantHost{testNode: &testNode{t: t}, cfg: cfg}
 }
@@ -98,7 +99,9 @@ func (h *tenantHost) quarantine(name string) string {
 
 // Deleting removes a database from a live follower, and from a host that was down before that host is ready. A host
 // that was down through deletion and reuse gets the new database, and files that are no replicas stay.
-func TestDeleteAndReuse(t *testing.T) {
+func TestDeleteAndReuse(t *testing.T) { virtualtest.Run(t, testDeleteAndReuse) }
+
+func testDeleteAndReuse(t *testing.T) {
 	dir := t.TempDir()
 	primary, follower, away := newTenantHost(t, dir, "n1").start(), newTenantHost(t, dir, "n2"), newTenantHost(t, dir, "n3")
 	names := []string{"gone", "reused", "replaced", "released"}
@@ -196,6 +199,10 @@ func TestDeleteAndReuse(t *testing.T) {
 // A disaster recovery leaves out unregistered and deleted databases, even if they are damaged, and restores the new
 // database of a reused name. It fails on a damaged registered database, unless that is skipped.
 func TestRecoveryLeavesOutRemovedDatabases(t *testing.T) {
+	virtualtest.Run(t, testRecoveryLeavesOutRemovedDatabases)
+}
+
+func testRecoveryLeavesOutRemovedDatabases(t *testing.T) {
 	dir := t.TempDir()
 	lost := newTenantHost(t, dir, "n1").start()
 	for _, name := range []string{"again", "broken", "deleted", "expired", "reused", "unregistered"} {
@@ -219,7 +226,7 @@ func TestRecoveryLeavesOutRemovedDatabases(t *testing.T) {
 
 	h := newTenantHost(t, dir, "n2")
 	h.cfg.Token, h.cfg.Listen, h.cfg.HTTP, h.cfg.Logger = lost.token(), "127.0.0.1:0", "127.0.0.1:0", slog.New(slog.DiscardHandler)
-	failing, cancel := context.WithTimeout(ctx, dbtest.Soon)
+	failing, cancel := context.WithTimeout(virtualtest.Context(t), dbtest.Soon)
 	defer cancel()
 	if err := Run(failing, h.cfg); err == nil || !strings.Contains(err.Error(), "--skip-database broken") || strings.Contains(err.Error(), "expired") {
 		t.Fatalf("recovery with a damaged database: %v", err)
@@ -235,7 +242,9 @@ func TestRecoveryLeavesOutRemovedDatabases(t *testing.T) {
 }
 
 // Deleting one database does not take a running node out of service for the others.
-func TestDeleteKeepsNodeReady(t *testing.T) {
+func TestDeleteKeepsNodeReady(t *testing.T) { virtualtest.Run(t, testDeleteKeepsNodeReady) }
+
+func testDeleteKeepsNodeReady(t *testing.T) {
 	h := newTenantHost(t, t.TempDir(), "n1").start()
 	h.create("stays", 4096, 1)
 	h.create("gone", 4096, 1)
@@ -255,6 +264,10 @@ func TestDeleteKeepsNodeReady(t *testing.T) {
 
 // A primary that lacks the other members' archive cannot archive the last commits, so it refuses to delete.
 func TestDeleteRefusesWithoutTheClustersArchive(t *testing.T) {
+	virtualtest.Run(t, testDeleteRefusesWithoutTheClustersArchive)
+}
+
+func testDeleteRefusesWithoutTheClustersArchive(t *testing.T) {
 	dir := t.TempDir()
 	primary, follower := newTenantHost(t, dir, "n1"), newTenantHost(t, dir, "n2")
 	primary.cfg.Archive = ""
@@ -274,6 +287,10 @@ func TestDeleteRefusesWithoutTheClustersArchive(t *testing.T) {
 
 // The result of deleting an unregistered database reports whether the archive has that database.
 func TestDeleteReportsWhetherArchived(t *testing.T) {
+	virtualtest.Run(t, testDeleteReportsWhetherArchived)
+}
+
+func testDeleteReportsWhetherArchived(t *testing.T) {
 	dir := t.TempDir()
 	h := newTenantHost(t, dir, "n1").start()
 	for name, archived := range map[string]bool{"present": true, "absent": false} {
@@ -290,6 +307,10 @@ func TestDeleteReportsWhetherArchived(t *testing.T) {
 }
 
 func TestDeleteWarnsIfTheArchiveLacksTheDeletion(t *testing.T) {
+	virtualtest.Run(t, testDeleteWarnsIfTheArchiveLacksTheDeletion)
+}
+
+func testDeleteWarnsIfTheArchiveLacksTheDeletion(t *testing.T) {
 	dir := t.TempDir()
 	h := newTenantHost(t, dir, "n1").start()
 	h.create("gone", 4096, 1)
@@ -302,6 +323,10 @@ func TestDeleteWarnsIfTheArchiveLacksTheDeletion(t *testing.T) {
 }
 
 func TestDeleteDoesNotAwaitEphemeralReplicas(t *testing.T) {
+	virtualtest.Run(t, testDeleteDoesNotAwaitEphemeralReplicas)
+}
+
+func testDeleteDoesNotAwaitEphemeralReplicas(t *testing.T) {
 	dir := t.TempDir()
 	primary, replica := newTenantHost(t, dir, "n1").start(), newTenantHost(t, dir, "n2")
 	primary.create("gone", 4096, 1)
@@ -323,6 +348,10 @@ func TestDeleteDoesNotAwaitEphemeralReplicas(t *testing.T) {
 }
 
 func TestUnregisterArchivesTheLastCommits(t *testing.T) {
+	virtualtest.Run(t, testUnregisterArchivesTheLastCommits)
+}
+
+func testUnregisterArchivesTheLastCommits(t *testing.T) {
 	h := newTenantHost(t, t.TempDir(), "n1").start()
 	h.create("tenant", 4096, 1)
 	dbtest.SQLite(t, h.path("tenant"), "PRAGMA busy_timeout=10000; INSERT INTO t VALUES(2)")
@@ -337,6 +366,10 @@ func TestUnregisterArchivesTheLastCommits(t *testing.T) {
 
 // The configured path is a link, whose target is deleted and then created again.
 func TestDeletedConfiguredFileIsReplicatedAgain(t *testing.T) {
+	virtualtest.Run(t, testDeletedConfiguredFileIsReplicatedAgain)
+}
+
+func testDeletedConfiguredFileIsReplicatedAgain(t *testing.T) {
 	h := newTenantHost(t, t.TempDir(), "n1")
 	cfg, target := h.cfg, filepath.Join(t.TempDir(), "data.db")
 	dbtest.Must(t, os.Symlink(target, h.path("app")))

@@ -5,13 +5,15 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A database that only its owner can read keeps that mode, unless FileMode is set.
-func TestPrivateFileStaysPrivate(t *testing.T) {
-	t.Parallel()
+func TestPrivateFileStaysPrivate(t *testing.T) { virtualtest.Run(t, testPrivateFileStaysPrivate) }
+
+func testPrivateFileStaysPrivate(t *testing.T) {
 	for _, asked := range []os.FileMode{0, 0o660} {
 		want := os.FileMode(0o600)
 		if asked != 0 {

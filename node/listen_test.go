@@ -8,14 +8,16 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/dir"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A node that listens on port 0 reports the actual HTTP port in its status. The archive's manifest records
 // both the node's name and its ID.
-func TestAnyPort(t *testing.T) {
-	t.Parallel()
+func TestAnyPort(t *testing.T) { virtualtest.Run(t, testAnyPort) }
+
+func testAnyPort(t *testing.T) {
 	data, archive := t.TempDir(), t.TempDir()
 	path := filepath.Join(t.TempDir(), "app.db")
 	dbtest.CreateTable(t, path)

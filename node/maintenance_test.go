@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream/apply"
@@ -189,8 +190,9 @@ func reseedFollower(t *testing.T, w *trio) {
 }
 
 // An unregistered database stays unregistered across restarts, even though the configuration names it.
-func TestUnregisteredInSpiteOfFlags(t *testing.T) {
-	t.Parallel()
+func TestUnregisteredInSpiteOfFlags(t *testing.T) { virtualtest.Run(t, testUnregisteredInSpiteOfFlags) }
+
+func testUnregisteredInSpiteOfFlags(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
 	dbtest.CreateTable(t, path)
@@ -200,7 +202,7 @@ func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
 	dbtest.Must(t, err)
 	client := func() *api.Client {
-		return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), Token: strings.TrimSpace(string(token))}
+		return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), HTTP: n.http, Token: strings.TrimSpace(string(token))}
 	}
 	dbtest.Must(t, client().Unregister(t.Context(), "app", 10*time.Second))
 	for range 2 {

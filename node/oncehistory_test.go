@@ -11,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store/sealed"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -24,7 +25,7 @@ const everyDeploy = "tracked"
 func callOnce(t *testing.T, r *testNode, id string, migrate func() bool) (last api.OnceStep) {
 	t.Helper()
 	r.waitFor("a serving node", func() bool { return r.node.Load() != nil })
-	ctx, cancel := context.WithTimeout(t.Context(), dbtest.Soon)
+	ctx, cancel := context.WithTimeout(virtualtest.Context(t), dbtest.Soon)
 	defer cancel()
 	n := r.node.Load()
 	req := api.Once{ID: id, Digest: "d", Command: "migrate " + id, EveryDeploy: id == everyDeploy, Dir: "/app"}
@@ -46,15 +47,16 @@ func callOnce(t *testing.T, r *testNode, id string, migrate func() bool) (last a
 
 // A rollback and a disaster recovery leave each migration applied exactly once. The archive is encrypted and has
 // two destinations, of which the first holds a damaged record.
-func TestOnceFollowsTheDatabase(t *testing.T) {
+func TestOnceFollowsTheDatabase(t *testing.T) { virtualtest.Run(t, testOnceFollowsTheDatabase) }
+
+func testOnceFollowsTheDatabase(t *testing.T) {
 	testenv.Extended(t, "recovers a cluster from its archive")
-	t.Parallel()
 	dir := t.TempDir()
 	path, key := filepath.Join(dir, "app.db"), filepath.Join(dir, "key")
 	recipients, _, err := sealed.EnsureKey(key)
 	dbtest.Must(t, err)
 	dbtest.CreateTable(t, path)
-	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Timing: "wan",
+	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}},
 		Archive: "file://" + filepath.Join(dir, "a"), ArchiveAlso: []string{"file://" + filepath.Join(dir, "b")},
 		ArchiveRecipients: recipients, ArchiveIdentities: []string{key}}
 	r := start(t, cfg)
@@ -120,8 +122,11 @@ func TestOnceFollowsTheDatabase(t *testing.T) {
 
 // A node that restarts while the primary is down reports a finished release as done.
 func TestOnceAfterRestartWithoutQuorum(t *testing.T) {
+	virtualtest.Run(t, testOnceAfterRestartWithoutQuorum)
+}
+
+func testOnceAfterRestartWithoutQuorum(t *testing.T) {
 	testenv.Extended(t, "waits for an election that cannot succeed")
-	t.Parallel()
 	dir := t.TempDir()
 	n1, path := startPrimary(t, dir)
 	callOnce(t, n1, "v1", func() bool { return dbtest.SQLite(t, path, "INSERT INTO t VALUES(77)") == "" })
@@ -141,7 +146,7 @@ func TestEveryDeployRunsAfterRestartApp(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
 	dbtest.CreateTable(t, path)
-	r := start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Timing: "wan",
+	r := start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}},
 		Exec: "exec sleep 600"})
 	runs := 0
 	for deploys := 1; deploys <= 2; deploys++ {

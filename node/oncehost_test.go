@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
@@ -18,9 +19,11 @@ import (
 //   - It works with more than state.MaxTaskDatabases databases.
 //   - A stray file in the database directory does not block it.
 //   - A second host reports success only after its replicas have the command's changes.
-func TestOnceForManyTenants(t *testing.T) {
+func TestOnceForManyTenants(t *testing.T) { virtualtest.Run(t, testOnceForManyTenants) }
+
+func testOnceForManyTenants(t *testing.T) {
 	dir := t.TempDir()
-	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), AuditInterval: -1, Timing: "wan"}
+	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), AuditInterval: -1}
 	dbtest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
 	dbtest.CreateTable(t, filepath.Join(cfg.DBDir, "t0.db"))
 	database, err := os.ReadFile(filepath.Join(cfg.DBDir, "t0.db"))
@@ -46,7 +49,7 @@ func TestOnceForManyTenants(t *testing.T) {
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
 	dbtest.Must(t, err)
 	at := func(r *testNode) *api.Client {
-		return &api.Client{Address: strings.TrimPrefix(r.url, "http://"), Token: strings.TrimSpace(string(token))}
+		return &api.Client{Address: strings.TrimPrefix(r.url, "http://"), HTTP: r.http, Token: strings.TrimSpace(string(token))}
 	}
 	cfg.Name, cfg.DataDir, cfg.DBDir = "n2", filepath.Join(dir, "n2"), filepath.Join(dir, "db2")
 	cfg.Nonvoter, cfg.Token, cfg.Peers = true, at(first).Token, []string{first.peer()}
@@ -96,7 +99,9 @@ func TestOnceForManyTenants(t *testing.T) {
 
 // A database can be listed in the configuration before its file exists. A migration that runs under "lsnode
 // once" may create that file. "lsnode once" must then wait until the new database is durable.
-func TestOnceCreatesDatabase(t *testing.T) {
+func TestOnceCreatesDatabase(t *testing.T) { virtualtest.Run(t, testOnceCreatesDatabase) }
+
+func testOnceCreatesDatabase(t *testing.T) {
 	for _, databases := range [][]string{{"app"}, nil} {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "app.db")
@@ -105,7 +110,7 @@ func TestOnceCreatesDatabase(t *testing.T) {
 		r.waitFor("the unmade database", func() bool { return r.database("app").State == api.StateUnmade })
 		token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
 		dbtest.Must(t, err)
-		client := &api.Client{Address: strings.TrimPrefix(r.url, "http://"), Token: strings.TrimSpace(string(token))}
+		client := &api.Client{Address: strings.TrimPrefix(r.url, "http://"), HTTP: r.http, Token: strings.TrimSpace(string(token))}
 		req := api.Once{ID: "v1", Digest: "d", Command: "migrate", Databases: databases}
 		var last api.OnceStep
 		var bookmarks map[string]string

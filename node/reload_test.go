@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
@@ -34,8 +35,9 @@ func (l *logBuffer) String() string {
 
 // On a configuration reload, a running node applies new databases and archive intervals, and logs the settings
 // that it cannot change. It ignores an invalid configuration.
-func TestReload(t *testing.T) {
-	t.Parallel()
+func TestReload(t *testing.T) { virtualtest.Run(t, testReload) }
+
+func testReload(t *testing.T) {
 	dir := t.TempDir()
 	first, second := filepath.Join(dir, "app.db"), filepath.Join(dir, "more.db")
 	dbtest.CreateTable(t, first)

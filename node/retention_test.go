@@ -14,6 +14,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving/retention"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
@@ -65,7 +66,10 @@ func (k *testArchive) addOldHistory() (exists func() bool) {
 // The longest retention of any member applies and is recorded. It survives that member's absence and the loss of
 // all nodes. Meanwhile every surface names the setting and the node.
 func TestRetentionBelongsToTheCluster(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testRetentionBelongsToTheCluster)
+}
+
+func testRetentionBelongsToTheCluster(t *testing.T) {
 	k := newTestArchive(t)
 	first, second := k.config(), k.config()
 	first.ArchivePolicy.Retention = time.Hour
@@ -95,8 +99,7 @@ func TestRetentionBelongsToTheCluster(t *testing.T) {
 func TestRecoveryWithoutRecordHoldsOldHistoryUntilRetentionIsSet(t *testing.T) {
 	t.Parallel()
 	for name, record := range map[string]string{"missing": "", "corrupt": "{"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		virtualtest.RunSub(t, name, func(t *testing.T) {
 			k := newTestArchive(t)
 			exists := k.addOldHistory()
 			if record != "" {
@@ -135,7 +138,10 @@ func (fullStore) Replace(context.Context, string, string, []byte, store.Meta) (s
 
 // A shorter retention makes room although neither the record nor cluster.json can be written.
 func TestShorterRetentionAppliesInAFullStore(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testShorterRetentionAppliesInAFullStore)
+}
+
+func testShorterRetentionAppliesInAFullStore(t *testing.T) {
 	k := newTestArchive(t)
 	exists := k.addOldHistory()
 	cfg, reload := k.config(), make(chan Config)
@@ -162,7 +168,10 @@ func TestShorterRetentionAppliesInAFullStore(t *testing.T) {
 // A node vouches for its destination only while it finds the primary's uploads there. A copy of the archive has
 // the right owner and epoch, but falls behind.
 func TestFollowerDetectsThatPrimaryArchivesElsewhere(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testFollowerDetectsThatPrimaryArchivesElsewhere)
+}
+
+func testFollowerDetectsThatPrimaryArchivesElsewhere(t *testing.T) {
 	k := newTestArchive(t)
 	first := k.config()
 	dbtest.CreateTable(t, first.Databases[0].Path)

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/extension"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
@@ -26,6 +28,7 @@ import (
 type testNode struct {
 	t    *testing.T
 	url  string
+	http *http.Client
 	stop func()
 	node atomic.Pointer[Node] // nil while the node is not serving
 
@@ -47,9 +50,12 @@ func startWith(t *testing.T, cfg Config) *testNode {
 		t.Skip("starts real nodes")
 	}
 	dbtest.Must(t, durable.Remove(filepath.Join(cfg.DataDir, "http.json"))) // remove the address file of an earlier run
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.WithoutCancel(virtualtest.Context(t)))
 	done := make(chan error, 1)
-	r := &testNode{t: t}
+	r := &testNode{t: t, http: virtualtest.HTTPClient(t)}
+	if vtime.Active() {
+		cfg.Worker = nil // a child process cannot live in virtual time
+	}
 	go func() { done <- run(ctx, cfg, r.node.Store) }()
 	stopped := false
 	r.stop = func() {
@@ -118,7 +124,7 @@ func (r *testNode) waitFor(what string, is func() bool) {
 // fails.
 func (r *testNode) get(path string) string {
 	r.t.Helper()
-	response, err := http.Get(r.url + path)
+	response, err := r.http.Get(r.url + path)
 	if err != nil {
 		return err.Error()
 	}
@@ -156,7 +162,7 @@ func TestMetricsAreCounted(t *testing.T) {
 	// Send a sync request to both nodes. The follower n2 rejects it, so only the primary's sync metric
 	// increases.
 	for _, n := range []*testNode{n1, n2} {
-		response, err := http.Post(n.url+"/v1/databases/app/sync?timeout=5s", "", nil)
+		response, err := n.http.Post(n.url+"/v1/databases/app/sync?timeout=5s", "", nil)
 		dbtest.Must(t, err)
 		dbtest.Must(t, response.Body.Close())
 	}
@@ -253,7 +259,7 @@ func TestRunRefusesAtOnce(t *testing.T) {
 	dbtest.CreateTable(t, path)
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0"}
 	start(t, cfg)
-	ctx, cancel := context.WithTimeout(t.Context(), dbtest.Soon)
+	ctx, cancel := context.WithTimeout(virtualtest.Context(t), dbtest.Soon)
 	defer cancel()
 	if err := Run(ctx, cfg); err == nil || ctx.Err() != nil {
 		t.Errorf("a second node on one data dir: %v", err)

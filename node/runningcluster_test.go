@@ -9,6 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
@@ -16,7 +17,10 @@ import (
 // fails with an error that names the address to join; with Config.OrJoin it joins instead. Once the cluster has
 // stopped, a bootstrap succeeds, and the previous cluster can no longer write to the archive.
 func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testRunningClusterIsNotBootstrappedAgain)
+}
+
+func testRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 	k := newTestArchive(t)
 	first := k.config()
 	dbtest.CreateTable(t, first.Databases[0].Path)
@@ -54,8 +58,9 @@ func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 // A user who supplies a cluster token may mean to join an existing cluster. A node looks for that cluster
 // through its peers or its archive. If it has neither, it must log a warning when it bootstraps a new cluster.
 // There is no warning if the node generated the token itself.
-func TestUncheckedBootstrapIsLogged(t *testing.T) {
-	t.Parallel()
+func TestUncheckedBootstrapIsLogged(t *testing.T) { virtualtest.Run(t, testUncheckedBootstrapIsLogged) }
+
+func testUncheckedBootstrapIsLogged(t *testing.T) {
 	for _, token := range []string{"", secure.NewToken().Reveal()} {
 		log := new(logBuffer)
 		n := startWith(t, Config{Name: "n1", DataDir: t.TempDir(), DBDir: t.TempDir(), Token: token, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0",

@@ -113,7 +113,7 @@ func TestSinkGetsExistingRows(t *testing.T) {
 	n1.waitFor("a cursor", func() bool { return strings.Contains(n1.get("/v1/status"), `"id":"lsb1-`) })
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, api.TokenFile))
 	dbtest.Must(t, err)
-	client := &api.Client{Address: strings.TrimPrefix(n1.url, "http://"), Token: strings.TrimSpace(string(token))}
+	client := &api.Client{Address: strings.TrimPrefix(n1.url, "http://"), HTTP: n1.http, Token: strings.TrimSpace(string(token))}
 	received := func(rows, begins int) func() bool {
 		return func() bool { return in.count(`"after":{"a":4711}`) == rows && in.count(`"event":"begin"`) == begins }
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
@@ -32,7 +33,9 @@ func (l *syncBuffer) String() string {
 
 // On a first start without a database, the node logs that it bootstraps, that it waits for the application,
 // and how to add a host. It logs no warning and does not repeat the waiting message.
-func TestFirstStartExplainsItself(t *testing.T) {
+func TestFirstStartExplainsItself(t *testing.T) { virtualtest.Run(t, testFirstStartExplainsItself) }
+
+func testFirstStartExplainsItself(t *testing.T) {
 	var log syncBuffer
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")

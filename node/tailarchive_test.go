@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
@@ -23,7 +24,7 @@ func (k *testArchive) wantArchived(rows string) {
 }
 
 func (k *testArchive) client(n *testNode) *api.Client {
-	return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), Token: k.token.Reveal()}
+	return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), HTTP: n.http, Token: k.token.Reveal()}
 }
 
 // slowPolicy has intervals so long that no scheduled archiving happens during a test.
@@ -33,8 +34,7 @@ var slowPolicy = ArchivePolicy{Segment: 20 * time.Minute, Compaction: []time.Dur
 // interval. This matters because the host's disk may be deleted with its container.
 func TestStopArchivesTail(t *testing.T) {
 	t.Parallel()
-	t.Run("of a lone node", func(t *testing.T) {
-		t.Parallel()
+	virtualtest.RunSub(t, "of a lone node", func(t *testing.T) {
 		k := newTestArchive(t)
 		cfg := k.config()
 		cfg.ArchivePolicy = slowPolicy
@@ -50,14 +50,13 @@ func TestStopArchivesTail(t *testing.T) {
 		n.stop()
 		k.wantArchived("1 2")
 	})
-	t.Run("while failover is paused", func(t *testing.T) {
-		t.Parallel()
+	virtualtest.RunSub(t, "while failover is paused", func(t *testing.T) {
 		k := newTestArchive(t)
 		var nodes []*testNode
 		var first Config
 		for _, name := range []string{"n1", "n2", "n3"} {
 			cfg := k.config()
-			cfg.Name, cfg.ArchivePolicy, cfg.Timing = name, slowPolicy, "wan"
+			cfg.Name, cfg.ArchivePolicy = name, slowPolicy
 			if len(nodes) == 0 {
 				first = cfg
 				dbtest.CreateTable(t, first.Databases[0].Path)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -51,7 +52,10 @@ func (r *testNode) awaitLockedOut() {
 }
 
 func TestResetToImageContinuesAboveArchive(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testResetToImageContinuesAboveArchive)
+}
+
+func testResetToImageContinuesAboveArchive(t *testing.T) {
 	testenv.Extended(t, "restarts a node several times")
 	k := newTestArchive(t)
 	cfg := k.config()
@@ -67,7 +71,10 @@ func TestResetToImageContinuesAboveArchive(t *testing.T) {
 }
 
 func TestCopyBesideRunningNodeNeverTakesArchive(t *testing.T) {
-	t.Parallel()
+	virtualtest.Run(t, testCopyBesideRunningNodeNeverTakesArchive)
+}
+
+func testCopyBesideRunningNodeNeverTakesArchive(t *testing.T) {
 	testenv.Extended(t, "restarts a node several times")
 	k := newTestArchive(t)
 	cfg, clone := k.config(), k.config()
@@ -84,8 +91,9 @@ func TestCopyBesideRunningNodeNeverTakesArchive(t *testing.T) {
 	k.archiveRow(n, cfg, 3)
 }
 
-func TestAdoptGivesArchiveBack(t *testing.T) {
-	t.Parallel()
+func TestAdoptGivesArchiveBack(t *testing.T) { virtualtest.Run(t, testAdoptGivesArchiveBack) }
+
+func testAdoptGivesArchiveBack(t *testing.T) {
 	testenv.Extended(t, "starts two clusters")
 	for _, withToken := range []bool{true, false} {
 		k := newTestArchive(t)

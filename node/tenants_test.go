@@ -12,15 +12,18 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/feature"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A read replica stores only the databases that match Config.Take, each in its tenant's directory.
-func TestReplicaTakesSome(t *testing.T) {
+func TestReplicaTakesSome(t *testing.T) { virtualtest.Run(t, testReplicaTakesSome) }
+
+func testReplicaTakesSome(t *testing.T) {
 	dir := t.TempDir()
-	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), DBDirNested: true, AuditInterval: -1, Timing: "wan"}
+	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), DBDirNested: true, AuditInterval: -1}
 	for _, tenant := range []string{"eu", "us"} {
 		dbtest.Must(t, os.MkdirAll(filepath.Join(cfg.DBDir, tenant), 0o755))
 		dbtest.CreateTable(t, filepath.Join(cfg.DBDir, tenant, "app.db"))
@@ -43,7 +46,7 @@ func TestReplicaTakesSome(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(cfg.DBDir, "us")); !os.IsNotExist(err) {
 		t.Errorf("there is a copy that was not to be taken: %v", err)
 	}
-	client := api.Client{Address: strings.TrimPrefix(first.url, "http://"), Token: cfg.Token}
+	client := api.Client{Address: strings.TrimPrefix(first.url, "http://"), HTTP: first.http, Token: cfg.Token}
 	for db, nodes := range map[string]int{"eu--app": 2, "us--app": 1} {
 		v, err := client.Verify(t.Context(), db, false, dbtest.Soon)
 		if err != nil || !v.Equal() || len(v.Nodes) != nodes {
@@ -90,7 +93,9 @@ func TestOpenFilesAtRest(t *testing.T) {
 }
 
 // Tenants with escaped names have the same path on a follower. A corrupt or empty tenant leaves both nodes ready.
-func TestTenantsAreIndependent(t *testing.T) {
+func TestTenantsAreIndependent(t *testing.T) { virtualtest.Run(t, testTenantsAreIndependent) }
+
+func testTenantsAreIndependent(t *testing.T) {
 	dir := t.TempDir()
 	primary, follower := newTenantHost(t, dir, "n1"), newTenantHost(t, dir, "n2")
 	tenants := map[string]string{"kim_40example.com---app": "kim@example.com/app", "xn-_2dp1ai---a_3fb_25_23---": "xn--p1ai/a?b%#",
@@ -134,7 +139,9 @@ func TestTenantsAreIndependent(t *testing.T) {
 }
 
 // A database with an escaped name waits for a member whose recorded version cannot decode the name.
-func TestEscapedNameWaitsForUpgrade(t *testing.T) {
+func TestEscapedNameWaitsForUpgrade(t *testing.T) { virtualtest.Run(t, testEscapedNameWaitsForUpgrade) }
+
+func testEscapedNameWaitsForUpgrade(t *testing.T) {
 	testenv.Extended(t, "restarts nodes")
 	dir := t.TempDir()
 	primary, follower := newTenantHost(t, dir, "n1").start(), newTenantHost(t, dir, "n2")
@@ -160,6 +167,10 @@ func TestEscapedNameWaitsForUpgrade(t *testing.T) {
 }
 
 func TestDiscoveredFileCanBeRegisteredUnderAnotherName(t *testing.T) {
+	virtualtest.Run(t, testDiscoveredFileCanBeRegisteredUnderAnotherName)
+}
+
+func testDiscoveredFileCanBeRegisteredUnderAnotherName(t *testing.T) {
 	const escaped = "kim_40example.com---"
 	h := newTenantHost(t, t.TempDir(), "n1")
 	path := h.path("kim@example.com")
@@ -180,6 +191,10 @@ func TestDiscoveredFileCanBeRegisteredUnderAnotherName(t *testing.T) {
 }
 
 func TestStopWithIdleTenantsNeedsNoArchive(t *testing.T) {
+	virtualtest.Run(t, testStopWithIdleTenantsNeedsNoArchive)
+}
+
+func testStopWithIdleTenantsNeedsNoArchive(t *testing.T) {
 	testenv.Extended(t, "archives ten databases and restarts")
 	dir := t.TempDir()
 	h := newTenantHost(t, dir, "n1")

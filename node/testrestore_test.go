@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
@@ -15,8 +16,9 @@ import (
 // A follower tests the archive by restoring a database from it, and all nodes report when that happened. If a
 // byte in the archived snapshot is corrupt, the test restore fails. The primary then emits an event and uploads
 // a new snapshot.
-func TestArchiveTestRestore(t *testing.T) {
-	t.Parallel()
+func TestArchiveTestRestore(t *testing.T) { virtualtest.Run(t, testArchiveTestRestore) }
+
+func testArchiveTestRestore(t *testing.T) {
 	dir := t.TempDir()
 	archive := filepath.Join(dir, "archive")
 	path := filepath.Join(dir, "app.db")
@@ -25,13 +27,13 @@ func TestArchiveTestRestore(t *testing.T) {
 	dbtest.SQLite(t, path, "INSERT INTO t SELECT hex(randomblob(2000)) FROM generate_series(1,50)")
 	cfg := Config{
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Name: "app", Path: path}}, Archive: "file://" + archive,
-		AuditInterval: -1, Embedded: true, Timing: "wan", ArchivePolicy: ArchivePolicy{Test: -1},
+		AuditInterval: -1, Embedded: true, ArchivePolicy: ArchivePolicy{Test: -1},
 	}
 	n1 := start(t, cfg)
 	n1.waitFor("a term as primary", func() bool { return n1.state("app") == api.StatePrimary })
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
 	dbtest.Must(t, err)
-	client := &api.Client{Address: strings.TrimPrefix(n1.url, "http://"), Token: strings.TrimSpace(string(token))}
+	client := &api.Client{Address: strings.TrimPrefix(n1.url, "http://"), HTTP: n1.http, Token: strings.TrimSpace(string(token))}
 	cfg.Name, cfg.DataDir, cfg.Databases = "n2", filepath.Join(dir, "n2"), []Database{{Name: "app", Path: filepath.Join(dir, "copy.db")}}
 	cfg.Peers, cfg.Token = []string{n1.peer()}, client.Token
 	n2 := start(t, cfg)

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/proxy"
@@ -37,7 +39,7 @@ type trioNode struct {
 	proxyAddr string // address on which this node's proxy listens
 }
 
-// newTrio starts the three nodes. They use WAN timing so that a short stall on a busy machine does not
+// newTrio starts the three nodes. In real time they use WAN timing so that a short stall on a busy machine does not
 // cause a failover.
 func newTrio(t *testing.T) *trio {
 	t.Helper()
@@ -48,13 +50,17 @@ func newTrio(t *testing.T) *trio {
 	for i := range 3 {
 		n := &trioNode{path: filepath.Join(w.dir, fmt.Sprintf("app%d", i+1), "app.db")}
 		dbtest.Must(t, os.MkdirAll(filepath.Dir(n.path), 0o755))
-		app := httptest.NewServer(http.HandlerFunc(n.serve))
+		app := &httptest.Server{Listener: virtualtest.Listen(t), Config: &http.Server{Handler: http.HandlerFunc(n.serve)}}
+		app.Start()
 		t.Cleanup(app.Close)
 		n.proxyAddr = freeAddress(t)
 		n.cfg = Config{
 			Name: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(w.dir, fmt.Sprintf("n%d", i+1)),
 			Databases: []Database{{Name: "app", Path: n.path}}, Proxies: []proxy.Route{{Listen: n.proxyAddr, Target: strings.TrimPrefix(app.URL, "http://")}},
-			AuditInterval: -1, Embedded: true, Token: w.token, Timing: "wan", ProxyRules: proxy.Rules{Hold: dbtest.Soon},
+			AuditInterval: -1, Embedded: true, Token: w.token, ProxyRules: proxy.Rules{Hold: dbtest.Soon},
+		}
+		if !vtime.Active() {
+			n.cfg.Timing = "wan"
 		}
 		if i == 0 {
 			dbtest.CreateTable(t, n.path)
@@ -100,6 +106,11 @@ func (w *trio) restart(n *trioNode) {
 
 func freeAddress(t *testing.T) string {
 	t.Helper()
+	if vtime.Active() {
+		l := virtualtest.Listen(t)
+		defer l.Close()
+		return l.Addr().String()
+	}
 	address, err := ports.Address()
 	dbtest.Must(t, err)
 	return address
@@ -189,21 +200,24 @@ func (w *trio) others(n *trioNode) (others []*trioNode) {
 
 // client returns an API client for a node, authorized to change the cluster.
 func (w *trio) client(n *trioNode) *api.Client {
-	return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), Token: w.token}
+	return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), HTTP: n.http, Token: w.token}
 }
 
-// TestTrio runs a sequence of subtests on one three-node cluster.
+// TestTrio runs each subtest on a new three-node cluster.
 func TestTrio(t *testing.T) {
 	t.Parallel()
-	w := newTrio(t)
-	w.subtest("proxies through switchover", proxiesThroughSwitchover)
-	w.subtest("proxy holds without primary", proxyHoldsWithoutPrimary)
-	w.subtest("pause shows", pauseIsReported)
-	w.subtest("register while running", registerWhileRunning)
-	w.subtest("follower forwards operator requests", followerForwards)
+	for name, test := range map[string]func(*testing.T, *trio){
+		"proxies through switchover":          proxiesThroughSwitchover,
+		"proxy holds without primary":         proxyHoldsWithoutPrimary,
+		"pause shows":                         pauseIsReported,
+		"register while running":              registerWhileRunning,
+		"follower forwards operator requests": followerForwards,
+	} {
+		virtualtest.RunSub(t, name, func(t *testing.T) { test(t, newTrio(t)) })
+	}
 }
 
-// TestTrioWithDamagedFiles runs the subtests that damage a file on a second cluster, in parallel with TestTrio.
+// TestTrioWithDamagedFiles runs the subtests that damage a file in real time, because they depend on its timestamps.
 func TestTrioWithDamagedFiles(t *testing.T) {
 	t.Parallel()
 	w := newTrio(t)
@@ -260,7 +274,7 @@ func (b *browser) visit(turn int) {
 }
 
 // Clients of any node's proxy never see the row count decrease, across switchovers and a primary's shutdown. No
-// request to a running node fails, except with status 502 if a primary lost its lease unexpectedly.
+// request to a running node fails.
 func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	var (
 		wg   sync.WaitGroup
@@ -272,11 +286,12 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	for range 6 {
 		jar, err := cookiejar.New(nil)
 		dbtest.Must(t, err)
-		b := &browser{w: w, down: &down, http: &http.Client{Jar: jar, Timeout: dbtest.Soon}}
+		b := &browser{w: w, down: &down, http: &http.Client{Jar: jar, Transport: w.nodes[0].http.Transport, Timeout: dbtest.Soon}}
 		all = append(all, b)
 		wg.Go(func() {
 			for turn := 0; !over.Load(); turn++ {
 				b.visit(turn)
+				time.Sleep(5 * time.Millisecond)
 			}
 		})
 	}
@@ -299,20 +314,17 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	over.Store(true)
 	wg.Wait()
 	w.restart(old)
-	// This test changed the primary three times, so the epoch should have grown by three. If it grew by more, a
-	// primary probably lost its lease, as can happen on an overloaded host. The outcome of some writes is then
-	// unknown, so status 502 is acceptable.
-	lapsed := w.primary().status().Epoch > epoch+3
+	if got := w.primary().status().Epoch; got != epoch+3 {
+		t.Errorf("three changes of primary led from epoch %d to %d", epoch, got)
+	}
 	reads, local := 0, 0
 	for _, b := range all {
 		for _, text := range b.failed {
-			if !lapsed || !strings.Contains(text, ": 502 ") {
-				t.Error(text)
-			}
+			t.Error(text)
 		}
 		reads, local = max(reads, b.seen), local+b.local
 	}
-	t.Logf("%d rows, %d reads answered where they were asked, a lease lapsed: %v", reads, local, lapsed)
+	t.Logf("%d rows, %d reads answered where they were asked", reads, local)
 	if reads < 10 || local < 10 {
 		t.Error("too few")
 	}
@@ -329,7 +341,7 @@ func proxyHoldsWithoutPrimary(t *testing.T, w *trio) {
 	})
 	done := make(chan string, 1)
 	go func() {
-		answer, err := http.Post("http://"+follower.proxyAddr, "", nil)
+		answer, err := follower.http.Post("http://"+follower.proxyAddr, "", nil)
 		if err != nil {
 			done <- err.Error()
 			return

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -43,11 +44,16 @@ func Must(t *testing.T, err error) {
 	}
 }
 
+func output(name string, args ...string) (out []byte, err error) {
+	virtualtest.InRealTime(func() { out, err = exec.Command(name, args...).CombinedOutput() })
+	return out, err
+}
+
 // Run runs a command and returns its trimmed output. It stops the test if the command fails.
 func Run(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	testenv.Tool(t, name)
-	out, err := exec.Command(name, args...).CombinedOutput()
+	out, err := output(name, args...)
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", name, args, err, out)
 	}
@@ -63,7 +69,7 @@ func SQLite(t *testing.T, path, sql string) string {
 
 // TrySQLite is like [SQLite] for statements that may fail, in which case it returns the error text.
 func TrySQLite(path, sql string) string {
-	out, err := exec.Command("sqlite3", "-bail", "-cmd", ".timeout 10000", path, sql).CombinedOutput()
+	out, err := output("sqlite3", "-bail", "-cmd", ".timeout 10000", path, sql)
 	if err != nil {
 		return fmt.Sprintf("%v: %s", err, out)
 	}
