@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/proxy"
@@ -22,7 +23,7 @@ func TestPortInUse(t *testing.T) {
 		{HTTP: taken},
 		{HTTP: "127.0.0.1:0", Proxies: []proxy.Route{{Listen: taken, Target: "127.0.0.1:1"}}},
 	} {
-		n := &httpEndpoints{Config: &cfg}
+		n := &httpEndpoints{Config: &cfg, Network: network.From(t.Context())}
 		if err := n.checkPortsFree(); err == nil || !strings.Contains(err.Error(), taken) {
 			t.Errorf("%+v: %v", cfg, err)
 		}
