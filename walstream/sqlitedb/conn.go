@@ -71,7 +71,10 @@ func (db *DB) Conn(ctx context.Context) (*Conn, error) {
 		if db.Emptied() { // opening a file that was truncated to nothing would make SQLite delete the WAL and lose its commits
 			return nil, db.refuse(Malformed, ErrEmptied)
 		}
-		var err error
+		err := db.checkIndexWritable()
+		if err != nil {
+			return nil, fmt.Errorf("connect to %s: %w", db.path, err)
+		}
 		if c, err = dial(db.realPath, db.busyTimeout); err != nil {
 			if sqliteCode(err) == sqlite3.ErrCorrupt || sqliteCode(err) == sqlite3.ErrNotADB {
 				return nil, db.refuse(Malformed, err)

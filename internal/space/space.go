@@ -1,0 +1,72 @@
+// Package space decides how much of a disk lsnode's own files may use.
+//
+// History, which lsnode can shorten, leaves at least as much space free as it uses; see [Limit]. A copy, which is
+// useless unless complete, starts only if it fits; see [Check]. If the free space is unknown, nothing is restricted.
+package space
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"syscall"
+)
+
+const (
+	megabyte = 1 << 20
+	// A copy leaves a sixteenth of its size free, within these bounds.
+	minMargin, maxMargin = megabyte, 64 * megabyte
+)
+
+// Free returns the available bytes on the file system that holds path, or would hold it. It returns false if they
+// are unknown.
+func Free(path string) (bytes int64, known bool) {
+	for {
+		bytes, err := available(path)
+		if !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
+			return bytes, err == nil
+		}
+		path = filepath.Dir(path)
+	}
+}
+
+// Limit returns the size to which a log in dir should be trimmed, given its present size and its configured limit.
+func Limit(dir string, used, configured int64) int64 {
+	if free, known := Free(dir); known {
+		return min(configured, (used+free)/2)
+	}
+	return configured
+}
+
+// MinSegment is the size below which free space does not end a log's segment file.
+const MinSegment = megabyte
+
+// Segment returns the size at which a log in dir should start a new segment file. A log is trimmed by whole files, so
+// they must be small compared with the free space.
+func Segment(dir string, configured int64) int64 {
+	if free, known := Free(dir); known {
+		return min(configured, max(free/8, MinSegment))
+	}
+	return configured
+}
+
+// Check returns an error that wraps [syscall.ENOSPC] unless the given number of bytes fits into dir with a margin.
+func Check(dir string, bytes int64) error {
+	needed := bytes + min(max(bytes/16, minMargin), maxMargin)
+	if free, known := Free(dir); known && free < needed {
+		return &shortage{dir, needed, free}
+	}
+	return nil
+}
+
+type shortage struct {
+	dir          string
+	needed, free int64
+}
+
+func (s *shortage) Error() string {
+	return fmt.Sprintf("not enough disk space: %s needs %d MB, but has %d MB free; free some space there", s.dir,
+		(s.needed+megabyte-1)/megabyte, s.free/megabyte)
+}
+
+func (s *shortage) Unwrap() error { return syscall.ENOSPC }
