@@ -48,6 +48,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	idle := time.NewTimer(r.c.IdleAfter)
 	defer idle.Stop()
 	next := r.checkpointInterval() // WAL length that triggers the next checkpoint
+	var retry <-chan time.Time     // set while readers keep a long WAL from restarting
 	for {
 		isIdle := false
 		select {
@@ -60,7 +61,13 @@ func (r *Replica) Run(ctx context.Context) error {
 			}
 		case <-idle.C:
 			isIdle = true
+		case <-retry:
+			if r.obstructed() {
+				retry = time.After(readerPoll)
+				continue
+			}
 		}
+		copied := r.files.Index.Backfill()
 		var blocked bool
 		var err error
 		sqlitedb.Apart(func() { blocked, err = r.checkpoint(ctx, isIdle) })
@@ -73,6 +80,11 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 		if err != nil && ctx.Err() == nil {
 			r.c.Logger.Error("replica checkpoint failed; retrying", "path", r.c.DB.Path(), "error", err)
+		}
+		// Poll only while there is progress or an obstacle to wait for.
+		if retry = nil; blocked && err == nil && r.walFrames() >= 4*r.c.CheckpointFrames &&
+			(r.files.Index.Backfill() != copied || r.obstructed()) {
+			retry = time.After(readerPoll)
 		}
 		next = r.walFrames() + r.checkpointInterval()
 		switch {
@@ -89,6 +101,27 @@ func (r *Replica) Run(ctx context.Context) error {
 			})
 		}
 	}
+}
+
+// readerPoll is how often Run checks whether the readers that kept a long WAL from restarting have finished.
+const readerPoll = 50 * time.Millisecond
+
+// obstructed reports whether a lock prevents the next step toward a WAL restart: a complete checkpoint, or after
+// that the restart itself.
+func (r *Replica) obstructed() bool {
+	held := func(lock int64) bool {
+		_, held, err := sqlitefile.Holder(r.files.Shm, lock)
+		return held || err != nil
+	}
+	end := r.walFrames()
+	copied := r.files.Index.Backfill() == end
+	for i := range sqlitefile.ReadLocks {
+		mark, _ := r.files.Index.ReadMark(i) // mark 0 is always zero, and an unused mark is the highest number
+		if (copied && i > 0 || !copied && mark < end) && held(sqlitefile.LockRead(i)) {
+			return true
+		}
+	}
+	return held(sqlitefile.LockCheckpoint)
 }
 
 // checkpointInterval returns how many frames the WAL may grow before the next checkpoint. The value is
