@@ -9,7 +9,6 @@ import (
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
@@ -46,30 +45,4 @@ func (n *Node) housekeeping(ctx context.Context) error {
 		n.trimLog(ctx)
 	}
 	return nil
-}
-
-// trimLog drops the oldest transactions to keep the transaction log within its size limit.
-//
-// A node that still needs the dropped transactions is repaired page by page instead. An archive that still
-// needs them gets a gap, and continues from a snapshot.
-//
-// Until a replica is flushed to disk, it needs the log to recover from a power loss. So trimLog flushes the
-// replicas first. If that fails, it trims anyway, because the disk may be full.
-func (n *Node) trimLog(ctx context.Context) {
-	if n.shared.TXLog.Exceeds(n.cfg.LogBytes) {
-		n.databases.SyncReplicas(ctx)
-	}
-	dropped, err := n.shared.TXLog.Trim(func(string) walstream.Position { return walstream.Position{} }, n.cfg.LogBytes)
-	if err != nil {
-		n.log.Error("cannot trim the log", "error", err)
-	}
-	for _, d := range dropped {
-		n.log.Info("dropped old transactions from the log", "database", d.Database, "from", d.From, "to", d.To)
-		n.archives.CountEarlyDrops(d)
-		if b := n.databases.Known(d.Database); b != nil {
-			if err := b.FlushTable(context.Background()); err != nil {
-				n.log.Warn("cannot flush page checksums", "database", d.Database, "error", err)
-			}
-		}
-	}
 }

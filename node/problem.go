@@ -3,23 +3,25 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 const (
-	// problemInterval is how often a read replica checks whether it has a problem.
+	// problemInterval is how often a node checks whether it has a problem.
 	problemInterval = 2 * time.Second
 	// problemLag is the lag from which a read replica reports [api.ProblemLagging]. The alert LsnodeLag uses the
 	// same limit.
 	problemLag = 10 * time.Second
 )
 
-// announceProblems publishes this read replica's problem by gossip until ctx is done. Every node can thus pick
+// announceProblems publishes this node's problem by gossip until ctx is done. Every node can thus pick
 // out the few replicas that need attention without querying them all.
 func (n *Node) announceProblems(ctx context.Context) error {
 	for backoff.Until(ctx, aligned.After(problemInterval)) {
@@ -28,8 +30,15 @@ func (n *Node) announceProblems(ctx context.Context) error {
 	return nil
 }
 
-// problem returns the most fundamental reason why this read replica does not serve current data, or "".
+// problem returns the most fundamental reason why this read replica does not serve current data, or "". Any other
+// node reports only that it keeps failing to follow the primary, because a sync then cannot count on it.
 func (n *Node) problem() api.Problem {
+	if !n.cfg.Nonvoter {
+		if slices.ContainsFunc(n.databases.All(), (*database.Database).Stalled) {
+			return api.ProblemNotReady
+		}
+		return ""
+	}
 	if n.cluster.NoInbound() {
 		return api.ProblemUnreachable
 	}

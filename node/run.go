@@ -114,7 +114,8 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log, Network: network.From(ctx)}
 	n.shared = &dbfile.Shared{
 		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
-		NodeName: cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
+		ReadReplica: cfg.Nonvoter,
+		NodeName:    cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
 	}
 	if cfg.FileMode != config.DefaultFileMode { // by default, leave the mode of an application's own file unchanged
 		n.shared.FileMode = cfg.FileMode
@@ -458,9 +459,7 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.overviews.RefreshRestorable(ctx) })
 	group.Go(func() error { return n.archives.RenewProofs(ctx) })
 	group.Go(func() error { n.vote.ApplyConfig(ctx); return nil })
-	if n.cfg.Nonvoter {
-		group.Go(func() error { return n.announceProblems(ctx) })
-	}
+	group.Go(func() error { return n.announceProblems(ctx) })
 	if n.cfg.AuditInterval > 0 {
 		group.Go(func() error { return n.verifier.Audit(ctx) })
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -163,6 +166,10 @@ func (e *execution) checkOrder(o, newer *opened) error {
 		e.newest = o
 		if o.header.Commit == 0 {
 			return objectError(o.step, fmt.Errorf("%w: the database has no pages", ltxfile.ErrCorrupt))
+		}
+		// A replica's restore is retried automatically, and would fill the disk each time.
+		if file, ok := e.w.(*os.File); ok && e.options.Mark == sqlitefile.MarkFenced {
+			return space.Check(filepath.Dir(file.Name()), int64(o.header.Commit)*int64(o.header.PageSize))
 		}
 		return nil
 	}

@@ -108,7 +108,8 @@ type Node struct {
 	// automatically when it stops.
 	ReadReplica bool `json:"read_replica,omitempty"`
 	Ephemeral   bool `json:"ephemeral,omitempty"`
-	// Problem is the problem that a live read replica last reported. Older versions never report one.
+	// Problem is the problem that a live node last reported. A voter reports only [ProblemNotReady], if it
+	// keeps failing to replicate. Older versions never report one.
 	Problem Problem `json:"problem,omitempty"`
 	// Application and JobWorker are the last reported states of the node's --exec and --exec-primary processes.
 	// Each is omitted if the node is known to have no such process.

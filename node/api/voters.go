@@ -19,12 +19,12 @@ type Voters struct {
 }
 
 // CountVoters computes the cluster's failure tolerance from its voting members, including the archive if it
-// votes. Writes need a quorum of live voters with free disk space, one of which may be primary.
+// votes. Writes need a quorum of live voters that replicate and have disk space, one of which may be primary.
 func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	var (
-		all, alive          int
-		full, able, blocked []string
-		declines            bool
+		all, alive                   int
+		full, stalled, able, blocked []string
+		declines                     bool
 	)
 	for _, n := range nodes {
 		if n.NoUDP {
@@ -40,6 +40,8 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 			continue
 		case n.DiskFull:
 			full = append(full, n.Name)
+		case n.Problem != "":
+			stalled = append(stalled, n.Name)
 		case n.NoPromote:
 			declines = true
 		default:
@@ -54,7 +56,7 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 		}
 	}
 	spare := majority.Of(all).Spare(alive)
-	v.MayFail = max(0, min(spare-len(full), len(able)-1))
+	v.MayFail = max(0, min(spare-len(full)-len(stalled), len(able)-1))
 	var notes []string
 	if len(v.Dead) > 0 {
 		notes = append(notes, deadNote(v.Dead, min(spare, v.MayFail)))
@@ -63,11 +65,15 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 		notes = append(notes, "A voter's disk is full on "+strings.Join(full, ", ")+
 			": a failover may not be possible, and sync cannot count on that voter. Free some space there")
 	}
+	if len(stalled) > 0 {
+		notes = append(notes, "Replication fails on "+strings.Join(stalled, ", ")+
+			": sync cannot count on that voter. Run lsnode status there for the cause")
+	}
 	switch {
 	case !declines || spare < 0:
-	case len(able) == 0 && len(full) == 0:
+	case len(able) == 0 && len(full)+len(stalled) == 0:
 		notes = append(notes, "No live voter may be primary: start a host that may, or restart a voter without --no-promote")
-	case len(able) == 1 && spare > len(full):
+	case len(able) == 1 && spare > len(full)+len(stalled):
 		notes = append(notes, "Only "+able[0]+" may be primary, so writes stop if it fails. Restart another voter without --no-promote")
 	}
 	if len(blocked) > 0 {

@@ -12,6 +12,9 @@ func makeNodes(word string) (nodes []Node) {
 	for i, c := range word {
 		nodes = append(nodes, Node{Name: "n" + string(rune('1'+i)), Voter: c != 'r', Alive: c != 'x',
 			NoPromote: c == 'n', DiskFull: c == 'f', NoUDP: c == 'u'})
+		if c == 's' { // a voter whose replication has stalled
+			nodes[i].Problem = ProblemNotReady
+		}
 	}
 	return nodes
 }
@@ -40,6 +43,8 @@ func TestCountVoters(t *testing.T) {
 		{"vvnnn", "", 1, nil, ""},
 		{"vnnnx", "", 0, []string{"n5"}, "no other host may fail now"},
 		{"xnn", "", 0, []string{"n1"}, "No live voter may be primary"},
+		{"vvs", "", 0, nil, "Replication fails on n3"},
+		{"vvvvs", "", 1, nil, "Replication fails on n5"},
 		{"vvf", "", 0, nil, "full on n3"},
 		{"vvvvf", "", 1, nil, "full on n5"},
 		{"vuu", "", 1, nil, "n2, n3, although TCP does: allow UDP"},

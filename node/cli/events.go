@@ -130,6 +130,9 @@ func describeEvent(e events.Event) string {
 		what = fmt.Sprintf("timing level is %s, was %s", e.State, e.Was)
 	case events.Quarantine:
 		what = fmt.Sprintf("%s: %d commits are in quarantine", e.Database, e.Commits)
+		if e.Change == events.ChangeFailed {
+			what = fmt.Sprintf("%s: %d commits could not be quarantined", e.Database, e.Commits)
+		}
 	default:
 		what = strings.Join(nonEmpty(e.Database, e.Change, e.State), " ")
 		if e.Was != "" {

@@ -43,7 +43,8 @@ const (
 	// found damage.
 	Archive Type = "archive"
 	// Quarantine means that local commits which the rest of the cluster lacks were saved in the quarantine
-	// directory. Event.Commits is their number, or an estimate if the exact number is unknown.
+	// directory. Event.Commits is their number, or an estimate if the exact number is unknown. A read replica
+	// without room drops the commits instead, and Event.Change is then ChangeFailed.
 	Quarantine Type = "quarantine"
 	// Repair means that a local database was found damaged, or that a page-by-page repair started, finished or
 	// failed. Change says which.

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 
 	"github.com/lsnode/lsnode/internal/atomicfile"
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -54,6 +55,9 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 		}
 		if b.Images != nil {
 			err := walstream.Encode(b.Images, func(record []byte) error {
+				if err := space.Check(dir, int64(len(record))); err != nil {
+					return err
+				}
 				_, err := w.Write(record)
 				return err
 			})

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -74,6 +75,9 @@ func Of(dataDir string) Dir {
 // Keep saves a copy of a database and its description in a new quarantine subdirectory, and returns that
 // directory's path. The copy is durable on return. A copy left incomplete by a crash is never listed.
 func (q Dir) Keep(entry Entry, pages pageSource, pageSize uint32) (path string, err error) {
+	if err := space.Check(q.Path, int64(pages.PageCount())*int64(pageSize)); err != nil {
+		return "", fmt.Errorf("copy database into quarantine: %w", err)
+	}
 	entry.Version = quarantineVersion
 	entry.File = entry.Database + ".db"
 	entry.ID = fmt.Sprintf("%s-%s", entry.Found.UTC().Format("20060102T150405.000000000"), entry.Database)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -160,6 +161,9 @@ func (a *repairReceiver) begin(l *link) error {
 	own := a.q.Have
 	if own == nil || a.q.PageSize != h.PageSize {
 		own = noSums{}
+		if err := space.Check(a.q.Spool.dir, (int64(h.PageCount)-int64(a.q.Spool.Held()))*int64(h.PageSize)); err != nil {
+			return fmt.Errorf("%w: %w", ErrLocal, err)
+		}
 	}
 	a.have = overlay{own, a.q.Spool, h.PageCount}
 	a.last = 0

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/internal/wire"
@@ -254,6 +255,9 @@ func (s *Spool) flush() error {
 	}
 	run, sums := s.run, s.runSums
 	s.run, s.runSums = s.run[:0], s.runSums[:0]
+	if err := space.Check(s.dir, int64(len(run))); err != nil {
+		return err
+	}
 	encoded := make([]byte, 0, len(sums)*8)
 	for i, sum := range sums {
 		s.setSum(s.first+uint32(i), 0)

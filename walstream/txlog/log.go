@@ -20,6 +20,7 @@ import (
 // concurrent use.
 type Log struct {
 	fs          fileSystem
+	dir         string
 	segmentSize int64
 	logger      *slog.Logger
 	synced      func(time.Duration)
@@ -80,7 +81,7 @@ func Open(dir string, o Options) (*Log, error) {
 	if err := makeDir(dir); err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
-	l := &Log{fs: o.fs, segmentSize: o.SegmentSize, logger: o.Logger, synced: o.Synced}
+	l := &Log{fs: o.fs, dir: dir, segmentSize: o.SegmentSize, logger: o.Logger, synced: o.Synced}
 	l.mu.index = index.New()
 	l.mu.dirty = map[string]struct{}{}
 	l.mu.streams = map[string]format.Partial{}

@@ -11,7 +11,7 @@ import (
 type Options struct {
 	// SegmentSize is how many bytes are appended to a segment file before a new one is started. A record is
 	// never split, so a file can exceed this size. Open normally scans only the last segment, so a smaller size
-	// makes Open faster. The default is 64 MiB.
+	// makes Open faster. The default is 64 MiB. Segments are smaller if the disk has little free space.
 	SegmentSize int64
 	// Logger receives a report when Open truncates an incomplete write left by a crash, when a segment's index
 	// (footer) cannot be written, and when the log fails (see [ErrFailed]). By default nothing is logged.

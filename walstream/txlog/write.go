@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
@@ -21,7 +22,7 @@ func (l *Log) put(frame []byte, publish func(at, end format.Location)) error {
 	if err != nil {
 		return err
 	}
-	if tail.end-tail.begin >= l.segmentSize {
+	if l.segmentFull(tail.end-tail.begin, int64(len(frame))) {
 		if tail, err = l.rotate(tail); err != nil {
 			return err
 		}
@@ -183,4 +184,11 @@ func (l *Log) rollback(to format.Location) error {
 		err = errors.Join(err, s.release())
 	}
 	return err
+}
+
+// segmentFull reports whether to start a new segment before adding bytes to one of the given size. It measures the
+// free space only once per space.MinSegment bytes.
+func (l *Log) segmentFull(size, adding int64) bool {
+	return size >= l.segmentSize ||
+		size%space.MinSegment+adding >= space.MinSegment && size >= space.Segment(l.dir, l.segmentSize)
 }

@@ -2,11 +2,13 @@ package archiving
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
@@ -137,6 +139,22 @@ func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.
 	return db, api.ArchiveOK
 }
 
+// ArchivedTXIDs returns a function that reports up to which commit all destinations have a database. Without an
+// archive, no commit is missing.
+func (a *Archives) ArchivedTXIDs() func(db string) walstream.TXID {
+	if a.Config.Archive == "" {
+		return func(string) walstream.TXID { return math.MaxInt64 }
+	}
+	reports := a.reports()
+	return func(db string) walstream.TXID {
+		txid := walstream.TXID(math.MaxInt64)
+		for place := range a.destinations {
+			txid = min(txid, a.report(reports, db, place).TXID)
+		}
+		return txid
+	}
+}
+
 // CountEarlyDrops updates a metric when the transaction log reaches its size limit and drops commits that it
 // was asked to retain. Without an archive, all such commits are counted. With an archive, only unarchived
 // commits are counted, and a warning is logged.
@@ -158,7 +176,7 @@ func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	a.Metrics.EarlyDrops.Add(float64(d.To.TXID - from))
 	if a.Config.Archive != "" {
 		a.Shared.Logger.Warn("the log's size limit dropped unarchived commits, leaving a gap in point-in-time recovery; "+
-			"raise --log-bytes",
+			"raise --log-bytes, or free disk space",
 			"database", d.Database, "commits", uint64(d.To.TXID-from), "bound", a.Config.LogBytes)
 	}
 }

@@ -26,6 +26,7 @@ type Database struct {
 	Retry chan struct{}
 	// When the progress of a seed, repair or restore was last logged, or nil.
 	reported atomic.Pointer[time.Time]
+	failures atomic.Int64 // the running follower's failed attempts since it last caught up
 	// The primary's current or last run of its capture, or nil.
 	captureRun atomic.Pointer[captureRun]
 }
@@ -37,6 +38,9 @@ func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, mov
 	d.Database = dbfile.New(s, name, path, dir, counts, func() { moved(d) })
 	return d
 }
+
+// Stalled reports whether the database's follower has failed repeatedly without catching up.
+func (d *Database) Stalled() bool { return d.failures.Load() > 1 }
 
 // syncOverlap is how long a sync must have been running before the next sync may start alongside it.
 //

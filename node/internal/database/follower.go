@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/stream"
@@ -91,6 +92,7 @@ type Follower struct {
 	// version of the database. The check is expensive, so the flag keeps it from being repeated. Only
 	// [Follower.Run] uses the flag.
 	lookedUp bool
+	lastHold apply.Stats // the replica's WAL after letWALRestart last stopped applying
 	// seedAttempts counts the seeds that have tried the nodes first. Only [Follower.Run] uses it.
 	seedAttempts int
 
@@ -133,6 +135,7 @@ func (f *Follower) Nudge() { f.inbox.missAll() }
 // stops retrying and just waits until ctx is done.
 func (f *Follower) Run(ctx context.Context) {
 	defer f.inbox.close()
+	defer f.Database.failures.Store(0)
 	var retry backoff.Backoff
 	for ctx.Err() == nil {
 		started := time.Now()
@@ -158,6 +161,9 @@ func (f *Follower) Run(ctx context.Context) {
 			f.Database.Logger.Info("comparing the replica with the primary page by page", "database", f.Database.Name,
 				"primary", f.Upstream.Primary)
 			continue
+		}
+		if !errors.Is(err, pull.ErrUnknownDatabase) { // A database that its source lacks is not this node's fault.
+			f.Database.failures.Add(1)
 		}
 		f.Database.Logger.Warn("replication was interrupted", "database", f.Database.Name, "primary", f.Upstream.Primary,
 			"error", err, "retry_in", retry.Peek())
@@ -283,6 +289,7 @@ func (f *Follower) stream(ctx context.Context) error {
 	}
 	f.Database.removeSpools()
 	f.Database.Progress.SetState(api.StateStreaming, nil)
+	f.Database.failures.Store(0)
 	f.finishRepairs()
 	checkDue := f.nextFileCheck()
 	for {
@@ -297,7 +304,10 @@ func (f *Follower) stream(ctx context.Context) error {
 		case <-f.repairRequested:
 			err = errRepairRequested
 		case <-checkDue:
-			checkDue, err = f.nextFileCheck(), f.checkFile(ctx)
+			if err = f.checkFile(ctx); err == nil {
+				err = f.letWALRestart(ctx)
+			}
+			checkDue = f.nextFileCheck()
 		}
 		if err != nil {
 			return err

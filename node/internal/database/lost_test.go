@@ -50,7 +50,7 @@ func TestPrimaryWithoutACopy(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// TestSyncCopy checks that SyncReplica advances a replica's durable position to the last applied transaction. A
+// TestSyncCopy checks that SyncForTrim advances a replica's durable position to the last applied transaction. A
 // transaction must be durable in the replica before it can be removed from the transaction log.
 func TestSyncCopy(t *testing.T) {
 	t.Parallel()
@@ -61,8 +61,9 @@ func TestSyncCopy(t *testing.T) {
 	s.following(primary, 1, timelineOf(), func(*Follower) {
 		s.awaitVisible(goal)
 		before := s.d.Replica().Durable()
-		dbtest.Must(t, s.d.SyncReplica(t.Context()))
-		if got := s.d.Replica().Durable(); got != goal || before == goal {
+		got, err := s.d.SyncForTrim(t.Context())
+		dbtest.Must(t, err)
+		if got != goal || before == goal {
 			t.Errorf("durable up to %s, before %s; the log ends at %s", got, before, goal)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
@@ -298,7 +299,9 @@ func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *
 	})
 	if errors.Is(err, unix.EXDEV) {
 		options.From = ""
-		err = apply.Create(ctx, d.Target(), &txn.Header, txn.Pages, options)
+		if err = space.Check(filepath.Dir(d.Target()), int64(txn.PageCount)*int64(txn.PageSize)); err == nil {
+			err = apply.Create(ctx, d.Target(), &txn.Header, txn.Pages, options)
+		}
 	}
 	return errors.Join(err, spool.Close())
 }
@@ -308,7 +311,17 @@ func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *
 // success, the caller must close the returned Spool.
 func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line, have pull.Sums,
 	pageSize uint32) (*walstream.Txn, *pull.Spool, error) {
-	spool, err := pull.OpenSpool(d.spoolPath(), d.Name)
+	dir := d.spoolPath()
+	if err := errors.Join(os.MkdirAll(d.Dir, 0o700), os.MkdirAll(filepath.Dir(d.Path), 0o755)); err != nil {
+		return nil, nil, err
+	}
+	if d.DownloadsBeside(have == nil) {
+		if err := os.RemoveAll(dir); err != nil { // An earlier attempt may have filled the data directory.
+			return nil, nil, err
+		}
+		dir = d.DownloadDir()
+	}
+	spool, err := pull.OpenSpool(dir, d.Name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -330,7 +343,7 @@ func (d *Database) spoolPath() string { return filepath.Join(d.Dir, "spool") }
 
 // removeSpools removes the temporary files of interrupted downloads, which the replica no longer needs.
 func (d *Database) removeSpools() {
-	for _, path := range []string{d.spoolPath(), d.archiveSpoolPath()} {
+	for _, path := range []string{d.spoolPath(), d.archiveSpoolPath(), d.DownloadDir()} {
 		if err := os.RemoveAll(path); err != nil {
 			d.Logger.Warn("cannot remove obsolete pages that were fetched for a replica", "database", d.Name,
 				"path", path, "error", err)

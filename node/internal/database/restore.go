@@ -8,9 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/spool"
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
@@ -21,7 +23,7 @@ import (
 
 // RestoreFromArchive creates a read-only replica from a restore point in the archive, and starts a new
 // transaction log at that position. The replica must not exist yet. An interrupted restore can resume without
-// repeating its downloads.
+// repeating its downloads, if the data directory has ample room for them.
 //
 // The authority parameter is the current primary's epoch. The restore fails if this node has since taken part
 // in electing a newer primary.
@@ -31,10 +33,13 @@ func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.E
 		return err
 	}
 	from := *p
-	from.Store = spooled
+	if space.Check(d.Dir, cacheRoom*p.Plan.Bytes()) == nil {
+		from.Store = spooled
+	}
 	err = d.restoreOnce(ctx, authority, &from)
-	// A crash may have corrupted the downloaded objects, so delete them and read the archive directly.
-	if errors.Is(err, restore.ErrDamaged) {
+	// A crash may have corrupted the downloaded objects, or the replica may need their space. Delete them and read the
+	// archive directly.
+	if errors.Is(err, restore.ErrDamaged) || errors.Is(err, syscall.ENOSPC) {
 		if rerr := spooled.Remove(); rerr != nil {
 			return errors.Join(err, rerr)
 		}
@@ -45,6 +50,10 @@ func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.E
 	}
 	return spooled.Remove()
 }
+
+// cacheRoom is the free space, in multiples of a restore's downloads, from which they are cached. The objects are
+// compressed, and the replica may share the disk.
+const cacheRoom = 8
 
 // archiveSpoolPath returns the path at which archive objects are stored until the replica is complete.
 func (d *Database) archiveSpoolPath() string { return filepath.Join(d.Dir, "archive") }

@@ -7,9 +7,8 @@ import (
 	"fmt"
 	"os"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pull"
@@ -91,8 +90,8 @@ func (f *Feed) fill(ctx context.Context, c *privateCopy, s *pull.Snapshot) error
 		if err := c.file.Truncate(0); err != nil {
 			return err
 		}
-		if err := f.checkFreeSpace(int64(c.count) * int64(c.size)); err != nil {
-			return err
+		if err := space.Check(f.cfg.Dir, int64(c.count)*int64(c.size)); err != nil {
+			return fmt.Errorf("change data capture needs a private copy: %w, or start without --changes %s", err, f.cfg.Name)
 		}
 	}
 	zeros := make([]byte, c.size)
@@ -103,22 +102,6 @@ func (f *Feed) fill(ctx context.Context, c *privateCopy, s *pull.Snapshot) error
 		_, err := c.file.WriteAt(now, int64(no-1)*int64(c.size))
 		return err
 	})
-}
-
-// checkFreeSpace returns an error if the feed's directory lacks space for a database copy of the given size,
-// plus a small margin.
-func (f *Feed) checkFreeSpace(bytes int64) error {
-	var st unix.Statfs_t
-	if err := unix.Statfs(f.cfg.Dir, &st); err != nil {
-		// The free space is unknown, so assume that there is enough. If not, a later write fails.
-		return nil
-	}
-	if free := int64(st.Bavail) * st.Bsize; free < bytes+bytes/16 {
-		return fmt.Errorf("change data capture for %s needs a private copy of %d MB, but %s has %d MB free; free disk space, "+
-			"or start without --changes %s",
-			f.cfg.Name, bytes>>20, f.cfg.Dir, free>>20, f.cfg.Name)
-	}
-	return nil
 }
 
 // compare reads two versions of a database: the snapshot s and the file c.file. It calls the callback for each

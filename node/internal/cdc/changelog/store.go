@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/notify"
@@ -378,9 +379,13 @@ func (l *store) rotate(at walstream.Position, reason string) (err error) {
 // The log is deleted one file at a time, and the current file is never deleted. On a quiet database, old
 // changes could stay in that file forever. expire therefore starts a new file once the current one holds a
 // change older than 1/8 of the age limit. No change is then retained for much more than 9/8 of the limit.
+// Little free space lowers the size limit, and also starts a new file early.
 func (l *store) expire(bytes int64, age time.Duration) error {
-	if err := l.trim(bytes, age); err != nil || l.oldest.IsZero() || time.Since(l.oldest) <= age/8 {
+	if err := l.trim(bytes, age); err != nil || l.oldest.IsZero() {
 		return err
+	}
+	if time.Since(l.oldest) <= age/8 && (l.size <= space.MinSegment || l.size <= space.Segment(l.dir, segmentBytes)) {
+		return nil
 	}
 	return l.rotate(l.at, "")
 }
@@ -392,6 +397,9 @@ func (l *store) trim(bytes int64, age time.Duration) error {
 	total := int64(0)
 	for _, f := range l.segments {
 		total += f.size
+	}
+	if len(l.segments) > 1 {
+		bytes = space.Limit(l.dir, total, bytes)
 	}
 	var gone []*segment
 	for len(l.segments) > 1 && (total > bytes || time.Since(l.segments[1].created) > age) {

@@ -43,16 +43,6 @@ func (s *Set) UnregisteredWritable(ctx context.Context) (names []string) {
 	return names
 }
 
-// SyncReplicas fsyncs the files of all open databases, so that their transaction logs can be trimmed safely. If
-// a sync fails, it prints a warning and continues.
-func (s *Set) SyncReplicas(ctx context.Context) {
-	for _, d := range s.All() {
-		if err := d.SyncReplica(ctx); err != nil && ctx.Err() == nil {
-			s.Shared.Logger.Warn("cannot sync a database before trimming its log", "database", d.Name, "error", err)
-		}
-	}
-}
-
 // CreatePlaceholders puts an empty read-only database at the path of each missing replica, so that applications
 // cannot create their own database there. It skips a path that already has a file, a -wal or a -journal.
 // Failures are only logged.

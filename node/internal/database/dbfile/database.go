@@ -64,6 +64,7 @@ type Shared struct {
 	FileGroup    int
 	Embedded     bool // the application runs in this process
 	Replace      bool // Rename a file that is not this cluster's replica, instead of refusing it (--replace).
+	ReadReplica  bool // the node never votes
 	OpenLimiter  Limiter
 	FetchLimiter Limiter // limits concurrent downloads and repairs of replicas
 	// FirstTXID returns the TXID with which a new database starts. It is above 1 if a deleted database had the
@@ -118,6 +119,7 @@ type Database struct {
 	reportedStats reportedStats
 	// captureEnd is closed when the running capture ends. Guarded by the content mutex.
 	captureEnd chan struct{}
+	heldBack   atomic.Bool // see HoldBack
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
 	fsyncs    batch.Group[struct{}]           // batches concurrent SyncFiles calls

@@ -41,7 +41,7 @@ func (d *Database) Delete(ctx context.Context) (kept bool, err error) {
 		err = d.TXLog.Forget(d.Name)
 	}
 	if err == nil {
-		err = os.RemoveAll(d.Dir)
+		err = errors.Join(os.RemoveAll(d.DownloadDir()), os.RemoveAll(d.Dir))
 	}
 	return kept, err
 }

@@ -77,18 +77,23 @@ func (d *Database) SyncFiles(ctx context.Context) error {
 	return err
 }
 
-// SyncReplica fsyncs the database's own files, if they are open. The transactions that those files contain then
-// survive a power loss without help from the log.
-func (d *Database) SyncReplica(ctx context.Context) error {
+// SyncForTrim fsyncs the database's own files, if they are open. Even with an error, it returns the position up to
+// which they survive a power loss without help from the log, or zero if that is unknown.
+func (d *Database) SyncForTrim(ctx context.Context) (walstream.Position, error) {
 	d.content.Lock()
 	defer d.content.Unlock()
 	switch {
 	case !d.state.isOpen():
-		return nil
+		return walstream.Position{}, nil
 	case d.replica.Fenced():
-		return d.replica.Sync(ctx)
+		err := d.replica.Sync(ctx)
+		return d.replica.Durable(), err
 	}
-	return d.File.Sync(ctx)
+	last := d.TXLog.Last(d.Name)
+	if err := d.File.Sync(ctx); err != nil || d.capture == nil {
+		return d.replica.Durable(), err
+	}
+	return last, nil
 }
 
 // Await blocks until the named database's log reaches goal or ctx is done.

@@ -87,8 +87,12 @@ func (d *Database) applyLocked(ctx context.Context, pre walstream.Position, txn 
 	return err
 }
 
-// ApplyLogged applies a transaction that is already in the log, and publishes the new position.
+// ApplyLogged applies a transaction that is already in the log, and publishes the new position. It does nothing
+// during [Database.HoldBack].
 func (d *Database) ApplyLogged(ctx context.Context, txn *walstream.Txn) error {
+	if d.HeldBack() {
+		return nil
+	}
 	d.content.Lock()
 	defer d.content.Unlock()
 	if err := d.applyLocked(ctx, txn.Pre, txn); err != nil {

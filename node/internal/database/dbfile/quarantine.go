@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/lsnode/lsnode/node/events"
@@ -41,6 +42,16 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}
 	path, err := d.Quarantine.Keep(entry, snapshot, d.File.PageSize())
+	if errors.Is(err, syscall.ENOSPC) && d.ReadReplica && s.commits == 0 && !d.replica.Record().Open {
+		// These commits came from a primary, which quarantines them itself. Waiting for space would keep them visible.
+		d.Events.Add(events.Event{
+			Type: events.Quarantine, Database: d.Name, Epoch: entry.Epoch, Commits: entry.Commits(),
+			Change: events.ChangeFailed, Reason: "dropped without a copy: " + err.Error(),
+		})
+		d.Logger.Warn("dropping received commits that the cluster does not have; look for them on the former primary",
+			"database", d.Name, "commits", entry.Commits(), "from", entry.From, "to", entry.To, "reason", err)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
