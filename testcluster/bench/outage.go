@@ -87,6 +87,7 @@ func (b *bench) outage(ctx context.Context, c *testcluster.Cluster, live float64
 		r, _ := replica.Status(ctx) // empty while the replica starts
 		at, err := walstream.ParseTXID(r.Database(testcluster.DatabaseName).TXID)
 		current = err == nil && at+outageRate/4 >= goal
+		logf("wan: the replica is at commit %d of %d", uint64(at), uint64(goal))
 	}
 	after, err := replica.Traffic()
 	return took, (float64(after.Received-before.Received)/live - later) / missed, err

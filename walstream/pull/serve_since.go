@@ -15,6 +15,10 @@ import (
 func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	// New deltas keep arriving. A response that included them would duplicate the live stream, and might never end.
+	if last := s.cfg.Log.Last(q.database); q.deltas && !q.follow && q.until.IsZero() && last.Compare(q.after) > 0 {
+		q.until = last
+	}
 	f := &feed{cfg: &s.cfg, l: l, q: q, after: q.after}
 	if q.follow {
 		if err := l.conn.SetReadDeadline(time.Time{}); err != nil {
