@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/internal/series"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
@@ -30,6 +31,9 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 		}
 		if epoch > a.cfg.Epoch {
 			a.cfg.Logger.Warn("the archive contains an epoch later than this node's", "database", d.name, "epoch", epoch)
+			continue
+		}
+		if slices.Contains(epochs, lastReport.Epoch) && a.interposed(d, epoch, lastReport) {
 			continue
 		}
 		if epoch == a.cfg.Epoch {
@@ -65,6 +69,13 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 		}
 	}
 	return nil
+}
+
+// interposed reports whether an epoch is that of another cluster, which had the archive between this cluster's last
+// report and this term. Its folder may share a position with the log, but need not lead back to earlier restore points.
+func (a *Archiver) interposed(d *Database, epoch walstream.Epoch, last Report) bool {
+	return last.TXID != 0 && epoch > last.Epoch && !series.Same(epoch, last.Epoch) && !series.Same(epoch, a.cfg.Epoch) &&
+		a.logConfirms(d, last.TXID, last.Checksum)
 }
 
 // resume loads the manifest of the current epoch's archive folder, so that uploads can continue in a folder

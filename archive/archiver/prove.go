@@ -112,6 +112,9 @@ func (a *Archiver) checkEnd(ctx context.Context, s store.Store, d *Database, pla
 	if epoch := plan.Manifest().Epoch; epoch > a.cfg.Epoch {
 		return fmt.Errorf("%w: the archive has epoch %d, and this primary is in epoch %d", errOvertaken, epoch, a.cfg.Epoch)
 	}
+	if m := plan.Manifest(); m.Parent == 0 && a.interposed(d, m.Epoch, a.cfg.Node.Report(d.name)) {
+		return fmt.Errorf("%w: the restore points before epoch %d, which another cluster wrote", restore.ErrMissing, m.Epoch)
+	}
 	if plan.TXID < archived {
 		return fmt.Errorf("%w: the archive ends at transaction %d, but %d was archived", restore.ErrMissing, plan.TXID,
 			archived)

@@ -2,12 +2,14 @@ package archiver
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // Every run is shorter than the snapshot interval and the grace period.
@@ -112,5 +114,27 @@ func TestCheckComparesChecksums(t *testing.T) {
 		if err := w.archiver.verify(w.t.Context(), testDB, w.pos.TXID); !Unusable(err) {
 			w.t.Errorf("check of another timeline: %v", err)
 		}
+	})
+}
+
+func TestArchiveThatIsTakenBackKeepsItsRestorePoints(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.newTerm(testPolicy())
+		w.run(3*time.Minute, time.Minute)
+		w.stop()
+		point := w.pos.TXID - 1
+		// The other cluster starts with a snapshot of the same state.
+		other := New(Config{Log: w.log, Node: w, Epoch: 1_000_001, Dir: w.dir, Policy: testPolicy(),
+			Start: func(string) walstream.Position { return w.pos }, Logger: slog.New(slog.DiscardHandler)})
+		if err := other.uploadBase(w.t.Context(), w.termStore, other.Database(testDB)); err != nil {
+			w.t.Fatal(err)
+		}
+		w.epoch = 2_000_000
+		w.newTerm(testPolicy())
+		time.Sleep(time.Minute)
+		w.wantRestored(restore.Target{TXID: point}, point)
+		w.run(time.Minute, time.Minute)
+		w.wantRestored(restore.Target{TXID: point}, point)
+		w.wantRestored(restore.Target{}, w.pos.TXID)
 	})
 }

@@ -7,17 +7,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/internal/series"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// recoveryStep is the distance of the epochs to which recoveries and takeovers skip. The history that one of those
-// leaves behind may be that of a second cluster, such as a rehearsal, so only [Target.Epoch] selects it.
-const recoveryStep = 1_000_000
-
 // planAbandoned returns a plan for t.Time in a history that a cluster abandoned when it was reset to a disk image. It
 // returns nil unless that history comes closer to the time than current, which is the plan on the newest timeline or nil.
+//
+// The history that a recovery or takeover leaves behind may be that of a second cluster, such as a rehearsal, so only
+// [Target.Epoch] selects it.
 func (s *Source) planAbandoned(ctx context.Context, current *Plan, t Target) (best *Plan, err error) {
 	s, epochs, err := s.resolve(ctx)
 	if err != nil {
@@ -43,7 +43,7 @@ func (s *Source) planAbandoned(ctx context.Context, current *Plan, t Target) (be
 		if !m.Created.After(t.Time) {
 			break
 		}
-		if p := read[previous]; previous/recoveryStep != m.Epoch/recoveryStep ||
+		if p := read[previous]; !series.Same(previous, m.Epoch) ||
 			p != nil && !abandons(m, previous, Chain{p}.newest(math.MaxUint64)) {
 			continue
 		}

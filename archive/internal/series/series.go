@@ -1,0 +1,11 @@
+// Package series tells the epochs of ordinary elections from those that a recovery or a takeover skips to. Across
+// such a skip, two clusters may have written to an archive at the same time.
+package series
+
+import "github.com/lsnode/lsnode/walstream"
+
+// step is the distance at which series start. It equals that of state.Beyond, which this layer cannot import.
+const step = 1_000_000
+
+// Same reports whether no recovery or takeover lies between two epochs.
+func Same(a, b walstream.Epoch) bool { return a/step == b/step }
