@@ -453,3 +453,23 @@ func testDataDirIsLocked(t *testing.T) {
 		t.Errorf("a second one opens the data dir: %v", err)
 	}
 }
+
+// During continuous syncs, a host has fallen behind again between its selection as a voter and the final check.
+func TestHostThatKeepsFallingBehindBecomesVoter(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w, first := startOne(t)
+		data := first.data
+		data.mu.Lock()
+		data.late = map[string]int{}
+		data.onCaughtUp = func(id string) {
+			data.mu.Lock()
+			defer data.mu.Unlock()
+			data.late[id] = 1
+		}
+		data.mu.Unlock()
+		for _, name := range []string{"n2", "n3"} {
+			w.add(name, nil).start(first.c.Address())
+		}
+		w.awaitVoters(3)
+	})
+}

@@ -82,19 +82,6 @@ func TestHopelessCandidatesBackOffAndSayWhy(t *testing.T) {
 	}
 }
 
-// The second host always lacks the newest synced commit, unless the primary waits for it.
-func TestDistantHostBecomesVoterDuringSyncs(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		l := newLife(t, 300*time.Millisecond)
-		l.base.Timing = "wan"
-		l.useArchive(true)
-		for range 2 {
-			l.addHost(Config{})
-			l.repair()
-		}
-	})
-}
-
 // Raft may elect a leader at any time, so only the lease keeps it from writing beside an isolated primary. The new
 // leader also lacks a synced commit.
 func TestEarlyElectionWaitsForLeaseAndCommits(t *testing.T) {
@@ -111,8 +98,23 @@ func TestEarlyElectionWaitsForLeaseAndCommits(t *testing.T) {
 		if _, err := h[1].node().cluster.Raft.Campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		l.pass(stepsPerUse * lifeStep)
+		l.sync(l.databases[0], l.databases[0].last(), h[0].node()) // must not succeed
 		l.checkLiveness()
 		l.repair()
 		l.audit()
+	})
+}
+
+// The survivors elect one lasting primary, although the timing level has had no time to adapt.
+func TestFailoverAfterLinksBecomeSlow(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{}, Config{})
+		l.pass(5 * time.Second)
+		l.roundTrip = 600 * time.Millisecond
+		l.net.SetRoundTrip(h[1].ip, h[2].ip, l.roundTrip)
+		h[0].crash(true)
+		l.checkLiveness()
+		l.checkCalm(30 * time.Second)
 	})
 }

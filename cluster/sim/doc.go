@@ -50,9 +50,8 @@
 // slow, fail or are cut off by a crash. Nodes restart with another --timing setting or an older binary. A test
 // disables each safety rule of adaptive timing in turn.
 //
-// Raft's timers and the policy that chooses the duration affect only availability. settle_test.go models them with
-// unequal latencies, slow disks, dead members and a failed leadership transfer. It checks that all hosts become
-// voters, and that the survivors of a failure elect one lasting primary.
+// Raft's timers and the policy that chooses the duration affect only availability. The random lives of package
+// node test them on the real code.
 //
 // The main simulation does not model Raft snapshots, multiple databases, real sockets, or a failure to make a
 // database read-only.
