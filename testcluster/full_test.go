@@ -1,11 +1,13 @@
 package testcluster_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -100,6 +102,25 @@ func (f *smallDiskCluster) waitReads() {
 	}
 }
 
+// keepFull fills d again and again until stop is called, because a node makes room by trimming its log.
+func (f *smallDiskCluster) keepFull(d *testcluster.SmallDisk) (stop func()) {
+	ctx, cancel := context.WithCancel(f.ctx)
+	leave := f.rng.Int64N(64 << 10)
+	var filling sync.WaitGroup
+	filling.Go(func() {
+		for ; ctx.Err() == nil; leave = 0 {
+			if err := d.Fill(leave); err != nil {
+				f.t.Error(err)
+				return
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+	})
+	stop = func() { cancel(); filling.Wait() }
+	f.t.Cleanup(stop)
+	return stop
+}
+
 // checkRecovery frees the space on d and checks that the cluster recovers automatically.
 func (f *smallDiskCluster) checkRecovery(d *testcluster.SmallDisk) {
 	f.t.Helper()
@@ -140,11 +161,12 @@ func TestDiskFull(t *testing.T) {
 func (f *smallDiskCluster) followerLogFull() {
 	f.t.Helper()
 	disk := f.DataDisk(f.follower)
-	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
+	stop := f.keepFull(disk)
 	f.waitDiskFull(f.follower)
 	f.waitMore(f.bank, 100)
 	f.mustSync(f.primary, 20*time.Second, http.StatusOK)
 	f.waitReads()
+	stop()
 	f.checkRecovery(disk)
 }
 
@@ -168,13 +190,16 @@ func (f *smallDiskCluster) followerDatabaseFull() {
 func (f *smallDiskCluster) primaryLogFull() {
 	f.t.Helper()
 	disk := f.DataDisk(f.primary)
-	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
+	stop := f.keepFull(disk)
 	f.waitDiskFull(f.primary)
 	f.waitMore(f.bank, 50) // The application can still commit, because its database is on another disk.
-	if a, err := f.sync(f.primary, time.Second); err != nil || a.Code == http.StatusOK || a.Bookmark != "" || !strings.Contains(a.Error, noSpace) {
-		f.t.Errorf("a sync without a log: %+v, %v", a, err)
-	}
+	// A sync can still succeed right after the node has trimmed its log.
+	testenv.Eventually(f.t, "a sync fails for lack of space", func() bool {
+		a, err := f.sync(f.primary, time.Second)
+		return err == nil && a.Code != http.StatusOK && a.Bookmark == "" && strings.Contains(a.Error, noSpace)
+	})
 	f.waitReads()
+	stop()
 	f.checkRecovery(disk)
 }
 

@@ -33,7 +33,7 @@ func (b *bench) rate(ctx context.Context) error {
 	}{
 		{"lsnode without followers", 1, false, 0.92},
 		{"lsnode with a local archive", 1, true, 0.92},
-		{"lsnode with two followers", 3, false, 0.75},
+		{"lsnode with two followers", 3, false, 0.85},
 	} {
 		o := testcluster.Options{Size: kind.size}
 		if kind.archive {
