@@ -1,0 +1,66 @@
+package node
+
+import (
+	"context"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+)
+
+func TestStopWhileFollowersLag(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		lag      time.Duration
+		restarts bool
+		kept     bool
+	}{
+		"they catch up in time":       {lag: 14 * time.Second, kept: true},
+		"they wait for the restart":   {lag: time.Hour, restarts: true, kept: true},
+		"they continue after a while": {lag: time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtualtest.Run(t, func(t *testing.T) {
+				l := newLife(t, time.Millisecond)
+				for range 3 {
+					l.addHost(Config{})
+				}
+				l.repair()
+				old, app := l.primary, l.databases[0]
+				commitWithLag(l, c.lag)
+				l.pass(time.Second)
+				last := app.last()
+				old.terminate()
+				if l.pass(10 * time.Second); app.last() != last {
+					l.fail("the stopping primary accepted a write")
+				}
+				if old.awaitExit(); c.restarts {
+					l.pass(10 * time.Second)
+					old.start()
+				}
+				l.await("a new commit", func() bool { return app.last() != last })
+				if kept := app.last().includes(last); kept != c.kept {
+					l.fail("the last commit was kept: %v", kept)
+				}
+			})
+		})
+	}
+}
+
+// commitWithLag commits a transaction that followers must pull, and makes their pulls fail for a while.
+func commitWithLag(l *life, lag time.Duration) {
+	n, until := l.primary.node(), time.Now().Add(lag)
+	n.cluster.Handle(role.ProtocolPull, func(conn net.Conn, from string) {
+		defer conn.Close()
+		if time.Now().After(until) {
+			_ = n.pulls.Serve(context.Background(), conn, from)
+		}
+	})
+	db := l.connect(l.primary.path("app"), "rw")
+	defer db.Close()
+	_, err := db.Exec("CREATE TABLE large AS SELECT randomblob(2000000)")
+	dbtest.Must(l.t, err)
+}
