@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/app"
 )
 
 // A disturbance is an event of an ordinary day. Those that can affect any host use the given one.
@@ -72,11 +73,24 @@ func (d *day) pause(_ context.Context, n *testcluster.Node) (err error) {
 	return err
 }
 
-func (d *day) dropPackets(_ context.Context, n *testcluster.Node) error {
-	began := time.Now()
-	err := d.Network.Cut(1 + slices.Index(d.Nodes, n))
-	time.Sleep(d.upTo(500*time.Millisecond) - time.Since(began)) // changing the rules is part of the outage
-	return errors.Join(err, d.Network.Heal())
+// dropRules makes the bridge drop one host's packets for some milliseconds. The kernel ends the outage, because a
+// second command could take seconds on a busy machine.
+const dropRules = `table bridge hiccup
+delete table bridge hiccup
+table bridge hiccup {
+	set hosts { type ipv4_addr; flags timeout; elements = { %s timeout %dms }; }
+	chain outage { type filter hook forward priority 0; ip saddr @hosts counter drop; ip daddr @hosts counter drop; }
+}`
+
+func (d *day) dropPackets(ctx context.Context, n *testcluster.Node) error {
+	length := d.upTo(500 * time.Millisecond)
+	rules := fmt.Sprintf(dropRules, d.Network.Address(1+slices.Index(d.Nodes, n)), length.Milliseconds())
+	nft := d.Network.Hub().Launcher(app.Launcher{Path: "nft", Args: []string{rules}})
+	if out, err := exec.CommandContext(ctx, nft.Path, nft.Args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("nft: %w: %s", err, out)
+	}
+	time.Sleep(length)
+	return nil
 }
 
 // frozen calls during while the file system of a host is frozen.
