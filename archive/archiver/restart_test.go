@@ -86,13 +86,16 @@ func TestResetToImageReplacesArchivedHistory(t *testing.T) {
 				w.stop()
 				abandoned := w.pos.TXID
 				reset()
+				imaged := w.times[w.pos.TXID]
+				w.times[w.pos.TXID] = now() // a node dates the snapshot of an idle database by its epoch record
 				w.newTerm(testPolicy())
 				if err := w.archiver.FlushVerified(w.t.Context(), testDB); err != nil {
 					w.t.Fatal(err)
 				}
 				w.wantRestored(restore.Target{}, w.pos.TXID)
 				w.wantRestored(restore.Target{Time: time.Now()}, w.pos.TXID)
-				for txid := w.pos.TXID; txid <= abandoned; txid++ {
+				w.wantRestored(restore.Target{Time: imaged}, w.pos.TXID)
+				for txid := w.pos.TXID + 1; txid <= abandoned; txid++ {
 					w.wantRestored(restore.Target{Time: w.times[txid].Add(time.Millisecond)}, txid)
 				}
 			})

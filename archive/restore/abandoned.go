@@ -49,7 +49,7 @@ func (s *Source) planAbandoned(ctx context.Context, current *Plan, t Target) (be
 		}
 		t.Epoch = previous
 		plan, err := s.Plan(ctx, t)
-		if absent(err) || err == nil && !abandons(m, plan.lastStep().Folder.Manifest.Epoch, plan.TXID) {
+		if absent(err) || err == nil && !abandons(m, plan.Steps[len(plan.Steps)-1].Folder.Manifest.Epoch, plan.TXID) {
 			continue
 		} else if err != nil {
 			return nil, err
@@ -79,12 +79,12 @@ func absent(err error) bool {
 		func(target error) bool { return errors.Is(err, target) })
 }
 
-func (p *Plan) lastStep() Step { return p.Steps[len(p.Steps)-1] }
-
 // endTime returns the commit time at which a plan ends, or zero if p is nil.
 func (s *Source) endTime(ctx context.Context, p *Plan) (time.Time, error) {
 	if p == nil {
 		return time.Time{}, nil
 	}
-	return s.timeOf(ctx, p.lastStep())
+	// A later epoch's snapshot of the same transaction can have that epoch's time, so use the oldest folder.
+	ends := slices.DeleteFunc(p.chain.stepsUntil(p.TXID), func(step Step) bool { return step.Max != p.TXID })
+	return s.timeOf(ctx, ends[len(ends)-1])
 }
