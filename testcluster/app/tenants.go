@@ -46,6 +46,9 @@ func TenantRows(dir, tenant string) (ids []int64, err error) {
 // its tenants and an ID in the query. The path selects the action, whatever the method:
 //
 //	/signup  creates the tenant and inserts the ID
+//	/import  does the same in one slow transaction, in rollback-journal mode
+//	/abort   starts a longer import, rolls it back and removes the tenant
+//	/abandon creates the tenant, and removes it a moment later
 //	/write   inserts the ID into each tenant
 //	/stream  sends the start of the response, inserts the ID, and then ends the response
 //	/read    responds with 404 unless each tenant has the ID
@@ -65,7 +68,7 @@ func (r *run) tenantsHandler(w http.ResponseWriter, request *http.Request) {
 	}
 	for _, tenant := range query["tenant"] {
 		if action != "/read" {
-			err = errors.Join(err, insertRequest(TenantFile(r.db, tenant), id, action == "/signup"))
+			err = errors.Join(err, writeTenant(action, TenantFile(r.db, tenant), id))
 		} else if ids, readErr := TenantRows(r.db, tenant); readErr != nil {
 			err = readErr
 		} else if !slices.Contains(ids, id) {
@@ -85,6 +88,40 @@ func (r *run) tenantsHandler(w http.ResponseWriter, request *http.Request) {
 
 // streamPause gives a proxy time to pass on the start of a streamed response before the commit.
 const streamPause = 30 * time.Millisecond
+
+func writeTenant(action, path string, id int64) error {
+	switch action {
+	case "/import":
+		return importTenant(path, id, 300*time.Millisecond, "COMMIT")
+	case "/abort": // lasts longer than the proxy waits for a database
+		return errors.Join(importTenant(path, id, 6*time.Second, "ROLLBACK"), os.RemoveAll(filepath.Dir(path)))
+	case "/abandon": // the ID is the delay in milliseconds
+		err := importTenant(path, id, 0, "INSERT INTO filler VALUES(randomblob(4000000)); COMMIT")
+		time.Sleep(time.Duration(id) * time.Millisecond)
+		return errors.Join(err, os.RemoveAll(filepath.Dir(path)))
+	}
+	return insertRequest(path, id, action == "/signup")
+}
+
+// importTenant creates a database in one transaction, which keeps writing to the file until the final statement.
+func importTenant(path string, id int64, duration time.Duration, final string) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	conn, err := Open(path, Settings{Create: true, Busy: 5 * time.Second})
+	if err != nil {
+		return err
+	}
+	err = conn.Exec("PRAGMA cache_size=1; BEGIN IMMEDIATE; CREATE TABLE IF NOT EXISTS filler(v); "+
+		"CREATE TABLE IF NOT EXISTS request(id); INSERT INTO request VALUES(?)", id)
+	for end := time.Now().Add(duration); err == nil && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		err = conn.Exec("INSERT INTO filler VALUES(randomblob(5000))")
+	}
+	if err == nil {
+		err = conn.Exec(final)
+	}
+	return errors.Join(err, conn.Close())
+}
 
 func insertRequest(path string, id int64, create bool) error {
 	statement := "INSERT INTO request VALUES(?)"

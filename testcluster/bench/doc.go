@@ -19,7 +19,7 @@
 //	bulk        time until a bulk load is visible on both followers, against bare SQLite
 //	changes     write overhead of the change log, and latency of change events
 //	proxy       requests per second through a follower's proxy, against Caddy
-//	tenants     cost per proxied request with 3,000 tenants, signups, and host failures (-tenants, -signups, -failures)
+//	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)
 //	sql         point reads and durable inserts against rqlite, write latency, and the cost of remote readers
 //	sync        commits durable on a quorum with 1, 4 and 16 clients, against rqlite
 //	reads       reads per second on a follower, against a plain database under the same writes

@@ -15,9 +15,17 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// tenants checks that the proxy's cost does not grow with the number of tenants, and that signups are durable and
-// do not disturb other tenants.
+// tenants checks that the cost per request and per tenant does not grow with the number of tenants, and that signups
+// are durable and do not disturb other tenants.
 func (b *bench) tenants(ctx context.Context) error {
+	if err := b.tenantChanges(ctx); err != nil {
+		return err
+	}
+	return b.tenantRequests(ctx)
+}
+
+// tenantRequests measures requests and signups.
+func (b *bench) tenantRequests(ctx context.Context) error {
 	single, err := b.startSite(ctx, 1)
 	if err != nil {
 		return err

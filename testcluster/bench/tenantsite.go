@@ -83,13 +83,13 @@ type tenantSite struct {
 	apps    []*httptest.Server
 }
 
-// startSite starts a site with the given number of tenants, and waits until every node serves them.
-func (b *bench) startSite(ctx context.Context, tenants int) (_ *tenantSite, err error) {
+// newSite creates a site with the given number of tenants, without starting its nodes.
+func (b *bench) newSite(name string, tenants int, args ...string) (*tenantSite, error) {
 	addresses, err := freeAddresses(3)
 	if err != nil {
 		return nil, err
 	}
-	c, err := b.cluster(fmt.Sprint("tenants-", tenants), testcluster.Options{Databases: []string{}})
+	c, err := b.cluster(name, testcluster.Options{Args: args, Databases: []string{}})
 	if err != nil {
 		return nil, err
 	}
@@ -102,12 +102,22 @@ func (b *bench) startSite(ctx context.Context, tenants int) (_ *tenantSite, err 
 		s.apps, s.proxies[n] = append(s.apps, httptest.NewServer(dir)), addresses[i]
 		n.Args = append(n.Args, "--db-dir", string(dir), "--db-dir-nested", "--proxy-sync", "--proxy", addresses[i]+"="+s.apps[i].URL)
 	}
+	if err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// startSite starts a site with the given number of tenants, and waits until every node serves them.
+func (b *bench) startSite(ctx context.Context, tenants int) (*tenantSite, error) {
+	s, err := b.newSite(fmt.Sprint("tenants-", tenants), tenants)
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Minute)
 	defer cancel()
-	if err == nil {
-		err = c.Start(ctx)
-	}
-	if err == nil {
+	if err = s.Start(ctx); err == nil {
 		_, err = s.settle(ctx, nil)
 	}
 	if err != nil {

@@ -223,6 +223,11 @@ func (s *scenario) run(ctx context.Context, f fault) error {
 		return err
 	}
 	rng := rand.New(rand.NewPCG(s.plan.Seed, 2))
+	if s.work.proxied {
+		if err := s.injectOnce(ctx, fault{name: "failed-signup", inject: (*injector).failSignup}, rng); err != nil {
+			return errors.Join(err, s.collect(ctx))
+		}
+	}
 	for end := time.Now().Add(s.opts.Span); time.Now().Before(end); {
 		if err := s.injectOnce(ctx, f, rng); err != nil {
 			return errors.Join(err, s.collect(ctx))

@@ -92,6 +92,9 @@ func (a *injector) storeDown() error {
 }
 
 func (a *injector) whileStoreIsDown() error {
+	if err := a.visitors.observeCalm(a.ctx); err != nil { // a majority does not need the archive
+		return err
+	}
 	for range 3 + a.rng.IntN(8) {
 		if err := a.awaitWrites(a.ctx); err != nil {
 			return err

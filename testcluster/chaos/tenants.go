@@ -44,7 +44,8 @@ type requestKind struct {
 }
 
 var requestKinds = []requestKind{
-	{http.MethodPost, "/signup", 0, 700 * time.Millisecond},
+	{http.MethodPost, "/signup", 0, time.Second},
+	{http.MethodPost, "/import", 0, 2 * time.Second},
 	{http.MethodPost, "/write", 2, 200 * time.Millisecond},
 	{http.MethodGet, "/write", 1, 200 * time.Millisecond},
 	{http.MethodPost, "/stream", 1, 200 * time.Millisecond},
@@ -106,7 +107,33 @@ func (s *scenario) startVisitors(ctx context.Context) *visitors {
 			v.wg.Go(func() { v.visit(ctx, n, kind, rng) })
 		}
 	}
+	v.wg.Go(func() { v.abortImports(ctx) })
 	return v
+}
+
+// abortImports keeps an import running that never commits. Only its effect on the other requests is checked.
+func (v *visitors) abortImports(ctx context.Context) {
+	for i := 0; ctx.Err() == nil; i++ {
+		_, _ = send(ctx, v.s.Nodes[i%len(v.s.Nodes)], nil, http.MethodPost, fmt.Sprint("/abort?id=0&tenant=aborted", i))
+		time.Sleep(10 * watchInterval)
+	}
+}
+
+// failSignup creates a tenant and removes its files at about the time when the followers copy it. Whether the cluster
+// then deletes or restores the tenant, a switchover must work afterward.
+func (a *injector) failSignup() error {
+	primary, err := a.WaitPrimary(a.ctx)
+	if err != nil {
+		return err
+	}
+	a.recordFault("a signup fails, and a switchover follows", primary, false)
+	// The response depends on how far the tenant has come.
+	_, _ = send(a.ctx, primary, nil, http.MethodPost, fmt.Sprint("/abandon?tenant=abandoned&id=", a.rng.IntN(300)))
+	for {
+		if _, err = primary.Run(a.ctx, "switchover"); err == nil || a.pause(time.Second, 2*time.Second) != nil {
+			return err
+		}
+	}
 }
 
 // end cancels the requests in progress and waits for the clients to exit.

@@ -77,7 +77,7 @@ var workloads = []workload{
 	},
 	{
 		name:        "tenants",
-		description: "signups, streamed responses and GETs that write, through the proxy with --proxy-sync",
+		description: "signups, imports, failed signups, streamed responses and GETs that write, through the proxy with --proxy-sync",
 		databases:   []string{"app"},
 		writers:     []writer{{app: "bank", rate: 20}},
 		proxied:     true,
