@@ -202,6 +202,9 @@ func (r *Replica) copyConcurrently(ctx context.Context) (behind uint32, err erro
 	if err := r.copyFrames(ctx, end); err != nil {
 		return 0, err
 	}
+	if r.files.Index.Backfill() == r.walFrames() { // complete, and the restart syncs the file in any case
+		return 0, nil
+	}
 	// A partial checkpoint does not fsync the database file, so do that now, while Apply can still run. A WAL
 	// restart blocks Apply during its own fsync, and syncing now shortens that pause.
 	if err := r.files.SyncMain(); err != nil {

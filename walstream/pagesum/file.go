@@ -158,7 +158,7 @@ func readSlots(f *os.File) (slot, error) {
 
 func readEntries(f *os.File, n uint32) ([]walstream.Checksum, error) {
 	sums := make([]walstream.Checksum, n)
-	buf := make([]byte, 64*blockSize)
+	buf := make([]byte, min(64*blockSize, len(sums)*entrySize))
 	for i := 0; i < len(sums); {
 		part := buf[:min(len(buf), (len(sums)-i)*entrySize)]
 		if _, err := f.ReadAt(part, entriesAt+int64(i)*entrySize); err != nil {
@@ -183,11 +183,13 @@ func (f *file) writeBlock(n uint32, sums []walstream.Checksum) error {
 	return nil
 }
 
-// commit completes a flush. It syncs the checksums written so far, overwrites the older of the two headers
+// commit completes a flush. It syncs the checksums if any were written, overwrites the older of the two headers
 // with s, and syncs again.
-func (f *file) commit(s slot) error {
-	if err := f.f.Sync(); err != nil {
-		return fmt.Errorf("sync entries: %w", err)
+func (f *file) commit(s slot, written bool) error {
+	if written {
+		if err := f.f.Sync(); err != nil {
+			return fmt.Errorf("sync entries: %w", err)
+		}
 	}
 	s.sequence = f.last.sequence + 1
 	if _, err := f.f.WriteAt(s.append(make([]byte, 0, slotUsed)), int64(s.sequence%2)*slotSize); err != nil {

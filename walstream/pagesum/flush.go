@@ -92,5 +92,5 @@ func (t *Table) write(c flushBatch, synced func(walstream.Position) error) (err 
 			return err
 		}
 	}
-	return t.file.commit(c.slot)
+	return t.file.commit(c.slot, len(c.blocks) > 0)
 }

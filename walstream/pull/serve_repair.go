@@ -38,7 +38,7 @@ func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err err
 			snap.Sums.PageCount())
 	}
 	d := &repairSender{l: l, snap: snap, expiry: time.Now().Add(s.cfg.SnapshotAge << min(q.expired, maxDoublings)),
-		buf: make([]byte, max(repairReadBytes, snap.PageSize))}
+		buf: make([]byte, max(min(repairReadBytes, int64(snap.PageCount)*int64(snap.PageSize)), int64(snap.PageSize)))}
 	if err := d.run(ctx, db); err != nil {
 		return fmt.Errorf("repair %s: %w", db, err)
 	}

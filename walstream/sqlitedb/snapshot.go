@@ -242,7 +242,7 @@ func (s *Snapshot) Pages(first uint32) walstream.Pages {
 			return
 		}
 		size := s.db.pageSize
-		chunk := make([]byte, max(chunkBytes/size, 1)*size)
+		chunk := make([]byte, max(min(chunkBytes/size, s.count), 1)*size)
 		for no := uint64(max(first, 1)); no <= uint64(s.count); {
 			n := min(uint64(len(chunk))/uint64(size), uint64(s.count)-no+1)
 			part := chunk[:n*uint64(size)]

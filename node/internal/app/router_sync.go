@@ -269,6 +269,9 @@ func (w *syncWindow) flushModified(ctx context.Context) error {
 // awaitFlush retries the flush of a database if it was modified in the window. The timeouts count from began.
 func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Time) error {
 	timeout := syncTimeout
+	if d := w.Databases.Known(name); d != nil && d.Captured() { // another database's adoption may have used up the time
+		timeout = max(timeout, min(time.Since(began), adoptionTimeout)+flushPatience)
+	}
 	for first := true; w.modified(name); first = false { // the application may remove the file meanwhile
 		if d := w.Databases.Known(name); d != nil && d.Progress.NotCreated() {
 			timeout = adoptionTimeout

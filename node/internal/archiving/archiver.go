@@ -1,6 +1,7 @@
 package archiving
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -172,11 +173,27 @@ func (a *Archives) reports() *fanout.Reports {
 // report returns a database's archive progress at the destination with the given index, as recorded in the
 // replicated state. If the recorded progress cannot be decoded, report logs the error.
 func (a *Archives) report(reports *fanout.Reports, db string, index int) archiver.Report {
-	r, err := reports.Get(db, index)
+	// Every status and health check needs the reports of all databases, and most of them are unchanged.
+	raw, decoded := a.Cluster.State().Archive[db], &a.destinations[index].decoded
+	if len(raw) == 0 {
+		decoded.Delete(db)
+		return archiver.Report{}
+	}
+	if last, ok := decoded.Load(db); ok && bytes.Equal(last.(*decodedReport).raw, raw) {
+		return last.(*decodedReport).Report
+	}
+	r, err := reports.Decode(raw, index)
 	if err != nil {
 		a.Shared.Logger.Error("cannot read archive progress", "database", db, "error", err)
 	}
+	decoded.Store(db, &decodedReport{r, raw})
 	return r
+}
+
+// decodedReport is a report with the record from which it was decoded. It is never modified.
+type decodedReport struct {
+	archiver.Report
+	raw json.RawMessage
 }
 
 // Tell records a database's archive progress in the replicated state. It implements [archiver.Node].

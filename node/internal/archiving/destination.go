@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,7 +44,8 @@ type destination struct {
 	members []owner.Member // cluster members as of the last successful ownership check; guarded by mu
 	// epoch is the primary's epoch when this node last verified that the destination belongs to this cluster.
 	// It is zero until the first such check of this process, and guarded by mu.
-	epoch uint64
+	epoch   uint64
+	decoded sync.Map // the last *decodedReport of each database
 }
 
 // writableStore returns the destination's store after checking that this cluster may write to it. It also

@@ -90,7 +90,12 @@ func NewReports(urls []string, load func(db string) json.RawMessage,
 
 // Get returns the recorded progress of a database at the destination with the given index.
 func (r *Reports) Get(db string, index int) (archiver.Report, error) {
-	t, err := parse(r.load(db))
+	return r.Decode(r.load(db), index)
+}
+
+// Decode is like [Reports.Get] for a record that the caller has loaded.
+func (r *Reports) Decode(raw json.RawMessage, index int) (archiver.Report, error) {
+	t, err := parse(raw)
 	return t.reportFor(r.ids, r.ids[index]), err
 }
 
