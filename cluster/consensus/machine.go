@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// maxSnapshot limits the size of a snapshot that is read into memory.
-const maxSnapshot = 64 << 20
+// maxSnapshot limits the size of a snapshot that is read into memory. A database's archive report can take 10 kB per
+// destination, and each name that was ever deleted takes up to 120 bytes.
+const maxSnapshot = 128 << 20
 
 // fsm adapts a [Machine] to Raft.
 type fsm struct {

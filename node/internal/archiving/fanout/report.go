@@ -88,12 +88,7 @@ func NewReports(urls []string, load func(db string) json.RawMessage,
 	return r
 }
 
-// Get returns the recorded progress of a database at the destination with the given index.
-func (r *Reports) Get(db string, index int) (archiver.Report, error) {
-	return r.Decode(r.load(db), index)
-}
-
-// Decode is like [Reports.Get] for a record that the caller has loaded.
+// Decode returns the progress that a database's record shows for the destination with the given index.
 func (r *Reports) Decode(raw json.RawMessage, index int) (archiver.Report, error) {
 	t, err := parse(raw)
 	return t.reportFor(r.ids, r.ids[index]), err

@@ -32,7 +32,8 @@ func upTo(txid walstream.TXID) archiver.Report {
 func (c cluster) want(t *testing.T, what string, urls []string, want ...walstream.TXID) {
 	t.Helper()
 	for i := range urls {
-		r, err := c.reports(urls...).Get("app", i)
+		reports := c.reports(urls...)
+		r, err := reports.Decode(reports.load("app"), i)
 		if err != nil || r.TXID != want[i] {
 			t.Errorf("%s: of place %s is known %+v, %v; want up to %d", what, urls[i], r, err, want[i])
 		}
