@@ -23,6 +23,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // serveTenants is an application with a database for each URL path. PUT creates the tenant, PUT and POST add a row,
@@ -377,6 +378,12 @@ func failedSignups(t *testing.T, w *trio) {
 	primary.waitFor("the deletion", func() bool {
 		return n.cluster.State().Deletions == deletions+2 && len(n.databases.PendingDeletions()) == 0
 	})
+	// An adoption that is interrupted before the registration leaves only a log.
+	base, _ := n.shared.TXLog.LastHeader("app")
+	base.Database, base.Kind, base.Pre = "interrupted", walstream.KindBase, walstream.Position{}
+	dbtest.Must(t, n.shared.TXLog.Base(&base))
+	dbtest.Must(t, os.WriteFile(filepath.Join(primary.path, "wake.db"), nil, 0o644))
+	primary.waitFor("the removal of the log", func() bool { return n.shared.TXLog.Last("interrupted").IsZero() })
 	for _, done := range held {
 		done()
 	}

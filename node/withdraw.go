@@ -22,7 +22,7 @@ import (
 // block every switchover and every new voter.
 func (n *Node) abandoned(ctx context.Context, name string) bool {
 	r, s := n.roles.Session(), n.cluster.State()
-	if r == nil || !n.isTenant(name) || !s.IsRegistered(name) || len(s.Archive[name]) > 0 {
+	if r == nil || !n.isTenant(name) || s.IsUnregistered(name) || len(s.Archive[name]) > 0 {
 		return false
 	}
 	synced := func() bool { return r.Barrier.Majority().TXIDs[name] > s.Deleted[name].TXID }
@@ -33,7 +33,8 @@ func (n *Node) abandoned(ctx context.Context, name string) bool {
 	if logged || synced() || ctx.Err() != nil {
 		return false
 	}
-	if start, ok := s.Line().Start(name, uint64(r.Epoch)); ok && start.IsZero() {
+	if start, ok := s.Line().Start(name, uint64(r.Epoch)); ok && start.IsZero() ||
+		!s.IsRegistered(name) && n.shared.TXLog.Last(name).Epoch == r.Epoch {
 		return true
 	}
 	// An earlier primary may have synced the database, so every place that could have it must deny that.
@@ -44,12 +45,18 @@ func (n *Node) abandoned(ctx context.Context, name string) bool {
 	return errors.Is(err, restore.ErrNoDatabase)
 }
 
-// withdraw implements [database.Session].Withdraw. It uses the term's context, because the first command stops the
+// withdraw implements [database.Session].Withdraw. It uses the term's context, because unregistering stops the
 // calling worker.
 func (n *Node) withdraw(d *database.Database) error {
 	r := n.roles.Session()
 	if r == nil || !r.Valid() {
 		return api.ErrNotPrimary
+	}
+	// An interrupted adoption has left only a log, but its registration may still be on its way.
+	if !n.cluster.State().IsRegistered(d.Name) {
+		if err := r.Register(r.Ctx, d.Name); err != nil {
+			return err
+		}
 	}
 	if err := n.cluster.RemoveDatabase(r.Ctx, d.Name); err != nil {
 		return err

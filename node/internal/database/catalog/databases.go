@@ -241,7 +241,8 @@ func (s *Set) Drop(d *database.Database) {
 		s.Shared.Logger.Warn("cannot rename an unrepaired replica", "database", d.Name, "error", err)
 	}
 	if s.Registry.Found(d.Name) && !s.Unregistered(d.Name) {
-		s.Shared.Logger.Debug("the name of a vanished file stays available", "database", d.Name)
+		// The file has vanished, and its name stays available. If it was adopted meanwhile, it needs a worker again.
+		s.Registry.changed.Notify()
 	} else if err := s.Registry.Detach(d.Name); err != nil {
 		s.Shared.Logger.Warn("cannot record that a database was unregistered; its file will be fenced again at the next start",
 			"database", d.Name, "error", err)
