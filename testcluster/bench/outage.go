@@ -35,15 +35,19 @@ func (b *bench) wanOutage(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if took >= outagePatience {
+			b.add(medianFigure(name+"still behind after", "s", []float64{took.Seconds()}, atMost("median", 60)))
+			return nil
+		}
 		b.add(medianFigure(name+"current after", "s", []float64{took.Seconds()}, atMost("median", 60)))
 		b.add(medianFigure(name+"bytes ÷ live bytes", "times", []float64{ratio}, atMost("median", 1.5)))
 		return nil
 	})
 }
 
-// outage returns the time from the replica's restart until it is current. It also returns the cost of the missed
-// commits relative to live, the stream's bytes per commit. Everything that the replica receives counts toward that
-// cost, except the live cost of later commits.
+// outage returns the time from the replica's restart until it is current, or outagePatience has passed. It also
+// returns the cost of the missed commits relative to live, the stream's bytes per commit. Everything that the
+// replica receives counts toward that cost, except the live cost of later commits.
 func (b *bench) outage(ctx context.Context, c *testcluster.Cluster, live float64) (took time.Duration, ratio float64, err error) {
 	primary, replica := c.Nodes[0], c.Nodes[1]
 	before, err := replica.Traffic()
@@ -67,10 +71,7 @@ func (b *bench) outage(ctx context.Context, c *testcluster.Cluster, live float64
 		return 0, 0, err
 	}
 	// The replica counts as current once it is less than a quarter of a second behind.
-	for current := false; !current; took = time.Since(started) {
-		if took > outagePatience {
-			return 0, 0, fmt.Errorf("the replica is not current after %v", outagePatience)
-		}
+	for current := false; !current && took < outagePatience; took = time.Since(started) {
 		commits, err := write(2 * time.Second)
 		if err != nil {
 			return 0, 0, err
