@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -134,6 +135,8 @@ type memData struct {
 	c       *cluster.Cluster
 	disk    *disk
 	referee *referee
+	// slowSync makes Positions take a second, like the fsync of a large transaction.
+	slowSync atomic.Bool
 
 	mu        sync.Mutex
 	promised  uint64          // commits of lower epochs are rejected; guarded by mu
@@ -251,6 +254,9 @@ func lookup(log []state.Position) state.Lookup {
 }
 
 func (m *memData) Positions(_ context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
+	if m.slowSync.Load() {
+		time.Sleep(time.Second)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.promised = max(m.promised, epoch)

@@ -14,9 +14,7 @@ func TestElectionWaitsForReachableFormerPrimary(t *testing.T) {
 		old := w.primary()
 		next, epoch := w.others(old)[0], old.c.State().Primary.Epoch
 		time.Sleep(10 * time.Second) // outlasts the wait for nodes that start together
-		old.data.mu.Lock()
-		old.data.onTermEnd = func() { time.Sleep(2 * time.Second) }
-		old.data.mu.Unlock()
+		old.data.slowSync.Store(true)
 		if _, err := next.c.Raft.Campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
