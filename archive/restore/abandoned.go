@@ -59,7 +59,8 @@ func (s *Source) planAbandoned(ctx context.Context, current *Plan, t Target) (be
 		if err = errors.Join(err, thanErr); err != nil {
 			return nil, err
 		}
-		if at.After(than) {
+		// The snapshot with which an idle database continues has the image's state, but the time of the reset.
+		if at.After(than) || than.After(t.Time) {
 			plan.Abandoned, plan.Newest = true, false
 			best, current = plan, plan
 		}
@@ -84,7 +85,5 @@ func (s *Source) endTime(ctx context.Context, p *Plan) (time.Time, error) {
 	if p == nil {
 		return time.Time{}, nil
 	}
-	// A later epoch's snapshot of the same transaction can have that epoch's time, so use the oldest folder.
-	ends := slices.DeleteFunc(p.chain.stepsUntil(p.TXID), func(step Step) bool { return step.Max != p.TXID })
-	return s.timeOf(ctx, ends[len(ends)-1])
+	return s.timeOf(ctx, p.Steps[len(p.Steps)-1])
 }
