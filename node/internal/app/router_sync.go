@@ -299,7 +299,10 @@ func (w *syncWindow) syncOne(ctx context.Context, name string) error {
 		if err == nil || w.deleted(name) || w.removed(name) {
 			return nil
 		}
-		if !errors.Is(err, api.ErrNotServed) || w.checkTerm(w.term) != nil || !backoff.Sleep(ctx, adoptionPoll) {
+		// A tenant whose file has vanished during its adoption is about to be deleted.
+		transient := errors.Is(err, api.ErrNotServed) ||
+			errors.Is(err, api.ErrUnknownDatabase) && w.Databases.Registry.Found(name) && !w.Cluster.State().IsUnregistered(name)
+		if !transient || w.checkTerm(w.term) != nil || !backoff.Sleep(ctx, adoptionPoll) {
 			return err
 		}
 	}
