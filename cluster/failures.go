@@ -56,7 +56,9 @@ func (c *Cluster) backOff(ctx context.Context) setbacks {
 			now.count = c.setbacks.count + 1
 			return now
 		}
-		c.setRole(RoleCandidate, 0, "backing off after failed candidacies")
+		if c.Role() != RoleCandidate {
+			c.setRole(RoleCandidate, c.State().Epoch, "backing off after failed candidacies")
+		}
 	}
 }
 

@@ -21,7 +21,7 @@ func testPause(t *testing.T) {
 		t.Fatal(err)
 	}
 	heir := w.others(old)[1]
-	testenv.Eventually(t, "a switchover succeeds", func() bool { // a busy machine may be without a primary for a while
+	testenv.Eventually(t, "a switchover succeeds", func() bool {
 		err := asked.c.Switchover(timeoutCtx(t), heir.name)
 		if err != nil && !errors.Is(err, cluster.ErrNoPrimary) {
 			t.Fatal(err)
