@@ -192,7 +192,7 @@ type Replica struct {
 	}
 	record struct {
 		// This mutex, r.record, serializes writes to the state file. Lock it before r.apply.
-		sync.Mutex
+		vtime.Mutex
 		state *stateFile
 	}
 	mu struct {
