@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/maxprocs"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
+	"github.com/lsnode/lsnode/walstream/txlog"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -140,9 +141,8 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		return err
 	}
 	err = n.fetchTarget(ctx, d, epoch, line, target, repair)
-	// A voter that lags but may be primary can take over instead, which saves copying the database.
 	for _, id := range n.roles.LiveDataPeers() {
-		if err != nil && haveTarget && d.Missing() && n.cluster.State().Nodes[id].NoPromote && !slices.Contains(target.From, id) {
+		if err != nil && haveTarget && d.Missing() && n.mustCopyFrom(id) && !slices.Contains(target.From, id) {
 			err = d.RebuildFromOlder(ctx, epoch, n.roles.PullDialer(id), line)
 		}
 	}
@@ -207,7 +207,17 @@ func (n *Node) fetchFrom(ctx context.Context, d *database.Database, epoch walstr
 		*repair = false
 	}
 	query := pull.Since{Database: d.Name, After: n.shared.TXLog.Last(d.Name), Until: target.Position}
-	return d.PullFrom(ctx, epoch, line, dial, query)
+	err := d.PullFrom(ctx, epoch, line, dial, query)
+	if errors.Is(err, txlog.ErrTruncated) && n.mustCopyFrom(from) { // that node's log does not reach back far enough
+		return d.RestoreReplica(ctx, epoch, dial, line)
+	}
+	return err
+}
+
+// mustCopyFrom reports whether this candidate should copy another node's replica. Letting that node take over is
+// faster, unless it declines or the election has failed before.
+func (n *Node) mustCopyFrom(id string) bool {
+	return n.cluster.State().Nodes[id].NoPromote || n.cluster.ElectionError() != nil
 }
 
 // CaughtUp implements [cluster.Data].

@@ -53,6 +53,24 @@ func TestCandidateFetchesFileFromVoterThatDeclines(t *testing.T) {
 	}
 }
 
+// The only voter with the newest commits declines, and its log starts after the candidate's position.
+func TestCandidateCatchesUpBeyondTheLogOfVoterThatDeclines(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{}, Config{NoPromote: true})
+		h[1].crash(true)
+		l.pass(2 * time.Second)
+		l.loseFiles(h[2], l.databases...)
+		l.await("a new replica", func() bool { return l.hasData(h[2]) })
+		h[0].crash(true)
+		h[1].start()
+		if l.checkLiveness(); l.primary != h[1] {
+			l.fail("the primary is %v", l.primary)
+		}
+		l.repair()
+		l.audit()
+	})
+}
+
 func TestHopelessCandidatesBackOffAndSayWhy(t *testing.T) {
 	t.Parallel()
 	for name, third := range map[string]Config{"two candidates": {}, "one candidate": {NoPromote: true}} {
