@@ -83,6 +83,9 @@ func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, ep
 		}
 		if epoch >= o.Epoch {
 			next.Term = expect.Term
+			if o.Term.Stopped && epoch == o.Epoch && o.Term.Since.Equal(expect.Term.Since) {
+				next.Term.Stopped = true // a refresh during the shutdown must not undo its record
+			}
 		}
 		next.Members, next.Epoch = members, max(o.Epoch, epoch)
 		if err = write(ctx, s, o, next); err == nil {

@@ -185,6 +185,8 @@ func (a *Archives) recordStop(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, dest := range a.destinations {
 		all.Go(func() {
+			dest.mu.Lock() // a concurrent refresh of the record would make the write fail
+			defer dest.mu.Unlock()
 			var o owner.Owner
 			st, err := a.OpenStore(ctx, dest.url)
 			if err == nil {
