@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,7 +56,13 @@ func Run(t *testing.T, test func(*testing.T)) {
 		bubble.Store(bubbleOf(stacks(false)))
 		time.Sleep(time.Until(today)) // certificates and the timestamps of files need a plausible date
 		var tick func()
-		tick = func() { ticks.Add(1); time.AfterFunc(time.Second, tick) }
+		tick = func() {
+			// Time waits while another test forks, because the child briefly shares this test's file locks.
+			syscall.ForkLock.RLock()
+			defer syscall.ForkLock.RUnlock()
+			ticks.Add(1)
+			time.AfterFunc(time.Second, tick)
+		}
 		tick()
 		n := newNetwork()
 		networks.Store(t, n)

@@ -54,7 +54,7 @@ func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, er
 		// Poll, because a blocking flock could not be canceled through ctx.
 		locked, err := durable.Flock(f, false)
 		if locked {
-			return f.Close, nil
+			return func() error { return unlockAndClose(f) }, nil
 		}
 		if err != nil {
 			return nil, errors.Join(err, f.Close())
