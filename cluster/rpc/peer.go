@@ -99,6 +99,8 @@ func (p *peer) renew(outdated func(net.Conn) bool) {
 
 // close closes the connections, cancels any dial, and waits for their goroutines.
 func (p *peer) close() {
+	p.mu.Lock() // getLink must not start a dial while Wait runs
 	p.cancel()
+	p.mu.Unlock()
 	p.wg.Wait()
 }
