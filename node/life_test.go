@@ -274,7 +274,10 @@ func (l *life) canServe(group []*lifeHost) bool {
 		}
 	}
 	for _, voters := range views {
-		absent := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return in(id) || archivevoter.Is(id) && reach(storeIP) })
+		// A known limit: the archive does not vote in the moment between a third host's promotion to voter and its own
+		// removal.
+		archiveVotes := len(voters) <= 3 && reach(storeIP)
+		absent := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return in(id) || archivevoter.Is(id) && archiveVotes })
 		if 2*len(absent) >= len(voters) {
 			return false
 		}
