@@ -23,16 +23,13 @@ func (e *Unconfirmed) Unwrap() error { return e.Err }
 // Wrap returns a driver that calls wait after each commit, typically to block until the commit is replicated.
 // If wait fails, its error is returned as an [*Unconfirmed]. If wait is nil, commits do not block.
 //
-// Outside a [database/sql.Tx], the driver assumes that every successful Exec commits. It assumes the same of a
-// query that may write. Only SELECT, VALUES, EXPLAIN and pragmas that do not change the database count as
-// read-only.
+// The driver waits only if the connection has written, so pragmas, read transactions and a CREATE TABLE IF NOT
+// EXISTS that does nothing also succeed on a follower. Every INSERT, UPDATE and DELETE counts as a write, even if it
+// changes no row or only a temporary table.
 //
 // The wait function receives the statement's context or, for a [database/sql.Tx], the context that started the
 // transaction.
 func Wrap(d driver.Driver, wait func(context.Context) error) driver.Driver {
-	if wait == nil {
-		wait = func(context.Context) error { return nil }
-	}
 	return &wrapped{Driver: d, wait: wait}
 }
 
@@ -64,6 +61,7 @@ type conn struct {
 	used     bool  // an earlier statement ran on this connection
 	readOnly bool  // SQLite returned a read-only error
 	inTx     bool  // a database/sql transaction is open
+	tracker  writeTracker
 }
 
 // Unwrap returns the driver's own connection.
@@ -108,9 +106,9 @@ func (c *conn) stale() bool { return c.readOnly || c.number <= c.d.staleUpTo.Loa
 
 // afterCommit waits until a statement's commit is durable, by calling the function passed to [Wrap]. It reports
 // a failed wait as an [*Unconfirmed]. It does not wait inside a [database/sql.Tx], or if the err argument shows
-// that the statement failed.
-func (c *conn) afterCommit(ctx context.Context, err error) error {
-	if err := c.checkReadOnly(err); err != nil || c.inTx {
+// that the statement failed, or if nothing was written.
+func (c *conn) afterCommit(ctx context.Context, e effects, err error) error {
+	if err := c.checkReadOnly(err); err != nil || c.inTx || c.d.wait == nil || !c.wrote(ctx, e) {
 		return err
 	}
 	if err := c.d.wait(ctx); err != nil {
@@ -160,6 +158,7 @@ func (c *conn) BeginTx(ctx context.Context, o driver.TxOptions) (driver.Tx, erro
 	if !ok {
 		return nil, fmt.Errorf("begin: %T does not support contexts", c.Conn)
 	}
+	c.track(ctx, effects{begins: true})
 	t, err := b.BeginTx(ctx, o)
 	if err := c.checkReadOnly(err); err != nil {
 		return nil, err
@@ -178,12 +177,12 @@ type tx struct {
 func (t *tx) Commit() error {
 	err := t.Tx.Commit()
 	t.c.inTx = false
-	return t.c.afterCommit(t.ctx, err)
+	return t.c.afterCommit(t.ctx, effects{ends: true}, err)
 }
 
 // Rollback implements [driver.Tx].
 func (t *tx) Rollback() error {
-	t.c.inTx = false
+	t.c.inTx, t.c.tracker.open = false, false
 	return t.Tx.Rollback()
 }
 
@@ -193,11 +192,12 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	if !ok {
 		return nil, driver.ErrSkip
 	}
+	does := c.track(ctx, effectsOf(query))
 	result, err := e.ExecContext(ctx, query, args)
 	if err == driver.ErrSkip { // ErrSkip is never wrapped
 		return nil, err
 	}
-	return result, c.afterCommit(ctx, err)
+	return result, c.afterCommit(ctx, does, err)
 }
 
 // QueryContext implements [driver.QueryerContext].
@@ -206,11 +206,12 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 	if !ok {
 		return nil, driver.ErrSkip
 	}
+	does := c.trackQuery(ctx, query)
 	rows, err := q.QueryContext(ctx, query, args)
 	if err == driver.ErrSkip { // ErrSkip is never wrapped
 		return nil, err
 	}
-	return c.rows(ctx, query, rows, err)
+	return c.rows(ctx, does, rows, err)
 }
 
 // PrepareContext implements [driver.ConnPrepareContext].

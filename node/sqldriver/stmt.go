@@ -29,8 +29,9 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (drive
 	if !ok {
 		return nil, fmt.Errorf("execute: %T does not support contexts", s.Stmt)
 	}
+	does := s.c.track(ctx, effectsOf(s.query))
 	result, err := e.ExecContext(ctx, args)
-	return result, s.c.afterCommit(ctx, err)
+	return result, s.c.afterCommit(ctx, does, err)
 }
 
 // QueryContext implements [driver.StmtQueryContext].
@@ -39,8 +40,9 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 	if !ok {
 		return nil, fmt.Errorf("query: %T does not support contexts", s.Stmt)
 	}
+	does := s.c.trackQuery(ctx, s.query)
 	r, err := q.QueryContext(ctx, args)
-	return s.c.rows(ctx, s.query, r, err)
+	return s.c.rows(ctx, does, r, err)
 }
 
 // The rows method wraps r if the query may write. For a read-only query, it returns r unchanged.
@@ -48,22 +50,23 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 // Outside a transaction, a writing query commits only when its result is exhausted or closed. At that point,
 // the wrapper waits for the commit to become durable. The wrapper also detects read-only errors that the
 // underlying driver delays until Next.
-func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error) (driver.Rows, error) {
+func (c *conn) rows(ctx context.Context, e effects, r driver.Rows, err error) (driver.Rows, error) {
 	used := c.used
 	if err := c.checkReadOnly(err); err != nil {
 		return nil, err
 	}
-	if isReadOnly(query) {
+	if e == (effects{}) {
 		return r, nil
 	}
-	return &rows{Rows: r, c: c, ctx: ctx, used: used, commits: !c.inTx}, nil
+	return &rows{Rows: r, c: c, ctx: ctx, effects: e, used: used, commits: !c.inTx}, nil
 }
 
 // rows wraps the result of a statement that may write, such as INSERT … RETURNING.
 type rows struct {
 	driver.Rows
-	c   *conn
-	ctx context.Context
+	c       *conn
+	ctx     context.Context
+	effects effects
 	// This field is true if the connection has run an earlier statement. A connection that ran statements on a
 	// follower's read-only replica can stay read-only after the node becomes primary. The field shows whether a
 	// read-only error may have that cause.
@@ -96,7 +99,7 @@ func (r *rows) end() error {
 		return nil
 	}
 	r.commits = false
-	return r.c.afterCommit(r.ctx, r.Rows.Close())
+	return r.c.afterCommit(r.ctx, r.effects, r.Rows.Close())
 }
 
 // ColumnTypeScanType implements [driver.RowsColumnTypeScanType].
