@@ -68,6 +68,12 @@ func (s *Server) rotate(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, `token: the body must be empty or JSON of the form {"token":"lsn1-…"}`)
 		return
 	}
+	// The cluster token grants access to every database, which an admin token must not be able to gain.
+	if sum, given := bearer(r); body.Token != "" && !s.authorized(needCluster, sum, given) {
+		writeError(w, http.StatusForbidden, "choosing the new token requires the current cluster token; "+
+			"use that token, or rotate to a random one")
+		return
+	}
 	query := r.URL.Query()
 	want := Rotate{Token: body.Token, Force: query.Get("force") == "true", Cancel: query.Get("cancel") == "true"}
 	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.RotateToken(ctx, want) })

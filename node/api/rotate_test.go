@@ -70,3 +70,18 @@ func TestAuthorised(t *testing.T) {
 		}
 	}
 }
+
+func TestAdminTokenRotatesOnlyToRandomToken(t *testing.T) {
+	access := new(Access)
+	access.Set(Tokens{Admin: []string{"admin"}})
+	for body, want := range map[string]int{"": 200, "{}": 200, `{"token":"lsn1-chosen"}`: 403} {
+		b := &fakeBackend{}
+		r := httptest.NewRequest("POST", "/v1/token/rotate", strings.NewReader(body))
+		r.Header.Set("Authorization", "Bearer admin")
+		w := httptest.NewRecorder()
+		New(Config{Backend: b, Access: access, Tokens: clusterTokens(testToken), Logger: slog.New(slog.DiscardHandler)}).Handler().ServeHTTP(w, r)
+		if w.Code != want || (b.changes.Load() == 1) != (want == 200) {
+			t.Errorf("%q: %d %s", body, w.Code, w.Body)
+		}
+	}
+}
