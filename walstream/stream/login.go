@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
@@ -86,12 +87,31 @@ func (l Login) Dial(ctx context.Context, servers string, timeout time.Duration,
 	}
 	options = append(options, nats.Timeout(timeout), nats.PingInterval(2*time.Second), nats.MaxPingsOutstanding(2),
 		nats.SkipHostLookup(), nats.SetCustomDialer(ctxDialer{ctx, timeout, new(net.Dialer).DialContext}))
-	nc, err := nats.Connect(servers, append(options, more...)...)
+	nc, err := nats.Connect(escapeCommas(servers), append(options, more...)...)
 	var bad *url.Error
 	if errors.As(err, &bad) {
-		err = bad.Err // omit the URL, which may contain a password
+		// The parser's error quotes parts of the URL, which may belong to a password.
+		err = errors.New("invalid URL; percent-encode special characters in the user name and password")
 	}
 	return nc, err
+}
+
+var (
+	// userInfo matches the credentials of a URL in a list.
+	userInfo = regexp.MustCompile(`://[^/@]*@`)
+	// serversBeforeUser matches text that only resembles credentials: servers, and then a URL without a scheme.
+	serversBeforeUser = regexp.MustCompile(`^://([^:,]+:\d+,)+[^:,]+:[^,]*@$`)
+)
+
+// escapeCommas percent-encodes the commas in the credentials of a list of URLs. The NATS client splits the list at
+// every comma, and would report the first part of a password as an invalid address.
+func escapeCommas(servers string) string {
+	return userInfo.ReplaceAllStringFunc(servers, func(s string) string {
+		if serversBeforeUser.MatchString(s) {
+			return s
+		}
+		return strings.ReplaceAll(s, ",", "%2C")
+	})
 }
 
 // ctxDialer creates connections that are closed when ctx is done. Without it, the NATS client's wait for an

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
@@ -148,6 +149,24 @@ func TestPublicURLHidesEveryPassword(t *testing.T) {
 	} {
 		if got := PublicURL(text); got != want {
 			t.Errorf("PublicURL(%q) = %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestCommaInPasswordDoesNotSplitURL(t *testing.T) {
+	for _, want := range []string{
+		"nats://u:a%2Cb@h:1", "nats://u:12%2C34@h:1", "nats://to%2Cken@h", "nats://u:a%2Cb@h:1,tls://u:c%2Cd@i:2",
+		"nats://h:1,nats://u:p@i:2", "nats://u:p@h:1,u:p@i:2", "nats://h:1,u:p@i:2", "nats://h,i",
+	} {
+		if got := escapeCommas(strings.ReplaceAll(want, "%2C", ",")); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	for _, servers := range []string{"nats://u:secret,x@127.0.0.1:1", "nats://u:secret/x@127.0.0.1:1"} {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := (Login{}).Dial(ctx, servers, time.Second); err == nil || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v", servers, err)
 		}
 	}
 }
