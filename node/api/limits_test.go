@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -241,5 +242,26 @@ func TestConnectionsLeaveFiles(t *testing.T) {
 	}
 	if got := New(Config{Backend: &fakeBackend{}}).cfg.MaxConns; got != 100 {
 		t.Errorf("of 800 files %d are for connections, want 100", got)
+	}
+}
+
+func TestSQLIsRejectedBeforeItsBodyArrives(t *testing.T) {
+	c, stop := start(t, Config{Backend: &fakeBackend{}, SQL: &sqlNode{}})
+	defer stop()
+	for token, want := range map[string]int{"": 401, testToken: 413} {
+		for _, path := range []string{"", "v3/pipeline"} {
+			conn, err := net.Dial("tcp", c.Address)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			_ = conn.SetDeadline(time.Now().Add(sqlTimeout / 2))
+			fmt.Fprintf(conn, "POST /db/app/%s HTTP/1.1\r\nHost: n\r\nAuthorization: Bearer %s\r\nContent-Length: %d\r\n\r\n",
+				path, token, maxSQLBody+1)
+			resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+			if err != nil || resp.StatusCode != want || resp.ContentLength <= 0 {
+				t.Fatalf("%q: %+v, %v; want %d", path, resp, err, want)
+			}
+		}
 	}
 }

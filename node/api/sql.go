@@ -82,8 +82,9 @@ const (
 )
 
 const (
-	maxSQLBody = 16 << 20         // request body limit in bytes
-	sqlTimeout = 30 * time.Second // time limit for reading a request and for each write of the response
+	maxSQLBody     = 16 << 20         // request body limit in bytes
+	sqlTimeout     = 30 * time.Second // time limit for reading a request and for each write of the response
+	discardTimeout = 2 * time.Second  // time limit for reading a rejected request
 )
 
 // serveSQL serves a request in libSQL's Hrana protocol: a pipeline (a batch of SQL requests) or a cursor (a
@@ -91,7 +92,7 @@ const (
 func (s *Server) serveSQL(w http.ResponseWriter, r *http.Request, form hrana.Form) {
 	q, valid, err := s.readSQL(w, r, form)
 	if err != nil {
-		writeSQLError(w, err)
+		rejectSQL(w, r, err)
 		return
 	}
 	resp, done, err := s.doSQL(r.Context(), q, valid)
@@ -169,6 +170,9 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 // readSQLBody reads a request's body. If the body is small and its length is known, it allocates the buffer
 // once instead of growing it.
 func readSQLBody(r *http.Request) ([]byte, error) {
+	if r.ContentLength > maxSQLBody {
+		return nil, &http.MaxBytesError{Limit: maxSQLBody}
+	}
 	if r.ContentLength <= 0 || r.ContentLength > maxBody {
 		return io.ReadAll(r.Body)
 	}
@@ -199,6 +203,19 @@ func (q *SQLRequest) parseHeaders(h http.Header) (err error) {
 		}
 	}
 	return nil
+}
+
+// rejectSQL responds with an error without waiting for the request's body. It then discards the body for a limited
+// time, because many clients read no response until they have sent it.
+func rejectSQL(w http.ResponseWriter, r *http.Request, err error) {
+	conn := http.NewResponseController(w)
+	if r.ProtoMajor == 1 {
+		w.Header().Set("Connection", "close")
+	}
+	writeSQLError(w, err)
+	if conn.Flush() == nil && conn.SetReadDeadline(time.Now().Add(discardTimeout)) == nil {
+		_, _ = io.Copy(io.Discard, r.Body)
+	}
 }
 
 // writeSQLError sends the error response for a failed SQL request. It puts the text in both "error" and

@@ -34,8 +34,11 @@ type responder func(out *bufio.Writer, in jsonReader) error
 func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, valid, err := s.readSQL(w, r, hrana.FormPipeline)
+		if sizer, ok := s.cfg.SQL.(interface{ CheckSize([]byte) error }); ok && err == nil {
+			err = sizer.CheckSize(q.Pipeline)
+		}
 		if err != nil {
-			writeSQLError(w, err)
+			rejectSQL(w, r, err)
 			return
 		}
 		pipeline, respond, err := convert(q.Pipeline)

@@ -20,20 +20,35 @@ const (
 	// that needs more than this reserves the entire budget, and so excludes other large requests. Requests that
 	// continue a transaction are exempt.
 	decodingBudget = 64 << 20
+	// statementLimit is the number of statements at which a request is rejected.
+	statementLimit = 100_000
 )
 
 // decodingCost estimates the bytes of memory needed to decode a request, or returns 0 for a small one. It
-// returns an error if the decoded JSON values would need more than max(memory, decodingBudget) bytes.
+// returns an error if the decoded JSON values would need more than max(memory, decodingBudget) bytes, or if the
+// request has too many statements.
 func decodingCost(body []byte, memory int64) (int64, error) {
 	if len(body) <= smallRequest {
 		return 0, nil
 	}
-	values, limit := int64(fastjson.Summarize(body).Values), max(memory, decodingBudget)/bytesPerValue
+	summary := fastjson.Summarize(body)
+	if summary.Statements >= statementLimit {
+		return 0, &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest, Message: fmt.Sprintf(
+			"the request has too many statements: %d, and it must have fewer than %d; split it", summary.Statements, statementLimit)}
+	}
+	values, limit := int64(summary.Values), max(memory, decodingBudget)/bytesPerValue
 	if values > limit {
 		return 0, &api.SQLError{Status: http.StatusRequestEntityTooLarge, Code: hrana.BadRequest,
 			Message: fmt.Sprintf("the request has more than %d JSON values; split it, or raise --sql-memory", limit)}
 	}
 	return 2*int64(len(body)) + values*bytesPerValue, nil
+}
+
+// CheckSize returns an error if a request, in any format, has too many statements or values. It does not decode the
+// request, which would take many times its size in the process that holds the lease.
+func (s *Service) CheckSize(body []byte) error {
+	_, err := decodingCost(body, s.Config.SQLMemory)
+	return err
 }
 
 // reserve waits a limited time for the memory needed to decode a large SQL request.

@@ -42,23 +42,22 @@ func TestLaggingFollower(t *testing.T) {
 	t.Logf("the replica itself has %v", runShell(t, follower.node.DB(follower.database), "", unit{rows}))
 }
 
-// checkLongBatch sends a batch whose results exceed the response limit although they have no rows. Each step must
-// have SQLite's result, or fail explicitly without running.
+// checkLongBatch sends a batch whose results exceed 16 MiB although they have no rows. Each step must have SQLite's
+// result.
 func checkLongBatch(c client) {
-	const steps, limit = 90_000, 16 << 20
+	const steps = 90_000
 	empty := statement{sql: "SELECT 1 AS a, 2 AS b, 3 AS c WHERE 0"}
 	b := &hrana.Batch{Steps: slices.Repeat([]hrana.Step{{Stmt: *empty.hrana()}}, steps)}
 	_, body := c.request("v1/batch", map[string]any{"batch": b})
 	var response struct{ Result hrana.BatchResult }
 	must(c.t, json.Unmarshal(body, &response))
 	results, failures := response.Result.Results, response.Result.Errors
-	if len(body) > limit || len(results) != len(b.Steps) || results[0] == nil {
+	if len(results) != len(b.Steps) || results[0] == nil {
 		c.t.Fatalf("got %d results in %d bytes: %.200s", len(results), len(body), body)
 	}
 	want := newTwin(c.t, openReference(c.t)).runPrivately(empty)
 	for i, r := range results {
-		if r != nil && compare(unit{empty}, outcome{results: []result{c.resultOf(r)}}, want, false) != "" ||
-			r == nil && (failures[i] == nil || failures[i].Code != hrana.ResponseTooLarge) {
+		if r == nil || compare(unit{empty}, outcome{results: []result{c.resultOf(r)}}, want, false) != "" {
 			c.t.Fatalf("step %d: got %+v and %v", i, r, failures[i])
 		}
 	}

@@ -25,7 +25,7 @@ func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 		if r.cursor != nil {
 			r.cursor.step = i
 		}
-		done, err := r.executeCharged(&b.Steps[i].Stmt, stepSize)
+		done, err := r.execute(&b.Steps[i].Stmt)
 		if errors.Is(err, errNeedsPrimary) {
 			return nil, err
 		}
@@ -104,6 +104,7 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 		if err == nil {
 			result, text, err = r.runNext(text, q.WantRows)
 		}
+		r.abortIfSkipped(sqltext.Other, err) // An error skips the rest of the script too.
 		switch {
 		case err != nil && (errors.Is(err, errNeedsPrimary) || !q.WantRows):
 			return nil, err
@@ -111,7 +112,6 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 			all.Results, all.Errors = append(all.Results, nil), append(all.Errors, r.clientError(err))
 			return all, nil
 		case q.WantRows:
-			r.chargeResult(result, stepSize)
 			all.Results, all.Errors = append(all.Results, result), append(all.Errors, nil)
 		}
 	}

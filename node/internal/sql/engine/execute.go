@@ -21,12 +21,13 @@ const (
 )
 
 // execute runs one statement.
-func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
+func (r *request) execute(q *hrana.Stmt) (_ *hrana.StmtResult, err error) {
 	sql, err := r.text(q.SQL, q.SQLID)
 	if err != nil {
 		return nil, err
 	}
 	kind := sqltext.Classify(sql)
+	defer func() { r.abortIfSkipped(kind, err) }()
 	if kind.Begins() || kind.Ends() {
 		if _, rest := sqltext.Cut(sql); !sqltext.IsEmpty(rest) {
 			return nil, errManyStatements
@@ -199,7 +200,7 @@ func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
 	if out == discardResult {
 		return nil
 	}
-	return r.charge(colsSize(s.cols))
+	return r.chargeText(colsSize(s.cols))
 }
 
 // readRows runs s to completion and stores its columns and rows in result. If the client used a cursor request,

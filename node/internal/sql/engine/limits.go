@@ -10,13 +10,11 @@ import (
 // Limits on the resources that clients can hold in the worker. Responses are limited by size, not by row
 // count.
 const (
-	maxResponse = 16 << 20 // bytes in one buffered response
-	// maxStatements limits the results of one request. Each counts as at least minResultSize bytes of its response.
-	maxStatements = 100_000
-	maxValue      = 16 << 20
-	maxTexts      = 100 // SQL texts that one client session may save with store_sql
-	maxText       = 64 << 10
-	maxRunning    = 16 // read requests that may run concurrently
+	maxResponse = 16 << 20 // bytes of rows in one buffered response
+	maxValue    = 16 << 20
+	maxTexts    = 100 // SQL texts that one client session may save with store_sql
+	maxText     = 64 << 10
+	maxRunning  = 16 // read requests that may run concurrently
 	// maxWaiting limits the read requests that are waiting to run. It also limits the writers that are queued
 	// for one database.
 	maxWaiting = 256

@@ -163,7 +163,7 @@ func TestResponseWithoutRows(t *testing.T) {
 			t.Fatal(err)
 		}
 		body, err := hrana.FormPipeline.Write(&hrana.Answer{Results: results}, nil)
-		if err != nil || len(body) > maxResponse {
+		if err != nil || len(body) > maxResponse+400*(resultSize+freeText) {
 			t.Errorf("%.20s: a response of %d bytes, %v", sql, len(body), err)
 		}
 	}
@@ -172,9 +172,6 @@ func TestResponseWithoutRows(t *testing.T) {
 // The bytes that are charged for a response cover its encoding, whatever it consists of. They thus limit its size.
 func TestResponseIsChargedInFull(t *testing.T) {
 	c := newClient(t)
-	if _, err := c.pipeline(make([]hrana.Request, maxStatements+1)...); !errors.Is(err, errTooLong) {
-		t.Errorf("%d requests: %v", maxStatements+1, err)
-	}
 	c.want("", "CREATE TABLE u(v)")
 	const rows = " FROM t a, t b, t c, t d, t e, t f"
 	for _, sql := range []string{
@@ -198,7 +195,7 @@ func TestResponseIsChargedInFull(t *testing.T) {
 				t.Fatal(err)
 			}
 			body, err := task.Form.Write(out.Answer, out.Entries)
-			if charged := (results+1)*minResultSize + maxResponse - r.bytesLeft; err != nil || len(body) > charged {
+			if charged := (results+1)*resultSize + out.memory.used; err != nil || len(body) > charged {
 				t.Errorf("%.40s, request %d: %d bytes, charged as %d: %v", sql, i, len(body), charged, err)
 			}
 			out.Release()
@@ -206,30 +203,28 @@ func TestResponseIsChargedInFull(t *testing.T) {
 	}
 }
 
-// A long batch succeeds if its response fits. Otherwise the statements that do not fit fail, and the client can still
-// end its transaction.
-func TestBatchFillsResponse(t *testing.T) {
-	c := newClient(t)
-	c.want("", "CREATE TABLE u(v)")
-	const n = 1000
-	step := func(sql string) []hrana.Step { return []hrana.Step{{Stmt: hrana.Stmt{SQL: &sql}}} }
-	batch := &hrana.Batch{Steps: slices.Concat(step("BEGIN"), slices.Repeat(step("INSERT INTO u VALUES(1)"), n), step("ROLLBACK"))}
-	for _, test := range []struct {
-		limit int
-		fits  bool
-	}{{n * 200, true}, {n*minResultSize + 5000, false}} {
+// Statements without rows run even if the response is full. A write that does not fit aborts its transaction.
+func TestFullResponseCommitsAllOrNothing(t *testing.T) {
+	for sql, want := range map[string]string{
+		"SELECT * FROM t WHERE 0":             "1000",
+		"SELECT * FROM t":                     "1000",
+		"INSERT INTO u VALUES(1) RETURNING v": "0",
+		"INSERT INTO u VALUES(1) RETURNING v AS " + strings.Repeat("n", freeText): "0",
+	} {
+		c := newClient(t)
+		c.want("", "CREATE TABLE u(v)")
+		inserts := slices.Repeat([]string{"INSERT INTO u VALUES(1)"}, 500)
 		out := &Outcome{memory: reservation{budget: &c.server.budget, limit: budgetFor(c.task)}}
-		r := &request{server: c.server, ctx: t.Context(), task: c.task, memory: &out.memory,
-			bytesLeft: test.limit - spareSize - n*minResultSize}
-		if err := r.serve(&hrana.Pipeline{Requests: []hrana.Request{{Type: "batch", Batch: batch}}}, nil, out); err != nil {
+		r := &request{server: c.server, ctx: t.Context(), task: c.task, memory: &out.memory}
+		all := slices.Concat([]string{"BEGIN"}, inserts, []string{sql}, inserts, []string{"COMMIT"})
+		if err := r.serve(executeAll(all...), nil, out); err != nil {
 			t.Fatal(err)
 		}
-		body, err := hrana.FormPipeline.Write(out.Answer, nil)
-		failed := out.Answer.Results[0].Response.Result.(*hrana.BatchResult).Errors
-		if err != nil || len(body) > test.limit+envelopeSize || (failed[n] == nil) != test.fits || failed[n+1] != nil {
-			t.Errorf("limit %d: %d bytes, %v; last INSERT: %v; ROLLBACK: %v", test.limit, len(body), err, failed[n], failed[n+1])
+		if failure := out.Answer.Results[len(all)-1].Error; (failure != nil) != (want == "0") {
+			t.Errorf("%.50s: COMMIT: %v", sql, failure)
 		}
 		out.Release()
+		c.want(want, "SELECT count(*) FROM u")
 	}
 }
 

@@ -26,7 +26,6 @@ type request struct {
 	stopWatch func()        // stops ctx from interrupting the connection; nil if no connection is being watched
 	memory    *reservation
 	bytesLeft int // bytes left before the response size limit
-	discarded int // bytes that were charged for the rows of failed statements, which the response omits
 	results   int // number of results for which memory is reserved
 	commits   int
 	oldTxn    bool // a transaction that an earlier request started on this node is still open
@@ -72,7 +71,7 @@ func (r *request) dispatch(q *hrana.Request) (*hrana.Response, error) {
 		if q.Stmt == nil {
 			break
 		}
-		result, err := r.executeCharged(q.Stmt, len(`{"type":"ok","response":{"type":"execute","result":}},`))
+		result, err := r.execute(q.Stmt)
 		return &hrana.Response{Result: result}, err
 	case "batch":
 		if q.Batch == nil {
@@ -208,10 +207,10 @@ func (r *request) addResult() error {
 		return &hrana.Error{Code: hrana.ResponseTooLarge,
 			Message: "the script has too many statements, and this one was not run; split it, or raise --sql-memory"}
 	}
-	if !r.reserve(resultSize - minResultSize) {
+	if !r.reserve(resultSize) {
 		return errNoMemory
 	}
-	return r.charge(minResultSize)
+	return nil
 }
 
 // reserve reserves n bytes of the server's memory, and reports whether they became available in time.

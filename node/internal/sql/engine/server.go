@@ -79,14 +79,10 @@ func (s *Server) Execute(ctx context.Context, t worker.Task, p *hrana.Pipeline, 
 			results += len(b.Steps)
 		}
 	}
-	if results > maxStatements {
-		return nil, fmt.Errorf("%w: %d, and at most %d fit in a response; split it", errTooLong, results, maxStatements)
-	}
 	if most := out.memory.limit / resultSize; results > most {
 		return nil, fmt.Errorf("%w: %d, and at most %d fit in memory; split it, or raise --sql-memory", errTooLong, results, most)
 	}
-	r := &request{server: s, ctx: ctx, task: t, memory: &out.memory, results: results,
-		bytesLeft: maxResponse - envelopeSize - spareSize - results*minResultSize}
+	r := &request{server: s, ctx: ctx, task: t, memory: &out.memory, results: results, bytesLeft: maxResponse}
 	if err := r.serve(p, rows, out); err != nil {
 		out.Release()
 		return nil, err

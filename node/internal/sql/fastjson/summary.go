@@ -3,6 +3,7 @@ package fastjson
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"strconv"
 	"unsafe"
 
@@ -21,6 +22,9 @@ type Summary struct {
 	// Values is the approximate number of JSON values, which determines the memory needed to decode the
 	// request.
 	Values int
+	// Statements is the number of statements, also in the request formats other than a pipeline. A script counts
+	// as one.
+	Statements int
 }
 
 // Summarize scans a pipeline (a JSON list of SQL requests) without building the requests, so its memory use
@@ -28,15 +32,22 @@ type Summary struct {
 // arbitrary.
 func Summarize(body []byte) (s Summary) {
 	depth := 0
-	var key []byte // name of the field whose value comes next, or nil
+	var lists uint64 // bit set of the depths at which a list of statements is open
+	var key []byte   // name of the field whose value comes next, or nil
 	for i := 0; i < len(body); i++ {
 		switch c := body[i]; {
 		case c == '{' || c == '[':
-			depth, key = depth+1, nil
+			if depth++; c == '[' && isOneOf(unquote(key), "requests", "steps", "statements") {
+				lists |= 1 << uint(depth)
+				s.Statements++
+			}
+			key = nil
 		case c == '}' || c == ']':
+			lists &^= 1 << uint(depth)
 			depth--
 		case c == ',':
 			s.Values, key = s.Values+1, nil
+			s.Statements += int(lists >> uint(depth) & 1)
 		case c == '"':
 			quoted := body[i:stringEnd(body, i)]
 			if i += len(quoted) - 1; key == nil {
@@ -62,10 +73,16 @@ func (s *Summary) addField(name, value []byte, depth int) {
 	case bytes.EqualFold(name, []byte("replication_index")):
 		index, _ := strconv.ParseUint(string(unquote(value)), 10, 64)
 		s.Seen = max(s.Seen, index)
+	case depth == 3 && string(name) == "type" && isOneOf(unquote(value), "batch", "close", "get_autocommit"):
+		s.Statements--
 	case !s.Writes && bytes.EqualFold(name, []byte("sql")):
 		sql := unquote(value)
 		s.Writes = sqltext.Classify(unsafe.String(unsafe.SliceData(sql), len(sql))).Writes() // avoids copying a large statement
 	}
+}
+
+func isOneOf(name []byte, names ...string) bool {
+	return slices.ContainsFunc(names, func(n string) bool { return bytes.EqualFold(name, []byte(n)) })
 }
 
 // stringEnd returns the offset after the JSON string that starts at start, or len(b) if it is unterminated.
