@@ -1,11 +1,14 @@
 package sql
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
+	"math/rand/v2"
 	"net/http"
 	"time"
 
@@ -95,7 +98,8 @@ func (s *Service) runInWorker(ctx context.Context, q api.SQLRequest, open bool) 
 	}
 	task := worker.Task{
 		Node: s.Cluster.Self(), Path: d.Path, Primary: term != nil, Write: q.Write, Open: open, Form: q.Form, Time: q.Time,
-		Limits: worker.Limits{Idle: s.Config.SQLIdle, Time: s.Config.SQLTime, Memory: s.Config.SQLMemory},
+		Limits:      worker.Limits{Idle: s.Config.SQLIdle, Time: s.Config.SQLTime, Memory: s.Config.SQLMemory},
+		DataVersion: s.dataVersion(ctx, d, term, q.Pipeline),
 	}
 	allowed := func() bool { return term == nil || s.termActive(term) && (open || !term.Leaving.Load()) }
 	answer, err := s.worker.Run(ctx, task, q.Pipeline, allowed)
@@ -129,6 +133,22 @@ func (s *Service) runInWorker(ctx context.Context, q api.SQLRequest, open bool) 
 		return s.host.Archived(ctx, q.Database)
 	}
 	return out, nil
+}
+
+// dataVersion returns the value of PRAGMA data_version for a request. SQLite's own values are comparable only on one
+// connection, so the value is a hash of the position, which all nodes share. Like SQLite's, it fits into an int32.
+func (s *Service) dataVersion(ctx context.Context, d *database.Database, term *role.Session, pipeline []byte) int64 {
+	at, _ := d.Progress.Position()
+	// The primary's position trails the application's commits. Only a request that may read the value waits for it.
+	if term != nil && (bytes.Contains(pipeline, []byte("data_version")) || bytes.Contains(pipeline, []byte("DATA_VERSION"))) {
+		ctx, cancel := context.WithTimeout(ctx, visibleTimeout)
+		defer cancel()
+		at = s.capturedPosition(ctx, d, term)
+	}
+	if at.IsZero() { // The database may have changed.
+		return int64(rand.Int32())
+	}
+	return int64((uint64(at.Checksum) + uint64(at.TXID)) % math.MaxInt32)
 }
 
 // workerError converts a failure of the SQL worker process to the error for the request:

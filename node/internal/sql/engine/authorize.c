@@ -16,7 +16,7 @@ enum {
 
 /* Pragmas that report information, and are allowed with or without an argument. */
 static const char *const unrestricted[] = {
-	"collation_list", "compile_options", "database_list", "foreign_key_check", "foreign_key_list", "freelist_count",
+	"collation_list", "compile_options", "data_version", "database_list", "foreign_key_check", "foreign_key_list", "freelist_count",
 	"function_list", "index_info", "index_list", "index_xinfo", "integrity_check", "module_list", "page_count", "pragma_list",
 	"quick_check", "shrink_memory", "table_info", "table_list", "table_xinfo", 0,
 };
@@ -64,16 +64,12 @@ int setting_value_valid(const char *value) {
 
 static int is_temp(const char *schema) { return schema && strcasecmp(schema, "temp") == 0; }
 
-/* authorize_pragma checks a pragma. The nested argument is set if SQLite runs it on behalf of another statement. */
-static int authorize_pragma(struct connection *c, const char *name, const char *value, const char *schema, int nested) {
+static int authorize_pragma(struct connection *c, const char *name, const char *value, const char *schema) {
 	if (among(unrestricted, name)) return OK;
 	if (among(header, name)) {
 		if (value && is_temp(schema)) c->has_temp = 1;
 		return OK;
 	}
-	/* Values of data_version are comparable only on one connection, and a client changes connections. FTS5 needs the
-	** pragma. Unlike the table pragma_data_version, it always names the schema. */
-	if (strcasecmp(name, "data_version") == 0) return nested && schema ? OK : DENY;
 	/* The count starts again if a client drops its temporary objects and then changes connections. */
 	if (strcasecmp(name, "schema_version") == 0 && is_temp(schema)) return DENY;
 	if (among(ignored, name)) return value ? IGNORE : OK;
@@ -106,9 +102,7 @@ static int note_write(struct connection *c, const char *table) {
 ** own SQL is not checked. */
 int authorize(void *arg, int action, const char *first, const char *second, const char *schema, const char *by) {
 	struct connection *c = arg;
-	int nested = !c->first_action;
 	(void)by;
-	c->first_action = 0;
 	if (c->internal) return OK;
 	switch (action) {
 	case CREATE_INDEX: case CREATE_TABLE: case CREATE_TRIGGER: case CREATE_VIEW: case DROP_INDEX: case DROP_TRIGGER:
@@ -129,7 +123,7 @@ int authorize(void *arg, int action, const char *first, const char *second, cons
 	case ALTER_TABLE: /* For this action, the first argument is the schema. */
 		return c->altered || is_temp(first) || (c->altered = sqlite3_mprintf("%s", second)) ? OK : DENY;
 	case PRAGMA:
-		return authorize_pragma(c, first, second, schema, nested);
+		return authorize_pragma(c, first, second, schema);
 	case CREATE_VTABLE:
 		return among(modules, second) ? OK : DENY;
 	case FUNCTION:

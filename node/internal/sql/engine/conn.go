@@ -122,6 +122,13 @@ func (c *conn) holdsTemp() bool {
 // writing reports whether the connection holds SQLite's write lock.
 func (c *conn) writing() bool { return c.c.writing != 0 }
 
+// setDataVersion sets the value of PRAGMA data_version, unless a transaction still reads an earlier snapshot.
+func (c *conn) setDataVersion(version int64) {
+	if c.autocommit() || c.c.reading == 0 {
+		c.c.data_version = C.int64_t(version)
+	}
+}
+
 // fenced reports whether the connection was opened for writing but found the file fenced (marked read-only by
 // the node). The connection then stays read-only, even after the fence is removed.
 func (c *conn) fenced() bool { return !c.readonly && C.connection_read_only(c.c) != 0 }

@@ -73,7 +73,8 @@ static void observe(struct connection *c) {
 	int64_t changes = sqlite3_changes64(c->db), total = sqlite3_total_changes64(c->db);
 	if (changes != c->changes || total != c->total) c->inherit_changes = 0;
 	c->autocommit = sqlite3_get_autocommit(c->db);
-	c->writing = sqlite3_txn_state(c->db, "main") == TXN_WRITE;
+	c->reading = sqlite3_txn_state(c->db, "main");
+	c->writing = c->reading == TXN_WRITE;
 	c->temp_open = c->temp_open || sqlite3_db_readonly(c->db, "temp") >= 0;
 	c->rowid = sqlite3_last_insert_rowid(c->db);
 	c->changes = changes;
@@ -98,7 +99,7 @@ int connection_open(struct connection *c, const char *path, int write, int max_v
 	sqlite3_wal_hook(c->db, committed, c);
 	sqlite3_commit_hook(c->db, committing, c);
 	sqlite3_set_authorizer(c->db, authorize, c);
-	if ((rc = register_functions(c)) != OK) return rc;
+	if ((rc = register_functions(c)) != OK || (rc = register_data_version(c)) != OK) return rc;
 	/* Keep temporary data in memory, so that a large sort cannot fill the disk. Commits do not sync, because
 	** go-sqlite3 compiles SQLite with synchronous=NORMAL for WAL mode; the node makes them durable. */
 	return connection_exec(c, "PRAGMA temp_store = MEMORY");
@@ -134,9 +135,7 @@ int connection_exec(struct connection *c, const char *sql) {
 int connection_prepare(struct connection *c, const char *sql, int length, sqlite3_stmt **s, int *used) {
 	const char *rest = sql;
 	clear_observations(c);
-	c->first_action = 1;
 	int rc = sqlite3_prepare_v3(c->db, sql, length, 0, s, &rest);
-	c->first_action = 0;
 	*used = (int)(rest - sql);
 	observe(c);
 	return rc;

@@ -29,9 +29,11 @@ struct connection {
 
 	/* SQLite's transaction state and change counters, copied after a statement is prepared or reset and after
 	** the engine runs its own SQL. */
-	int autocommit, writing;
+	int autocommit, reading, writing;
 	int temp_open; /* a statement has referred to the temp database, so PRAGMA database_list shows it */
 	int64_t rowid, changes, total;
+
+	int64_t data_version; /* the value of PRAGMA data_version for clients; see dataversion.c */
 
 	/* The current row. The version field is the number of times that SQLite has recompiled its statement. */
 	struct cell *cells;
@@ -54,7 +56,6 @@ struct connection {
 	/* Facts that SQLite's authorizer callback records. All but has_temp refer to the statement that was prepared
 	** last. */
 	int has_temp;      /* the temp database may have been changed */
-	int first_action;  /* the next action is the first one of the statement that is being prepared */
 	int setting;       /* the pragma that the statement sets, as an index for setting_at, or -1 */
 	char setting_value[MAX_SETTING_VALUE + 1];
 	char *dropped;     /* the table that the statement drops, or NULL */
@@ -82,6 +83,9 @@ void statement_reset(struct connection *c, sqlite3_stmt *s);
 authorizer authorize;
 const struct setting *setting_at(int i);
 int setting_value_valid(const char *value);
+
+/* dataversion.c */
+int register_data_version(struct connection *c);
 
 /* functions.c */
 int register_functions(struct connection *c);

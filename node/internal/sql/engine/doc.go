@@ -35,7 +35,7 @@
 //   - A client sees nothing that another client has left in a connection. A connection with temporary objects
 //     is never pooled.
 //   - A stream behaves like a private connection, or fails. State that the baton cannot carry is either rejected
-//     (PRAGMA data_version) or ties the stream to its connection (the temp database). If such a stream loses its
+//     (temp.schema_version) or ties the stream to its connection (the temp database). If such a stream loses its
 //     connection, all its later statements fail.
 //   - An idle pooled connection has no transaction, and is closed after maxIdleTime.
 //   - A follower never writes. If a statement would write or cannot be prepared there, the pipeline is

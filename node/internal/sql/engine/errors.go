@@ -103,7 +103,7 @@ func (r *request) clientError(err error) *hrana.Error {
 		case isCode(err, codeError):
 			text += buildHint(sqlite.message, compiledWith)
 		case isCode(err, codeAuth):
-			text += ": lsnode refuses ATTACH, VACUUM, PRAGMA data_version and temp.schema_version, and pragmas that affect " +
+			text += ": lsnode refuses ATTACH, VACUUM, PRAGMA temp.schema_version, and pragmas that affect " +
 				"other connections; use sqlite3 on the primary"
 		case isCode(err, codeBusy) && r.inTransaction():
 			text += ": another client is writing or has written; send ROLLBACK, and retry with BEGIN IMMEDIATE"

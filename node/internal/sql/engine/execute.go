@@ -194,6 +194,7 @@ func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
 			return err
 		}
 	}
+	r.conn.setDataVersion(r.task.DataVersion)
 	if err := s.bind(q); err != nil {
 		return &sqliteError{code: codeError, message: err.Error()}
 	}

@@ -30,7 +30,7 @@ func TestPragmas(t *testing.T) {
 			set = append(set, name)
 		}
 	}
-	informational := strings.Fields(`collation_list compile_options database_list foreign_key_check foreign_key_list freelist_count function_list
+	informational := strings.Fields(`collation_list compile_options data_version database_list foreign_key_check foreign_key_list freelist_count function_list
 		index_info index_list index_xinfo integrity_check module_list page_count pragma_list quick_check shrink_memory table_info table_list table_xinfo`)
 	sets := strings.Fields(`analysis_limit application_id automatic_index busy_timeout cache_size cache_spill case_sensitive_like cell_size_check
 		checkpoint_fullfsync defer_foreign_keys foreign_keys full_column_names fullfsync ignore_check_constraints journal_size_limit legacy_alter_table mmap_size query_only

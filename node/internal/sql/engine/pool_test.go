@@ -121,9 +121,17 @@ func TestPragmasDoNotLeak(t *testing.T) {
 			}
 		}
 	}
-	for _, sql := range []string{"PRAGMA data_version", "PRAGMA main.DATA_VERSION", "SELECT * FROM pragma_data_version",
-		"PRAGMA temp.schema_version"} {
-		c.fails("SQLITE_AUTH", "data_version", sql)
+	c.fails("SQLITE_AUTH", "schema_version", "PRAGMA temp.schema_version")
+}
+
+func TestDataVersionFollowsTheNodeAndTheSnapshot(t *testing.T) {
+	c := newClient(t)
+	for _, sql := range []string{"PRAGMA data_version", "PRAGMA main.DATA_VERSION", "SELECT * FROM pragma_data_version()"} {
+		c.task.DataVersion = 70
+		c.want("70", "BEGIN", "SELECT * FROM t", sql)
+		c.task.DataVersion = 80
+		c.want("70", sql)
+		c.want("80", "COMMIT", sql)
 	}
 }
 

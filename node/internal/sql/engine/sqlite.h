@@ -41,9 +41,11 @@ typedef void sql_function(sqlite3_context *, int, sqlite3_value **);
 #pragma weak sqlite3_commit_hook
 #pragma weak sqlite3_compileoption_used
 #pragma weak sqlite3_create_function
+#pragma weak sqlite3_create_module
 #pragma weak sqlite3_db_config
 #pragma weak sqlite3_db_readonly
 #pragma weak sqlite3_db_release_memory
+#pragma weak sqlite3_declare_vtab
 #pragma weak sqlite3_errmsg
 #pragma weak sqlite3_exec
 #pragma weak sqlite3_extended_errcode
@@ -102,9 +104,11 @@ int sqlite3_column_type(sqlite3_stmt *, int);
 void *sqlite3_commit_hook(sqlite3 *, int (*)(void *), void *);
 int sqlite3_compileoption_used(const char *);
 int sqlite3_create_function(sqlite3 *, const char *, int, int, void *, sql_function *, void *, void *);
+int sqlite3_create_module(sqlite3 *, const char *, const void *, void *);
 int sqlite3_db_config(sqlite3 *, int, ...);
 int sqlite3_db_readonly(sqlite3 *, const char *);
 int sqlite3_db_release_memory(sqlite3 *);
+int sqlite3_declare_vtab(sqlite3 *, const char *);
 const char *sqlite3_errmsg(sqlite3 *);
 int sqlite3_exec(sqlite3 *, const char *, void *, void *, char **);
 int sqlite3_extended_errcode(sqlite3 *);

@@ -26,13 +26,14 @@ const (
 
 // stmt is a prepared statement.
 type stmt struct {
-	c          *conn
-	s          *C.sqlite3_stmt
-	kind       sqltext.Kind
-	readonly   bool // running the statement does not write to the database
-	explain    bool
-	paramCount int
-	schemaRow  string // set by [conn.prepareSchemaInsert]
+	c           *conn
+	s           *C.sqlite3_stmt
+	kind        sqltext.Kind
+	readonly    bool // running the statement does not write to the database
+	explain     bool
+	paramCount  int
+	schemaRow   string // set by [conn.prepareSchemaInsert]
+	dataVersion bool   // the statement is PRAGMA data_version
 
 	cols    []hrana.Col // shared with responses, so it is replaced rather than modified
 	version C.int       // how often SQLite had recompiled the statement when cols was read
@@ -85,6 +86,8 @@ func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
 	s := &stmt{c: c, s: handle, kind: sqltext.Classify(text.sql()), readonly: C.sqlite3_stmt_readonly(handle) != 0,
 		explain: C.sqlite3_stmt_isexplain(handle) != 0, paramCount: int(C.sqlite3_bind_parameter_count(handle)),
 		dropped: C.GoString(c.c.dropped), alsoWrites: C.GoString(c.c.also_writes), dropsTemp: c.c.drops_temp != 0}
+	pragma, _ := sqltext.ParsePragma(text.sql())
+	s.dataVersion = pragma == "data_version"
 	if c.c.renames != 0 {
 		s.renamed = C.GoString(c.c.altered)
 	}
@@ -294,6 +297,9 @@ func (s *stmt) step(want bool) (bool, error) {
 		if s.version != s.c.c.version { // SQLite has recompiled the statement, perhaps for a new schema.
 			s.version = s.c.c.version
 			s.readCols()
+		}
+		if s.dataVersion && want && rc == codeRow {
+			s.c.c.cells.integer = s.c.c.data_version
 		}
 		return rc == codeRow, nil
 	case C.ROW_UNREADABLE:

@@ -24,6 +24,8 @@ type Task struct {
 	// replaces the node's idle and total timeouts, for both reads and writes.
 	Time   time.Duration
 	Limits Limits
+	// DataVersion is the value of PRAGMA data_version. It identifies a position that the file has already reached.
+	DataVersion int64
 	// Arrival is a sequence number that [Serve] assigns to incoming tasks, or zero if unknown. Tasks that
 	// arrive together get the same number.
 	//
@@ -43,7 +45,7 @@ type Limits struct {
 const StatusNeedsPrimary = http.StatusMisdirectedRequest
 
 // taskNumbers is the number of integers with which an encoded task starts.
-const taskNumbers = 10
+const taskNumbers = 11
 
 // encode returns the task as taskNumbers variable-length integers, followed by its strings.
 func (t Task) encode() []byte {
@@ -51,7 +53,7 @@ func (t Task) encode() []byte {
 	for _, n := range [taskNumbers]int64{
 		int64(len(t.Node)), int64(len(t.Path)), int64(len(t.Form)),
 		int64(flag(t.Primary)), int64(flag(t.Write)), int64(flag(t.Open)),
-		int64(t.Time), int64(t.Limits.Idle), int64(t.Limits.Time), t.Limits.Memory,
+		int64(t.Time), int64(t.Limits.Idle), int64(t.Limits.Time), t.Limits.Memory, t.DataVersion,
 	} {
 		b = binary.AppendVarint(b, n)
 	}
@@ -78,5 +80,6 @@ func decodeTask(b []byte) (t Task, rest []byte, err error) {
 	return Task{
 		Node: texts[0], Path: texts[1], Form: hrana.Form(texts[2]), Primary: n[3] != 0, Write: n[4] != 0, Open: n[5] != 0,
 		Time: time.Duration(n[6]), Limits: Limits{Idle: time.Duration(n[7]), Time: time.Duration(n[8]), Memory: n[9]},
+		DataVersion: n[10],
 	}, b, nil
 }
