@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/sql/shell"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 type sqlCmd struct {
@@ -29,6 +30,9 @@ func (c *sqlCmd) Run(a *app) error {
 	}
 	if c.ForeignKeys != "" && c.ForeignKeys != "on" && c.ForeignKeys != "off" {
 		return usagef("--foreign-keys must be on or off, not %q", c.ForeignKeys)
+	}
+	if !walstream.ValidName(c.DB) {
+		return usagef("%.60q is not a database name; pass the name first, as in: lsnode sql app \"SELECT 1\"", c.DB)
 	}
 	client, err := c.adminClient()
 	if err != nil {

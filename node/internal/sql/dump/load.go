@@ -29,6 +29,14 @@ func CreatesSequenceTable(sql string) bool {
 	return ok
 }
 
+// InsertsSamples recognizes the statements with which a dump restores the query planner's samples. Only an SQLite
+// that is built with STAT4, or the older STAT3, creates and uses their tables.
+func InsertsSamples(sql string) bool {
+	rest, ok := cutTokens(sql, "INSERT INTO")
+	table, _ := sqltext.Next(rest)
+	return ok && (table.Value() == "sqlite_stat4" || table.Value() == "sqlite_stat3")
+}
+
 // DefinesVirtualTable reports whether sql has the form in which SQLite stores the definition of the named virtual
 // table.
 func DefinesVirtualTable(sql, name string) bool {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
@@ -102,6 +103,10 @@ func (r *request) clientError(err error) *hrana.Error {
 		switch {
 		case isCode(err, codeError):
 			text += buildHint(sqlite.message, compiledWith)
+		case isCode(err, codeNoMem):
+			text += "; raise --sql-memory, or use sqlite3 on the primary"
+		case isCode(err, codeCorrupt) && strings.Contains(text, "shadow table"):
+			text += shadowTriggerHint(r.path)
 		case isCode(err, codeAuth):
 			text += ": lsnode refuses ATTACH, VACUUM, PRAGMA temp.schema_version, and pragmas that affect " +
 				"other connections; use sqlite3 on the primary"

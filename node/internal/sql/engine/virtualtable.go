@@ -100,3 +100,21 @@ func (c *conn) checkVirtualTable(name, sql string) error {
 		return nil
 	})
 }
+
+// shadowTriggerHint returns advice for a database whose schema SQLite's defensive mode rejects because of a trigger
+// on a shadow table, or "" if it finds none. SQLite recognizes shadow tables only by their names.
+func shadowTriggerHint(path string) (hint string) {
+	c, err := open(path, false)
+	if err != nil {
+		return ""
+	}
+	defer c.close()
+	C.connection_writable_schema(c.c, 1)
+	_ = c.query("SELECT DISTINCT t.name FROM pragma_table_list t JOIN sqlite_schema s ON s.tbl_name = t.name COLLATE NOCASE "+
+		"WHERE t.type = 'shadow' AND s.type = 'trigger'", func(row []any) error {
+		hint += fmt.Sprintf("; the table %v has a trigger and a name that a virtual table reserves: "+
+			"rename the table with sqlite3 on the primary", row[0])
+		return nil
+	})
+	return hint
+}

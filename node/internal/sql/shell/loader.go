@@ -42,6 +42,7 @@ func (l *loader) add(st statement) {
 	pragma, argument := sqltext.ParsePragma(st.text)
 	_, virtual := dump.SchemaInsert(st.text)
 	switch {
+	case dump.InsertsSamples(st.text): // The node has no table for them.
 	case virtual:
 		l.postponed = append(l.postponed, st)
 	case pragma == "writable_schema" && argument.Type != sqltext.End:

@@ -2,6 +2,7 @@ package shell
 
 import (
 	"cmp"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -125,4 +126,31 @@ func TestLoadRejectsInvalidVirtualTables(t *testing.T) {
 		wantError(t, err, c[2], "Nothing was committed")
 		n.wantValue("SELECT count(*) FROM sqlite_schema", "0")
 	}
+}
+
+func TestLoadSkipsPlannerSamples(t *testing.T) {
+	n := startNode(t, "CREATE TABLE t(v)")
+	if _, err := n.run(Config{}, "ANALYZE sqlite_schema; INSERT INTO sqlite_stat4 VALUES('t','i','1','0','0',X'03'); INSERT INTO t VALUES(1)"); err != nil {
+		t.Fatal(err)
+	}
+	n.wantValue("SELECT count(*) FROM t", "1")
+}
+
+func TestErrorNamesTableWithReservedName(t *testing.T) {
+	n := startNode(t, `CREATE TABLE search_content(body); CREATE VIRTUAL TABLE search USING fts4(body, content=search_content);
+		CREATE TRIGGER indexer AFTER INSERT ON search_content BEGIN SELECT 1; END`)
+	_, err := n.run(Config{}, "SELECT * FROM search")
+	wantError(t, err, "the table search_content")
+}
+
+func TestEmptyScriptFailsWithoutDatabase(t *testing.T) {
+	n := startNode(t, "CREATE TABLE t(v)")
+	if _, err := n.run(Config{}, ""); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(n.path); err != nil {
+		t.Fatal(err)
+	}
+	_, err := n.run(Config{}, "")
+	wantError(t, err, "unable to open")
 }

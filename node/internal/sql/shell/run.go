@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/sql/dump"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
@@ -226,7 +228,9 @@ func (r *run) foreignKeyAdvice(e *statementError) string {
 func (e *statementError) advice() string {
 	cause, ok := errors.AsType[*hrana.Error](e.err)
 	_, virtual := dump.SchemaInsert(e.at.text)
-	switch {
+	switch rejected, _ := errors.AsType[*api.Error](e.err); {
+	case rejected != nil && rejected.Code == http.StatusRequestEntityTooLarge:
+		return "\nIf the statement cannot be split, run the script with sqlite3 on the primary."
 	case !ok:
 	case cause.Code == hrana.TransactionTimeout || cause.Code == hrana.TransactionLost:
 		return "\nIf the transaction needs more time, pass --time (at most 1h). Other writers wait while it is open."

@@ -146,7 +146,8 @@ func (s *scanner) next(scan func(string) sqltext.Token) sqltext.Token {
 	}
 	switch {
 	case len(s.text)+len(t.Text) > maxStatement:
-		s.err = fmt.Errorf("the statement is longer than %d MiB; check for an unclosed quote, or split it", maxStatement>>20)
+		s.err = fmt.Errorf("the statement is longer than %d MiB; check for an unclosed quote, split it, "+
+			"or run the script with sqlite3 on the primary", maxStatement>>20)
 	case t.Text == "", cutShort() && !errors.Is(s.inErr, io.EOF):
 		s.err = s.inErr
 	}

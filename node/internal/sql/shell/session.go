@@ -81,6 +81,9 @@ func (s *Session) RunScript(ctx context.Context, script io.Reader) error {
 		return err
 	case s.open:
 		return fmt.Errorf("the script ended inside a transaction; end it with COMMIT\n%s", r.progress.account(s.open, nil))
+	case s.baton == "": // No request has shown that the database exists. Its name may be a misplaced statement.
+		_, err = s.query(ctx, "SELECT 1")
+		return err
 	}
 	return nil
 }
