@@ -183,9 +183,9 @@ func TestRetainedResponses(t *testing.T) {
 }
 
 func TestDecodingCost(t *testing.T) {
-	body := []byte(`{"requests":[` + strings.Repeat("{},", 2<<20) + "{}]}")
+	body := []byte(`{"requests":[{"stmt":{"args":[` + strings.Repeat("{},", 2<<20) + "{}]}}]}")
 	if _, err := decodingCost(body, 32<<20); err == nil {
-		t.Error("two million requests are accepted with 32 MB")
+		t.Error("two million arguments are accepted with 32 MB")
 	}
 	if _, err := decodingCost(body, 256<<20); err != nil {
 		t.Error(err)

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
@@ -20,6 +21,8 @@ const (
 	// that the user has set. It leaves the node time to find a primary, run a slow query and confirm a commit.
 	responseTimeout = 65 * time.Second
 	closeTimeout    = 5 * time.Second
+	// probeInterval is how long the shell waits for a response, and then for a health check, before it warns.
+	probeInterval = 2 * time.Second
 )
 
 // post sends a request and passes the response body to the read callback. It fails if the node is silent for
@@ -39,8 +42,10 @@ func (s *Session) post(ctx context.Context, form hrana.Form, request any, read f
 	})
 	defer silence.Stop()
 	s.token = s.fileToken()
+	responded := s.warnIfFrozen(ctx, limit)
 	response, bookmark, err := s.cfg.Client.OpenSQL(ctx, api.SQLCall{Database: s.cfg.Database, Cursor: form == hrana.FormCursor,
 		Body: body.Bytes(), Commit: s.cfg.Commit, Time: s.cfg.Time, Bookmark: s.bookmark})
+	responded()
 	if err == nil {
 		defer response.Close()
 		if bookmark != "" {
@@ -55,6 +60,29 @@ func (s *Session) post(ctx context.Context, form hrana.Form, request any, read f
 		return s.cfg.Advise(err)
 	}
 	return nil
+}
+
+// warnIfFrozen prints a message if the node stops responding to health checks before stop is called. That tells a
+// frozen node from a slow statement. The request continues, because abandoning it would leave its outcome unknown.
+func (s *Session) warnIfFrozen(ctx context.Context, limit time.Duration) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var probing sync.WaitGroup
+	probing.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(probeInterval):
+			}
+			probe, done := context.WithTimeout(ctx, probeInterval)
+			_ = s.cfg.Client.Ready(probe) // Any response shows that the node runs.
+			if done(); errors.Is(probe.Err(), context.DeadlineExceeded) {
+				fmt.Fprintf(s.cfg.Messages, "The node at %s is not responding; waiting up to %s.\n", s.cfg.Client.Address, limit)
+				return
+			}
+		}
+	})
+	return func() { cancel(); probing.Wait() }
 }
 
 // timedReader applies a timeout to each read of a response. It stops the timer between reads, so that time

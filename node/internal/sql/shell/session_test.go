@@ -341,3 +341,18 @@ func TestSchemaMatchesSQLite(t *testing.T) {
 		}
 	}
 }
+
+func TestWarnsAboutFrozenNode(t *testing.T) {
+	testenv.Extended(t, "waits for a health check to time out")
+	t.Parallel()
+	frozen := httptest.NewUnstartedServer(nil)
+	defer frozen.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var message string
+	s := New(Config{Client: &api.Client{Address: frozen.Listener.Addr().String()}, Database: "app", Out: io.Discard,
+		Messages: writerFunc(func(p []byte) (int, error) { message = string(p); cancel(); return len(p), nil })})
+	if err := s.RunScript(ctx, strings.NewReader("SELECT 1")); err == nil || !strings.Contains(message, "not responding") {
+		t.Errorf("%q, %v", message, err)
+	}
+}
