@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -88,8 +89,10 @@ func New(r *role.Roles, host Host, command []string) *Service {
 	m := r.Metrics
 	s := &Service{
 		Roles: r, host: host,
-		worker: worker.Worker{Command: command, Group: r.Shared.Guard.Worker, Output: os.Stderr, Started: m.SQLWorkers.Inc},
-		conns:  listener.NewInbox(), began: time.Now(), peerRequests: map[string]*peerRequest{},
+		worker: worker.Worker{Command: command, Group: r.Shared.Guard.Worker, Output: os.Stderr, Started: m.SQLWorkers.Inc,
+			// A read-only container or unit has no other writable directory, and /tmp may be in memory.
+			TempDir: cmp.Or(os.Getenv("SQLITE_TMPDIR"), r.Config.DataDir)},
+		conns: listener.NewInbox(), began: time.Now(), peerRequests: map[string]*peerRequest{},
 		counters: map[string]prometheus.Counter{}, largeRequests: semaphore.NewWeighted(decodingBudget),
 	}
 	s.transport = &http.Transport{

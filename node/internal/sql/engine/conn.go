@@ -41,7 +41,10 @@ func open(path string, write bool) (*conn, error) {
 	defer C.free(unsafe.Pointer(name))
 	c := &conn{c: (*C.struct_connection)(C.calloc(1, C.sizeof_struct_connection)), path: path, readonly: !write,
 		cache: map[string]*stmt{}}
-	if rc := C.connection_open(c.c, name, cBool(write), maxValue); rc != 0 {
+	registerVFS()
+	// Sorts and statement journals use files, unless the disk offers less room than the memory limit does.
+	tempFiles := tempFits(int64(C.sqlite3_hard_heap_limit64(-1)))
+	if rc := C.connection_open(c.c, name, cBool(write), maxValue, cBool(tempFiles)); rc != 0 {
 		err := c.fail(rc)
 		c.close()
 		return nil, fmt.Errorf("open %s: %w", path, err)

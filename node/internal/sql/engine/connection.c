@@ -82,9 +82,9 @@ static void observe(struct connection *c) {
 	sqlite3_busy_handler(c->db, busy, c);
 }
 
-int connection_open(struct connection *c, const char *path, int write, int max_value) {
+int connection_open(struct connection *c, const char *path, int write, int max_value, int temp_files) {
 	int flags = (write ? OPEN_READWRITE : OPEN_READONLY) | OPEN_PRIVATECACHE | OPEN_NOMUTEX;
-	int on = 1, rc = sqlite3_open_v2(path, &c->db, flags, "unix");
+	int on = 1, rc = sqlite3_open_v2(path, &c->db, flags, VFS_NAME);
 	if (rc != OK) return rc;
 	c->busy_ms = DEFAULT_BUSY_MS;
 	sqlite3_db_config(c->db, CONFIG_FOREIGN_KEYS, 1, (int *)0);
@@ -100,9 +100,9 @@ int connection_open(struct connection *c, const char *path, int write, int max_v
 	sqlite3_commit_hook(c->db, committing, c);
 	sqlite3_set_authorizer(c->db, authorize, c);
 	if ((rc = register_functions(c)) != OK || (rc = register_data_version(c)) != OK) return rc;
-	/* Keep temporary data in memory, so that a large sort cannot fill the disk. Commits do not sync, because
-	** go-sqlite3 compiles SQLite with synchronous=NORMAL for WAL mode; the node makes them durable. */
-	return connection_exec(c, "PRAGMA temp_store = MEMORY");
+	/* Commits do not sync, because go-sqlite3 compiles SQLite with synchronous=NORMAL for WAL mode; the node makes
+	** them durable. */
+	return connection_exec(c, temp_files ? "PRAGMA temp_store = FILE" : "PRAGMA temp_store = MEMORY");
 }
 
 static void clear_observations(struct connection *c) {

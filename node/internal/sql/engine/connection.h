@@ -16,6 +16,8 @@ struct setting {
 	const char *name, *initial;
 };
 
+#define VFS_NAME "lsnode-sql" /* see tempfile.c */
+
 enum { MAX_SETTING_VALUE = 20, DEFAULT_BUSY_MS = 5000 };
 
 /* The result of statement_step if there is a row, but not enough memory to read it. */
@@ -65,7 +67,7 @@ struct connection {
 	int renames;       /* the statement renames a table */
 };
 
-int connection_open(struct connection *c, const char *path, int write, int max_value);
+int connection_open(struct connection *c, const char *path, int write, int max_value, int temp_files);
 void connection_close(struct connection *c);
 int connection_exec(struct connection *c, const char *sql);
 int connection_prepare(struct connection *c, const char *sql, int length, sqlite3_stmt **s, int *used);

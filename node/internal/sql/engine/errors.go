@@ -18,6 +18,7 @@ const (
 	codeInterrupt  = 9
 	codeIOErr      = 10
 	codeCorrupt    = 11
+	codeFull       = 13
 	codeCantOpen   = 14
 	codeProtocol   = 15
 	codeConstraint = 19
@@ -103,6 +104,8 @@ func (r *request) clientError(err error) *hrana.Error {
 		switch {
 		case isCode(err, codeError):
 			text += buildHint(sqlite.message, compiledWith)
+		case isCode(err, codeFull):
+			text += "; free space beside the database, or for temporary files in the data directory (or SQLITE_TMPDIR)"
 		case isCode(err, codeNoMem):
 			text += "; raise --sql-memory, or use sqlite3 on the primary"
 		case isCode(err, codeCorrupt) && strings.Contains(text, "shadow table"):

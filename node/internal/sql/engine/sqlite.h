@@ -77,6 +77,8 @@ typedef void sql_function(sqlite3_context *, int, sqlite3_value **);
 #pragma weak sqlite3_txn_state
 #pragma weak sqlite3_user_data
 #pragma weak sqlite3_value_text
+#pragma weak sqlite3_vfs_find
+#pragma weak sqlite3_vfs_register
 #pragma weak sqlite3_wal_hook
 
 int sqlite3_bind_blob(sqlite3_stmt *, int, const void *, int, void (*)(void *));
@@ -140,4 +142,6 @@ int64_t sqlite3_total_changes64(sqlite3 *);
 int sqlite3_txn_state(sqlite3 *, const char *);
 void *sqlite3_user_data(sqlite3_context *);
 const unsigned char *sqlite3_value_text(sqlite3_value *);
+void *sqlite3_vfs_find(const char *);
+int sqlite3_vfs_register(void *, int);
 void *sqlite3_wal_hook(sqlite3 *, wal_hook *, void *);

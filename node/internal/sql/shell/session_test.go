@@ -48,6 +48,9 @@ func startNode(t *testing.T, schema string) *testNode {
 		t.Fatal(err)
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet { // a health check
+			return
+		}
 		body, _ := io.ReadAll(r.Body)
 		if n.intercept == nil || !n.intercept(w, r, string(body)) {
 			n.serve(w, r, string(body))

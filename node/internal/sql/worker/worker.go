@@ -42,6 +42,7 @@ const (
 // Worker manages a node's SQL process. Set its exported fields before use. It is safe for concurrent use.
 type Worker struct {
 	Command []string // command line of a program that calls engine.Main
+	TempDir string   // directory for SQLite's temporary files; if it is unusable, they are held in memory
 	// The Group callback receives the process group ID of the SQL worker process when that process starts. It
 	// receives 0 when the process has exited, before the ID can be reused.
 	Group   func(pgid int)
@@ -163,7 +164,7 @@ func (w *Worker) start() (*child, error) {
 	}
 	cmd := exec.Command(w.Command[0], w.Command[1:]...)
 	cmd.Args[0] = filepath.Base(os.Args[0]) // the name shown by ps
-	cmd.Env = []string{}
+	cmd.Env = []string{"SQLITE_TMPDIR=" + w.TempDir}
 	cmd.Stderr = w.Output
 	cmd.ExtraFiles = []*os.File{far} // The child gets this file as descriptor 3 (Socket).
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

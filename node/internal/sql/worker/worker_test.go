@@ -14,8 +14,11 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lsnode/lsnode/node/internal/sql/engine"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -185,5 +188,32 @@ func TestDrainLeavesNoRequestInDoubt(t *testing.T) {
 	want := fmt.Sprintf(`"value":"%d"`, committed.Load())
 	if got, err := b.run("SELECT count(*) FROM t"); err != nil || ctx.Err() != nil || !strings.Contains(got, want) {
 		t.Errorf("got %s, %v, %v; want %s", got, err, ctx.Err(), want)
+	}
+}
+
+// sortRows is a query that sorts the given number of rows of 1 kB.
+const sortRows = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT %d) SELECT count(*) FROM (SELECT randomblob(1000) v FROM n GROUP BY v)"
+
+func TestSortLargerThanMemoryUsesFiles(t *testing.T) {
+	b := newFixture(t)
+	b.limits.Memory, b.TempDir = 8<<20, t.TempDir()
+	if got, err := b.run(fmt.Sprintf(sortRows, 12000)); err != nil || !strings.Contains(got, `"12000"`) {
+		t.Errorf("%s, %v", got, err)
+	}
+}
+
+// A sort that would fit on the disk fails if it would leave less than half of it free.
+func TestSortLeavesDiskSpace(t *testing.T) {
+	b := newFixture(t)
+	b.limits.Memory, b.TempDir = 8<<20, t.TempDir()
+	if err := unix.Mount("tmpfs", b.TempDir, "tmpfs", 0, "size=32m"); err != nil {
+		testenv.Missing(t, testenv.Root, "mount a small file system: %v", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(b.TempDir, unix.MNT_DETACH) })
+	for _, rows := range []int{24000, 10000, 10000} {
+		got, err := b.run(fmt.Sprintf(sortRows, rows))
+		if want := map[int]string{24000: "SQLITE_FULL", 10000: `"10000"`}[rows]; err != nil || !strings.Contains(got, want) {
+			t.Errorf("%d rows: %s, %v", rows, got, err)
+		}
 	}
 }
