@@ -176,3 +176,25 @@ func count(c client, v string) int {
 	}
 	return len(found.results[0].rows)
 }
+
+// checkDataVersion polls PRAGMA data_version on one stream while the application commits on the primary.
+func checkDataVersion(primary, follower client) {
+	var baton, last string
+	poll := func(c client) string {
+		r, e := c.execute(&baton, statement{sql: "PRAGMA data_version"})
+		if e != nil {
+			c.t.Fatal(e)
+		}
+		return fmt.Sprint(r.rows)
+	}
+	for _, sql := range []string{"CREATE TABLE polled(v)", "INSERT INTO polled VALUES(1)", "DROP TABLE polled"} {
+		if o := runShell(primary.t, primary.node.DB(primary.database), "", unit{{sql: sql}}); o.failure != "" {
+			primary.t.Fatal(o.failure)
+		}
+		now := poll(primary)
+		if again := poll(follower); now == last || again != now {
+			primary.t.Errorf("%s: data_version was %s, then %s, and %s on the follower", sql, last, now, again)
+		}
+		last = now
+	}
+}

@@ -132,6 +132,7 @@ func TestSameAsSQLite(t *testing.T) {
 		via := func(t *testing.T, n *testcluster.Node) client {
 			return client{t: t, node: n, database: interleavedDatabase, token: token}
 		}
+		checkDataVersion(via(t, primary), via(t, follower))
 		for _, seed := range all {
 			t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { checkInterleaved(via(t, primary), via(t, follower), seed) })
 		}
