@@ -6,6 +6,9 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -123,15 +126,22 @@ func scrape(t *testing.T, address string) string {
 	return string(body)
 }
 
-// startNodes starts a primary and a follower that archive to two directories, and returns the nodes' HTTP
-// addresses.
+// startNodes starts a primary and a follower that archive to two directories and have a sink, and returns the
+// nodes' HTTP addresses.
 func startNodes(t *testing.T) (addresses []string) {
 	t.Helper()
 	binary, err := lsnode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := testcluster.New(testcluster.Options{Binary: binary, Dir: t.TempDir(), Size: 2, Args: []string{"--exec", "exec sleep 1000", "--archive", "file://" + t.TempDir(), "--archive", "file://" + t.TempDir()}})
+	sink := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(sink.Close)
+	secret := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(secret, []byte("whsec_"+strings.Repeat("abcd", 10)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c, err := testcluster.New(testcluster.Options{Binary: binary, Dir: t.TempDir(), Size: 2, Args: []string{"--exec", "exec sleep 1000", "--archive", "file://" + t.TempDir(), "--archive", "file://" + t.TempDir(),
+		"--changes", "*", "--changes-to", "crm=" + sink.URL + "/#secret=" + secret}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,8 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -211,7 +213,12 @@ func followed(t *testing.T) (primary, follower *testNode, app *dbtest.Applicatio
 	app = dbtest.NewApplication(t, primary.path)
 	app.Insert(1, 2, 3)
 	follower = newTestNode(t)
-	follower.follow(primary, 1, timelineOf(), primary.reach(4))
+	goal := primary.reach(4)
+	follower.following(primary, 1, timelineOf(), func(*Follower) {
+		follower.awaitVisible(goal)
+		// An initial copy is visible before the follower has opened it.
+		testenv.Eventually(t, "the follower streams", func() bool { return follower.status().State == api.StateStreaming })
+	})
 	return primary, follower, app, stop
 }
 
