@@ -53,6 +53,23 @@ func TestHeldBackCommitsAreLogged(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
+// Commits that a crash leaves only in the log, and that a failover discards, are in the quarantined copy.
+func TestHeldBackCommitsAreQuarantinedAfterCrash(t *testing.T) {
+	t.Parallel()
+	primary, s, app, _ := followed(t)
+	cut := s.d.TXLog.Last("app")
+	s.d.HoldBack()
+	primary.insertEach(app, 4, 5)
+	dbtest.Must(t, s.d.PullFrom(t.Context(), 1, timelineOf(), primary.dial(), pull.Since{Database: "app", After: cut}))
+	s.reach(6)
+	s.crash()
+	dbtest.WantRows(t, s.path, "1 2 3")
+	_, err := s.settle(timelineOf(cut), false)
+	dbtest.Must(t, err)
+	_, copied := s.quarantineEntry()
+	dbtest.WantRows(t, copied, "1 2 3 4 5")
+}
+
 // The WAL restarts although some reader is always active, and each stays until the voter has logged more commits.
 func TestWALRestartsUnderOverlappingReaders(t *testing.T) {
 	testenv.Extended(t, "needs a WAL of over 32 MB")

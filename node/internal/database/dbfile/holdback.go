@@ -14,7 +14,7 @@ func (d *Database) HoldBack() (resume func(context.Context) error) {
 	return func(ctx context.Context) error {
 		defer d.heldBack.Store(false)
 		last := d.TXLog.Last(d.Name)
-		// Finish even if the term has ended: quarantine saves only the commits that are in the file.
+		// Finish even if the term has ended, because the database may be closed next. After a crash, Settle does this.
 		if err := d.applyRest(context.WithoutCancel(ctx), last); err != nil {
 			return fmt.Errorf("apply transactions up to %s: %w", last, err)
 		}
