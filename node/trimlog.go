@@ -3,10 +3,8 @@ package node
 import (
 	"context"
 	"path/filepath"
-	"slices"
 
 	"github.com/lsnode/lsnode/internal/space"
-	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -27,23 +25,25 @@ func (n *Node) trimLog(ctx context.Context) {
 	if !log.Exceeds(limit) {
 		return
 	}
-	all, archived, needs := n.databases.All(), n.archives.ArchivedTXIDs(), map[string]logNeeds{}
-	for _, d := range all {
+	hardLimit, archived, needs := n.cfg.LogBytes, n.archives.ArchivedTXIDs(), map[string]logNeeds{}
+	for _, d := range n.databases.All() {
+		// Check before the flush, which misses the commits of a hold that ends meanwhile.
+		if d.HeldBack() {
+			hardLimit = 0 // Acknowledged commits are only in the log for a few seconds.
+		}
 		flushed, err := d.SyncForTrim(ctx)
 		if err != nil && ctx.Err() == nil {
 			n.log.Warn("cannot sync a database before trimming its log", "database", d.Name, "error", err)
 		}
 		committed, _ := d.Progress.Committed()
-		needs[d.Name] = logNeeds{flushed, min(committed.TXID, archived(d.Name))}
-	}
-	hardLimit := n.cfg.LogBytes
-	if slices.ContainsFunc(all, (*database.Database).HeldBack) {
-		hardLimit = 0 // Acknowledged commits are only in the log for a few seconds.
+		shared, _ := log.At(d.Name, min(committed.TXID, archived(d.Name))) // zero if the log starts later
+		needs[d.Name] = logNeeds{flushed, shared}
 	}
 	dropped, err := log.Trim(func(db string) walstream.Position {
 		need, known := needs[db]
-		if !known && n.cfg.Nonvoter { // no longer selected by --take
-			need.flushed = log.Last(db)
+		// All databases share the segments, so one that is unregistered or no longer selected by --take must not pin them.
+		if !known && (n.cfg.Nonvoter || n.databases.Registry.Detached(db)) {
+			need = logNeeds{log.Last(db), log.Last(db)}
 		}
 		return need.keepAfter(log.Exceeds(limit), log.Exceeds(limit+limit/2))
 	}, hardLimit)
@@ -65,7 +65,7 @@ func (n *Node) trimLog(ctx context.Context) {
 // logNeeds describes how far a database's commits exist outside this node's log.
 type logNeeds struct {
 	flushed walstream.Position // durable in the database's own files
-	shared  walstream.TXID     // on a quorum and in the archive
+	shared  walstream.Position // on a quorum and in the archive
 }
 
 // keepAfter returns the position after which the log must keep the database's transactions. A log that exceeds its
@@ -75,8 +75,8 @@ func (n logNeeds) keepAfter(exceeded, urgent bool) walstream.Position {
 	switch {
 	case !exceeded:
 		return walstream.Position{}
-	case urgent || n.shared >= n.flushed.TXID:
+	case urgent || n.shared.Compare(n.flushed) >= 0:
 		return n.flushed
 	}
-	return walstream.Position{Epoch: n.flushed.Epoch, TXID: n.shared}
+	return n.shared
 }

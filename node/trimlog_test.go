@@ -1,6 +1,7 @@
 package node
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -15,21 +16,31 @@ func TestLogKeepsWhatIsNeeded(t *testing.T) {
 		exceeded, urgent bool
 		shared, want     walstream.TXID
 	}{{false, false, 9, 0}, {true, false, 3, 3}, {true, false, 9, 5}, {true, true, 3, 5}, {true, true, 9, 5}} {
-		if got := (logNeeds{dbtest.At(1, 5), c.shared}).keepAfter(c.exceeded, c.urgent); got.TXID != c.want {
+		if got := (logNeeds{dbtest.At(1, 5), dbtest.At(1, c.shared)}).keepAfter(c.exceeded, c.urgent); got.TXID != c.want {
 			t.Errorf("%+v: keeps everything after %s", c, got)
 		}
 	}
+	if got := (logNeeds{dbtest.At(2, 9), dbtest.At(1, 3)}).keepAfter(true, false); got != dbtest.At(1, 3) {
+		t.Errorf("unarchived commits of an earlier epoch are dropped up to %s", got)
+	}
 }
 
-// With the default --log-bytes, more commits than the disk can hold leave a part of it free.
+// With the default --log-bytes, more commits than the disk can hold leave a part of it free, even if the log
+// begins with commits of an unregistered database.
 func TestLogDoesNotFillASmallDisk(t *testing.T) {
 	t.Parallel()
 	const size = 16 << 20
 	data, path := testenv.Tmpfs(t, t.TempDir(), size), filepath.Join(t.TempDir(), "app.db")
 	dbtest.SQLite(t, path, "CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
-	r := start(t, Config{Name: "n1", DataDir: data, Databases: []Database{{Path: path}}})
+	other := filepath.Join(t.TempDir(), "other.db")
+	dbtest.SQLite(t, other, "CREATE TABLE t(v)")
+	r := start(t, Config{Name: "n1", DataDir: data, Databases: []Database{{Path: path}, {Path: other}}})
 	testenv.Eventually(t, "ready", func() bool { n := r.node.Load(); return n != nil && n.Ready() == nil })
 	n, app := r.node.Load(), dbtest.NewApplication(t, path)
+	dbtest.NewApplication(t, other).Run("INSERT INTO t VALUES(1);")
+	_, err := n.databases.Known("other").Flush(t.Context())
+	dbtest.Must(t, err)
+	dbtest.Must(t, n.Unregister(t.Context(), "other"))
 	for range 40 {
 		app.Run("REPLACE INTO t VALUES(1, randomblob(500000));")
 		_, err := n.databases.Known("app").Flush(t.Context())
@@ -40,4 +51,30 @@ func TestLogDoesNotFillASmallDisk(t *testing.T) {
 			return free > size/8
 		})
 	}
+}
+
+// On a small disk, a primary's unread change log records and checkpoints commits before they are trimmed.
+func TestChangeLogKeepsAheadOfTrimming(t *testing.T) {
+	testenv.Extended(t, "waits for the polls of a paused change log")
+	t.Parallel()
+	dir := t.TempDir()
+	h := newTenantHost(t, dir, "n1")
+	testenv.Tmpfs(t, h.cfg.DataDir, 32<<20)
+	h.start().create("app", 4096, 1)
+	checkpoint := func() string {
+		content, _ := os.ReadFile(filepath.Join(h.cfg.DataDir, "changes", "app", "copy.json")) // missing at first
+		return string(content)
+	}
+	h.waitFor("the first checkpoint", func() bool { return checkpoint() != "" })
+	follower := newTenantHost(t, dir, "n2")
+	follower.cfg.Peers, follower.cfg.Token = []string{h.peer()}, h.token()
+	follower.start().awaitRows("app", "1")
+	h.waitFor("a live follower", func() bool { return len(h.node.Load().roles.LivePermanentPeers()) > 0 })
+	before, app := checkpoint(), dbtest.NewApplication(t, h.path("app"))
+	for range 12 {
+		app.Run("UPDATE t SET a = randomblob(400000);")
+		_, err := h.node.Load().databases.Known("app").Flush(t.Context())
+		dbtest.Must(t, err)
+	}
+	h.waitFor("another checkpoint", func() bool { return checkpoint() != before })
 }

@@ -50,6 +50,12 @@ func Segment(dir string, configured int64) int64 {
 	return configured
 }
 
+// NearTrim reports whether a reader that is the given number of bytes behind the end of a log in dir should catch up,
+// because the log may soon be trimmed that far for lack of space.
+func NearTrim(dir string, behind int64) bool {
+	return behind > MinSegment && behind > Segment(dir, behind)
+}
+
 // Check returns an error that wraps [syscall.ENOSPC] unless the given number of bytes fits into dir with a margin.
 func Check(dir string, bytes int64) error {
 	needed := bytes + min(max(bytes/16, minMargin), maxMargin)

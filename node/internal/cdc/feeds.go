@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
@@ -252,10 +253,14 @@ func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 // the changes instead.
 //
 // Row changes are computed from the transaction log, which drops old commits. So that no unrecorded commit is
-// dropped, the pause ends once that log has grown by a quarter of its size limit.
+// dropped, the pause ends once that log has grown by a quarter of its size limit, or sooner on a small disk.
 func (f feedSource) CanPause(at walstream.Position) bool {
 	n := f.feeds
-	return n.Session() != nil && len(n.LivePermanentPeers()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4
+	if n.Session() == nil || len(n.LivePermanentPeers()) == 0 {
+		return false
+	}
+	behind := n.Shared.TXLog.Grown(f.name, at)
+	return behind < n.Config.LogBytes/4 && !space.NearTrim(n.Config.DataDir, behind)
 }
 
 // Snapshot implements [changelog.Database].

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pull"
@@ -29,6 +30,7 @@ type Log interface {
 	Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error]
 	Last(db string) walstream.Position
 	Floor(db string, limit walstream.Position) (walstream.Position, bool)
+	Grown(db string, since walstream.Position) int64
 	Notify(db string) <-chan struct{}
 }
 
@@ -385,6 +387,8 @@ func (f *Feed) flush(force bool) error {
 	if err := f.store.expire(f.cfg.KeepBytes, f.cfg.KeepFor); err != nil {
 		return err
 	}
+	// Recovery from a crash replays the transaction log from the checkpoint.
+	force = force || space.NearTrim(f.cfg.Dir, f.cfg.Log.Grown(f.cfg.Name, f.checkpointPos))
 	if f.checkpointPos == f.at || !force && f.unsynced < checkpointBytes && time.Since(f.checkpointTime) < checkpointInterval {
 		return nil
 	}
