@@ -97,8 +97,9 @@ func (l Login) Dial(ctx context.Context, servers string, timeout time.Duration,
 }
 
 var (
-	// userInfo matches the credentials of a URL in a list.
-	userInfo = regexp.MustCompile(`://[^/@]*@`)
+	// userInfo matches the credentials of a URL in a list. A password may contain "@", unless a colon follows it:
+	// that text cannot be told from a list of servers.
+	userInfo = regexp.MustCompile(`://([^/@,]*:[^/@]*@[^/:]*|[^/@]*)@`)
 	// serversBeforeUser matches text that only resembles credentials: servers, and then a URL without a scheme.
 	serversBeforeUser = regexp.MustCompile(`^://([^:,]+:\d+,)+[^:,]+:[^,]*@$`)
 )

@@ -157,6 +157,7 @@ func TestCommaInPasswordDoesNotSplitURL(t *testing.T) {
 	for _, want := range []string{
 		"nats://u:a%2Cb@h:1", "nats://u:12%2C34@h:1", "nats://to%2Cken@h", "nats://u:a%2Cb@h:1,tls://u:c%2Cd@i:2",
 		"nats://h:1,nats://u:p@i:2", "nats://u:p@h:1,u:p@i:2", "nats://h:1,u:p@i:2", "nats://h,i",
+		"nats://u:a@b%2Cc@h:1", "nats://u:p@h,u:p@i", "nats://token@h,token@i",
 	} {
 		if got := escapeCommas(strings.ReplaceAll(want, "%2C", ",")); got != want {
 			t.Errorf("got %s, want %s", got, want)
