@@ -57,12 +57,14 @@ func schemaCookie(p rows.Pages) uint32 {
 }
 
 // temporaryAffix matches what migration tools and scripts add to the name of a table that they rebuild.
-var temporaryAffix = regexp.MustCompile(`^([_\d]|new|old|te?mp|temporary|copy|backup|bak|alembic|a|v)+$`)
+var temporaryAffix = regexp.MustCompile(
+	`^([_\d]|new(_[\da-f]+)?|old|te?mp|temporary|copy|backup|bak|rebuild|migration|alembic|ef|a|v)+$`)
 
 // HasTemporaryName reports whether the new table is named after its source as in a rebuild, such as new_users.
+// Knex uses a fixed prefix instead.
 func (c Copy) HasTemporaryName() bool {
 	before, after, found := strings.Cut(c.Table, c.Source)
-	return found && temporaryAffix.MatchString(before+after)
+	return found && temporaryAffix.MatchString(before+after) || strings.HasPrefix(c.Table, "_knex_temp_")
 }
 
 // conventionalColumns are added to nearly every table by frameworks, so they alone are no sign of a copy.

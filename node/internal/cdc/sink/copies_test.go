@@ -138,6 +138,8 @@ func TestOnlyPlausibleCopiesCount(t *testing.T) {
 	}{
 		{"users", "tags", "name", false}, {"users", "invited_users", "name email phone", false},
 		{"users", "saved", "hash", true}, {"users", "_alembic_tmp_users", "name email digest", true},
+		{"users", "_knex_temp_alter123", "name email digest", true}, {"users", "ef_temp_users", "name email digest", true},
+		{"users", "users_new_3fa9c1", "name email digest", true}, {"users", "users_rebuild", "name email digest", true},
 		{"sessions", "posts", "user_id title body", false}, {"sessions", "keys", "user_id token", false},
 		{"sessions", "logins", "user_id token ip agent", true}, {"sessions", "sessions_v2", "user_id token ip a b c", true},
 		{"likes", "comments", "user_id post_id body", false}, {"likes", "staging", "user_id post_id", true},
