@@ -52,6 +52,8 @@ func effectsOf(query string) (e effects) {
 const (
 	totalChanges  = "SELECT total_changes()"
 	schemaVersion = "PRAGMA schema_version"
+	// schemaVersion covers only the main database, so a schema statement counts as a write if others are attached.
+	attachedCount = "SELECT count(*) FROM pragma_database_list WHERE seq > 1"
 )
 
 // writeTracker is the evidence of writes in a connection's current transaction.
@@ -83,7 +85,8 @@ func (c *conn) wrote(ctx context.Context, e effects) bool {
 	t.open = t.open && !e.ends
 	changed := func(before driver.Value, query string) bool { return before == nil || before != c.counter(ctx, query) }
 	return e.writes || t.writes && e != effects{} ||
-		t.counted && (changed(t.changes, totalChanges) || t.schema && changed(t.version, schemaVersion))
+		t.counted && (changed(t.changes, totalChanges) ||
+			t.schema && (changed(t.version, schemaVersion) || changed(int64(0), attachedCount)))
 }
 
 // counter returns the integer that a query yields, or nil if the query fails.

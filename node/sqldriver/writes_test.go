@@ -53,6 +53,8 @@ func TestOnlyWritesNeedConfirmation(t *testing.T) {
 			{"SELECT write()", true},
 			{"CREATE TEMP VIEW v AS SELECT 1", false},
 			{"SELECT 1; DROP TABLE IF EXISTS t", true},
+			{"ATTACH ':memory:' AS other", false},
+			{"CREATE TABLE other.t(x)", true},
 		} {
 			err := run(db, tt.query)
 			if _, unconfirmed := errors.AsType[*Unconfirmed](err); unconfirmed != tt.writes || err != nil && !unconfirmed {
