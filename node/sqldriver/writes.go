@@ -105,7 +105,7 @@ func (c *conn) counter(ctx context.Context, query string) driver.Value {
 		return nil
 	}
 	defer r.Close()
-	row := make([]driver.Value, 1)
+	row := make([]driver.Value, len(r.Columns())) // Drivers may rely on a call of Columns before Next.
 	err = r.Next(row)
 	if _, ok := row[0].(int64); !ok || err != nil {
 		return nil
