@@ -21,7 +21,7 @@ import (
 // stack is a language or framework whose use of SQLite is shown in the documentation. Each stack has a test
 // program in testdata/stacks. Before the program runs, two kinds of comments in it are replaced with code from
 // the documentation:
-//   - "SNIPPET [PAGE] LANGUAGE NUMBER" becomes a code block of that page, by default docs/applications.md. The
+//   - "SNIPPET [PAGE] LANGUAGE NUMBER" becomes a code block of that page, by default docs/extension.md. The
 //     blocks of each language are counted from 0.
 //   - "EXAMPLE FILE" becomes that file of docs/examples.
 type stack struct {
@@ -103,7 +103,7 @@ func insertSnippets(t *testing.T, program string) string {
 	})
 	return snippetLine.ReplaceAllStringFunc(program, func(line string) string {
 		m := snippetLine.FindStringSubmatch(line)
-		page, err := os.ReadFile(filepath.Join("..", "docs", cmp.Or(m[1], "applications.md")))
+		page, err := os.ReadFile(filepath.Join("..", "docs", cmp.Or(m[1], "extension.md")))
 		if err != nil {
 			t.Fatal(err)
 		}

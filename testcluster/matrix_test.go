@@ -99,7 +99,7 @@ const sampledCells = 3
 //   - no election follows a fault that leaves the primary intact, or follows the recovery;
 //   - any other commit, and any foreign file, survives in the cluster, in quarantine or in a renamed file.
 //
-// The exceptions are the limits in docs/guarantees.md, which [matrixCell.limits] lists. LSNODE_LONG=1 runs
+// The exceptions are the limits in docs/reference/files.md, which [matrixCell.limits] lists. LSNODE_LONG=1 runs
 // all cells. Otherwise a sample runs, which LSNODE_SEED repeats.
 func TestFileMatrix(t *testing.T) {
 	t.Parallel()
@@ -143,7 +143,7 @@ func TestVotingArchiveRepairsUnexplainedPage(t *testing.T) {
 	m.checkNothingDropped()
 }
 
-// cellLimits lists the invariants that docs/guarantees.md waives for a cell.
+// cellLimits lists the invariants that docs/reference/files.md waives for a cell.
 type cellLimits struct {
 	// fileWins means that a single voter's file overrides its log. The archive must still have the synced
 	// commits, and the cluster must recover once an operator has restored them.

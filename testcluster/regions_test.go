@@ -18,7 +18,7 @@ import (
 // node. It replaces the addresses with free loopback ports, and connects a leaf node to the given port.
 func documentedNATS(t *testing.T, which, hubPort int) (s *natsserver.Server, url string) {
 	t.Helper()
-	manual, err := os.ReadFile("../docs/read-replicas.md")
+	manual, err := os.ReadFile("../docs/nats.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // TestRequestCosts measures the requests for one database with the default policy, in virtual time, and scales them
-// to 30 days. docs/stores.md quotes the figures that it logs.
+// to 30 days. docs/reference/stores.md quotes the figures that it logs.
 func TestRequestCosts(t *testing.T) {
 	if !testenv.Long() {
 		t.Skip("a measurement; set LSNODE_LONG=1")

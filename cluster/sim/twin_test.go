@@ -253,7 +253,7 @@ func TestTwoBodiesAcrossAPartition(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("it does not happen any more that %q: docs/guarantees.md says it may", missing)
+	t.Errorf("it does not happen any more that %q: docs/reference/failures.md says it may", missing)
 }
 
 // TestTwoBodiesOneEpoch demonstrates a known limitation. If a node's disk is copied and started as a second
@@ -271,6 +271,6 @@ func TestTwoBodiesOneEpoch(t *testing.T) {
 		return s
 	}
 	if a, b := half(1).Primary, half(2).Primary; a.Epoch != b.Epoch || a.Node == b.Node {
-		t.Errorf("%+v and %+v: docs/guarantees.md says that they have the same epoch", a, b)
+		t.Errorf("%+v and %+v: docs/reference/failures.md says that they have the same epoch", a, b)
 	}
 }

@@ -66,7 +66,7 @@ func serveWithAuth(s *Server, method, target, authorization string) *httptest.Re
 }
 
 // publicPaths are the endpoints that never need a token, not counting the SQL routes, which these tests do not
-// enable. docs/http.md lists them for users. Adding a path here declares it public.
+// enable. docs/reference/http.md lists them for users. Adding a path here declares it public.
 var publicPaths = []string{"/livez", "/readyz", "/primary", "/replica", "/{$}", "/web/{file}"}
 
 // readPaths are the endpoints that accept a read token, and need no token if no read tokens are set.

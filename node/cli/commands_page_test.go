@@ -9,7 +9,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// commandsHead is the introduction of docs/commands.md.
+// commandsHead is the introduction of docs/reference/commands.md.
 const commandsHead = `# Commands
 
 Every command accepts ` + "`--config FILE`, `--log-level LEVEL` and `--help`" + `. A flag can also be set in
@@ -21,7 +21,7 @@ This page is generated from the help texts by ` + "`" + regenerate + "`" + `.
 
 const flagTableHead = "| Flag | Default | Description |\n|---|---|---|\n"
 
-// docs/commands.md matches the page generated from the help texts, and describes every visible command.
+// docs/reference/commands.md matches the page generated from the help texts, and describes every visible command.
 func TestCommandsPage(t *testing.T) {
 	page := commandsPage(t)
 	checkGenerated(t, "commands.md", page)
@@ -38,18 +38,21 @@ type flagSet struct {
 	note  string // replaces the flags in the section of a command that has them all
 }
 
-// commandsPage generates docs/commands.md, with the commands in the order of "lsnode --help".
+// commandsPage generates docs/reference/commands.md, with the commands in the order of "lsnode --help".
 func commandsPage(t *testing.T) string {
 	t.Helper()
 	model := parserOf(t).Model
 	connection := slices.DeleteFunc(slices.Clone(commandNamed(t, model, "health").Flags), func(f *kong.Flag) bool { return f.Name == "json" })
+	output := slices.DeleteFunc(slices.Clone(commandNamed(t, model, "health").Flags), func(f *kong.Flag) bool { return f.Name != "json" })
 	const settingsNote = "It accepts the [settings](settings.md) as flags."
 	shared := []flagSet{
 		{commandNamed(t, model, "run").Flags, settingsNote},
 		{commandNamed(t, model, "join").Flags, settingsNote},
 		{connection, "It accepts the [connection flags](#connection-flags)."},
+		{output, ""},
 	}
 	index, sections := "\n| Task | Commands |\n|---|---|\n", ""
+	var withoutJSON []string
 	for _, group := range commandGroups {
 		sections += "\n## " + group.title + "\n"
 		var links []string
@@ -61,11 +64,15 @@ func commandsPage(t *testing.T) string {
 			for _, n := range leaves {
 				links = append(links, fmt.Sprintf("[%s](#lsnode-%s)", n.Path(), strings.ReplaceAll(n.Path(), " ", "-")))
 				sections += commandSection(n, shared)
+				if !slices.Contains(ownFlags(n), "json") {
+					withoutJSON = append(withoutJSON, "`"+n.Path()+"`")
+				}
 			}
 		}
 		index += fmt.Sprintf("| %s | %s |\n", group.title, strings.Join(links, ", "))
 	}
-	return commandsHead + index + "\n## Connection flags\n\n" +
+	return commandsHead + index + "\n## JSON output\n\nAll commands except " + strings.Join(withoutJSON, ", ") + " accept this flag:\n\n" +
+		flagTableHead + flagRows(output) + "\n## Connection flags\n\n" +
 		"These flags select the node that a command contacts. A host with the packaged service needs none of them.\n\n" +
 		flagTableHead + flagRows(connection) + sections
 }
@@ -78,7 +85,7 @@ func commandSection(n *kong.Node, shared []flagSet) string {
 			return slices.ContainsFunc(set.flags, func(g *kong.Flag) bool { return f.Name == g.Name && f.Help == g.Help })
 		})
 		if len(flags)-len(rest) == len(set.flags) {
-			flags, text = rest, text+" "+set.note
+			flags, text = rest, strings.TrimSpace(text+" "+set.note)
 		}
 	}
 	usage, rows := "lsnode "+n.Path(), ""

@@ -200,9 +200,9 @@ func TestReloadBySignal(t *testing.T) {
 	}
 }
 
-// The sample configuration file in docs/configuration.md passes "config check".
+// The sample configuration file in docs/reference/configuration.md passes "config check".
 func TestPagesConfig(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "configuration.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "reference", "configuration.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,18 +11,20 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// messageHeading matches a heading of docs/troubleshooting.md that quotes an error message.
+// messageHeading matches a heading that quotes an error message.
 var messageHeading = regexp.MustCompile(`(?m)^### (.+)$`)
 
-// Each message that docs/troubleshooting.md uses as a heading occurs verbatim in lsnode's source or is a
+// Each message that a troubleshooting page uses as a heading occurs verbatim in lsnode's source or is a
 // SQLite error.
 func TestPagesMessages(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "troubleshooting.md"))
-	if err != nil {
-		t.Fatal(err)
+	var page string
+	for _, p := range pages(t) {
+		if p.path == "docs/troubleshooting.md" || p.path == "docs/reference/messages.md" {
+			page += p.text
+		}
 	}
 	source := sqlite3.ErrReadonly.Error() + "\n" + sqlite3.ErrFull.Error() + "\n" + sourceText(t)
-	headings := messageHeading.FindAllStringSubmatch(string(page), -1)
+	headings := messageHeading.FindAllStringSubmatch(page, -1)
 	for _, m := range headings {
 		if !strings.Contains(source, m[1]) {
 			t.Errorf("nothing says %q", m[1])

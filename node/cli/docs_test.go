@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -25,7 +26,7 @@ import (
 // root is the module's root directory, relative to this package.
 const root = "../.."
 
-// page is a page of the manual: README.md, CONTRIBUTING.md or a Markdown file in docs.
+// page is a page of the manual: a Markdown file in the root directory, docs or docs/reference.
 type page struct {
 	path   string // relative to root
 	text   string
@@ -47,7 +48,11 @@ func pages(t *testing.T) (all []page) {
 	if err != nil || len(paths) < 7 {
 		t.Fatalf("pages of docs: %v, %v", paths, err)
 	}
-	for _, path := range append(paths, root+"/README.md", root+"/CONTRIBUTING.md") {
+	reference, err := filepath.Glob(root + "/docs/reference/*.md")
+	if err != nil || len(reference) == 0 {
+		t.Fatalf("pages of docs/reference: %v, %v", reference, err)
+	}
+	for _, path := range slices.Concat(paths, reference, []string{root + "/README.md", root + "/CONTRIBUTING.md", root + "/SECURITY.md"}) {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -324,7 +329,7 @@ func TestPagesLinks(t *testing.T) {
 			default:
 				links++
 				file, heading, named := strings.Cut(target, "#")
-				target = filepath.Join(root, filepath.Dir(p.path), file)
+				target = filepath.Join(root, filepath.Dir(p.path), cmp.Or(file, filepath.Base(p.path)))
 				if text, err := os.ReadFile(target); named && err == nil && !hasHeading(string(text), heading) {
 					t.Errorf("%s: link to %s: the page has no such heading", p.path, m[0])
 				}
@@ -340,6 +345,19 @@ func TestPagesLinks(t *testing.T) {
 	}
 	if links < 30 {
 		t.Errorf("only %d links were found", links)
+	}
+}
+
+// Every page that a message or comment in the source names exists.
+func TestPagesNamedInSource(t *testing.T) {
+	script, err := os.ReadFile(root + "/deploy/hosts.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range regexp.MustCompile(`docs/[a-z/-]+\.md`).FindAllString(sourceText(t)+string(script), -1) {
+		if _, err := os.Stat(filepath.Join(root, path)); err != nil {
+			t.Error(err)
+		}
 	}
 }
 

@@ -20,7 +20,7 @@ exec sh -c "$(echo "$*" | sed "s|/srv/app|$ROOT/$host|g")"
 `
 
 // uploads simulates three hosts, as directories, that run the upload-syncing script from
-// docs/applications.md.
+// docs/recipes.md.
 type uploads struct {
 	t            *testing.T
 	root, script string
@@ -63,17 +63,18 @@ func (u uploads) want(name, text string, hosts ...string) {
 	}
 }
 
-// The script in docs/applications.md copies uploaded files between hosts, even while one host is down.
+// The script in docs/recipes.md copies uploaded files between hosts, even while one host is down.
 func TestPagesUploads(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs rsync repeatedly")
 	}
 	testenv.Tool(t, "rsync")
-	page, err := os.ReadFile(filepath.Join(root, "docs", "applications.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "recipes.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, script, _ := strings.Cut(string(page), "```bash\n")
+	_, section, _ := strings.Cut(string(page), "## Copy uploads with rsync")
+	_, script, _ := strings.Cut(section, "```bash\n")
 	script, _, ok := strings.Cut(script, "```")
 	if !ok {
 		t.Fatal("the page has no script")

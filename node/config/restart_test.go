@@ -16,7 +16,7 @@ func TestNeedRestart(t *testing.T) {
 		Databases ArchivePolicy ChangesTo HTTPAdminTokenFile HTTPReadTokenFile HTTPSQLTokenFile
 		Peers Adopt SkipDatabases OrJoin Replace
 		Guard Worker Logger Version Reload Reread Embedded ExecEnvUpdate`) // by line: reloaded, read only at startup, not settings
-	manual, err := os.ReadFile("../../docs/settings.md")
+	manual, err := os.ReadFile("../../docs/reference/settings.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func TestNeedRestart(t *testing.T) {
 		}
 		for _, flag := range strings.Fields(strings.NewReplacer(",", "", " or ", " ").Replace(strings.Join(got, " "))) {
 			if !regexp.MustCompile("(?m)^\\| `--" + flag + "[ `]").Match(manual) {
-				t.Errorf("%s: docs/settings.md has no --%s", field.Name, flag)
+				t.Errorf("%s: docs/reference/settings.md has no --%s", field.Name, flag)
 			}
 		}
 	}

@@ -91,9 +91,9 @@ func (k kamal) appImage() string {
 	build(k.t, k.ctx, dir, nil, "install", "-D", k.binary, "local/bin/lsnode")
 	build(k.t, k.ctx, dir, nil, "mkdir", "local/lib")
 	build(k.t, k.ctx, dir, nil, k.binary, "extension", "-o", "local/lib/lsnode.so")
-	initializer := regexp.MustCompile("(?s)initializers/lsnode.rb`:\n\n```ruby\n(.*?)```").FindStringSubmatch(readFile(k.t, "docs/applications.md"))
+	initializer := regexp.MustCompile("(?s)initializers/lsnode.rb`:\n\n```ruby\n(.*?)```").FindStringSubmatch(readFile(k.t, "docs/extension.md"))
 	if initializer == nil {
-		k.t.Fatal("docs/applications.md has no Rails initializer")
+		k.t.Fatal("docs/extension.md has no Rails initializer")
 	}
 	writeFile(k.t, filepath.Join(dir, "app", "initializer.rb"), initializer[1])
 	base := k.languageImage("/usr/bin/ruby", "/usr/bin/curl", "/bin/sleep", "/usr/lib/ruby", "/usr/lib/*/ruby",

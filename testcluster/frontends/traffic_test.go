@@ -73,10 +73,10 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 		address      string
 		edits        []string
 	}{
-		{"address.md", "haproxy", 0, "10.0.0.10:80", []string{":80\n    option", "10.0.0.10:80\n    option", "1:80\n", "1:8080\n", "2:80\n", "2:8080\n", "3:80\n", "3:8080\n"}},
+		{"load-balancers.md", "haproxy", 0, "10.0.0.10:80", []string{":80\n    option", "10.0.0.10:80\n    option", "1:80\n", "1:8080\n", "2:80\n", "2:8080\n", "3:80\n", "3:8080\n"}},
 		{"address.md", "nginx", 0, "10.0.0.1:443", []string{"/etc/letsencrypt/live/" + site, certificates}},
 		{"address.md", "caddy", 0, "10.0.0.1:443", ownCertificate},
-		{"load-balancers.md", "haproxy", 0, "10.0.0.10:80", nil},
+		{"load-balancers.md", "haproxy", 1, "10.0.0.10:80", nil},
 		{"load-balancers.md", "nginx", 0, "10.0.0.1:80", nil},
 		{"load-balancers.md", "caddy", 0, "10.0.0.1:443", ownCertificate[2:]},
 		{"load-balancers.md", "caddy", 1, "10.0.0.1:443", ownCertificate[2:]},

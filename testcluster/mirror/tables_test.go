@@ -110,7 +110,7 @@ type tableChange struct {
 	}
 }
 
-// apply applies an event as docs/changes.md describes.
+// apply applies an event as docs/reference/changes.md describes.
 func (t tables) apply(kind string, e event) error {
 	switch name := e.Source.Table; kind {
 	case "begin":

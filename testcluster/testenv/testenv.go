@@ -24,7 +24,7 @@ type Need string
 // The prerequisites that .ci/run installs or detects.
 const (
 	Tools  Need = "tools"  // programs, libraries and build tags
-	Stacks Need = "stacks" // languages and frameworks of docs/applications.md, and memory checkers
+	Stacks Need = "stacks" // languages and frameworks of docs/extension.md, and memory checkers
 	Node   Need = "node"   // Node.js with its SQLite driver, which cannot be installed beside every Node.js
 	Root   Need = "root"   // root, with the right to mount and to create network namespaces
 	Kernel Need = "kernel" // common features, such as pseudoterminals, seccomp and extended attributes

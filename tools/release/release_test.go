@@ -173,8 +173,10 @@ func TestAddress(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build what uses the browser: %v: %s", err, out)
 	}
-	if err := copyFile(filepath.Join("..", "..", "docs", "address.md"), filepath.Join(next, "address.md")); err != nil {
-		t.Fatal(err)
+	for _, page := range []string{"address.md", "load-balancers.md"} {
+		if err := copyFile(filepath.Join("..", "..", "docs", page), filepath.Join(next, page)); err != nil {
+			t.Fatal(err)
+		}
 	}
 	t.Log(runOnHosts(t, filepath.Join("testdata", "address.sh"),
 		"chromium", "haproxy", "caddy", "nginx", "keepalived", "dnsmasq-base", "openssl"))

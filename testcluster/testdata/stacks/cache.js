@@ -1,5 +1,5 @@
 const lines = require('readline').createInterface({ input: process.stdin })
-// SNIPPET applications.md js 0
+// SNIPPET extension.md js 0
 // EXAMPLE express_sessions.js
 let session = { Store: require('events') }
 try { session = require('express-session') } catch (e) {} // if express-session is not installed, the session store works with the stub above

@@ -6,8 +6,8 @@ from django.conf import settings
 settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "/srv/app/app.db"}},
                    CACHES={"default": {"BACKEND": "__main__.Cache"}}, SESSION_ENGINE="django.contrib.sessions.backends.cache", USE_TZ=True)
 django.setup()
-# SNIPPET applications.md python 0
-# SNIPPET applications.md python 2
+# SNIPPET extension.md python 0
+# SNIPPET extension.md python 2
 # EXAMPLE django_cache.py
 from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import cache

@@ -1,7 +1,7 @@
 require "active_record"
 require "active_support"
 require "active_support/cache"
-# SNIPPET applications.md ruby 0
+# SNIPPET extension.md ruby 0
 ActiveRecord::Base.establish_connection(adapter: "sqlite3", database: "/srv/app/app.db", timeout: 5000)
 # EXAMPLE rails_cache.rb
 cache = PrimaryCache.new

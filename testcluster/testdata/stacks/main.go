@@ -14,7 +14,7 @@ import (
 )
 
 func open() (*sql.DB, error) {
-	// The test replaces the marker below with the first Go code block of docs/applications.md.
+	// The test replaces the marker below with the first Go code block of docs/extension.md.
 	//
 	// SNIPPET go 0
 	return db, err

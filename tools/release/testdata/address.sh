@@ -1,8 +1,8 @@
 # Measures the outage that a browser user sees with each way of addressing the cluster in
 # docs/address.md. The host that serves the user is made primary. It then restarts or silently drops
 # off the network, and is down for 30 s.
-page=$(cat /new/address.md)
-# snippet prints the first code block in a given language from docs/address.md, with this network's
+page=$(cat /new/address.md /new/load-balancers.md)
+# snippet prints the first code block in a given language from those pages, with this network's
 # addresses.
 snippet() {
 	printf '%s\n' "$page" | sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/p" | sed '1d;/^```/,$d' |

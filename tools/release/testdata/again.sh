@@ -66,7 +66,7 @@ set_up
 [ "$(rows "$(primary)")" = $sent ] || fail "$sent writes were answered, and there are $(rows "$(primary)")"
 each 'grep -q /data/more/more.db /etc/lsnode/lsnode.yml && grep -q file:///backup/lsnode /etc/lsnode/lsnode.yml'
 
-echo "== uninstalled as in docs/deploy.md, and set up again"
+echo "== uninstalled as in docs/install.md, and set up again"
 [ "$(primary)" = $HOST3 ] || until_true ssh root@$HOST3 lsnode switchover --data-dir /var/lib/lsnode --to host3
 each 'systemctl --quiet disable --now lsnode' # stops host 3, the primary, last
 ssh root@$HOST3 "lsnode release $db /data/more/more.db && rm -r /var/lib/lsnode && rpm -e lsnode"

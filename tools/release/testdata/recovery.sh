@@ -50,12 +50,11 @@ ssh root@$HOST1 lsnode restart-app || fail "the application does not restart aft
 works rolled-back
 
 echo "== all hosts are lost"
-token=$(ssh root@$HOST1 cat /var/lib/lsnode/cluster.token)
 ssh root@"$(primary)" lsnode sync app --archived || fail "the database is not archived"
 each 'systemctl kill --signal=STOP lsnode'
 each 'systemctl kill --signal=KILL lsnode; systemctl stop lsnode'
 each "rm -r /var/lib/lsnode $db* && dpkg --purge lsnode >/dev/null && rm -rf /etc/lsnode"
-sh dist/hosts.sh --token "$token" --archive "$ARCHIVE" --env credentials \
+sh dist/hosts.sh --token "$(cat cluster.token)" --archive "$ARCHIVE" --env credentials \
 	--db app=$db --user app --port 3000 --exec-dir /srv/app/v5 --exec "$start" \
 	--exec-primary 'exec python3 worker.py' $HOSTS || fail "the recovery failed"
 until_true shows $HOST3 rolled-back

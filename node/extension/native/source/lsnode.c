@@ -1,7 +1,7 @@
 /*
 ** lsnode.so is an SQLite extension for an application's connections. By default it makes COMMIT wait until
 ** the transaction is durable on a quorum, and report an error if the node does not confirm that. It also
-** lets a connection that has read a replica write once its node is primary. See docs/applications.md for
+** lets a connection that has read a replica write once its node is primary. See docs/extension.md for
 ** usage.
 **
 **   statement starts ─▶ begins()    ─▶ switch a new database to WAL mode: mode.c

@@ -338,7 +338,7 @@ func TestWarnUnknown(t *testing.T) {
 }
 
 // TestUniqueConstraint checks that a client can replay a transaction that swaps two values of a UNIQUE column.
-// Replaying it one UPDATE at a time violates the constraint. docs/changes.md offers two alternatives, and both
+// Replaying it one UPDATE at a time violates the constraint. docs/reference/changes.md offers two alternatives, and both
 // must work: use INSERT OR REPLACE, or delete all changed rows and then insert them.
 func TestUniqueConstraint(t *testing.T) {
 	w := newFixture(t)

@@ -9,7 +9,7 @@
 // [DecideFence] likewise chooses how to stop writers, from the node's [State] and the health of the files.
 //
 // The progress of a repair needs no record: after a crash at any step, the file is simply observed
-// again. The table in docs/guarantees.md lists the consequences for users.
+// again. The table in docs/reference/files.md lists the consequences for users.
 //
 // A repair overwrites data. If the cluster may lack that data, the node first saves a copy of the file, which
 // is called quarantining it. A file is fenced if byte 18 of its header makes it read-only for applications.
