@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/dialing"
@@ -210,6 +211,13 @@ func isNoProtocolAlert(err error) bool {
 	return errors.As(err, &remote) && remote.Op == "remote error" && remote.Err.Error() == tls.AlertError(120).Error()
 }
 
+// mayBeHTTP reports whether a handshake failed as it does with an HTTP or HTTPS server. A node that is starting or
+// stopping can cause some of the same errors.
+func mayBeHTTP(err error) bool {
+	_, plain := errors.AsType[tls.RecordHeaderError](err)
+	return plain || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || isNoProtocolAlert(err)
+}
+
 // Dial connects to a node and returns after the handshake. From then on the connection is independent of
 // ctx. The address is "host:port", or "ID@host:port" to require a specific node; in that case Dial also
 // tries the node's last known addresses.
@@ -227,7 +235,11 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 
 	var conn *Conn
 	if nodeID == "" {
-		conn, err = m.dialNode(ctx, "", hostport, alpn)
+		// An address without a node ID may have been typed by a person.
+		if conn, err = m.dialNode(ctx, "", hostport, alpn); mayBeHTTP(err) {
+			err = fmt.Errorf("%w; this may be an HTTP port: --peers needs a node's --listen address (port 7400 by default), "+
+				"not its --http address", err)
+		}
 	} else {
 		conn, err = m.dialWithFallback(ctx, nodeID, hostport, alpn)
 	}

@@ -7,6 +7,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"runtime"
 	"strings"
@@ -368,5 +370,23 @@ func TestUnknownProtocol(t *testing.T) {
 	}
 	if !errors.Is(err, mux.ErrProtocol) || !strings.Contains(err.Error(), "it does not accept lsnode-echo/2 because it runs a different lsnode version or is still starting") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestDialNamesAnHTTPPort(t *testing.T) {
+	m := listen(t, secure.NewToken(), "node-a", nil)
+	hangsUp := httptest.NewUnstartedServer(nil)
+	hangsUp.Config.ConnState = func(c net.Conn, _ http.ConnState) { _ = c.Close() }
+	hangsUp.Start()
+	for _, server := range []*httptest.Server{httptest.NewServer(nil), httptest.NewTLSServer(nil), hangsUp} {
+		defer server.Close()
+		if _, err := m.Dial(t.Context(), server.Listener.Addr().String(), echo); err == nil || !strings.Contains(err.Error(), "--listen") {
+			t.Errorf("dial %s: %v, want advice about the port", server.URL, err)
+		}
+	}
+	stranger := listen(t, secure.NewToken(), "node-b", nil)
+	serveEcho(stranger)
+	if _, err := m.Dial(t.Context(), stranger.Addr().String(), echo); err == nil || strings.Contains(err.Error(), "--listen") {
+		t.Errorf("dial a node with another token: %v, want no advice about the port", err)
 	}
 }
