@@ -77,7 +77,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 		return nil, err
 	}
 	held := voted{Dir: f.spool, Warn: func(why error) { a.messagef("%v\n", why) }}
-	if named != "" && (len(urls) == 0 || !walstream.ValidName(named)) {
+	if named != "" && !walstream.ValidName(named) {
 		p, err := a.resolveWithNotice(named, open.Options{Keys: keys})
 		if !inspect && errors.Is(err, errEmptyArchive) {
 			err = a.withSiblingNames(err, named, open.Options{Keys: keys})
@@ -88,7 +88,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 		return []*archiveLocation{p}, err
 	}
 	if len(urls) == 0 {
-		return nil, usagef("no archive specified; pass its URL or --archive")
+		return nil, noArchiveError(named)
 	}
 	places, err := parseDestinations(urls, open.Options{Keys: keys})
 	if err != nil {
@@ -133,6 +133,15 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 		all = append(all, p)
 	}
 	return all, nil
+}
+
+// noArchiveError returns the usage error for a command that has no archive to read. The database name may be empty.
+func noArchiveError(name string) error {
+	if name == "" {
+		return usagef("no archive specified; pass its URL or --archive")
+	}
+	return usagef("no archive specified for database %[1]s; pass --archive URL, the node's --config, or a URL such as "+
+		"s3://BUCKET/PREFIX/%[1]s or file:///DIR/%[1]s. Backups exist only if the nodes run with --archive", name)
 }
 
 // errEmptyArchive indicates that an archive URL is readable but holds no backups. This is harmless for a new

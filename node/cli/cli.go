@@ -91,6 +91,10 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 
 // main runs the command in args, prints any error, and returns the exit status.
 func (a *app) main(args []string) int {
+	if len(args) == 0 {
+		a.messagef("%s", introduction)
+		return 2
+	}
 	args = rewriteHelp(args)
 	a.args = args
 	defer a.restoreStderr()

@@ -70,7 +70,7 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
 	urls := nonEmptyURLs(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}
-	if c.URL != "" && (len(urls) == 0 || !walstream.ValidName(c.URL)) {
+	if c.URL != "" && !walstream.ValidName(c.URL) {
 		at, err := open.Parse(c.URL)
 		if err != nil {
 			return "", nil, usagef("%w", err) // Omit the URL: it may contain a secret.
@@ -88,9 +88,12 @@ func (c *restoreCmd) followSources(a *app, options open.Options) (name string, a
 				return p.source()
 			}}}, nil
 	}
-	if c.URL == "" || len(urls) == 0 {
+	if c.URL == "" {
 		return "", nil,
 			usagef("--follow needs a database; pass its URL, or its name and --archive")
+	}
+	if len(urls) == 0 {
+		return "", nil, noArchiveError(c.URL)
 	}
 	places, err := parseDestinations(urls, options)
 	if c.Promote {

@@ -34,10 +34,14 @@ var synonyms = map[string]string{
 }
 
 // printHelp is the [kong.HelpPrinter]. Without a command, it prints an overview of the commands in
-// commandGroups. It calls printNodeHelp for "run" and "join", and kong's default printer for the other
-// commands.
+// commandGroups. For "run" and "join", -h prints shortHelp and --help calls printNodeHelp. The other commands
+// use kong's default printer.
 func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	if command := ctx.Selected(); command != nil {
+		if text, ok := shortHelp[command.Path()]; ok && slices.Contains(ctx.Args, "-h") && !slices.Contains(ctx.Args, "--help") {
+			_, err := fmt.Fprint(ctx.Stdout, text)
+			return err
+		}
 		if runsNode(command) {
 			return printNodeHelp(options, ctx)
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -51,6 +52,29 @@ func TestNodeHelpStartsWithEssentialFlags(t *testing.T) {
 		for _, f := range commandNamed(t, parserOf(t).Model, name).Flags {
 			if !f.Hidden && !strings.Contains(help, "  --"+f.Name) {
 				t.Errorf("%s --help does not list --%s", name, f.Name)
+			}
+		}
+	}
+}
+
+// The short help fits one screen, points to --help, and has a valid example. Its flags, commands and defaults are
+// those of the complete help.
+func TestShortHelpFitsOneScreen(t *testing.T) {
+	entry := regexp.MustCompile(`(?m)^(  \S+)  .*?(?:\(default: (.*)\))?$`)
+	for _, args := range []string{"", "run -h", "join -h"} {
+		got := call(t, nil, nil, strings.Fields(args)...)
+		text := got.out + got.err
+		if strings.Count(text, "\n") > 23 || regexp.MustCompile(`.{81}`).MatchString(text) || !strings.Contains(text, `--help" for`) {
+			t.Errorf("lsnode %s exceeds a screen or does not mention --help:\n%s", args, text)
+		}
+		_, example, ok := strings.Cut(continuation.ReplaceAllString(text, " "), "Example:\n")
+		if example, _, _ = strings.Cut(example, "\n"); !ok || checkCall(t, example, true) != nil {
+			t.Errorf("lsnode %s: invalid example %q", args, example)
+		}
+		complete := call(t, nil, nil, strings.Fields(args+" --help")...).out
+		for _, m := range entry.FindAllStringSubmatch(text, -1) {
+			if !strings.Contains(complete, m[1]) || !strings.Contains(strings.Join(strings.Fields(complete), " "), m[2]) {
+				t.Errorf("lsnode %s: the complete help disagrees with %q", args, m[0])
 			}
 		}
 	}

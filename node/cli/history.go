@@ -116,6 +116,10 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 		table.row(s.At.Local().Format("15:04:05.000"), "+"+formatMillis(s.At.Sub(first)), s.Text)
 	}
 	_ = table.print(b) // Writing to a strings.Builder never fails.
+	// A file has no position until a primary adopts it, so the first elections have nothing to compare.
+	if !slices.ContainsFunc(f.Candidates, func(c api.Candidate) bool { return len(c.Positions) > 0 }) {
+		f.Candidates = nil
+	}
 	for _, c := range f.Candidates {
 		var at []string
 		for _, db := range slices.Sorted(maps.Keys(c.Positions)) {
@@ -124,7 +128,7 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 		if c.More > 0 {
 			at = append(at, fmt.Sprintf("and %d more", c.More))
 		}
-		fmt.Fprintf(b, "  %s had: %s\n", printable(c.Node), printable(cmp.Or(strings.Join(at, ", "), "nothing")))
+		fmt.Fprintf(b, "  %s had: %s\n", printable(c.Node), printable(cmp.Or(strings.Join(at, ", "), "no replicated commits")))
 	}
 	if f.OutageMS > 0 {
 		fmt.Fprintf(b, "  writes were unavailable for %s\n", formatOutage(f))

@@ -40,7 +40,7 @@ const sampleHistorySteps = `epoch 3: n2 after n1: lsnode crashed or hung, and it
   07:08:09.712  +712 ms  its databases are open for writing?
   07:08:24.300  +15.3s   first commit
   n2 had: app at commit 16 of epoch 1, log at commit 10 of epoch 1, and 2 more
-  n3 had: nothing
+  n3 had: no replicated commits
   writes were unavailable for 712 ms
   at least 4 commits of app are in quarantine on n1: x-app
 `
@@ -110,5 +110,14 @@ func TestDrill(t *testing.T) {
 	o = call(t, nil, nil, "drill", "--kill", "--yes", "--timeout", "300ms", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "wait for a new writable primary") {
 		t.Errorf("%+v", o)
+	}
+}
+
+// The host that supplies the first database has no position yet, which must not read as if it had no data.
+func TestHistoryOmitsPositionsBeforeAdoption(t *testing.T) {
+	var b strings.Builder
+	writeFailover(&b, api.Failover{Epoch: 1, Primary: "web1", Candidates: []api.Candidate{{Node: "web1"}, {Node: "web2"}}})
+	if strings.Contains(b.String(), " had") {
+		t.Errorf("the history lists positions:\n%s", &b)
 	}
 }

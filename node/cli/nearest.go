@@ -16,9 +16,15 @@ var unknownCommandError = regexp.MustCompile(`^unexpected argument (\S+)$`)
 // mistypedCommand matches kong's error for an unknown command, with or without a suggestion.
 var mistypedCommand = regexp.MustCompile(`^unexpected argument ([^\s,]+)`)
 
-// suggest adds a hint to kong's error for an unknown command. The hint is usually the lsnode command with the
-// same meaning or a similar spelling.
+// joinOnlyFlag matches kong's error for a flag that shows the intent to run "lsnode join".
+var joinOnlyFlag = regexp.MustCompile(`^unknown flag --(peers?|join|bootstrap-expect|witness)\b`)
+
+// suggest adds a hint to kong's error for an unknown command or a misplaced flag. The hint is usually the lsnode
+// command with the same meaning or a similar spelling.
 func suggest(err error, model *kong.Application, at *kong.ParseError) error {
+	if flag := joinOnlyFlag.FindString(err.Error()); flag != "" && at != nil && at.Context != nil && commandOf(at.Context) == "run" {
+		return fmt.Errorf(`%s; to form a cluster with other nodes, use "lsnode join" instead of "lsnode run"`, flag)
+	}
 	if word := mistypedCommand.FindStringSubmatch(err.Error()); word != nil && at != nil && at.Context != nil {
 		switch command := commandOf(at.Context); {
 		case command == "switchover":
