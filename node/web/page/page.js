@@ -173,8 +173,15 @@ function applicationCells(n) {
   const application = applicationOf(n, "application"), worker = applicationOf(n, "job_worker");
   const marks = { running: "ok", failing: "bad", stopped: "gone" };
   const what = [application ? make("span", application, { class: "state", "data-state": marks[application] || "warn" }) : "–"];
-  if (worker && worker !== "stopped" && !(worker === "unknown" && application === "unknown")) what.push(make("span", `job worker ${worker}`, { class: "why" }));
+  if (worker && worker !== "stopped" && !(worker === "unknown" && application === "unknown")) what.push(make("span", `job worker ${worker}`, { class: worker === "failing" ? "why" : "note" }));
   return [cell("Application", [make("span", what)])];
+}
+
+// wrappingCell returns a cell for an address or a version. It wraps after a colon, a plus sign or a part of a host name,
+// but not inside an IPv4 address or a number.
+function wrappingCell(label, text) {
+  const parts = text.replace(/[:+]|\.(?=[a-z])|[a-z]{16}/gi, "$& ").split(" ");
+  return cell(label, [make("span", parts.flatMap((part) => [part, make("wbr", "")]))]);
 }
 
 // maxListedReplicas is the number of read replicas up to which the page shows them all, as in "lsnode status".
@@ -241,7 +248,7 @@ function showNodes(st) {
     make("th", [make("span", n.name, { class: "state", "data-state": n.state }), ...why(n)], { scope: "row" }),
     cell("Role", n.alive ? n.role : "–"), cell("Voter", n.voter ? "yes" : "no"), cell("Alive", n.alive ? "yes" : "no"),
     cell("Lag", n.note || "–", { class: "num" }), ...applicationCells(n),
-    cell("Version", n.version || "–", { class: "break" }), cell("Address", n.address, { class: "break" }),
+    wrappingCell("Version", n.version || "–"), wrappingCell("Address", n.address),
   ]));
   $("application-column").hidden = !hasApplications(st);
   rows.splice(groups.hosts.length, 0, ...voteRow(st.archive));
@@ -431,9 +438,11 @@ function failover(f) {
   parts.push(make("ol", f.timeline.map((s) => make("li", [
     make("span", "+" + since(Math.max(0, new Date(s.at) - first)), { class: "num" }), make("i", "", { "aria-hidden": "true" }), make("span", s.text),
   ])), { class: "steps" }));
-  for (const c of f.candidates) {
+  // A file has no position until a primary adopts it, so the first elections have nothing to compare.
+  const compared = f.candidates.some((c) => Object.keys(c.positions).length) ? f.candidates : [];
+  for (const c of compared) {
     const at = Object.entries(c.positions).sort().map(([db, p]) => `${db} at ${number(p.split("/")[1])}`);
-    parts.push(make("p", `${c.node} had ${at.join(", ") || "nothing"}${c.more ? `, and ${c.more} more` : ""}.`, { class: "muted small" }));
+    parts.push(make("p", `${c.node} had ${at.join(", ") || "no replicated commits"}${c.more ? `, and ${c.more} more` : ""}.`, { class: "muted small" }));
   }
   for (const q of f.quarantined) {
     parts.push(make("p", `${q.exact ? "" : "At least "}${plural(q.commits, "commit")} of ${q.database} in quarantine on ${q.node}.`, { class: "why" }));
@@ -461,6 +470,7 @@ function describe(e) {
     case "fence": return [`${e.database} is ${e.change === "opened" ? "writable" : "read-only"}`, ""];
     case "quarantine": return [`${plural(e.commits || 0, "commit")} of ${e.database} ${reason.slice(2) || "quarantined"}`, "bad"];
     case "timing": return [`the level is ${e.state}, was ${e.was}${reason}`, e.change === "stall" || e.change === "slow" ? "warn" : ""];
+    case "deploy": return [`${e.change} on ${e.node}${reason}`, { failed: "bad", done: e.reason ? "warn" : "ok" }[e.change]];
     case "gap": return ["Earlier events are no longer retained", ""];
   }
   const mark = e.change === "failed" || e.change === "damaged" || e.change === "late" || e.change === "fenced" || e.state === "failing" ? "bad" : e.state === "refused" || e.change === "dead" ? "warn" : "";
