@@ -78,3 +78,26 @@ func TestStrayWALWithUnloggedCommitsIsRenamed(t *testing.T) {
 	dbtest.Must(t, os.Rename(s.path+".old", reunited))
 	dbtest.WantRows(t, reunited, "1 2 3 4 5")
 }
+
+func TestWALOfRenamedFileSurvivesFailedQuarantine(t *testing.T) {
+	t.Parallel()
+	for _, fails := range []bool{false, true} {
+		s, app := deposed(t)
+		app.Insert(4, 5)
+		app.Kill()
+		if fails {
+			dbtest.Must(t, os.WriteFile(filepath.Join(s.dir, "quarantine"), nil, 0o600))
+		}
+		dbtest.Must(t, os.Rename(s.path, s.path+".old"))
+		s.d.RemoveStaleWAL() // as a primary does before it steps down
+		dbtest.Must(t, s.d.Fence(t.Context()))
+		aside, _ := filepath.Glob(s.path + ".replaced-*-wal")
+		if (len(aside) > 0) != fails {
+			t.Fatalf("quarantine fails: %t; retained WALs: %v", fails, aside)
+		}
+		if fails {
+			dbtest.Must(t, os.Rename(aside[0], s.path+".old-wal"))
+			dbtest.WantRows(t, s.path+".old", "1 2 3 4 5")
+		}
+	}
+}

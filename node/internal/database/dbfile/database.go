@@ -156,6 +156,9 @@ type Parts struct {
 	// file.
 	Table   *pagesum.Table
 	replica *apply.Replica // applies transactions and makes the file read-only or writable
+
+	walLink     string // temporary name from [Database.linkWAL], which Close removes
+	walRetained bool   // the WAL has a permanent second name, because quarantining failed
 }
 
 // New returns an unopened database that stores its state in dir. The moved callback runs whenever the position
@@ -306,6 +309,9 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	// quarantine directory.
 	if d.replica.Overwritten() {
 		err = d.noteOverwritten(ctx)
+	}
+	if d.walLink != "" {
+		_ = os.Remove(d.walLink) // a leftover link only takes space
 	}
 	err = errors.Join(err, d.replica.Close(ctx), d.Table.Close(), d.File.Close())
 	d.checkpointer, d.Parts = nil, Parts{}

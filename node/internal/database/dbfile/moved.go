@@ -123,10 +123,31 @@ func (d *Database) removeStrayWAL(ctx context.Context) error {
 		if err := os.Rename(d.File.Wal().Name(), aside); err != nil {
 			return ignore(err, os.ErrNotExist)
 		}
-		d.Logger.Error("the previous file's WAL may have commits that the cluster does not have; "+
-			"to read them, give that file the same name without -wal", "database", d.Name, "wal", aside)
+		d.reportAsideWAL(aside)
 	}
 	return d.File.RemoveWAL()
+}
+
+func (d *Database) reportAsideWAL(path string) {
+	d.Logger.Error("the previous file's WAL may have commits that the cluster does not have; "+
+		"to read them, give that file the same name without -wal", "database", d.Name, "wal", path)
+}
+
+// linkWAL gives the WAL a second name if a writable database file was renamed. The WAL must leave its path before
+// its commits are quarantined, which can fail, and a link needs no free space. The WAL of a deleted file is unreadable.
+func (d *Database) linkWAL() {
+	if d.walLink != "" || d.walRetained || d.File.AtPath() || !d.replica.Record().Open {
+		return
+	}
+	var file syscall.Stat_t
+	if syscall.Fstat(int(d.File.Main().Fd()), &file) != nil || file.Nlink == 0 {
+		return
+	}
+	wal, link := d.File.Wal(), d.newAsidePath()+"-wal"
+	open, _ := wal.Stat()
+	if named, err := os.Stat(wal.Name()); err == nil && os.SameFile(open, named) && os.Link(wal.Name(), link) == nil {
+		d.walLink = link
+	}
 }
 
 // walLogged reports whether the newest image of each page in the WAL is known to equal the logged one.

@@ -133,7 +133,13 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	return nil
 }
 
+// warnNotQuarantined reports a failure to quarantine the open files, and retains their WAL if possible.
 func (d *Database) warnNotQuarantined(err error) {
+	d.linkWAL()
+	if d.walLink != "" {
+		d.reportAsideWAL(d.walLink)
+		d.walLink, d.walRetained = "", true
+	}
 	d.Logger.Warn("the last commits to the replaced file may be lost",
 		"database", d.Name, "path", d.Path, "error", err)
 }
@@ -157,6 +163,7 @@ func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 // RemoveStaleWAL unlinks the -wal and -shm files if another program has removed or replaced the open database
 // file. SQLite would otherwise use them with a new file at that path. A failure causes only a warning.
 func (d *Database) RemoveStaleWAL() {
+	d.linkWAL()
 	if err := d.File.RemoveStaleWAL(); err != nil {
 		d.Logger.Warn("cannot remove the replaced file's WAL; the new file may mix old and new pages",
 			"database", d.Name, "path", d.Path, "error", err)
