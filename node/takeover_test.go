@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
@@ -104,14 +105,23 @@ func testAdoptGivesArchiveBack(t *testing.T) {
 		if spare.Adopt = true; !withToken {
 			spare.Token = ""
 		}
-		k.runOnce(spare, 2)
+		s := start(t, spare)
+		k.archiveRow(s, spare, 2)
+		time.Sleep(time.Second) // virtual; the node acts on the flag in the background
+		s.stop()
 		dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(3)")
 		n.awaitLockedOut()
 		n.stop()
-		cfg.Adopt, spare.Adopt = true, false
+		cfg.Adopt = true
 		k.runOnce(cfg, 4)
-		s := start(t, spare)
-		s.awaitLockedOut()
-		s.stop()
+		for _, spare.Adopt = range []bool{true, false} { // a leftover flag has no effect
+			s = start(t, spare)
+			s.awaitLockedOut()
+			time.Sleep(5 * time.Second)
+			s.awaitLockedOut()
+			s.stop()
+		}
+		spare.Adopt = true
+		k.runOnce(spare, 5)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/owner"
@@ -11,15 +13,36 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/walstream/durable"
 )
 
 // reclaimPoll is how often a node with --adopt-archive checks whether its cluster has a primary yet.
 const reclaimPoll = 100 * time.Millisecond
 
+// applyAdoptFlag acts on --adopt-archive once, and then ignores the flag until the node has started without it. A flag
+// that is left in a service file would otherwise take the archive from its next owner at any restart.
+func (a *Archives) applyAdoptFlag(ctx context.Context, dest *destination) {
+	marker := dest.extraMarkerPath(dest.url) + ".adopted"
+	_, err := os.Stat(marker)
+	switch used := err == nil; {
+	case used && a.Config.Adopt:
+		a.Shared.Logger.Warn("ignoring --adopt-archive, which the previous start also had; remove the flag; "+
+			"to take the archive again, first start this node once without it", "archive", dest.url)
+	case used:
+		err = durable.Remove(marker)
+	case a.Config.Adopt && a.reclaim(ctx, dest):
+		err = errors.Join(os.MkdirAll(filepath.Dir(marker), 0o700), durable.Replace(marker, nil))
+	default:
+		return
+	}
+	if err != nil {
+		a.Shared.Logger.Warn("cannot record the use of --adopt-archive", "archive", dest.url, "error", err)
+	}
+}
+
 // reclaim gives a destination back to this node's cluster if another cluster has taken it. Any member can do so,
-// because restarting the primary with the flag makes another node primary. It acts once per process, so that two
-// clusters with the flag do not take turns.
-func (a *Archives) reclaim(ctx context.Context, dest *destination) {
+// because restarting the primary with the flag makes another node primary. It returns false if ctx ends first.
+func (a *Archives) reclaim(ctx context.Context, dest *destination) bool {
 	for pause := reclaimPoll; store.Pause(ctx, pause) == nil; {
 		// Without a working primary, this node's state may be outdated.
 		if v := a.primaryVerdicts.Load(); a.Roles.Session() == nil && (v == nil || time.Since(v.at) > verdictTTL) {
@@ -27,11 +50,12 @@ func (a *Archives) reclaim(ctx context.Context, dest *destination) {
 		}
 		err := a.reclaimOnce(ctx, dest)
 		if err == nil || ctx.Err() != nil {
-			return
+			return err == nil
 		}
 		a.Shared.Logger.Warn("cannot adopt the archive; retrying", "archive", dest.url, "error", err)
 		pause = backoff.Double(pause, ownerRetryDelay, vouchRetry)
 	}
+	return false
 }
 
 // reclaimOnce reserves the destination for this cluster, in an epoch far above all that it holds. The primary moves

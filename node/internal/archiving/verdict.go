@@ -142,9 +142,7 @@ func (a *Archives) WatchPrimary(ctx context.Context) error {
 	defer readers.Wait()
 	for _, dest := range a.destinations {
 		readers.Go(func() { a.vouch(ctx, dest) })
-		if a.Config.Adopt {
-			readers.Go(func() { a.reclaim(ctx, dest) })
-		}
+		readers.Go(func() { a.applyAdoptFlag(ctx, dest) })
 	}
 	for len(a.destinations) > 0 {
 		if primary := a.Cluster.State().Primary; primary.Node != "" && primary.Node != a.Cluster.Self() {

@@ -211,5 +211,9 @@ func (l *life) takeArchiveBack(ctx context.Context) error {
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) { // it may fail to archive its last commits
 		return err
 	}
-	return errors.Join(l.startWithRun(n, "--adopt-archive"), l.awaitArchived(ctx))
+	if err := errors.Join(l.startWithRun(n, "--adopt-archive"), l.awaitArchived(ctx)); err != nil {
+		return err
+	}
+	// The flag works again only after a start without it.
+	return errors.Join(n.Terminate(stopTimeout), l.start(n))
 }
