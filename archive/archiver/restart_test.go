@@ -141,3 +141,21 @@ func TestArchiveThatIsTakenBackKeepsItsRestorePoints(t *testing.T) {
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 	})
 }
+
+func TestResetWithoutParentKeepsPointsBeforeImage(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.newTerm(testPolicy())
+		w.run(3*time.Minute, time.Minute)
+		point, reset := w.pos.TXID-1, w.image()
+		w.run(2*time.Minute, time.Minute)
+		w.stop()
+		reset()
+		// The next primary finds no archived position in its log, and starts with a snapshot.
+		next := New(Config{Log: w.log, Node: w, Epoch: 104, Dir: w.dir, Policy: testPolicy(),
+			Start: func(string) walstream.Position { return w.pos }, Logger: slog.New(slog.DiscardHandler)})
+		if err := next.uploadBase(w.t.Context(), w.termStore, next.Database(testDB)); err != nil {
+			w.t.Fatal(err)
+		}
+		w.wantRestored(restore.Target{Time: w.times[point].Add(time.Millisecond)}, point)
+	})
+}

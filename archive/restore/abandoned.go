@@ -49,10 +49,15 @@ func (s *Source) planAbandoned(ctx context.Context, current *Plan, t Target) (be
 		}
 		t.Epoch = previous
 		plan, err := s.Plan(ctx, t)
-		if absent(err) || err == nil && !abandons(m, plan.Steps[len(plan.Steps)-1].Folder.Manifest.Epoch, plan.TXID) {
+		if absent(err) {
 			continue
 		} else if err != nil {
 			return nil, err
+		}
+		// If the reset cluster started without a parent, only the abandoned history leads to the states before the image.
+		cutOff := current == nil && m.Parent == 0 && abandons(m, previous, plan.chain.newest(math.MaxUint64))
+		if !cutOff && !abandons(m, plan.Steps[len(plan.Steps)-1].Folder.Manifest.Epoch, plan.TXID) {
+			continue
 		}
 		at, err := s.endTime(ctx, plan)
 		than, thanErr := s.endTime(ctx, current)
