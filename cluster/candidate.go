@@ -308,7 +308,7 @@ func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone b
 	if err != nil {
 		return promote.Answer{}, fmt.Errorf("report positions in epoch %d: %w", r.Epoch, err)
 	}
-	return promote.Answer{Node: c.Self(), Positions: positions, NoPromote: data.NoPromote(), Priority: c.config.Priority,
+	return promote.Answer{Node: c.Self(), Positions: positions, NoPromote: data.NoPromote(), Priority: c.priority(),
 		Full: c.diskFull()}, nil
 }
 

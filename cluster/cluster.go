@@ -39,8 +39,10 @@ type Cluster struct {
 	// leadership. Only Run's goroutine uses it.
 	handOvers map[string]handOver
 	setbacks  setbacks // only Run's goroutine uses it
-	delayed   delays
-	returning atomic.Bool // this node has asked the voters to wait for its restart
+	// resignations counts short terms that ended with an error. Only Run's goroutine writes it, under mu.
+	resignations setbacks
+	delayed      delays
+	returning    atomic.Bool // this node has asked the voters to wait for its restart
 
 	// Open sets these fields after reading the data directory. They do not change afterwards.
 	*member.Member                // connections, Raft and the replicated state

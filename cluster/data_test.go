@@ -137,6 +137,7 @@ type memData struct {
 	referee *referee
 	// slowSync makes Positions take a second, like the fsync of a large transaction.
 	slowSync atomic.Bool
+	resigns  atomic.Bool // every term ends after one commitInterval
 
 	mu        sync.Mutex
 	promised  uint64          // commits of lower epochs are rejected; guarded by mu
@@ -333,6 +334,7 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 		}
 		select {
 		case <-poll.C:
+			ended = m.resigns.Load()
 		case <-ctx.Done():
 			ended = true
 		case <-m.quit:

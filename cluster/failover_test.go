@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -290,4 +291,43 @@ func testPreferredButBroken(t *testing.T) {
 	if broken.data.advanced > 4 {
 		t.Errorf("it was tried %d times", broken.data.advanced)
 	}
+}
+
+func TestPrimariesThatKeepResigningBackOff(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := startThree(t)
+		p := w.primary()
+		before := p.c.State().Epoch
+		for _, n := range w.nodes {
+			n.data.resigns.Store(true)
+		}
+		time.Sleep(time.Minute)
+		if used := p.c.State().Epoch - before; used > 40 {
+			t.Fatalf("%d epochs within a minute", used)
+		}
+		testenv.Eventually(t, "a node reports the reason", func() bool {
+			return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.c.ElectionError() != nil })
+		})
+		for _, n := range w.nodes {
+			n.data.resigns.Store(false)
+		}
+		w.checkAcked(w.primary())
+	})
+}
+
+func TestPreferredPrimaryThatKeepsResigningIsReplaced(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newTestCluster(t)
+		preferred := w.add("n1", func(c *cluster.Config) { c.Priority = 2 })
+		bootstrapApp(w, preferred)
+		for _, name := range []string{"n2", "n3"} {
+			w.add(name, nil).start(preferred.c.Address())
+		}
+		w.awaitVoters(3)
+		preferred.data.resigns.Store(true)
+		time.Sleep(10 * time.Second)
+		if p := w.currentPrimary(); p == nil || p == preferred {
+			t.Errorf("no other node is primary in epoch %d", preferred.c.State().Epoch)
+		}
+	})
 }

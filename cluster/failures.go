@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -52,7 +53,8 @@ func (c *Cluster) backOff(ctx context.Context) setbacks {
 		if c.RemovalPending() { // the removal may be what lets the candidacy succeed
 			pause = min(pause, time.Second)
 		}
-		if time.Since(c.setbacks.last) >= pause || !backoff.Sleep(ctx, 100*time.Millisecond) {
+		due := time.Since(c.setbacks.last) >= pause && time.Since(c.resignations.last) >= c.resignations.pause()
+		if due || !backoff.Sleep(ctx, 100*time.Millisecond) {
 			now.count = c.setbacks.count + 1
 			return now
 		}
@@ -60,6 +62,35 @@ func (c *Cluster) backOff(ctx context.Context) setbacks {
 			c.setRole(RoleCandidate, c.State().Epoch, "backing off after failed candidacies")
 		}
 	}
+}
+
+// noteResignation records that the databases have ended a term that lasted for the given time. A series of short
+// terms delays this node's candidacies. It has its own count, because each promotion resets the setbacks.
+func (c *Cluster) noteResignation(epoch uint64, lasted time.Duration) {
+	r := c.resignations
+	// A sole voter disturbs no other node, and Run paces its attempts.
+	if lasted > maxCandidacyPause || time.Since(r.last) > handOverBackoff || c.SoleVoter() {
+		r.count = 0
+	}
+	r.count, r.last = r.count+1, time.Now()
+	c.mu.Lock()
+	c.resignations = r
+	c.mu.Unlock()
+	if r.pause() > 0 {
+		c.noteFailure(failedCandidacy{Epoch: epoch, Node: c.Name(),
+			Error: fmt.Sprintf("an error ended its last %d terms right after the promotion; see its log", r.count)})
+	}
+}
+
+// priority returns this node's priority in an election. A node that keeps resigning ranks last, because healthy
+// candidates would otherwise hand over to it again and again.
+func (c *Cluster) priority() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r := c.resignations; r.pause() > 0 && time.Since(r.last) < handOverBackoff {
+		return math.MinInt32
+	}
+	return c.config.Priority
 }
 
 // failedCandidacy describes a failed attempt to become primary. The next candidate passes it on to the voters.

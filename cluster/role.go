@@ -257,7 +257,11 @@ func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targe
 	}
 	c.voter.BecomePrimary(d.epoch)
 	c.setRole(RolePrimary, d.epoch, fmt.Sprintf("promoted within %v", time.Since(began).Round(time.Millisecond)))
+	promoted := time.Now()
 	switched, cause, err := t.run(ctx, start)
+	if errors.Is(cause, errResigned) {
+		c.noteResignation(d.epoch, time.Since(promoted))
+	}
 	stopRenewing()
 	wg.Wait()
 	c.setRole(RoleFenced, d.epoch, "term ended: "+cause.Error())
