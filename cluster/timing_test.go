@@ -182,3 +182,22 @@ func testAutoTimingStartsAtMediumUnlessMemberIsTooOld(t *testing.T) {
 	old.start() // upgrade
 	testenv.Eventually(t, "the level is medium", func() bool { return first.c.Timing().Level() == lease.LevelMedium })
 }
+
+// Only a leader can raise the cluster's level, so voters whose elections time out must lengthen their own timers.
+func TestVotersLengthenTimersToElectLeader(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newStallable(t, time.Second)
+		p := w.primary()
+		survivors := w.others(p)
+		old := w.add("old", func(c *cluster.Config) { c.Nonvoter = true })
+		old.start(p.c.Address())
+		old.downgrade(feature.Sinks)
+		testenv.Eventually(t, "the level is lan", func() bool {
+			return !slices.ContainsFunc(survivors, func(n *node) bool { return n.c.Timing().Level() != lease.LevelLAN })
+		})
+		a, b, epoch := survivors[0], survivors[1], p.c.State().Epoch
+		w.net.SetRoundTrip(a.host, b.host, 900*time.Millisecond) // longer than any election at that level
+		p.kill()
+		testenv.Eventually(t, "a leader commits its candidacy", func() bool { return a.c.State().Epoch > epoch })
+	})
+}
