@@ -274,15 +274,25 @@ func (l *life) canServe(group []*lifeHost) bool {
 		}
 	}
 	for _, voters := range views {
-		// A known limit: the archive does not vote in the moment between a third host's promotion to voter and its own
-		// removal.
-		archiveVotes := len(voters) <= 3 && reach(storeIP)
+		archiveVotes := reach(storeIP) && (len(voters) <= 3 || l.canUseArchive(group))
 		absent := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return in(id) || archivevoter.Is(id) && archiveVotes })
 		if 2*len(absent) >= len(voters) {
 			return false
 		}
 	}
 	return slices.ContainsFunc(group, (*lifeHost).promotable) && slices.ContainsFunc(group, l.hasData)
+}
+
+// canUseArchive reports whether a host of the group can win with the archive's vote while a third host replaces the
+// archive. A known limit: the third host cannot request that vote, so an original host must be electable.
+func (l *life) canUseArchive(group []*lifeHost) bool {
+	return slices.ContainsFunc(group, func(h *lifeHost) bool {
+		ahead := func(o *lifeHost) bool {
+			return o.node() != nil && o.node().cluster.Raft.LastIndex() > h.node().cluster.Raft.LastIndex()
+		}
+		saved, err := archivevoter.Load(h.cfg.DataDir)
+		return err == nil && saved.ID != "" && h.promotable() && h.node() != nil && !slices.ContainsFunc(group, ahead)
+	})
 }
 
 func isLeaving(h *lifeHost) bool { return h.leaving }

@@ -1,11 +1,13 @@
 package node
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // startLife starts a healthy cluster whose primary is the first host.
@@ -134,5 +136,75 @@ func TestFailoverAfterLinksBecomeSlow(t *testing.T) {
 		h[0].crash(true)
 		l.checkLiveness()
 		l.checkCalm(30 * time.Second)
+	})
+}
+
+// startPairWithArchive starts two distant hosts and a voting archive. The first host is primary.
+func startPairWithArchive(t *testing.T) *life {
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
+	l := newLife(t, 150*time.Millisecond)
+	l.useArchive(true)
+	for range 2 {
+		l.addHost(Config{})
+		l.repair()
+	}
+	return l
+}
+
+// There are four voters between a third host's promotion to voter and the archive's removal.
+func TestHostDiesWhileThirdHostReplacesArchive(t *testing.T) {
+	t.Parallel()
+	for victim := range 3 {
+		virtualtest.RunSub(t, fmt.Sprint("n", victim+1), func(t *testing.T) {
+			l := startPairWithArchive(t)
+			l.addHost(Config{})
+			l.await("four voters", func() bool { return len(l.hosts[1].node().cluster.Voters()) == 4 })
+			epoch := l.epoch
+			l.hosts[victim].crash(true)
+			if l.checkLiveness(); victim > 0 && l.epoch != epoch {
+				l.fail("the death of a follower has ended the term")
+			}
+			l.repair()
+			l.audit()
+		})
+	}
+}
+
+func TestThirdHostReplacesArchiveWhileHostIsDown(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := startPairWithArchive(t)
+		l.hosts[1].crash(true)
+		l.checkLiveness()
+		l.addHost(Config{})
+		l.checkCalm(20 * time.Second)
+		if l.primary.node().cluster.ArchiveVote().Votes {
+			l.fail("the archive votes beside three hosts")
+		}
+		l.hosts[0].crash(true)
+		l.hosts[0].start()
+		l.checkLiveness()
+		l.repair()
+		l.audit()
+	})
+}
+
+// An open transaction defeats the first attempt to fence at the end of a term, so the node must try again.
+func TestIsolatedPrimaryIsFencedAfterLongTransaction(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{}, Config{})
+		db := l.connect(h[0].path("app"), "rw")
+		defer db.Close()
+		l.await("the write lock", func() bool { _, err := db.Exec("BEGIN IMMEDIATE"); return err == nil })
+		l.cut(h[:1], h[1:])
+		l.cut(h[1:], h[:1])
+		l.checkLiveness()
+		_, err := db.Exec("ROLLBACK")
+		dbtest.Must(t, err)
+		l.readOnly = true // without a guard, the node needs a moment to get the lock
+		l.pass(2 * time.Second)
+		l.readOnly = false
+		l.checkCalm(2 * time.Second)
 	})
 }

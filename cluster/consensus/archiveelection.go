@@ -13,10 +13,10 @@ import (
 )
 
 // A candidate in a two-host cluster needs the archive voter's vote only if the other host is unreachable.
-// awaitSilence waits until no other voting host has responded for Timing.Silence. It then returns the client
+// awaitSilence waits until too few voting hosts have responded for Timing.Silence. It then returns the client
 // for the archive voter.
 //
-// If another host keeps responding, awaitSilence soon returns errNotNeeded. It returns errNoVoter if this node
+// If enough hosts keep responding, awaitSilence soon returns errNotNeeded. It returns errNoVoter if this node
 // has no access to the archive voter.
 func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, error) {
 	limit := a.c.timing().Silence
@@ -71,7 +71,8 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 		return false, 0, err
 	}
 	a.c.config.Logger.Debug("requested the archive's vote", "term", term, "pre", pre, "answer", verdict.String())
-	if verdict == archivevoter.Newer {
+	// To send its log, the archive acts as a leader with two votes, which are a quorum of at most three voters.
+	if verdict == archivevoter.Newer && len(a.c.Voters()) <= 3 {
 		select {
 		case a.behind <- term:
 		default:

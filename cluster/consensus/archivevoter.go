@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -68,16 +69,21 @@ const (
 // cluster. Pass nil if this node has no access to that peer.
 func (c *Consensus) Speak(v *archivevoter.Voter) { c.archive.voter.Store(v) }
 
-// Silence returns the time since this node last got a response from another voting host, or since startup if it
-// got none. If this node is the only voting host, Silence returns the maximum duration.
+// Silence returns the time since this node last had responses from enough voting hosts for a quorum without the
+// archive, or since startup if it never had. If this node is the only voting host, Silence returns the maximum duration.
 func (c *Consensus) Silence() time.Duration {
-	silent := time.Duration(1<<63 - 1)
-	for _, id := range c.Voters() {
+	var silences []time.Duration
+	voters := c.Voters()
+	for _, id := range voters {
 		if id != c.config.Mux.NodeID() && !archivevoter.Is(id) {
-			silent = min(silent, c.transport.silence(raft.ServerID(id)))
+			silences = append(silences, c.transport.silence(raft.ServerID(id)))
 		}
 	}
-	return silent
+	if needed := len(voters) / 2; needed > 0 && needed <= len(silences) {
+		slices.Sort(silences)
+		return silences[needed-1]
+	}
+	return 1<<63 - 1
 }
 
 // leads reports whether this node is the Raft leader in the given term.
@@ -88,7 +94,7 @@ func (a *archiveVoter) leads(term uint64) bool {
 
 // A two-host cluster uses the archive as a fallback third voter. The await method blocks until this leader
 // needs that voter, and then returns its client. Any of these cases ends the wait:
-//   - No other voting host responds.
+//   - Too few voting hosts respond.
 //   - The primary already relies on the archive voter for its lease.
 //   - A log entry stays uncommitted for stallTimeout.
 //

@@ -202,21 +202,28 @@ func (k *Keeper) recordGrant(node string, sent time.Duration, timing lease.Timin
 	}
 }
 
-// HeardOther returns the time of this primary's last contact with another voting node, on CLOCK_BOOTTIME.
-// Contact means a granted lease renewal, dated by when the primary sent the request.
+// HeardOther returns the time of this primary's last contact with enough voting nodes for a quorum without the
+// archive, on CLOCK_BOOTTIME. Contact means a granted lease renewal, dated by when the primary sent the
+// request.
 //
 // Before the first contact, it returns the Keeper's creation time, minus any duration that [Keeper.Unheard] has
 // subtracted.
 func (k *Keeper) HeardOther() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	last := k.unheardSince
+	var heard []time.Duration
 	for _, node := range k.members {
 		if node != k.self && k.holder.Votes(node) {
-			last = max(last, k.holder.Heard(node))
+			heard = append(heard, k.holder.Heard(node))
 		}
 	}
-	return last
+	if len(heard) == 0 {
+		return k.unheardSince
+	}
+	slices.Sort(heard)
+	voters, _ := k.voters()
+	needed := min(max(len(voters)/2, 1), len(heard))
+	return max(k.unheardSince, heard[len(heard)-needed])
 }
 
 // A new primary calls the Unheard method to report how long the other voters were already silent before its

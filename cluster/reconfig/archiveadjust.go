@@ -27,7 +27,8 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 		switch {
 		case len(hosts) == 2 && wanted && !t.vote.lost(id) && !t.otherHostLostRecord(ctx, hosts, allReachable):
 			return len(ready) == 0, nil
-		case len(hosts) == 1 || allReachable:
+		case len(hosts) == 1 || len(hosts) == 3 || allReachable:
+			// A quorum needs two of three hosts with or without the archive, so an unreachable one is no reason to wait.
 			return true, t.removeArchiveVoter(ctx, id)
 		}
 		// The archive acts as a tie-breaking Raft voter, but is no longer wanted or usable in that role.

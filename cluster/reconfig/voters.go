@@ -369,6 +369,12 @@ func (vs *Voters) adjust(ctx context.Context) error {
 			return err
 		}
 	}
+	if len(ready) > 0 && vs.member.ArchiveVoter() != "" {
+		// A new voter cannot request the archive's vote, so do not leave its removal to the next round.
+		if _, err := vs.archive.Adjust(ctx, vs.member.Raft.Configuration(), nil); err != nil {
+			return err
+		}
+	}
 	if surplus != "" {
 		return vs.demote(ctx, surplus, "a witness votes only with an even number of voters with databases")
 	}
