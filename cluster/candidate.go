@@ -239,6 +239,7 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 	switch {
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
+		answer.Priority = d.c.config.Priority // once elected, it takes its turn: the others may have failed too
 		if err == nil {
 			// This node has stopped writing, so its old lease may now be erased from the archive. Unblock the
 			// archive.Ask call below, which can erase that lease. The channel is closed only once, because the

@@ -82,8 +82,8 @@ func (c *Cluster) noteResignation(epoch uint64, lasted time.Duration) {
 	}
 }
 
-// priority returns this node's priority in an election. A node that keeps resigning ranks last, because healthy
-// candidates would otherwise hand over to it again and again.
+// priority returns the priority to report to other candidates. A node that keeps resigning ranks last, because they
+// would otherwise hand over to it again and again.
 func (c *Cluster) priority() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -284,14 +284,13 @@ func (l *life) canServe(group []*lifeHost) bool {
 }
 
 // canUseArchive reports whether a host of the group can win with the archive's vote while a third host replaces the
-// archive. A known limit: the third host cannot request that vote, so an original host must be electable.
+// archive. A known limit: the third host cannot request that vote, and the archive cannot send its Raft log. An
+// original host must therefore be promotable and have the newest log.
 func (l *life) canUseArchive(group []*lifeHost) bool {
 	return slices.ContainsFunc(group, func(h *lifeHost) bool {
-		ahead := func(o *lifeHost) bool {
-			return o.node() != nil && o.node().cluster.Raft.LastIndex() > h.node().cluster.Raft.LastIndex()
-		}
+		ahead := func(o *lifeHost) bool { return o.lastIndex > h.lastIndex }
 		saved, err := archivevoter.Load(h.cfg.DataDir)
-		return err == nil && saved.ID != "" && h.promotable() && h.node() != nil && !slices.ContainsFunc(group, ahead)
+		return err == nil && saved.ID != "" && h.promotable() && !slices.ContainsFunc(l.hosts, ahead)
 	})
 }
 

@@ -30,6 +30,8 @@ type lifeHost struct {
 	leaving bool   // the operator has started to remove it
 	removed bool   // a primary no longer lists it
 	process *lifeProcess
+
+	lastIndex uint64 // of its Raft log, when the node last ran
 }
 
 // lifeProcess is one run of a node. It provides the node's network and archive.
@@ -119,7 +121,7 @@ func (h *lifeHost) awaitExit() {
 // reap notices that the node has joined or exited.
 func (h *lifeHost) reap() {
 	if n := h.node(); n != nil {
-		h.id = n.cluster.Self()
+		h.id, h.lastIndex = n.cluster.Self(), n.cluster.Raft.LastIndex()
 	}
 	p := h.process
 	if p == nil || len(p.exit) == 0 {

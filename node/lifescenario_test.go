@@ -163,6 +163,7 @@ func TestHostDiesWhileThirdHostReplacesArchive(t *testing.T) {
 			l.await("four voters", func() bool { return len(l.hosts[1].node().cluster.Voters()) == 4 })
 			epoch := l.epoch
 			l.hosts[victim].crash(true)
+			l.await("a surviving primary", func() bool { return l.primary != nil && l.primary.running() })
 			if l.checkLiveness(); victim > 0 && l.epoch != epoch {
 				l.fail("the death of a follower has ended the term")
 			}
