@@ -41,7 +41,8 @@ func TestOverviewHistoryAndHooks(t *testing.T) {
 		o = api.Overview{}
 		dbtest.Must(t, json.Unmarshal([]byte(n2.get("/v1/overview")), &o))
 		return len(o.Nodes) == 2 && len(o.Nodes[0].Databases) == 1 && len(o.Nodes[1].Databases) == 1 && o.Nodes[0].Databases[0].State == api.StateStreaming &&
-			o.Nodes[0].Databases[0].SizeBytes > 0 && len(o.Nodes[0].Lag.MS) > 1 && len(o.Restorable) == 1 && !o.Restorable[0].To.IsZero()
+			o.Nodes[0].Databases[0].SizeBytes > 0 && len(o.Nodes[0].Lag.MS) > 1 && o.Nodes[0].Lag.MS[len(o.Nodes[0].Lag.MS)-1] >= 0 &&
+			len(o.Restorable) == 1 && !o.Restorable[0].To.IsZero()
 	})
 	if a, b := o.Nodes[0], o.Nodes[1]; a.Name != "n2" || a.Role != api.RoleFollower || b.Name != "n1" || b.Role != api.RolePrimary ||
 		a.Lag.MS[len(a.Lag.MS)-1] < 0 || b.Lag.MS[len(b.Lag.MS)-1] >= 0 || o.Status.Node != "n2" {
