@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/lsnode/lsnode/archive/archiver"
@@ -74,13 +75,7 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 			r.bootstrap.Shared.Logger.Warn("--skip-database names a database that is not in the archive", "database", name)
 		}
 	}
-	var errs []error
-	for _, name := range names {
-		if err := r.planDatabase(ctx, name); err != nil {
-			errs = append(errs, fmt.Errorf("restore database %s: %w", name, err))
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
+	if err := r.planDatabases(ctx, names); err != nil {
 		return err
 	}
 	if err := r.readTasks(ctx); err != nil {
@@ -88,6 +83,24 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	}
 	r.epoch = max(r.epoch, walstream.Epoch(r.tasks.Epoch))
 	return nil
+}
+
+// planDatabases plans each database separately, merges the results in order, and returns the errors of all.
+func (r *bootstrapRestore) planDatabases(ctx context.Context, names []string) error {
+	parts, errs := make([]bootstrapRestore, len(names)), make([]error, len(names))
+	err := recoverEach(ctx, r.bootstrap.Shared.Logger, "finding restore points", make([]int64, len(names)), func(i int) error {
+		parts[i] = bootstrapRestore{bootstrap: r.bootstrap, sources: r.sources, deleted: map[string]walstream.Position{}}
+		if err := parts[i].planDatabase(ctx, names[i]); err != nil {
+			errs[i] = fmt.Errorf("restore database %s: %w", names[i], err)
+		}
+		return nil
+	})
+	for _, p := range parts {
+		r.epoch, r.planned = max(r.epoch, p.epoch), append(r.planned, p.planned...)
+		r.unregistered = append(r.unregistered, p.unregistered...)
+		maps.Copy(r.deleted, p.deleted)
+	}
+	return errors.Join(append(errs, err)...)
 }
 
 // fileName returns the file name that the database had on the node that archived it, or "" if no
@@ -231,18 +244,21 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 
 // restore restores every planned database that has not been restored yet.
 func (r *bootstrapRestore) restore(ctx context.Context) error {
-	for _, b := range r.planned {
-		if b.point == nil {
-			continue
-		}
+	pending := slices.DeleteFunc(slices.Clone(r.planned), func(b plannedRestore) bool { return b.point == nil })
+	sizes := make([]int64, len(pending))
+	for i, b := range pending {
+		sizes[i] = b.point.Plan.Bytes()
+	}
+	return recoverEach(ctx, r.bootstrap.Shared.Logger, "restoring databases", sizes, func(i int) error {
+		b := pending[i]
 		if err := r.restoreDatabase(ctx, b); err != nil {
 			if archiver.Unusable(err) {
 				err = skipAdvice(b.d.Name, err)
 			}
 			return fmt.Errorf("restore database %s: %w", b.d.Name, err)
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // restoreDatabase clears the database's path and restores it from the archive.
