@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/walstream"
@@ -33,23 +35,34 @@ func Databases(ctx context.Context, st store.Store) ([]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list databases: %w", err)
 		}
-		name, folder := strings.CutSuffix(o.Key, "/")
-		if !folder || !walstream.ValidName(name) {
-			continue
-		}
-		source := NewSource(st, name)
-		epochs, err := source.Epochs(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if has, err := source.hasObjects(ctx, epochs); err != nil {
-			return nil, err
-		} else if has {
+		if name, folder := strings.CutSuffix(o.Key, "/"); folder && walstream.ValidName(name) {
 			names = append(names, name)
 		}
 	}
-	return names, nil
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(databaseListings)
+	for i, name := range names {
+		group.Go(func() error {
+			source := NewSource(st, name)
+			epochs, err := source.Epochs(ctx)
+			if err != nil {
+				return err
+			}
+			has, err := source.hasObjects(ctx, epochs)
+			if !has {
+				names[i] = ""
+			}
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" }), nil
 }
+
+// databaseListings is the number of directories that [Databases] inspects concurrently.
+const databaseListings = 32
 
 // IsReplica reports whether st looks like a Litestream v0.5 replica, judging by a top-level directory such as
 // "0000/" or "ltx/". An lsnode archive of a database that happens to have such a name does not count.
