@@ -108,6 +108,10 @@ func (t *peerTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddre
 		err := retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
 		if err == nil {
 			t.recordResponse(id)
+			// A voter that is ahead of this node's term may follow a newer leader, so its rejection is final.
+			if !resp.Granted && resp.Term < req.Term {
+				resp.Granted = t.holdRejection(req.Term)
+			}
 		}
 		return err
 	}

@@ -20,19 +20,21 @@ func (c *Consensus) LastIndex() uint64 { return c.raft.LastIndex() }
 // Campaign does not wait for the outcome; watch [Consensus.Changed]. On the leader it does nothing and returns
 // true.
 //
-// If this node is already a candidate, Campaign does nothing and returns false. The election in progress may be
-// an ordinary one, which voters reject while they follow the old leader. Try Campaign on another voter then.
+// If this node is already a candidate, Campaign proceeds only if a voter that follows the old leader has rejected
+// its pre-vote. Otherwise it does nothing and returns false. Try Campaign on another voter then.
 func (c *Consensus) Campaign(ctx context.Context) (began bool, err error) {
 	if c.IsLeader() {
 		return true, nil
 	}
-	if c.raft.State() == raft.Candidate {
+	if c.raft.State() == raft.Candidate && !c.rejected.holds(c.raft.CurrentTerm()+1) {
 		return false, nil
 	}
 	err = c.await(ctx, func() error { return c.timeoutNow(raft.ServerID(c.config.Mux.NodeID())) })
 	if err != nil {
 		return false, fmt.Errorf("campaign: %w", err)
 	}
+	// This must follow timeoutNow, which marks the vote requests so that the old leader's followers accept them.
+	c.rejected.overruled.Notify()
 	return true, nil
 }
 

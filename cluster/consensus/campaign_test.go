@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -118,4 +119,31 @@ func testCampaignAfterVoterRestart(t *testing.T) {
 		t.Fatal(began, err)
 	}
 	w.leader(a)
+}
+
+// A voter that misses the leader first has its pre-vote rejected. It starts an election only when told to campaign.
+func TestCampaignAfterRejectedPreVote(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.heartbeat = time.Hour
+		nodes := w.startThree()
+		a, b, c := nodes[0], nodes[1], nodes[2]
+		w.apply("all have the same log", nodes...)
+		w.awaitCommands([]string{"all have the same log"}, nodes...)
+		term := b.Status().Term
+		a.stop()
+		if err := b.Retime(consensus.Timing{LeaderLease: time.Second, Heartbeat: time.Second, Election: time.Second}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second) // several rounds of pre-votes
+		if b.Leader() != "" || c.Leader() != "a" || b.Status().Term != term {
+			t.Fatalf("want a rejected pre-vote in term %d: b has %+v, c has %+v", term, b.Status(), c.Status())
+		}
+		testenv.Eventually(t, "b leads", func() bool {
+			if _, err := b.Campaign(w.ctx()); err != nil {
+				t.Fatal(err)
+			}
+			return b.IsLeader()
+		})
+	})
 }

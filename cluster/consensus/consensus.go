@@ -29,6 +29,7 @@ type Consensus struct {
 	stream     *streamLayer
 	addresses  *addresses
 	transport  *peerTransport
+	rejected   rejectedPreVotes
 	leadership leadership
 	fsm        fsm
 	log        raft.LogStore
@@ -110,7 +111,7 @@ func (c *Consensus) start() error {
 			Logger:                logger,
 		}))
 	c.archive = &archiveVoter{c: c, transport: c.transport, closed: c.closed, behind: make(chan uint64, 1)}
-	c.transport.archive = c.archive
+	c.transport.archive, c.transport.holdRejection = c.archive, c.holdRejection
 	options := c.options()
 	options.Logger = logger
 	c.wg.Go(c.watch)

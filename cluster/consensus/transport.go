@@ -159,6 +159,8 @@ type peerTransport struct {
 	heartbeats  heartbeatRouter // routes incoming heartbeats
 	// archive handles the RPCs addressed to the archive voter (an object store that casts the third vote).
 	archive *archiveVoter
+	// holdRejection blocks after a host has rejected a pre-vote; see rejectedPreVotes.
+	holdRejection func(term uint64) (overruled bool)
 
 	mu           sync.Mutex
 	leading      context.Context                    // canceled when this node stops being the leader; guarded by mu
