@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 const (
@@ -166,12 +167,19 @@ func (d *departure) replicateTail(ctx context.Context) (behind []string, cause e
 		if pos.Epoch != r.Epoch { // this primary has not written to the database
 			continue
 		}
-		if _, err := r.Barrier.Wait(ctx, r.Ctx, name, pos); err != nil {
+		if _, err := r.Barrier.Wait(ctx, r.Ctx, name, pos); err != nil && !d.unchangedSinceSwitchover(name, pos) {
 			behind, cause = append(behind, name), cmp.Or(syncErr, err)
 		}
 	}
 	slices.Sort(behind)
 	return behind, cause
+}
+
+// unchangedSinceSwitchover reports whether a database at pos still has the content that the previous primary handed
+// over. That node may have exited before it acknowledged the empty epoch record.
+func (d *departure) unchangedSinceSwitchover(name string, pos walstream.Position) bool {
+	start, ok := d.n.cluster.State().Line().Start(name, uint64(pos.Epoch))
+	return ok && d.term.AfterSwitchover && start.TXID == pos.TXID && start.Checksum == pos.Checksum
 }
 
 // fenceWithoutHandover makes all databases read-only on a primary that stops without a successor. If a quorum has the

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
@@ -48,6 +49,22 @@ func TestStopWhileFollowersLag(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The last node of an idle cluster stops cleanly, although its predecessor is gone right after the handover.
+func TestStopRightAfterTakingOver(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newTrio(t)
+		w.nodes[2].stop()
+		// The predecessor never receives the epoch record.
+		for _, protocol := range []string{role.ProtocolPull, role.ProtocolNATS} {
+			w.nodes[1].node.Load().cluster.Handle(protocol, func(conn net.Conn, _ string) { conn.Close() })
+		}
+		dbtest.Must(t, w.nodes[0].node.Load().cluster.StepDown(t.Context()))
+		w.nodes[1].waitFor("a writable database", func() bool { return w.nodes[1].state("app") == api.StatePrimary })
+		virtualtest.NetworkOf(t).Cut("127.0.0.1", "127.0.0.1")
+		w.nodes[1].stop()
+	})
 }
 
 // commitWithLag commits a transaction that followers must pull, and makes their pulls fail for a while.
