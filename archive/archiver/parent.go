@@ -181,8 +181,8 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 // newestConfirmed returns the end of the newest archived segment whose database checksum matches this node's
 // transaction log. It returns the zero value if it finds none.
 //
-// The segments must be sorted by their last TXID. The binary search assumes that the matching segments come
-// first.
+// The segments must be sorted by their last TXID. The binary search assumes this order: segments that are older
+// than the log, matching segments, and segments of another timeline.
 func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Database, f layout.Folder,
 	segments []layout.Segment) (archiveEnd, error) {
 	var best archiveEnd
@@ -210,6 +210,8 @@ func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Databa
 		txid := segments[try].Max
 		if a.logConfirms(d, txid, c.Post) {
 			best = archiveEnd{pos: walstream.Position{Epoch: c.Epoch, TXID: txid, Checksum: c.Post}, at: c.Time}
+			low = try + 1
+		} else if _, reached := a.cfg.Log.At(d.name, txid); !reached {
 			low = try + 1
 		} else {
 			high = try

@@ -159,3 +159,58 @@ func TestResetWithoutParentKeepsPointsBeforeImage(t *testing.T) {
 		w.wantRestored(restore.Target{Time: w.times[point].Add(time.Millisecond)}, point)
 	})
 }
+
+// A reset cluster repeats an epoch number until it sees the archive, and can pass the abandoned TXIDs in that time.
+func TestResetThatOvertakesAbandonedHistoryKeepsItRestorable(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.newTerm(testPolicy())
+		w.run(2*time.Minute, time.Minute)
+		reset := w.image()
+		w.run(2*time.Minute, time.Minute)
+		w.stop()
+		abandoned, at := w.pos.TXID, time.Now()
+		reset()
+		time.Sleep(time.Minute)
+		for w.pos.TXID <= abandoned {
+			w.commit()
+		}
+		w.epoch += 100
+		w.newTerm(testPolicy())
+		if err := w.archiver.FlushVerified(w.t.Context(), testDB); err != nil {
+			w.t.Fatal(err)
+		}
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+		plan, err := restore.NewSource(w.termStore, testDB).Plan(w.t.Context(), restore.Target{Time: at})
+		if err != nil || plan.TXID != abandoned || !plan.Abandoned {
+			w.t.Errorf("plan = %+v, %v; want abandoned transaction %d", plan, err, abandoned)
+		}
+	})
+}
+
+// The only shared position lies between segments that are older than the log and segments that were abandoned.
+func TestResetWithShortLogFindsParent(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.newTerm(testPolicy())
+		archive := func(commits int) {
+			for range commits {
+				w.commit()
+				if err := w.archiver.FlushVerified(w.t.Context(), testDB); err != nil {
+					w.t.Fatal(err)
+				}
+			}
+		}
+		archive(10)
+		point, reset := w.pos.TXID-1, w.image()
+		archive(2)
+		w.stop()
+		reset()
+		w.report = Report{}
+		if err := w.log.Base(&walstream.Header{Database: testDB, Kind: walstream.KindBase, PageSize: testPageSize,
+			PageCount: w.count, Post: w.pos, Time: now()}); err != nil {
+			w.t.Fatal(err)
+		}
+		w.newTerm(testPolicy())
+		archive(1)
+		w.wantRestored(restore.Target{TXID: point}, point)
+	})
+}

@@ -75,7 +75,10 @@ func (s *Source) planAbandoned(ctx context.Context, current *Plan, t Target) (be
 
 // abandons reports whether the history of m's epoch omits a transaction in the folder of an earlier epoch.
 func abandons(m layout.Epoch, folder walstream.Epoch, txid walstream.TXID) bool {
-	return m.Parent != 0 && folder > m.Parent && txid > m.Branch ||
+	// After an ordinary election, the transactions between Branch and Start are late uploads of the same timeline.
+	// A reset cluster repeats epochs and TXIDs until it sees the archive, so its Start does not prove that.
+	bypassed := m.Parent != 0 && folder > m.Parent || series.MayBeReset(folder, m.Epoch)
+	return bypassed && txid > m.Branch ||
 		m.Left(walstream.Position{Epoch: folder, TXID: txid, Checksum: m.Start.Checksum})
 }
 

@@ -9,3 +9,12 @@ const step = 1_000_000
 
 // Same reports whether no recovery or takeover lies between two epochs.
 func Same(a, b walstream.Epoch) bool { return a/step == b/step }
+
+// resetSkip is the number of epochs by which a cluster that was reset to a disk image moves past the archive's epoch.
+// It equals resetMargin in node/internal/archiving.
+const resetSkip = 100
+
+// MayBeReset reports whether two epochs of one series are far enough apart for a reset to lie between them.
+func MayBeReset(earlier, later walstream.Epoch) bool {
+	return Same(earlier, later) && later > earlier+resetSkip
+}

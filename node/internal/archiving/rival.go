@@ -24,6 +24,7 @@ import (
 const (
 	// resetMargin is how many epochs a reset cluster skips, because the abandoned history may have had terms that
 	// never reached the archive. A restore by time relies on this being far less than a recovery skips.
+	// It also recognizes a reset by this distance; see resetSkip in archive/internal/series.
 	resetMargin = 100
 	// recordStopTimeout limits how long recording a shutdown in the archive delays that shutdown.
 	recordStopTimeout = 2 * time.Second
