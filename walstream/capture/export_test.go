@@ -1,6 +1,10 @@
 package capture
 
-import "context"
+import (
+	"context"
+	"errors"
+	"time"
+)
 
 // Pause starts a pause and leaves it to expire.
 func (c *Capture) Pause(ctx context.Context) (bool, error) {
@@ -11,3 +15,16 @@ func (c *Capture) Pause(ctx context.Context) (bool, error) {
 // Sample exposes sampleLocked, which compares some pages of the database file with their expected checksums. A
 // test passes it an outdated wal-index header, to simulate a database that shrinks during the check.
 var Sample = (*Capture).sampleLocked
+
+// SlowWrite starts a pause whose write outlasts the usual limit, and calls started when that write begins.
+func (c *Capture) SlowWrite(ctx context.Context, started func()) error {
+	if err := c.acquire(ctx); err != nil {
+		return err
+	}
+	defer c.release()
+	p, err := c.hold.pause(ctx, true)
+	if p == nil {
+		return errors.Join(errors.New("no pause"), err)
+	}
+	return errors.Join(p.withWriteLock(func() error { started(); time.Sleep(3 * longestPause / 2); return nil }), p.end())
+}

@@ -2,6 +2,7 @@ package capture_test
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -47,6 +48,28 @@ func TestSoleWriterAtFullSpeed(t *testing.T) {
 	t.Logf("%.0f/s, WAL of %d bytes, %+v", r.Rate, size, w.c.Stats())
 	if err != nil || size > 64e6 {
 		t.Errorf("the WAL has %d bytes: %v", size, err)
+	}
+}
+
+// A transaction that reads first waits for a slow truncation of the WAL, instead of finding the write lock taken.
+func TestDeferredTransactionOutlastsSlowTruncation(t *testing.T) {
+	testenv.Extended(t, "outlasts a pause")
+	w := newFixture(t, newDatabase(t))
+	conn, err := w.db.Conn(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	w.start(nil)
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	write := func() {
+		if err := conn.Exec("begin; select count(*) from log; insert into log values(1); commit"); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := w.c.SlowWrite(t.Context(), func() { writer.Go(write) }); err != nil {
+		t.Error(err)
 	}
 }
 

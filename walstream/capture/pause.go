@@ -22,6 +22,9 @@ const (
 	pauseRetry = 20 * time.Microsecond
 	// longestPause ends a pause even if the disk or the Sink hangs. SQLite retries a read lock for ten seconds.
 	longestPause = time.Second
+	// longestWrite replaces longestPause while the write lock cannot be released, as during the truncation of a large
+	// WAL. Transactions that started then would fail instead of waiting.
+	longestWrite = 7 * time.Second
 )
 
 // A pause keeps all transactions from starting, without making any fail.
@@ -117,11 +120,13 @@ func (p *pause) do(f func() (bool, error)) (bool, error) {
 func (p *pause) withWriteLock(f func() error) error {
 	p.mu.Lock()
 	write := p.write
-	p.write = nil
-	p.mu.Unlock()
-	if write == nil {
+	if write == nil || !p.timer.Stop() {
+		p.mu.Unlock()
 		return nil
 	}
+	p.write = nil
+	p.timer.Reset(longestWrite)
+	p.mu.Unlock()
 	return errors.Join(f(), write.Release())
 }
 
