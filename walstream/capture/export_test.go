@@ -6,10 +6,14 @@ import (
 	"time"
 )
 
-// Pause starts a pause and leaves it to expire.
-func (c *Capture) Pause(ctx context.Context) (bool, error) {
+// Pause calls hang during a pause, like a disk that does not respond. It reports whether the pause started.
+func (c *Capture) Pause(ctx context.Context, hang func()) (bool, error) {
 	p, err := c.hold.pause(ctx, true)
-	return p != nil, err
+	if p == nil {
+		return false, err
+	}
+	hang()
+	return true, p.end()
 }
 
 // Sample exposes sampleLocked, which compares some pages of the database file with their expected checksums. A

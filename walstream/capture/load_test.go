@@ -100,11 +100,13 @@ func TestPauseExpires(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	w := newRebasedFixture(t, nil)
-	if ok, err := w.c.Pause(t.Context()); !ok || err != nil {
+	ok, err := w.c.Pause(t.Context(), func() {
+		shell(t, w.path, "pragma busy_timeout=0", "begin", "select count(*) from log", "insert into log values(1)", "commit",
+			"pragma wal_checkpoint(truncate)", "insert into log values(2)")
+	})
+	if !ok || err != nil {
 		t.Fatal(ok, err)
 	}
-	shell(t, w.path, "pragma busy_timeout=0", "begin", "select count(*) from log", "insert into log values(1)", "commit",
-		"pragma wal_checkpoint(truncate)", "insert into log values(2)")
 	w.run()
 	w.finish([]int64{1, 2})
 }
