@@ -17,7 +17,7 @@ func (w *world) haproxy(targets map[*testcluster.Node]string) string {
 	w.t.Helper()
 	path := installed(w.t, "haproxy")
 	address := w.address()
-	config := w.snippet("haproxy", 1)
+	config := w.snippet("load-balancers.md", "haproxy", 1)
 	config.replace("bind 10.0.0.10:80", "bind "+address, 1)
 	for i, n := range w.Nodes {
 		config.replace(fmt.Sprintf("10.0.0.%d:3000 port 7480", i+1), targets[n]+" port "+httpPort(n), 2)

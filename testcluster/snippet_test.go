@@ -14,17 +14,17 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// snippet is a configuration from docs/load-balancers.md that a test adapts to the local machine.
+// snippet is a configuration from a page of the manual that a test adapts to the local machine.
 type snippet struct {
 	w    *world
 	text string
 }
 
-// snippet returns a code block from docs/load-balancers.md. number counts the blocks of the given language
+// snippet returns a code block from a page of the manual. number counts the blocks of the given language
 // from 0.
-func (w *world) snippet(language string, number int) *snippet {
+func (w *world) snippet(name, language string, number int) *snippet {
 	w.t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "docs", "load-balancers.md"))
+	page, err := os.ReadFile(filepath.Join("..", "docs", name))
 	w.must(err)
 	all := strings.Split(string(page), "```"+language+"\n")[1:]
 	if number >= len(all) {

@@ -44,7 +44,7 @@ const caddyFrame = `{
 func (w *webCluster) nginx(path string) string {
 	w.t.Helper()
 	address := w.address()
-	config := w.snippet("nginx", 0)
+	config := w.snippet("load-balancers.md", "nginx", 0)
 	config.replace("listen 80;", "listen "+address+";", 1)
 	for i, n := range w.Nodes {
 		config.replace(fmt.Sprintf("10.0.0.%d:8080", i+1), w.fronts[n], 1)
@@ -61,7 +61,7 @@ func (w *webCluster) nginx(path string) string {
 // single node, which the health parameter selects.
 func (w *webCluster) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
 	w.t.Helper()
-	config := w.snippet("caddy", number)
+	config := w.snippet("address.md", "caddy", number)
 	config.replace("app.example.com {", "http://"+address+" {", 1)
 	config.replace("health_port 7480", "health_port "+httpPort(health), 1)
 	for i, n := range w.Nodes {
@@ -123,9 +123,9 @@ func TestWebServers(t *testing.T) {
 	old := w.primary()
 	stays := w.Nodes[slices.IndexFunc(w.Nodes, func(n *testcluster.Node) bool { return n != old })]
 	address := w.address()
-	w.server(caddy, "run", "--adapter", "caddyfile", "--config", w.caddyfile(0, address, "8080", w.fronts, stays))
+	w.server(caddy, "run", "--adapter", "caddyfile", "--config", w.caddyfile(1, address, "8080", w.fronts, stays))
 	servers := map[string]string{"nginx": w.nginx(nginx), "Caddy": address}
-	other := w.caddyfile(1, address, "3000", w.targets, stays)
+	other := w.caddyfile(2, address, "3000", w.targets, stays)
 	if output, err := w.command(caddy, "validate", "--adapter", "caddyfile", "--config", other).CombinedOutput(); err != nil {
 		t.Errorf("Caddy's snippet without lsnode's proxies: %v\n%s", err, output)
 	}

@@ -78,8 +78,8 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 		{"address.md", "caddy", 0, "10.0.0.1:443", ownCertificate},
 		{"load-balancers.md", "haproxy", 1, "10.0.0.10:80", nil},
 		{"load-balancers.md", "nginx", 0, "10.0.0.1:80", nil},
-		{"load-balancers.md", "caddy", 0, "10.0.0.1:443", ownCertificate[2:]},
-		{"load-balancers.md", "caddy", 1, "10.0.0.1:443", ownCertificate[2:]},
+		{"address.md", "caddy", 1, "10.0.0.1:443", ownCertificate[2:]},
+		{"address.md", "caddy", 2, "10.0.0.1:443", ownCertificate[2:]},
 	} {
 		t.Run(fmt.Sprint(tt.page, " ", tt.server, " ", tt.number), func(t *testing.T) {
 			dir, config := t.TempDir(), replace(t, "\n"+snippet(t, tt.page, tt.server, tt.number), tt.edits...)
