@@ -56,6 +56,12 @@
 // other whether a quorum has received no renewal (package succession). Raft's slower randomized timeouts are
 // the fallback.
 //
+// A candidate that fails hands over to the voter that it has tried least recently, and stays the Raft leader if no
+// other voter may be primary. Repeated failures or resignations delay its next candidacy (failures.go).
+//
+// After "lsnode recover", the dropped hosts may still form a quorum of the old voters. A candidate that has not
+// recently seen a primary therefore first checks the other nodes and the archive for a recovery.
+//
 // # Token rotation
 //
 // The token is rotated online, in phases that are recorded in the replicated state. A phase ends when every

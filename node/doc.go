@@ -7,8 +7,7 @@
 //
 // This package contains startup and shutdown, the roles, and the backend of the HTTP API. Each component is a
 // package under this directory and receives its dependencies through its constructor (see assemble in run.go).
-// CONTRIBUTING.md lists the components, and docs/how-it-works.md traces a commit, a failover and a repair
-// through them.
+// CONTRIBUTING.md lists the components, and traces a commit, a failover and a repair through them.
 //
 // Each role is a function call: [cluster.Cluster.Run] calls [Node.RunPrimary] or [Node.Follow], which returns
 // when the role ends, after undoing everything that the role set up. Only one role at a time touches a

@@ -23,6 +23,15 @@ var (
 
 // TestRandomLives draws clusters, faults and operator commands, and checks safety and liveness throughout. A seed
 // fixes the draws but not the scheduling, so repeat a failed life with -lives 1 -lives.seed SEED -count 20.
+//
+// Each life has two to five nodes with round trips of 1 to 600 ms. An oracle outside the databases checks that:
+//   - at most one host accepts writes, and every replica is always in a committed state;
+//   - no synced or archived commit is lost, and other lost commits are quarantined;
+//   - a connected quorum with the data and a promotable node accepts a write within a bounded time and eight
+//     epochs;
+//   - a healthy cluster holds no election, and its replicas and archive converge.
+//
+// The nodes have no guard, their clocks agree, and a crash keeps writes that were not fsynced.
 func TestRandomLives(t *testing.T) {
 	t.Parallel()
 	count := testenv.ByTier[uint64](24, 24, 200)

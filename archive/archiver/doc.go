@@ -11,6 +11,10 @@
 // Lost or damaged segments are rebuilt from the transaction log. If that is not possible, the archive continues
 // from a snapshot of the database.
 //
+// So that a store's lifecycle rules are safe, an idle database gets a new snapshot once per retention period. That
+// takes two uploads if the same primary wrote the previous one. Manifests, like the objects at the archive's root,
+// are rewritten at least every half period.
+//
 // Each database has a planner, which does no I/O and decides which job is due. Jobs run in three concurrent
 // groups, called lanes, so that slow work does not delay uploads:
 //   - The upload lane uploads segments and records the progress in the Raft state.

@@ -16,6 +16,19 @@
 // it affects. It does not control process scheduling, so a seed reproduces the plan but not the exact run. A
 // saved history can be checked again.
 //
+// The checks require that:
+//   - every synced commit is in every replica;
+//   - every other commit is in every replica or is counted in quarantine, unless the fault replaced the file or
+//     killed lsnode together with its guard;
+//   - no replica contains uncommitted data, and no two nodes accepted writes at the same time;
+//   - all replicas, and a restore from the archive, are identical;
+//   - readers never failed or stalled, and saw data go back only at a failover;
+//   - consumers of row changes on different nodes received the same events;
+//   - every request that the proxy confirmed is in every replica and was visible to the client's next read;
+//   - no request ran twice, and none failed before or after the faults, although a corrupt tenant is present.
+//
+// The faults, workloads and topologies are listed in faults.go, workload.go and topology.go.
+//
 // By default this command runs every combination once:
 //
 //	go run ./testcluster/chaos/run [-seed N] [-runs N] [-only WORKLOAD/FAULT/TOPOLOGY] [-seconds N] [-dir DIR] [-check DIR]

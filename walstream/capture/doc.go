@@ -41,6 +41,14 @@
 //   - Capture takes the write lock only while no transaction is open. The exceptions are Drain, and a Flush that
 //     must add missing WAL checksums during a long transaction.
 //
+// # Effect on applications
+//
+// SQLite does not wait for the write lock in a transaction that has read, and never waits for the checkpoint lock.
+// A healthy primary therefore takes the write lock only to restart or shrink the WAL, to add missing frame
+// checksums, and for a switchover, shutdown or rollback. It holds the checkpoint lock for a few system calls before
+// and after copying, and while shrinking the WAL. While the database is copied or verified, a read transaction
+// limits checkpoints like any reader's. Capture reads the WAL at most about once per millisecond.
+//
 // # SQLite behavior that shaped the design
 //
 // A commit or checkpoint first writes a file, which triggers an inotify event. It may then wait for an fsync

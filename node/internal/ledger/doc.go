@@ -10,6 +10,8 @@
 // The numbers travel apart from the transactions. It therefore does not matter how a replica reaches a position, and
 // no stored format contains a number.
 //
+// Only followers that run a proxy receive updates, at most every 10 ms.
+//
 // Invariants:
 //   - The primary records a transaction before any other node can obtain it.
 //   - A [Mark] from [Tracker.Seen] covers everything that local readers may have seen. If a transaction has overtaken

@@ -2,6 +2,11 @@
 //
 // One deterministic application runs twice on the primary's host: on a replicated database, and on a plain file on the
 // same disk. The followers run its readers. After a series of disturbances, the errors and rows are compared.
+//
+// The application uses deferred transactions, pooled and short-lived connections, overlapping readers and a 100 MB
+// migration. The disturbances pause hosts for up to 1 s, drop packets for up to 0.5 s, freeze file systems, restart
+// followers, join a host, and run "snapshot" and "verify --deep". An extra error, an undone commit, a failover or a
+// differing row fails the run.
 package ordinary
 
 import (
