@@ -97,7 +97,7 @@ func writeListing(w io.Writer, p palette, l *restore.Listing) error {
 		}
 	}
 	for _, problem := range l.Problems {
-		fmt.Fprintf(w, "  %s\n", p.paint(red, printable(problem)))
+		fmt.Fprintf(w, "  %s\n", p.paint(red, printableError(problem)))
 	}
 	table := newTable(p, "EPOCH", "FOLLOWS", "FROM", "TO", "SEGMENTS", "SNAPSHOTS", "SIZE", "BEGUN", "NODE")
 	table.indent = "  "

@@ -162,7 +162,7 @@ func tableStatus() api.Status {
 				}}},
 			{Name: "b", Path: "/srv/b.db", Epoch: 2, TXID: "000000000000000a", State: api.StateStreaming, LagMS: 0.44, WALBytes: 4_152_000, Quarantined: 2, DamagedPages: 3},
 			{Name: "c", Path: "/srv/c.db", State: api.StateCatchingUp, LagMS: 75_250, LagTXIDs: 9000, WALBytes: 12_300_000_000},
-			{Name: "d", Path: "/srv/d.db", State: api.StateRefused, Error: "it is encrypted,\nor no database"},
+			{Name: "d", Path: "/srv/d.db", State: api.StateRefused, Error: "it is encrypted\nor no database"},
 		},
 	}
 }
@@ -202,7 +202,7 @@ func TestStatusVersions(t *testing.T) {
 func TestStatusTable(t *testing.T) {
 	lagging := tableStatus()
 	lagging.Archive = api.Archive{URL: "file:///a", State: api.ArchiveFailing, Databases: []api.ArchiveDatabase{
-		{Name: "app", TXID: "0000000000000120", At: time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Format(time.RFC3339Nano), Backlog: 3, BacklogBytes: 12_300, BacklogSeconds: 62.5, Error: "it is\nfull",
+		{Name: "app", TXID: "0000000000000120", At: time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Format(time.RFC3339Nano), Backlog: 3, BacklogBytes: 12_300, BacklogSeconds: 62.5, Error: "upload failed\nit is\rfull",
 			ProvenTXID: "000000000000011f", ProvenAt: time.Date(2026, 5, 6, 7, 8, 0, 0, time.Local).Format(time.RFC3339),
 			TestedTXID: "0000000000000007", TestedAt: time.Date(2026, 5, 1, 2, 3, 4, 0, time.Local).Format(time.RFC3339)},
 		{Name: "b"},
@@ -232,7 +232,7 @@ DATABASE  ARCHIVED  OF                       BACKLOG           WAITING  PROVEN  
 app       288       2026-05-06 07:08:09.000  3 commits, 12 kB  1m2.5s   up to 287, 2026-05-06 07:08:00.000  up to 7, 2026-05-01 02:03:04.000
 b         -         -                        -                 -        -                                   -
 
-archive of app: it is?full
+archive of app: upload failed; it is?full
 `
 	if got := call(t, nil, nil, "status", "--data-dir", n.dataDir); !strings.HasSuffix(got.out, want) {
 		t.Error(got.out)

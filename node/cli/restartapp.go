@@ -110,10 +110,10 @@ func writeApplication(b *strings.Builder, p palette, name string, app *api.Appli
 		fmt.Fprintf(b, ", consecutive failures: %d", app.Failures)
 	}
 	if app.Error != "" {
-		fmt.Fprintf(b, ": %s", printable(app.Error))
+		fmt.Fprintf(b, ": %s", printableError(app.Error))
 	}
 	b.WriteByte('\n')
 	if app.Warning != "" {
-		fmt.Fprintf(b, "warning: %s\n", printable(app.Warning))
+		fmt.Fprintf(b, "warning: %s\n", printableError(app.Warning))
 	}
 }

@@ -35,7 +35,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	writeToken(&b, p, st.Token)
 	writeNodes(&b, p, st)
 	if st.Voters.Note != "" {
-		fmt.Fprintf(&b, "\n%s\n", p.paint(red, printable(st.Voters.Note)))
+		fmt.Fprintf(&b, "\n%s\n", p.paint(red, printableError(st.Voters.Note)))
 	}
 	writeVersions(&b, p, st)
 	writeSettings(&b, p, st.Settings)
@@ -55,16 +55,16 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	writeFailingElsewhere(&b, p, st)
 	if st.Guard.State == api.GuardAbsent {
 		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "this node currently has no guard"),
-			cmp.Or(printable(st.Guard.Error), "the guard is not responding"))
+			cmp.Or(printableError(st.Guard.Error), "the guard is not responding"))
 	}
 	if st.NATS != nil && st.NATS.Error != "" {
-		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(yellow, "this node cannot use the NATS server"), printable(st.NATS.Error))
+		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(yellow, "this node cannot use the NATS server"), printableError(st.NATS.Error))
 	}
 	for _, d := range st.Disks {
 		switch free := fmt.Sprintf("%s of %s available; free up disk space", formatSize(d.FreeBytes), formatSize(d.SizeBytes)); {
 		case d.Error != "":
 			fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "cannot write to the disk of "+printable(d.Path)),
-				printable(d.Error))
+				printableError(d.Error))
 		case d.Full():
 			fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "the disk of "+printable(d.Path)+" is full"), free)
 		case d.Low():
@@ -87,7 +87,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 // token rotation.
 func writeToken(b *strings.Builder, p palette, t api.Token) {
 	if t.Error != "" {
-		fmt.Fprintf(b, "%s: %s\n\n", p.paint(red, "this node's token"), printable(t.Error))
+		fmt.Fprintf(b, "%s: %s\n\n", p.paint(red, "this node's token"), printableError(t.Error))
 	}
 	r := t.Rotation
 	if r == nil {
@@ -103,7 +103,7 @@ func writeToken(b *strings.Builder, p palette, t api.Token) {
 	fmt.Fprintf(b, "%s since %s, on %s: phase %s, waiting for %s\n", p.paint(yellow, "token: rotation in progress"),
 		localTime(r.Since), printable(r.By), printable(r.Phase), strings.Join(waits, ", "))
 	if r.ArchiveError != "" {
-		fmt.Fprintf(b, "archive: %s\n", printable(r.ArchiveError))
+		fmt.Fprintf(b, "archive: %s\n", printableError(r.ArchiveError))
 	}
 	b.WriteByte('\n')
 }
@@ -132,10 +132,10 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 	_ = table.print(b) // Writing to a strings.Builder never fails.
 	for _, db := range databases {
 		if db.Error != "" {
-			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printable(db.Error))
+			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printableError(db.Error))
 		}
 		if db.Warning != "" {
-			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printable(db.Warning))
+			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printableError(db.Warning))
 		}
 		if db.DamagedPages > 0 {
 			fmt.Fprintf(b, "\n%s: %d pages are damaged and will be repaired from another node; if there is none, "+
@@ -143,7 +143,7 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 				printable(db.Name), db.DamagedPages)
 		}
 		if db.Changes != nil && db.Changes.Error != "" {
-			fmt.Fprintf(b, "\n%s: change data capture is stalled: %s\n", printable(db.Name), printable(db.Changes.Error))
+			fmt.Fprintf(b, "\n%s: change data capture is stalled: %s\n", printable(db.Name), printableError(db.Changes.Error))
 		}
 		if db.Quarantined > 0 {
 			fmt.Fprintf(b, "\n%s: %d commits in quarantine, which the cluster does not have; see lsnode quarantine list\n",
@@ -167,11 +167,11 @@ func writeSinks(b *strings.Builder, p palette, databases []api.Database) {
 			if r.Error != "" {
 				waits += fmt.Sprintf("\n%s: delivery of changes from %s is stalled since %s: %s\n",
 					p.paint(yellow, printable(r.Name)),
-					printable(db.Name), localTime(r.Since), printable(r.Error))
+					printable(db.Name), localTime(r.Since), printableError(r.Error))
 			}
 			if r.Warning != "" {
 				waits += fmt.Sprintf("\n%s: database %s: %s\n", p.paint(yellow, printable(r.Name)), printable(db.Name),
-					printable(r.Warning))
+					printableError(r.Warning))
 			}
 		}
 	}
@@ -190,7 +190,7 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 	fmt.Fprintf(b, "\narchive %s: %s%s\n", printable(a.URL), p.state(string(a.State)), how)
 	if a.Reason != "" && !slices.ContainsFunc(a.Databases,
 		func(db api.ArchiveDatabase) bool { return strings.Contains(db.Error, a.Reason) }) {
-		fmt.Fprintf(b, "%s\n", printable(a.Reason))
+		fmt.Fprintf(b, "%s\n", printableError(a.Reason))
 	}
 	writeRetention(b, p, a.Retention)
 	if len(a.Databases) == 0 {
@@ -213,7 +213,7 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 	for _, db := range a.Databases {
 		for _, problem := range []string{db.Error, db.Warning} {
 			if problem != "" {
-				fmt.Fprintf(b, "\narchive of %s: %s\n", printable(db.Name), printable(problem))
+				fmt.Fprintf(b, "\narchive of %s: %s\n", printable(db.Name), printableError(problem))
 			}
 		}
 	}
@@ -241,7 +241,7 @@ func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 		fmt.Fprintf(b, "%s\n", p.paint(red, "NO HOST MAY FAIL NOW"))
 	}
 	if v.Error != "" {
-		fmt.Fprintf(b, "archive vote: %s\n", printable(v.Error))
+		fmt.Fprintf(b, "archive vote: %s\n", printableError(v.Error))
 	}
 }
 

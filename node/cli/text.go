@@ -23,6 +23,9 @@ func printableLines(text string) string {
 	return strings.Join(lines, "\n")
 }
 
+// printableError is like printable for an error's text, in which newlines separate joined errors.
+func printableError(text string) string { return printable(strings.ReplaceAll(text, "\n", "; ")) }
+
 // printable replaces tabs with spaces, and other non-printable characters, including newlines, with
 // question marks.
 func printable(s string) string {

@@ -133,7 +133,7 @@ func (v *appendView) show(st api.Status) error {
 
 func (v *appendView) showUnreachable(cause error) error {
 	if !v.outageReported {
-		fmt.Fprintf(v.err, "lsnode: %s; retrying\n", printable(cause.Error()))
+		fmt.Fprintf(v.err, "lsnode: %s; retrying\n", printableError(cause.Error()))
 	}
 	v.outageReported = true
 	return nil
@@ -186,7 +186,7 @@ func (v *screenView) show(st api.Status) error {
 }
 
 func (v *screenView) showUnreachable(cause error) error {
-	return v.draw(printable(cause.Error()) + "; retrying")
+	return v.draw(printableError(cause.Error()) + "; retrying")
 }
 
 // screenBegin hides the cursor, disables line wrapping and clears the screen. screenEnd restores wrapping

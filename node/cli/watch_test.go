@@ -150,12 +150,12 @@ func TestWatchScreen(t *testing.T) {
 	if err := v.show(tableStatus()); err != nil {
 		t.Fatal(err)
 	}
-	if err := v.showUnreachable(errors.New("connection\nrefused")); err != nil {
+	if err := v.showUnreachable(errors.New("no status\nconnection\rrefused")); err != nil {
 		t.Fatal(err)
 	}
 	frames := strings.Split(b.String(), "\x1b[H")
 	if len(frames) != 3 || strings.Count(frames[1], "\n") != 5 || !strings.Contains(frames[1], "more lines") ||
-		!strings.Contains(frames[2], "connection?refused; retrying") || !strings.Contains(frames[2], "cluster c1") {
+		!strings.Contains(frames[2], "no status; connection?refused; retrying") || !strings.Contains(frames[2], "cluster c1") {
 		t.Errorf("%q", frames)
 	}
 }
