@@ -66,7 +66,8 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	}
 	n.databases.Reclaim()
 	var mu sync.Mutex
-	starts, lost := map[string]state.Position{}, 0
+	var lost []string
+	starts := map[string]state.Position{}
 	// The errgroup's context gets its own name because group.Wait cancels it, and ctx is still needed
 	// afterward.
 	group, advancing := errgroup.WithContext(ctx)
@@ -87,7 +88,7 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 			mu.Lock()
 			defer mu.Unlock()
 			if gone {
-				lost++
+				lost = append(lost, name)
 			}
 			starts[name] = n.shared.TXLog.Last(name)
 			return nil
@@ -97,10 +98,10 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 		return nil, err
 	}
 	// A database counts as lost if this node's file is unusable and no reachable node has a replica. If all
-	// databases are lost and a node is down, fail the promotion, because that node may have the data. If only
+	// databases are lost, fail the promotion unless every node confirms that it lacks the data too. If only
 	// some are lost, continue so that the rest stay available. Also continue if the operator is removing a node,
 	// which requires a primary.
-	if lost > 0 && lost == len(starts) && !n.others.AllAlive() && !n.cluster.RemovalPending() {
+	if len(lost) > 0 && len(lost) == len(starts) && !n.cluster.RemovalPending() && !n.others.AllLack(ctx, lost) {
 		return nil, database.ErrLost
 	}
 	return starts, n.shared.TXLog.Sync(ctx)

@@ -209,3 +209,24 @@ func TestIsolatedPrimaryIsFencedAfterLongTransaction(t *testing.T) {
 		l.checkCalm(2 * time.Second)
 	})
 }
+
+// The last primary has the only file, with a commit that it has not replicated. Gossip reports its return before the
+// candidate can query it. If the candidate became primary without a file, the only file would be quarantined.
+func TestCandidateWithoutFileWaitsUntilAllNodesRespond(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{}, Config{Witness: true})
+		l.pass(5 * time.Second)
+		l.cut(h[:1], h[1:2])
+		l.cut(h[1:2], h[:1])
+		l.pass(stepsPerUse * lifeStep)
+		h[0].crash(true)
+		l.loseFiles(h[1], l.databases...)
+		candidate := h[1].node().cluster
+		l.await("a failed candidacy", func() bool { return candidate.ElectionError() != nil })
+		h[0].start()
+		l.await("gossip through the witness", func() bool { return candidate.Alive(h[0].id) })
+		l.pass(15 * time.Second)
+		l.repair()
+		l.audit()
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/walstream"
@@ -85,7 +86,7 @@ func (o *Peers) NoneHasReplica(ctx context.Context, d *database.Database) bool {
 // AnyHasReplica reports whether another responding node has a usable replica of the database.
 func (o *Peers) AnyHasReplica(ctx context.Context, name string) bool {
 	for _, s := range o.inventories(ctx) {
-		if _, logged := s.Databases[name]; logged && !slices.Contains(s.Lacks, name) {
+		if hasReplica(s, name) {
 			return true
 		}
 	}
@@ -112,14 +113,20 @@ func (o *Peers) AnyHasLog(ctx context.Context, name string) (logged, complete bo
 	return false, complete
 }
 
-// AllAlive reports whether all other members except witnesses and ephemeral replicas appear to be alive.
-func (o *Peers) AllAlive() bool {
-	for id, n := range o.Cluster.State().Nodes {
-		if id != o.Cluster.Self() && !n.Witness && !n.Ephemeral && !o.Cluster.Alive(id) {
-			return false
-		}
-	}
-	return true
+// AllLack reports whether every other permanent member that stores databases confirms that it has no usable replica
+// of any of the named ones. Being alive is not enough: a member may have returned since it was last queried.
+func (o *Peers) AllLack(ctx context.Context, names []string) bool {
+	all := o.inventories(ctx)
+	return !slices.ContainsFunc(o.Cluster.State().Permanent(), func(m state.Node) bool {
+		s, responded := all[m.ID]
+		has := func(name string) bool { return hasReplica(s, name) }
+		return m.ID != o.Cluster.Self() && !m.Witness && (!responded || slices.ContainsFunc(names, has))
+	})
+}
+
+func hasReplica(s quorum.Inventory, name string) bool {
+	_, logged := s.Databases[name]
+	return logged && !slices.Contains(s.Lacks, name)
 }
 
 // pendingAdoption returns the name of a local database that this primary is about to add to the cluster, or "".
