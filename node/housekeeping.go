@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/retained"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
@@ -20,9 +21,9 @@ const (
 	idleStatsRounds      = 30
 )
 
-// housekeeping periodically refreshes the databases' WAL statistics, syncs the transaction log to disk and
-// trims the log to its size limit. It runs until ctx is done. It returns an error if a failed sync requires a
-// restart.
+// housekeeping periodically refreshes the databases' WAL statistics, syncs the transaction log to disk, trims the
+// log to its size limit and closes deleted files. It runs until ctx is done. It returns an error if a failed sync
+// requires a restart.
 func (n *Node) housekeeping(ctx context.Context) error {
 	var moves uint64
 	var movedAt time.Time
@@ -43,6 +44,7 @@ func (n *Node) housekeeping(ctx context.Context) error {
 			return fmt.Errorf("stopping: %w; restart the node once the disk is repaired", err)
 		}
 		n.trimLog(ctx)
+		retained.CloseDeleted()
 	}
 	return nil
 }

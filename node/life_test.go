@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/retained"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
@@ -69,6 +70,13 @@ func (b *lifeLog) Write(line []byte) (int, error) {
 func newLife(t *testing.T, roundTrip time.Duration) *life {
 	l := &life{t: t, net: virtualtest.NetworkOf(t), dir: virtualtest.TempDir(t), roundTrip: roundTrip, began: time.Now(),
 		base: Config{Token: secure.NewToken().Reveal(), Embedded: true, LogBytes: 16 << 20}}
+	t.Cleanup(func() { // runs after the nodes have exited
+		dbtest.Must(t, os.RemoveAll(l.dir))
+		retained.CloseDeleted()
+		if open := openFiles(l.dir + "/"); len(open) > 0 {
+			t.Errorf("leaked file descriptors: %q", open)
+		}
+	})
 	t.Cleanup(func() {
 		if t.Failed() {
 			l.report()
@@ -82,6 +90,17 @@ func newLife(t *testing.T, roundTrip time.Duration) *life {
 		l.requests.Wait()
 	})
 	return l
+}
+
+// openFiles returns the paths with a prefix that this process has open, including deleted files.
+func openFiles(prefix string) (paths []string) {
+	links, _ := filepath.Glob("/proc/self/fd/*") // the pattern is valid
+	for _, link := range links {
+		if path, err := os.Readlink(link); err == nil && strings.HasPrefix(path, prefix) {
+			paths = append(paths, path)
+		}
+	}
+	return paths
 }
 
 // report prints what is needed to understand a failure, which the same seed may not repeat.

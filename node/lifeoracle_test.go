@@ -201,6 +201,7 @@ func (l *life) audit() {
 				l.readIntact(d, h.path(d.name))
 			} else if d.doomed && !h.cfg.Witness {
 				l.await(fmt.Sprint(d.name, " disappears on ", h), func() bool { _, err := os.Stat(h.path(d.name)); return err != nil })
+				l.await(fmt.Sprint(h, " closes the files of ", d.name), func() bool { return len(openFiles(h.path(d.name))) == 0 })
 			}
 		}
 		if !d.live() {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -227,6 +228,22 @@ func TestCandidateWithoutFileWaitsUntilAllNodesRespond(t *testing.T) {
 		l.await("gossip through the witness", func() bool { return candidate.Alive(h[0].id) })
 		l.pass(15 * time.Second)
 		l.repair()
+		l.audit()
+	})
+}
+
+// The test is not parallel, because other tests close the deleted files of the whole process.
+func TestEmbeddedNodeClosesDeletedDatabase(t *testing.T) {
+	virtualtest.RunSub(t, "primary and follower", func(t *testing.T) {
+		l, h := startLife(t, Config{})
+		d, n := l.createDatabase(h[0], "tenant"), h[0].node()
+		l.await("a replica", func() bool { return d.seen[h[1]] != nil })
+		d.doomed = true
+		l.await("the deletion", l.background(func(ctx context.Context) {
+			if _, err := n.Delete(ctx, d.name); err != nil {
+				t.Error(err)
+			}
+		}))
 		l.audit()
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/internal/retained"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/events"
@@ -495,6 +496,7 @@ func (n *Node) close() error {
 		}
 		errs = append(errs, d.Thaw(), closeDatabase(ctx))
 	}
+	retained.CloseDeleted()
 	if n.shared.TXLog != nil {
 		errs = append(errs, n.shared.TXLog.Close())
 	}

@@ -63,18 +63,13 @@ func TestSharedKeepsTheApplicationsLocks(t *testing.T) {
 		if !shared {
 			continue
 		}
-		retained.Lock()
-		before := len(retained.files)
-		retained.Unlock()
 		again, err := Open(t.Context(), path, Options{Shared: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		retained.Lock()
-		if got := len(retained.files); before < 3 || got != before-3 {
-			t.Errorf("%d files were kept and %d after they were taken up", before, got)
+		if again.main != db.main || again.wal != db.wal || again.shm != db.shm {
+			t.Error("the descriptors were not reused")
 		}
-		retained.Unlock()
 		if err := again.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -93,9 +88,9 @@ func TestFileStaysReferencedIfStatFails(t *testing.T) {
 	if err := (&DB{shared: true}).closeFile(f); err == nil {
 		t.Error("closeFile reports no error")
 	}
-	retained.Lock()
-	defer retained.Unlock()
-	if !slices.Contains(retained.leaked, f) {
+	leaked.Lock()
+	defer leaked.Unlock()
+	if !slices.Contains(leaked.files, f) {
 		t.Error("the file is not referenced")
 	}
 }
