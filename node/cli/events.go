@@ -19,7 +19,7 @@ type eventsCmd struct {
 	localFlags
 	JSON  bool     `name:"json" help:"Print each event as a line of JSON."`
 	Since *int64   `help:"Start after this event ID, or use 0 for the oldest retained event. Default: new events only." placeholder:"ID"`
-	Types []string `help:"Show only these event types: ${enum}." enum:"started,stopped,role,primary,member,database,commit,fence,guard,archive,quarantine,repair,hook,timing" placeholder:"TYPE"`
+	Types []string `help:"Show only these event types: ${enum}." enum:"started,stopped,role,primary,member,database,commit,fence,guard,archive,quarantine,repair,hook,token,timing,deploy" placeholder:"TYPE"`
 }
 
 // reconnectDelay is the pause before reconnecting to a node that ended a stream.

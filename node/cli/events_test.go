@@ -67,7 +67,7 @@ func TestEvents(t *testing.T) {
 	if text != want {
 		t.Errorf("got\n%s\nwant\n%s", text, want)
 	}
-	text = runEvents(t, 1, "--http", n.address, "--since", "1", "--types", "guard", "--json")
+	text = runEvents(t, 1, "--http", n.address, "--since", "1", "--types", "guard,token,deploy", "--json")
 	if want := `{"id":7,"time":"2026-05-06T07:08:09Z","type":"guard","node":"n1","change":"alive"}` + "\n"; text != want {
 		t.Errorf("got %swant %s", text, want)
 	}
