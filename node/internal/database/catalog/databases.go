@@ -87,7 +87,7 @@ func (s *Set) Unregistered(name string) bool {
 // ClusterDatabases returns the names of the databases that this node replicates. A database counts if it is in
 // the cluster state or the local transaction log, unless it was unregistered or the configuration excludes it.
 func (s *Set) ClusterDatabases() map[string]bool {
-	all := map[string]bool{}
+	all := make(map[string]bool, len(s.Cluster.State().Databases))
 	if s.Config.Witness {
 		return all
 	}

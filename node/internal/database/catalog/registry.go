@@ -122,7 +122,7 @@ func Open(cfg config.Config) (*Registry, error) {
 func (r *Registry) Local() map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	all := map[string]string{}
+	all := make(map[string]string, len(r.found))
 	maps.Copy(all, r.found)
 	maps.Copy(all, r.added)
 	maps.Copy(all, r.flags)

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
@@ -12,6 +13,7 @@ import (
 // found by scanning but cannot be replicated.
 func (s *Set) Status(now time.Time) (all []api.Database) {
 	advisor := ownership.New(s.Config.DataDir)
+	all = slices.Grow(all, len(s.All()))
 	for _, d := range s.All() {
 		one := d.Progress.Status(d.Name, d.Path, now)
 		one.Error = advisor.ExplainDatabase(one.Error, d.Path, d.Dir)

@@ -92,25 +92,29 @@ func (s *Set) Writable() bool { return s.pending.done(s.Names, s.isPending) }
 
 // pendingScan finds a database that is not writable yet. Every waiting request needs the result, so a scan continues
 // where the previous scan stopped. It is safe for concurrent use.
-type pendingScan struct{ rest atomic.Pointer[pendingList] }
-
-type pendingList struct {
-	names  []string
-	listed time.Time
+type pendingScan struct {
+	rest   atomic.Pointer[[]string]
+	listed atomic.Pointer[time.Time]
 }
 
 // done reports whether no database is pending. It lists the databases only to confirm that, and periodically in case
-// the pending database was removed.
+// the pending database was removed. Only one of the waiting requests makes that periodic listing.
 func (s *pendingScan) done(list func() []string, isPending func(string) bool) bool {
-	anyPending := func(names []string, listed time.Time) bool {
+	anyPending := func(names []string) bool {
 		i := slices.IndexFunc(names, isPending)
 		if i >= 0 {
-			s.rest.Store(&pendingList{names[i:], listed})
+			s.rest.Store(new(names[i:]))
 		}
 		return i >= 0
 	}
-	if p := s.rest.Load(); p != nil && time.Since(p.listed) < recheckInterval && anyPending(p.names, p.listed) {
+	listed := s.listed.Load()
+	due := (listed == nil || time.Since(*listed) >= recheckInterval) && s.listed.CompareAndSwap(listed, new(time.Now()))
+	if rest := s.rest.Load(); rest != nil && !due && anyPending(*rest) {
 		return false
 	}
-	return !anyPending(list(), time.Now())
+	if anyPending(list()) {
+		return false
+	}
+	s.rest.Store(nil)
+	return true
 }

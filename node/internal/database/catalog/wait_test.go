@@ -38,3 +38,16 @@ func TestPendingScanIsLinear(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitingRequestsShareOneListing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var scan pendingScan
+		list, pending := func() []string { return []string{"a"} }, func(string) bool { return true }
+		scan.done(list, pending)
+		time.Sleep(recheckInterval)
+		scan.done(func() []string {
+			scan.done(func() []string { t.Error("a second request lists the databases too"); return list() }, pending)
+			return list()
+		}, pending)
+	})
+}

@@ -37,6 +37,9 @@ const (
 	// measureWait is how long [Disks.Full] waits for the free space to be measured. It is short because
 	// elections call Full.
 	measureWait = 20 * time.Millisecond
+	// A survey of more than manyDirs directories stays valid for most of a ProbeInterval. Each status request and
+	// health check would otherwise visit every tenant's directory.
+	manyDirs = 100
 )
 
 // Disks monitors the file systems that a node writes to. It is safe for concurrent use.
@@ -53,6 +56,7 @@ type Disks struct {
 
 	survey  *probe       // latest run of measure, or nil; guarded by mu
 	systems []fileSystem // result of the last finished survey; guarded by mu
+	valid   time.Time    // until when systems needs no new survey; guarded by mu
 }
 
 // probe is one check of a file system.
@@ -169,14 +173,17 @@ func (d *Disks) status(wait time.Duration) (all []api.Disk) {
 func (d *Disks) measure(wait time.Duration) []fileSystem {
 	d.mu.Lock()
 	survey := d.survey
-	if survey == nil || survey.ended() {
+	if survey == nil || survey.ended() && !time.Now().Before(d.valid) {
 		survey = &probe{began: time.Now(), done: make(chan struct{})}
 		d.survey = survey
 		go func() { // This goroutine blocks for as long as a disk hangs.
-			systems := d.fileSystems(survey)
+			dirs := d.dirs()
+			systems := d.fileSystems(survey, dirs)
 			d.mu.Lock()
 			defer d.mu.Unlock()
-			d.systems = systems
+			if d.systems = systems; len(dirs) > manyDirs {
+				d.valid = survey.began.Add(ProbeInterval * 3 / 4)
+			}
 			close(survey.done)
 		}()
 	}
@@ -230,9 +237,9 @@ const failedDevice = math.MaxUint64
 // fileSystems returns the distinct file systems, and notes in the survey which directory it is visiting. It skips
 // a directory if stat fails on it for another reason than a disk fault. It compares device numbers, because the
 // file system ID from statfs is not always unique.
-func (d *Disks) fileSystems(survey *probe) (all []fileSystem) {
+func (d *Disks) fileSystems(survey *probe, dirs []string) (all []fileSystem) {
 	dirsSeen, seen := map[string]bool{}, map[uint64]bool{}
-	for _, dir := range d.dirs() {
+	for _, dir := range dirs {
 		var st unix.Stat_t
 		if dirsSeen[dir] {
 			continue

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -166,6 +167,21 @@ func TestStatHangs(t *testing.T) {
 		synctest.Wait()
 		if err := d.Probe(); err != nil {
 			t.Errorf("after the response: %v", err)
+		}
+	})
+}
+
+func TestStatusRequestsShareSurveyOfManyDirectories(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		surveys := 0
+		d := New(func() []string { surveys++; return slices.Repeat([]string{"/"}, manyDirs+1) })
+		for want := 1; want <= 2; want++ {
+			for range 10 {
+				if all := d.Status(); len(all) != 1 || surveys != want {
+					t.Fatalf("%d surveys, want %d: %+v", surveys, want, all)
+				}
+			}
+			time.Sleep(ProbeInterval)
 		}
 	})
 }
