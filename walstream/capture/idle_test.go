@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -87,4 +88,37 @@ func TestRestEnds(t *testing.T) {
 	if _, err := w.c.Drain(t.Context()); !errors.Is(err, capture.ErrNotResumed) {
 		t.Errorf("after it was closed: %v", err)
 	}
+}
+
+// busySink reports that it is busy until released is set, and counts the queries.
+type busySink struct {
+	capture.Sink
+	queries  atomic.Int64
+	released atomic.Bool
+}
+
+func (s *busySink) Busy() bool {
+	s.queries.Add(1)
+	return !s.released.Load()
+}
+
+func TestBusySinkPostponesIdleCheckpoint(t *testing.T) {
+	w, sink := newFixture(t, newDatabase(t)), new(busySink)
+	w.start(func(c *capture.Config) {
+		c.RestAfter, c.Poll, sink.Sink, c.Sink = time.Millisecond, time.Millisecond, c.Sink, sink
+	})
+	shell(t, w.path, "insert into log values(1)")
+	w.awaitCaptured()
+	copied := func() bool {
+		h, ok := w.db.Index().Header()
+		return ok && w.db.Index().Backfill() == h.MaxFrame
+	}
+	sink.queries.Store(0)
+	testenv.Eventually(t, "the idle database is polled", func() bool { return copied() || sink.queries.Load() > 2 })
+	if copied() {
+		t.Fatal("the WAL was checkpointed while the sink was busy")
+	}
+	sink.released.Store(true)
+	testenv.Eventually(t, "the WAL is checkpointed", copied)
+	w.finish([]int64{1})
 }

@@ -176,8 +176,11 @@ func (c *Capture) pollOnce(ctx context.Context, t *filewatch.Target) (pollResult
 	return l, nil
 }
 
-// releaseIdleResources frees the buffers and a file descriptor of an idle database. It frees nothing until all
-// commits are shipped and checkpointed, and may start a checkpoint to get there.
+// A busySink can postpone the checkpoint of an idle database until the next poll.
+type busySink interface{ Busy() bool }
+
+// releaseIdleResources frees the buffers and a file descriptor of an idle database, once all commits are shipped
+// and checkpointed. It may start a checkpoint to get there.
 func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -188,7 +191,9 @@ func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target)
 		return nil
 	}
 	if copied := c.db.Index().Backfill(); copied < h.MaxFrame {
-		if !c.cfg.NoCheckpoint && c.ckpt.idleFor(c.cfg.RestAfter) {
+		if s, ok := c.cfg.Sink.(busySink); ok && s.Busy() {
+			c.reader.releaseBuffers()
+		} else if !c.cfg.NoCheckpoint && c.ckpt.idleFor(c.cfg.RestAfter) {
 			c.checkpoint(ctx, t)
 		}
 		return nil
