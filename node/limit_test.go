@@ -36,12 +36,22 @@ func TestMessagesFitAtTheMaximumOfDatabases(t *testing.T) {
 	if catalog.CheckRoom(&s, "another") == nil || catalog.CheckRoom(&s, s.Databases[0]) != nil {
 		t.Error("a full cluster must reject new databases, and only those")
 	}
+	term := ledger.New(pos.Epoch, positions)
+	for i := range 50_000 { // tenants that sign up and are deleted during the term
+		name := fmt.Sprintf("d%063d", i)
+		term.Record(name, ledger.Entry{Position: pos})
+		term.Record(name, ledger.Entry{Down: true})
+	}
+	update := term.Since(ledger.Mark{})
+	if update.Entries[s.Databases[0]].Position != pos {
+		t.Error("deleted databases displace a live one from the ledger's update")
+	}
 	for name, message := range map[string]any{
 		"election":  state.Line{Terms: slices.Repeat([]state.Term{{Start: positions}}, state.MaxStarts/catalog.MaxDatabases+1)},
 		"status":    overview,
 		"heartbeat": quorum.Heartbeat{Positions: positions, Synced: synced},
 		"inventory": quorum.Inventory{Databases: last, Files: s.Databases, Lacks: s.Databases, Used: s.Databases},
-		"ledger":    ledger.New(pos.Epoch, positions).Since(ledger.Mark{}),
+		"ledger":    update,
 	} {
 		if text, err := json.Marshal(message); err != nil || len(text) > rpc.MaxFrame*9/10 {
 			t.Errorf("%s: %d bytes, but a frame holds %d: %v", name, len(text), rpc.MaxFrame, err)

@@ -16,7 +16,8 @@ type Entry struct {
 	Down bool `json:"down,omitempty"`
 }
 
-// Update holds the entries that changed between two numbers of an epoch. If After is 0, it holds all entries.
+// Update holds the entries that changed between two numbers of an epoch. If After is 0, it holds the entries of all
+// replicated databases.
 type Update struct {
 	Epoch   walstream.Epoch  `json:"epoch"`
 	After   uint64           `json:"after"`
@@ -96,6 +97,10 @@ func (l *Ledger) Mark() Mark {
 // Changed returns a channel that is closed when the next number is assigned.
 func (l *Ledger) Changed() <-chan struct{} { return l.changed.Next() }
 
+// maxRemovals limits the removed databases in an update that starts from nothing, so that it fits a message. Its receiver
+// needs only the newest removals, in case a concurrent update has just listed those databases.
+const maxRemovals = 5000
+
 // Since returns the update for a follower that has received everything up to the given mark.
 func (l *Ledger) Since(m Mark) Update {
 	l.mu.Lock()
@@ -104,7 +109,13 @@ func (l *Ledger) Since(m Mark) Update {
 	if m.Epoch == l.epoch {
 		u.After = m.Number
 	}
+	removals := 0
 	for r := range l.afterLocked(u.After) {
+		if u.After == 0 && r.Position.IsZero() {
+			if removals++; removals > maxRemovals {
+				continue
+			}
+		}
 		u.Entries[r.name] = r.Entry
 	}
 	return u
@@ -122,7 +133,7 @@ func (l *Ledger) CommittedAfter(number uint64) (names []string, current uint64) 
 	return names, l.number
 }
 
-// afterLocked yields the records that have changed after the given number, without visiting the others.
+// afterLocked yields the records that have changed after the given number, newest first, without visiting the others.
 func (l *Ledger) afterLocked(number uint64) iter.Seq[*record] {
 	return func(yield func(*record) bool) {
 		for e := l.order.Back(); e != nil; e = e.Prev() {

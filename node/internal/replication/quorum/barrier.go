@@ -493,7 +493,12 @@ func (b *Barrier) Majority() *Majority {
 	}
 	b.cached = &Majority{TXIDs: map[string]walstream.TXID{}, voters: voters, changed: b.changed}
 	have := make([]walstream.TXID, len(voters))
-	for db := range b.durable[b.self] {
+	for db, pos := range b.durable[b.self] {
+		// Heartbeats carry the result, which must not grow with every database that is deleted during the term.
+		if b.Deleted != nil && b.Deleted(db, pos) && b.awaited[db] == 0 {
+			delete(b.durable[b.self], db)
+			continue
+		}
 		for i, id := range voters {
 			have[i] = b.durable[id][db].TXID
 		}

@@ -419,3 +419,16 @@ func TestBarrierAsksOnlyForAwaitedDatabases(t *testing.T) {
 		}
 	})
 }
+
+// Heartbeats carry the majority's positions, so they must not grow with every tenant that a term has seen.
+func TestMajorityOmitsDeletedDatabases(t *testing.T) {
+	v := &fakeVoters{ids: []string{"a"}}
+	b := NewBarrier(1, "a", v.list, v.request)
+	b.Deleted = func(_ string, pos walstream.Position) bool { return pos.TXID <= 5 }
+	b.MarkDurable("a", map[string]walstream.Position{"gone": dbtest.At(1, 5), "reused": dbtest.At(1, 5)})
+	b.Majority()
+	b.MarkDurable("a", map[string]walstream.Position{"reused": dbtest.At(1, 6)})
+	if got := b.Majority().TXIDs; len(got) != 1 || got["reused"] != 6 {
+		t.Errorf("a majority has %v, want only the new database", got)
+	}
+}
