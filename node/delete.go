@@ -198,6 +198,10 @@ func (n *Node) checkDeletions() error {
 			!n.cluster.State().IsRegistered(name)
 	})
 	if len(pending) > 0 {
+		const maxNamed = 10
+		if more := len(pending) - maxNamed; more > 0 {
+			pending = append(pending[:maxNamed], fmt.Sprintf("and %d more", more))
+		}
 		return fmt.Errorf("deleted databases are not removed from this host yet: %s", strings.Join(pending, ", "))
 	}
 	if caughtUp == nil && !n.cfg.Witness && n.roles.Primary() != "" {

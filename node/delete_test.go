@@ -383,3 +383,22 @@ func testDeletedConfiguredFileIsReplicatedAgain(t *testing.T) {
 	h.create("app", 4096, 2)
 	dbtest.Must(t, h.node.Load().Register(t.Context(), "app", h.path("app")))
 }
+
+// A new host carries out every deletion in the cluster's history, and must not list all tenants for each.
+func TestPurgeOfUnknownDatabasesIsLinear(t *testing.T) {
+	const files, deletions = 1000, 500
+	h := newTenantHost(t, t.TempDir(), "n1")
+	var names []string
+	for i := range files {
+		names = append(names, fmt.Sprint("t", i))
+		dbtest.Must(t, os.WriteFile(h.path(names[i])+".txt", nil, 0o600))
+	}
+	h.start().create("app", 4096, 1)
+	allocations := testing.AllocsPerRun(1, func() {
+		_, err := h.node.Load().databases.Purge(t.Context(), names[:deletions])
+		dbtest.Must(t, err)
+	})
+	if allocations >= files*deletions {
+		t.Errorf("%.0f allocations for %d deletions among %d files", allocations, deletions, files)
+	}
+}

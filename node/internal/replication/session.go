@@ -33,7 +33,10 @@ func (l *FollowerSession) run(ctx context.Context) error {
 		l.reselect.Notify()
 		deleted := l.follower.Databases.PendingDeletions()
 		if len(deleted) > 0 {
-			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(deleted, name) })
+			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+				_, found := slices.BinarySearch(deleted, name)
+				return found
+			})
 		}
 		var retry <-chan time.Time
 		if reregistered := l.follower.Databases.Reregistered(); len(reregistered) > 0 && time.Since(started) < raftReplayGrace {

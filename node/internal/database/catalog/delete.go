@@ -141,6 +141,11 @@ func (s *Set) purge(ctx context.Context, name string, entries []quarantine.Entry
 	path, placed := s.Registry.Lookup(name)
 	if !placed {
 		path = s.Config.CopyPlace(name, "")
+		// A new host gets here for every name that was ever deleted, and Delete would list the directory each time.
+		if last.IsZero() && !exists(path) && !exists(s.Config.StateDir(name)) {
+			s.disowned.Delete(name)
+			return p, nil
+		}
 	}
 	// A link stays, so that the next database of this name is created in the same place.
 	path = symlink.Target(path)
