@@ -161,7 +161,10 @@ func (f *Feed) Run(ctx context.Context) {
 		}
 		f.noteStall(err)
 		f.publishState(err)
-		f.cfg.Logger.Warn("the change log is stalled", "database", f.cfg.Name, "error", err)
+		// The feed of a new database routinely starts before its replica exists.
+		if _, stalled := f.Stalled(); stalled != nil || f.store != nil {
+			f.cfg.Logger.Warn("the change log is stalled", "database", f.cfg.Name, "error", err)
+		}
 		if time.Since(begun) > time.Minute {
 			retry.Reset()
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -190,5 +191,24 @@ func TestCopiesAreReported(t *testing.T) {
 	}
 	if slices.Sort(got); fmt.Sprint(got) != "[{backup users false} {keys tokens true} {new_unused unused false} {wider tokens false}]" {
 		t.Errorf("got %v", got)
+	}
+}
+
+// A new tenant's feed starts before its replica exists.
+func TestFailureToStartIsLoggedOnlyIfItLasts(t *testing.T) {
+	for grace, want := range map[time.Duration]bool{time.Hour: false, time.Nanosecond: true} {
+		w := newFixture(t)
+		w.Commit("CREATE TABLE t(v)", false)
+		db, log := &failingDatabase{Database: w}, new(strings.Builder)
+		db.broken.Store(true)
+		f, stop := w.startFeedWith(Config{Dir: t.TempDir(), Database: db, stallGrace: grace,
+			Logger: slog.New(slog.NewTextHandler(log, nil))})
+		testenv.Eventually(t, "a failure", func() bool { return f.stall.Load() != nil })
+		first := f.stall.Load()
+		testenv.Eventually(t, "another failure", func() bool { return f.stall.Load() != first })
+		stop()
+		if strings.Contains(log.String(), "stalled") != want {
+			t.Errorf("with a grace period of %v, the log is %q", grace, log)
+		}
 	}
 }
