@@ -159,3 +159,32 @@ func TestOnlyTableWithExcludedColumnHoldsDelivery(t *testing.T) {
 	w.Commit("CREATE TABLE saved AS SELECT id, note AS NOTE FROM orders", false)
 	wantHeld(t, s, shop, "exclude-column-if-exists=saved.note")
 }
+
+// closedNode has a change log that is closed. Each attempt to follow it waits for the test.
+type closedNode struct {
+	member
+	attempts chan struct{}
+}
+
+func (n closedNode) Follow(ctx context.Context, _, _ string, _ changelog.Filter, _ func(changelog.Event) error) error {
+	for range 2 { // the attempt starts, and ends
+		select {
+		case n.attempts <- struct{}{}:
+		case <-ctx.Done():
+		}
+	}
+	return context.Canceled
+}
+
+func TestClosedChangeLogIsReportedOnlyAfterRetry(t *testing.T) {
+	_, m, _, receiver := newSetup(t, "")
+	n := closedNode{m, make(chan struct{})}
+	s, _ := sendWith(t, n, m.cluster, receiver)
+	for failures := range 3 {
+		<-n.attempts
+		if err := s.Status("app")[0].Err; (err != nil) != (failures > 1) {
+			t.Errorf("after %d failures: %v", failures, err)
+		}
+		<-n.attempts
+	}
+}

@@ -78,7 +78,10 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 		if time.Since(began) > maxBackoff {
 			failed = 0
 		}
-		d.recordResult(err)
+		// Deleting a database can close its change log just before the delivery is stopped.
+		if failed > 0 || !errors.Is(err, context.Canceled) {
+			d.recordResult(err)
+		}
 		d.waitToRetry(ctx, failed, err)
 	}
 }
