@@ -163,7 +163,7 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 		e.epoch = epoch
 		return e, err
 	}
-	if known {
+	if known || lastReport.Epoch == epoch && a.precedesLog(d, lastReport) {
 		pos := walstream.Position{Epoch: epoch, TXID: lastReport.TXID, Checksum: lastReport.Checksum}
 		return archiveEnd{epoch: epoch, pos: pos, at: lastReport.Time}, nil
 	}
@@ -218,6 +218,15 @@ func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Databa
 		}
 	}
 	return best, nil
+}
+
+// precedesLog reports whether an earlier primary's report is older than this node's log, but on its timeline, because only
+// a recovery or a reset discards archived commits. The snapshot that follows the gap then still has a parent, without
+// which restores could not reach any earlier point.
+func (a *Archiver) precedesLog(d *Database, r Report) bool {
+	_, reached := a.cfg.Log.At(d.name, r.TXID)
+	return !reached && r.TXID != 0 && r.TXID < a.cfg.Log.Last(d.name).TXID &&
+		r.Epoch < a.cfg.Epoch && series.Same(r.Epoch, a.cfg.Epoch) && !series.MayBeReset(r.Epoch, a.cfg.Epoch)
 }
 
 // logConfirms reports whether this node's log has transaction txid with the database checksum sum.
