@@ -43,7 +43,7 @@ func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	deltas := p.RetainDeltas(func() bool { return hasReadReplica(l.cluster.State().Nodes) })
+	deltas := p.RetainDeltas(lingering(func() bool { return hasReadReplica(l.cluster.State().Nodes) }))
 	l.deltas.Store(&deltas)
 	return p, func() error { l.deltas.CompareAndSwap(&deltas, nil); return disconnect() }, nil
 }

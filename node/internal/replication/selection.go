@@ -2,6 +2,8 @@ package replication
 
 import (
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -56,4 +58,21 @@ func hasReadReplica(nodes map[string]state.Node) bool {
 		}
 	}
 	return false
+}
+
+// deltaLinger is how long a primary continues to retain deltas after its last commit with a read replica. An ephemeral
+// replica is not a member while it restarts.
+const deltaLinger = 5 * time.Minute
+
+// lingering returns a function that calls wanted, and reports whether that has returned true within [deltaLinger].
+func lingering(wanted func() bool) func() bool {
+	start := time.Now()
+	var until atomic.Int64 // since start
+	return func() bool {
+		now := time.Since(start)
+		if wanted() {
+			until.Store(int64(now + deltaLinger))
+		}
+		return int64(now) < until.Load()
+	}
 }
