@@ -412,6 +412,7 @@ func (r *Registry) addFoundLocked(f foundFile) bool {
 	flag, named := r.flags[f.name]
 	switch {
 	case f.link && taken:
+	case f.link && named && config.FileIdentity(flag) == config.FileIdentity(f.path): // replicated through --db
 	// Do not follow symbolic links. A user could otherwise plant one to make lsnode replicate a file that the
 	// user has no permission to read.
 	case f.link:

@@ -39,3 +39,18 @@ func TestWatchedDirectoryIsNotLeft(t *testing.T) {
 		t.Errorf("found %q, rejected %q", r.Local(), got)
 	}
 }
+
+// The refusal of a link recommends --db, so following that advice must end the refusal.
+func TestConfiguredLinkInWatchedDirectoryIsNotRefused(t *testing.T) {
+	watched, target := t.TempDir(), filepath.Join(t.TempDir(), "real.db")
+	link := filepath.Join(watched, "app.db")
+	touch(t, target)
+	dbtest.Must(t, os.Symlink(target, link))
+	for path, refusals := range map[string]int{link: 0, target: 0, target + ".other": 1} {
+		r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: watched, Databases: []config.Database{{Name: "app", Path: path}}})
+		mustScan(t, r)
+		if len(r.Refusals()) != refusals || r.Found("app") {
+			t.Errorf("--db app=%s: refused %q, want %d refusals; followed the link: %t", path, r.Refusals(), refusals, r.Found("app"))
+		}
+	}
+}
