@@ -42,7 +42,7 @@ func (e *ForeignError) Error() string {
 		who = "same cluster ID, but the archive was claimed with a different token"
 	}
 	return fmt.Sprintf("%s: %v: %s (%s); give this cluster its own archive, and copy databases with lsnode restore; "+
-		"only if that cluster is lost, recover it with its token (--token-file); "+
+		"only if that cluster is lost, recover it with its token (--token-file) and an empty data directory; "+
 		"docs/archive.md covers a lost token and an archive that was taken by mistake", e.URL, ErrForeign, e.Cluster, who)
 }
 

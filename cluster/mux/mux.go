@@ -12,6 +12,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -212,8 +213,12 @@ func isNoProtocolAlert(err error) bool {
 }
 
 // mayBeHTTP reports whether a handshake failed as it does with an HTTP or HTTPS server. A node that is starting or
-// stopping can cause some of the same errors.
-func mayBeHTTP(err error) bool {
+// stopping can cause some of the same errors. The default HTTP port listens only on loopback, so from another host
+// the dial fails before any handshake.
+func mayBeHTTP(hostport string, err error) bool {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" && strings.HasSuffix(hostport, ":7480") {
+		return true
+	}
 	_, plain := errors.AsType[tls.RecordHeaderError](err)
 	return plain || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || isNoProtocolAlert(err)
 }
@@ -236,7 +241,7 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 	var conn *Conn
 	if nodeID == "" {
 		// An address without a node ID may have been typed by a person.
-		if conn, err = m.dialNode(ctx, "", hostport, alpn); mayBeHTTP(err) {
+		if conn, err = m.dialNode(ctx, "", hostport, alpn); mayBeHTTP(hostport, err) {
 			err = fmt.Errorf("%w; this may be an HTTP port: --peers needs a node's --listen address (port 7400 by default), "+
 				"not its --http address", err)
 		}

@@ -79,6 +79,9 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	held := voted{Dir: f.spool, Warn: func(why error) { a.messagef("%v\n", why) }}
 	if named != "" && !walstream.ValidName(named) {
 		p, err := a.resolveWithNotice(named, open.Options{Keys: keys})
+		if err != nil && len(urls) > 0 && !strings.Contains(named, ":") {
+			err = fmt.Errorf("%w; for a database, pass its name instead of its path (see lsnode archive list)", err)
+		}
 		if !inspect && errors.Is(err, errEmptyArchive) {
 			err = a.withSiblingNames(err, named, open.Options{Keys: keys})
 		}

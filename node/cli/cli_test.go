@@ -95,6 +95,7 @@ func TestExitStatus(t *testing.T) {
 		{"run --data-dir d --bootstrap-expect=3", 2, `use "lsnode join"`},
 		{"restore app -o " + missing, 2, "no archive specified for database app"},
 		{"restore app --follow -o " + missing, 2, "no archive specified for database app"},
+		{"restore /srv/app/app.db --archive file://" + missing + " -o " + missing, 2, "pass its name instead of its path"},
 		{"archive list app", 2, "no archive specified for database app"},
 		{"run --data-dir d --db a/app.db --db b/app.db", 2, `have the same name, "app"`},
 		{"run --data-dir d --db main=", 2, "path is missing"},

@@ -64,9 +64,9 @@ func (c *rollbackCmd) Run(a *app) error {
 	// warning.
 	back.Warning = cmp.Or(back.Warning, would.Warning)
 	return c.show(a, back, func() error {
-		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %d pages. To undo this, "+
+		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %s. To undo this, "+
 			"roll back to commit %s.\n",
-			c.DB, decimal(back.To), localTime(back.Time), decimal(back.TXID), back.Pages, decimal(back.From))
+			c.DB, decimal(back.To), localTime(back.Time), decimal(back.TXID), pluralize(back.Pages, "page"), decimal(back.From))
 		reportUndone(a, back.Undone)
 		_, err := fmt.Fprintln(a.out, back.Bookmark)
 		return err

@@ -203,7 +203,7 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 			of = localTime(db.At)
 		}
 		if db.Backlog > 0 {
-			backlog = fmt.Sprintf("%d commits, %s", db.Backlog, formatSize(db.BacklogBytes))
+			backlog = fmt.Sprintf("%s, %s", pluralize(int(db.Backlog), "commit"), formatSize(db.BacklogBytes))
 			waiting = time.Duration(db.BacklogSeconds * float64(time.Second)).Round(100 * time.Millisecond).String()
 		}
 		table.row(db.Name, decimal(db.TXID), of, backlog, waiting, describeRestoreCheck(db.ProvenTXID, db.ProvenAt),
