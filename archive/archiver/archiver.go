@@ -126,9 +126,21 @@ func New(cfg Config) *Archiver {
 	return &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}, marks: map[string]*marked{}}
 }
 
+// A failover renews the schema version of every database. If an archive lacks nothing else, the upload for the nth
+// database waits for n*renewalEach, so that thousands of idle databases delay neither the failover nor the uploads of
+// real commits. A commit or a flush ends the wait. The first promptRenewals databases do not wait.
+const (
+	renewalEach    = 50 * time.Millisecond
+	promptRenewals = 20
+)
+
 // Database returns the archiver's state for the named database. The first call registers the database, and
 // schedules an upload unless the archive is recorded as up to date.
 func (a *Archiver) Database(name string) *Database {
+	var renewal walstream.Header
+	if node, ok := a.cfg.Node.(schemaRenewer); ok {
+		renewal = node.SchemaRenewal(name)
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if d := a.databases[name]; d != nil {
@@ -140,7 +152,12 @@ func (a *Archiver) Database(name string) *Database {
 		d.tasks[l] = &task{d: d, lane: l, index: -1}
 	}
 	a.databases[name], d.plan.hold = d, a.cfg.Hold
-	if last := a.cfg.Log.Last(name); last.TXID != lastReport.TXID || last.Checksum != lastReport.Checksum {
+	recorded := func(p walstream.Position) bool { return p.TXID == lastReport.TXID && p.Checksum == lastReport.Checksum }
+	switch last := a.cfg.Log.Last(name); {
+	case recorded(last):
+	case last == renewal.Post && recorded(renewal.Pre) && len(a.databases) > promptRenewals:
+		d.plan.deferred = now.Add(a.cfg.Policy.Segment + time.Duration(len(a.databases))*renewalEach)
+	default:
 		d.touchLocked(now)
 	}
 	d.plan.firstCheck = now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach)

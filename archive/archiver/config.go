@@ -46,6 +46,12 @@ type recordKeeper interface {
 	RetentionSince() time.Time
 }
 
+// schemaRenewer is a [Node] that changes the schema version of its databases after a failover.
+type schemaRenewer interface {
+	// SchemaRenewal returns the last transaction that did so and nothing else, or the zero value.
+	SchemaRenewal(db string) walstream.Header
+}
+
 // Source is a consistent view of a database at one position. The caller must close it.
 type Source struct {
 	Position  walstream.Position

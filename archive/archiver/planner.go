@@ -69,6 +69,8 @@ type planner struct {
 	// The dirty field is the time at which the database started waiting for its next upload, usually because of
 	// a commit. It is zero if no upload is needed.
 	dirty time.Time
+	// deferred is when to upload a renewal of the schema version, if nothing else needs an upload; see renewalEach.
+	deferred time.Time
 	// flushRequested makes the next upload start immediately, instead of waiting for more commits to
 	// accumulate.
 	flushRequested bool
@@ -200,6 +202,9 @@ func after(t time.Time, d time.Duration) time.Time {
 }
 
 func (s *planner) uploadAt() time.Time {
+	if s.dirty.IsZero() {
+		return s.deferred
+	}
 	if s.flushRequested {
 		return s.dirty
 	}
@@ -296,7 +301,9 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 
 // caughtUp records that an upload has succeeded. Commits that arrived during that upload may need another
 // upload. The argument is the arrival time of the first such commit, or zero if there was none.
-func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.flushRequested = dirty, false }
+func (s *planner) caughtUp(dirty time.Time) {
+	s.dirty, s.flushRequested, s.deferred = dirty, false, time.Time{}
+}
 
 // add queues the new segment o for merging into the next level, unless it is in the top level. It also
 // schedules a search for expired objects if none is scheduled.

@@ -65,6 +65,7 @@ type world struct {
 	decided  []Range
 	clockErr error // returned by the archiver's clock check (Config.Agree); non-nil suspends deletions
 
+	renewal  walstream.Header // returned by SchemaRenewal
 	archiver *Archiver
 	end      func()
 }
@@ -334,6 +335,9 @@ func (w *world) Open(context.Context, string) (*Source, error) {
 		Close: func() error { return nil },
 	}, nil
 }
+
+// SchemaRenewal implements [schemaRenewer].
+func (w *world) SchemaRenewal(string) walstream.Header { return w.renewal }
 
 // Report implements [Node].
 func (w *world) Report(string) Report {

@@ -115,6 +115,16 @@ func (a *archiverNode) Store(ctx context.Context) (store.Store, error) {
 	return a.archives.storeForEpoch(ctx, a.dest, uint64(a.term.Epoch))
 }
 
+// SchemaRenewal tells the archiver which transaction holds no data, so that its upload can wait.
+func (a *archiverNode) SchemaRenewal(db string) walstream.Header {
+	if d := a.archives.Databases.Known(db); d != nil {
+		if h := d.SchemaRenewal.Load(); h != nil {
+			return *h
+		}
+	}
+	return walstream.Header{}
+}
+
 // Majority waits until the current end of a database's log is durable on a quorum, and returns that
 // position. It implements [archiver.Node].
 func (a *archiverNode) Majority(ctx context.Context, db string) (walstream.Position, error) {

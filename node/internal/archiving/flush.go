@@ -110,7 +110,8 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 			// uploads. Even if that fails, the commits already in the log must be archived, so ignore the
 			// error.
 			_, _ = d.Flush(ctx)
-			if len(all) > maxFinalChecks && recordedAsArchived(r.Archiver.Status(d.Name), a.Shared.TXLog.Last(d.Name)) {
+			if len(all) > maxFinalChecks &&
+				recordedAsArchived(r.Archiver.Status(d.Name), a.Shared.TXLog.Last(d.Name), d.SchemaRenewal.Load()) {
 				return nil
 			}
 			lacking, err := r.Archiver.FlushAll(ctx, othersCtx, d.Name)
@@ -140,9 +141,11 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 }
 
 // recordedAsArchived reports whether every destination's recorded progress is at the end of the log, and nothing
-// contradicts it.
-func recordedAsArchived(destinations []archiver.Status, last walstream.Position) bool {
+// contradicts it. A renewal of the schema version at the end of the log holds no data, and may be missing.
+func recordedAsArchived(destinations []archiver.Status, last walstream.Position, renewal *walstream.Header) bool {
 	return !slices.ContainsFunc(destinations, func(s archiver.Status) bool {
-		return s.TXID != last.TXID || s.Checksum != last.Checksum || !s.Since.IsZero()
+		at := func(p walstream.Position) bool { return s.TXID == p.TXID && s.Checksum == p.Checksum }
+		complete := at(last) || renewal != nil && renewal.Post == last && at(renewal.Pre)
+		return !complete || !s.Since.IsZero()
 	})
 }

@@ -74,12 +74,22 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 				report = a.report(reports, d.Name, i)
 			}
 			db, state := reportedDatabaseStatus(d, report, policy, a.startedAt, now)
+			// A single transaction can be a deferred renewal of the schema version, which only the primary knows.
+			if state == api.ArchiveLagging && db.Backlog == 1 && v.ID != "" && a.endsWithOwnCommit(d.Name) {
+				state = api.ArchiveOK
+			}
 			db.Error, db.Warning = cmp.Or(v.Errors[d.Name], db.Error), v.Warnings[d.Name]
 			AddDatabaseStatus(&place, db, state)
 		}
 		places = append(places, place)
 	}
 	return places
+}
+
+// endsWithOwnCommit reports whether the last logged transaction of a database comes from lsnode, not from the WAL.
+func (a *Archives) endsWithOwnCommit(name string) bool {
+	last, _ := a.Shared.TXLog.LastHeader(name)
+	return last.Kind == walstream.KindPages && last.Place == (walstream.Place{})
 }
 
 // primaryDatabaseStatus returns the archive status of one database as the primary sees it. Set empty to true if

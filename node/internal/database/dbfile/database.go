@@ -125,6 +125,9 @@ type Database struct {
 	fsyncs    batch.Group[struct{}]           // batches concurrent SyncFiles calls
 	flushes   batch.Group[walstream.Position] // batches concurrent FlushShared calls
 
+	// SchemaRenewal is the last transaction that [Database.RenewSchema] logged in this process, or nil.
+	SchemaRenewal atomic.Pointer[walstream.Header]
+
 	OpenedAt atomic.Pointer[time.Time] // When this process last made the database writable; nil if it never has.
 	// ClosedAt is a [Clock] time at which the database was still read-only, or 0. This node sets it just before
 	// it lets applications write, so their commits come after that time. A canceled switchover does not change

@@ -60,6 +60,7 @@ func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last 
 	if err := ship(txn); err != nil {
 		return last, err
 	}
+	d.SchemaRenewal.Store(&h)
 	return h, d.ApplyLogged(ctx, txn)
 }
 

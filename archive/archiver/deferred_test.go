@@ -1,0 +1,78 @@
+package archiver
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+)
+
+// addNeighbors makes the archiver count n other databases, which run no jobs.
+func (w *world) addNeighbors(n int) {
+	a := w.archiver
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range n {
+		a.databases[fmt.Sprint("neighbor", i)] = &Database{a: a, forgotten: true, plan: &planner{}}
+	}
+}
+
+func TestOnlySchemaRenewalsOfManyDatabasesAreDeferred(t *testing.T) {
+	for _, tt := range []struct {
+		name          string
+		neighbors     int
+		before, after int // unarchived commits around the renewal
+		then          func(*world)
+		deferred      bool
+	}{
+		{name: "idle", neighbors: 1000, deferred: true},
+		{name: "few databases", neighbors: 5},
+		{name: "commit of the old primary", neighbors: 1000, before: 1},
+		{name: "commit before the registration", neighbors: 1000, after: 1},
+		{name: "new commit", neighbors: 1000, then: (*world).commit},
+		{name: "sync", neighbors: 1000, then: func(w *world) {
+			began := time.Now()
+			if err := w.archiver.FlushVerified(w.t.Context(), testDB); err != nil || time.Since(began) > 0 {
+				w.t.Errorf("flush: %v after %v", err, time.Since(began))
+			}
+		}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.newTerm(testPolicy())
+				w.run(time.Minute, time.Minute)
+				w.newTerm(testPolicy())
+				w.addNeighbors(tt.neighbors)
+				a := w.archiver
+				a.Forget(testDB)
+				w.archiver = nil // or a commit would register the database
+				for range tt.before + 1 {
+					w.commit()
+				}
+				w.renewal, _ = w.log.LastHeader(testDB)
+				for range tt.after {
+					w.commit()
+				}
+				requests := func() int { return w.requestCount(store.KindPut, store.KindList, store.KindGet, store.KindHead) }
+				before := requests()
+				w.archiver = a
+				if a.Database(testDB); tt.then != nil {
+					tt.then(w)
+				}
+				if s := a.Status(testDB); tt.deferred && !s.Since.IsZero() {
+					w.t.Errorf("status %+v, want no lag", s)
+				}
+				time.Sleep(testPolicy().Segment + time.Millisecond)
+				if tt.deferred {
+					if time.Sleep(30 * time.Second); requests() != before {
+						w.t.Errorf("%d requests, want none yet", requests()-before)
+					}
+					time.Sleep(30 * time.Second)
+				}
+				w.wantRestored(restore.Target{}, w.pos.TXID)
+			})
+		})
+	}
+}
