@@ -34,21 +34,41 @@ type epochFolder struct {
 
 // list reads the names and modification times of the folder's objects into f.
 func (f *epochFolder) list(ctx context.Context, s store.Store, db string) error {
-	dir := layout.EpochFolder(db, f.Epoch.Epoch, s.Directory())
-	levels := map[string]layout.Level{}
-	for _, l := range layout.Levels() {
-		levels[dir.Level(l)], f.levels[l] = l, nil
+	return listObjects(ctx, s, db, []*epochFolder{f})
+}
+
+// listObjects is [epochFolder.list] for several folders of a database. They share one listing, because each
+// restart adds a folder, and a request costs the same for one object as for a thousand.
+func listObjects(ctx context.Context, s store.Store, db string, folders []*epochFolder) error {
+	if len(folders) == 0 {
+		return nil
 	}
-	f.manifestWritten = time.Time{}
-	for o, err := range s.List(ctx, dir.Prefix+"/", "", false) {
-		if err != nil {
-			return fmt.Errorf("list %s: %w", dir.Prefix, err)
+	type level struct {
+		folder *epochFolder
+		number layout.Level
+	}
+	levels, manifests := map[string]level{}, map[string]*epochFolder{}
+	for _, f := range folders {
+		dir := layout.EpochFolder(db, f.Epoch.Epoch, s.Directory())
+		for _, l := range layout.Levels() {
+			levels[dir.Level(l)], f.levels[l] = level{f, l}, nil
 		}
-		if o.Key == dir.Manifest() {
+		manifests[dir.Manifest()], f.manifestWritten = f, time.Time{}
+	}
+	within := db
+	if len(folders) == 1 {
+		within = layout.EpochFolder(db, folders[0].Epoch.Epoch, s.Directory()).Prefix
+	}
+	for o, err := range s.List(ctx, within+"/", "", false) {
+		if err != nil {
+			return fmt.Errorf("list %s: %w", within, err)
+		}
+		if f := manifests[o.Key]; f != nil {
 			f.manifestWritten = o.Modified
 		}
 		prefix, name := path.Split(o.Key)
-		if l, ok := levels[prefix]; ok {
+		if in, ok := levels[prefix]; ok {
+			f, l := in.folder, in.number
 			if segment, err := layout.ParseName(l, name); err == nil && f.of.Contains(f.Epoch.Epoch, segment.Max) {
 				f.levels[l] = append(f.levels[l], layout.Listed{Segment: segment, Written: o.Modified})
 			}
@@ -99,16 +119,18 @@ func listFolders(ctx context.Context, s store.Store, db string) (folders []*epoc
 		if err != nil && !f.unreadable {
 			return nil, "", fmt.Errorf("%s: %w", key, err)
 		}
-		if err := f.list(ctx, s, db); err != nil {
-			return nil, "", err
-		}
-		if current.Shares(epoch) && len(f.keys(layout.Folder{}, Range{Folder: true})) == 0 {
-			break
-		}
-		if !f.unreadable || !f.newest().IsZero() { // some stores list directories that have become empty
-			folders = append(folders, f)
-		}
+		folders = append(folders, f)
 	}
+	if err := listObjects(ctx, s, db, folders); err != nil {
+		return nil, "", err
+	}
+	if i := slices.IndexFunc(folders, func(f *epochFolder) bool {
+		return current.Shares(f.Epoch.Epoch) && len(f.keys(layout.Folder{}, Range{Folder: true})) == 0
+	}); i >= 0 {
+		folders, corrupt = folders[:i], ""
+	}
+	// Some stores list directories that have become empty.
+	folders = slices.DeleteFunc(folders, func(f *epochFolder) bool { return f.unreadable && f.newest().IsZero() })
 	slices.Reverse(folders)
 	setChainLimits(folders)
 	return folders, corrupt, nil
