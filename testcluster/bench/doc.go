@@ -20,6 +20,7 @@
 //	changes     write overhead of the change log, and latency of change events
 //	proxy       requests per second through a follower's proxy, against Caddy
 //	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)
+//	tenant-archive  only the archive's share of "tenants": monthly requests and disaster recovery (-tenants)
 //	sql         point reads and durable inserts against rqlite, write latency, and the cost of remote readers
 //	sync        commits durable on a quorum with 1, 4 and 16 clients, against rqlite
 //	reads       reads per second on a follower, against a plain database under the same writes

@@ -31,6 +31,7 @@ var parts = []part{
 		(*bench).changes},
 	{"proxy", "requests a second through a follower's proxy, beside Caddy", (*bench).proxy},
 	{"tenants", "the proxy's cost and guarantees with one database per tenant", (*bench).tenants},
+	{"tenant-archive", "a tenant's monthly archive requests, and disaster recovery of all tenants", (*bench).tenantArchive},
 	{"sql", "point reads and durable inserts beside rqlite's, the latency of writes, and commits beside 16 remote readers",
 		(*bench).sql},
 	{"sync", "commits that are durable on a majority, beside rqlite's writes", (*bench).syncs},

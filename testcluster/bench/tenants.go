@@ -21,7 +21,13 @@ func (b *bench) tenants(ctx context.Context) error {
 	if err := b.tenantChanges(ctx); err != nil {
 		return err
 	}
-	return b.tenantRequests(ctx)
+	if err := b.tenantRequests(ctx); err != nil {
+		return err
+	}
+	if b.Parts == "all" || strings.Contains(b.Parts, "tenant-archive") {
+		return nil // it runs as a part of its own
+	}
+	return b.tenantArchive(ctx)
 }
 
 // tenantRequests measures requests and signups.
