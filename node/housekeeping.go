@@ -43,6 +43,9 @@ func (n *Node) housekeeping(ctx context.Context) error {
 		if err := n.shared.TXLog.Sync(ctx); errors.Is(err, txlog.ErrFailed) && n.disks.Probe() == nil {
 			return fmt.Errorf("stopping: %w; restart the node once the disk is repaired", err)
 		}
+		if busy {
+			n.archiveRenewals()
+		}
 		n.trimLog(ctx)
 		retained.CloseDeleted()
 	}

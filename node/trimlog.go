@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"path/filepath"
+	"slices"
 
+	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -58,6 +60,29 @@ func (n *Node) trimLog(ctx context.Context) {
 			if err := b.FlushTable(context.Background()); err != nil {
 				n.log.Warn("cannot flush page checksums", "database", d.Database, "error", err)
 			}
+		}
+	}
+}
+
+// archiveRenewals starts the uploads that the archiver has deferred after a failover, once other databases have filled
+// a quarter of the log. If the log dropped those transactions, every idle database would need a new snapshot.
+func (n *Node) archiveRenewals() {
+	r := n.roles.Session()
+	if r == nil || r.Archiver == nil {
+		return
+	}
+	limit := space.Limit(n.cfg.DataDir, 0, n.cfg.LogBytes) / 4
+	for _, d := range n.databases.All() {
+		h := d.SchemaRenewal.Load()
+		if h == nil || h.Post.Epoch != r.Epoch {
+			continue
+		}
+		all := r.Archiver.Status(d.Name)
+		if !slices.ContainsFunc(all, func(s archiver.Status) bool { return s.TXID < h.Post.TXID }) {
+			d.SchemaRenewal.CompareAndSwap(h, nil)
+		} else if slices.ContainsFunc(all, func(s archiver.Status) bool { return s.Transactions > 0 }) &&
+			n.shared.TXLog.Grown(d.Name, h.Pre) > limit {
+			r.Archiver.Database(d.Name).Touch(0)
 		}
 	}
 }

@@ -1,11 +1,14 @@
 package node
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
@@ -77,4 +80,35 @@ func TestChangeLogKeepsAheadOfTrimming(t *testing.T) {
 		dbtest.Must(t, err)
 	}
 	h.waitFor("another checkpoint", func() bool { return checkpoint() != before })
+}
+
+func TestGrowingLogEndsDeferralOfUploads(t *testing.T) {
+	virtualtest.Run(t, testGrowingLogEndsDeferralOfUploads)
+}
+
+func testGrowingLogEndsDeferralOfUploads(t *testing.T) {
+	h := newTenantHost(t, t.TempDir(), "n1")
+	h.cfg.LogBytes, h.cfg.Changes = 4<<20, nil
+	dbtest.CreateTable(t, h.path("idle"))
+	h.start().create("busy", 4096, 1)
+	n := h.node.Load()
+	h.waitFor("the archive's report", func() bool { return len(n.cluster.State().Archive["idle"]) > 0 })
+	// Present a commit to the archiver as the renewal of the last of many databases.
+	archiver, idle := n.roles.Session().Archiver, n.databases.Known("idle")
+	archiver.Forget("idle")
+	dbtest.SQLite(t, idle.Path, "PRAGMA busy_timeout=10000; PRAGMA user_version=1")
+	_, err := idle.Flush(t.Context())
+	dbtest.Must(t, err)
+	renewal, _ := n.shared.TXLog.LastHeader("idle")
+	idle.SchemaRenewal.Store(&renewal)
+	for i := range 5000 {
+		archiver.Database(fmt.Sprint("t", i))
+	}
+	archiver.Database("idle")
+	archived := func() bool { return archiver.Status("idle")[0].Transactions == 0 }
+	if time.Sleep(3 * housekeepingInterval); archived() {
+		t.Fatal("the upload was not deferred")
+	}
+	dbtest.SQLite(t, h.path("busy"), "PRAGMA busy_timeout=10000; INSERT INTO t VALUES(randomblob(1500000))")
+	h.waitFor("the upload", archived)
 }
