@@ -58,3 +58,15 @@ func TestMessagesFitAtTheMaximumOfDatabases(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyNewNamesAreRejectedAtTheMaximumOfDeletedNames(t *testing.T) {
+	s := state.State{Databases: []string{"live"}, Deleted: map[string]state.Position{}}
+	for i := range catalog.MaxDeletedNames {
+		s.Deleted[fmt.Sprint(i)] = dbtest.At(1, 1)
+	}
+	for name, accepted := range map[string]bool{"live": true, "7": true, "new": false} {
+		if err := catalog.CheckRoom(&s, name); (err == nil) != accepted {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

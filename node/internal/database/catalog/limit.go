@@ -11,9 +11,20 @@ import (
 // and an election's history. Both leave room for the few by which concurrent adoptions can exceed the maximum.
 const MaxDatabases = 5000
 
+// MaxDeletedNames limits the names of deleted databases, which the cluster state retains permanently. They then take at
+// most half of the largest Raft snapshot that a node loads.
+const MaxDeletedNames = 500_000
+
 // CheckRoom returns an error if the named database would be one too many.
 func CheckRoom(s *state.State, name string) error {
-	if len(s.Databases)+len(s.Unregistered) < MaxDatabases || s.IsRegistered(name) || s.IsUnregistered(name) {
+	_, reused := s.Deleted[name]
+	switch {
+	case s.IsRegistered(name), s.IsUnregistered(name):
+		return nil
+	case len(s.Deleted) >= MaxDeletedNames && !reused:
+		return fmt.Errorf("add database %s: the cluster has reached the maximum of %d deleted names; "+
+			"reuse one of them, or use another cluster", name, MaxDeletedNames)
+	case len(s.Databases)+len(s.Unregistered) < MaxDatabases:
 		return nil
 	}
 	return fmt.Errorf("add database %s: the cluster has reached the maximum of %d databases, including unregistered ones; "+
