@@ -39,6 +39,9 @@ const (
 	// check finds more than maxLate new long scheduling delays. The limit is small because the Go runtime
 	// measures only a fraction of all delays.
 	maxLate = 3
+	// A process with more than manyGoroutines, which means hundreds of databases, keeps all processors. The mapped
+	// wal-indexes of idle databases get paged out, and a page fault would block the only processor, and with it the lease.
+	manyGoroutines = 2000
 )
 
 // process holds the package's state. It is global because GOMAXPROCS is.
@@ -96,7 +99,7 @@ func adapt(ctx context.Context, cpuTime func() time.Duration, late func() uint64
 		now, usedNow, waitedNow := time.Now(), cpuTime(), late()
 		process.Lock()
 		process.load.addSample(float64(usedNow-used)/float64(now.Sub(last)), waitedNow-waited)
-		low = process.load.low
+		low = process.load.low && runtime.NumGoroutine() <= manyGoroutines
 		setLocked(low)
 		process.Unlock()
 		last, used, waited = now, usedNow, waitedNow

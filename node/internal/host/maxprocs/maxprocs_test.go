@@ -69,6 +69,13 @@ func TestAdapt(t *testing.T) {
 		t.Errorf("GOMAXPROCS is %d in a rush, want %d", now, all)
 	}
 	until(1)
+	parked := make(chan struct{})
+	for range manyGoroutines {
+		go func() { <-parked }()
+	}
+	until(all)
+	close(parked)
+	until(1)
 	stop()
 	<-ended
 	if now := runtime.GOMAXPROCS(0); now != all {
