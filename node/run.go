@@ -117,6 +117,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
 		ReadReplica: cfg.Nonvoter,
 		NodeName:    cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
+		UnfenceLimiter: make(dbfile.Limiter, dbfile.UnfenceSlots),
 	}
 	if cfg.FileMode != config.DefaultFileMode { // by default, leave the mode of an application's own file unchanged
 		n.shared.FileMode = cfg.FileMode

@@ -229,7 +229,7 @@ func (r *Primary) notCreated(err error) bool {
 // such as a deleted WAL.
 func (r *Primary) runOnce(ctx context.Context) (err error) {
 	var c *capture.Capture
-	release := r.Database.OpenLimiter.AcquireBriefly(ctx)
+	release := r.Database.PrimaryLimiter().AcquireBriefly(ctx)
 	r.passTurn()
 	// Call r.begin on a temporary goroutine, so that the stack of this long-lived goroutine stays small.
 	sqlitedb.Apart(func() { c, err = r.begin(ctx) })
@@ -540,8 +540,7 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 // Busy reports whether databases are queuing to be opened, as after a failover with many tenants. Capture then
 // postpones the checkpoints of idle databases, whose fsyncs would delay the others.
 func (r *Primary) Busy() bool {
-	slots := r.Database.OpenLimiter
-	return slots != nil && len(slots) == cap(slots)
+	return len(r.Database.UnfenceLimiter) > cap(r.Database.UnfenceLimiter)/2
 }
 
 // ship appends a transaction to the log and then sends it to the followers. Logging comes first, so that a

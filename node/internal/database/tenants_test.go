@@ -99,3 +99,15 @@ func TestQueuedPrimariesOpenInOrder(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyIntactReplicasOpenUnderTheWideLimiter(t *testing.T) {
+	t.Parallel()
+	primary, follower, _, stop := followed(t)
+	stop()
+	for s, wide := range map[*testNode]bool{follower: true, primary: false, newTestNode(t): false} {
+		s.d.UnfenceLimiter = make(dbfile.Limiter, dbfile.UnfenceSlots)
+		if got := s.d.PrimaryLimiter() == s.d.UnfenceLimiter; got != wide {
+			t.Errorf("%s uses the wide limiter: %t, want %t", s.path, got, wide)
+		}
+	}
+}

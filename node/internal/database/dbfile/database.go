@@ -67,6 +67,8 @@ type Shared struct {
 	ReadReplica  bool // the node never votes
 	OpenLimiter  Limiter
 	FetchLimiter Limiter // limits concurrent downloads and repairs of replicas
+	// UnfenceLimiter replaces OpenLimiter for the intact replicas of a new primary.
+	UnfenceLimiter Limiter
 	// FirstTXID returns the TXID with which a new database starts. It is above 1 if a deleted database had the
 	// name. It may be nil.
 	FirstTXID func(name string) walstream.TXID

@@ -13,6 +13,9 @@ type Limiter chan struct{}
 const (
 	// limiterSlots is the number of operations that a Limiter admits at once.
 	limiterSlots = 4
+	// UnfenceSlots is the size of [Shared.UnfenceLimiter]. Making an intact replica writable takes little CPU time but
+	// two fsyncs, and the kernel serves concurrent fsyncs with one journal commit and disk flush.
+	UnfenceSlots = 32
 	// maxSlotHold is the longest time that [Limiter.AcquireBriefly] holds a slot, so that a blocked operation
 	// does not stall the others.
 	maxSlotHold = 200 * time.Millisecond
@@ -49,4 +52,14 @@ func (t Limiter) AcquireBriefly(ctx context.Context) (done func()) {
 		late.Stop()
 		end()
 	}
+}
+
+// PrimaryLimiter returns the Limiter under which a primary opens the database. Only an intact replica needs no scan.
+func (d *Database) PrimaryLimiter() Limiter {
+	if d.IsOpen() {
+		if r, err := d.record(); err == nil && r.Mine && !r.Open && !r.Position.IsZero() {
+			return d.UnfenceLimiter
+		}
+	}
+	return d.OpenLimiter
 }
