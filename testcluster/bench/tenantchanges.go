@@ -87,10 +87,16 @@ func (b *bench) changeCosts(ctx context.Context, name string, tenants int) (cost
 // failUnderLoad kills the primary and its guard, and measures until the waiting clients have their responses. The
 // proxies hold them until every tenant is writable.
 func (b *bench) failUnderLoad(ctx context.Context, s *tenantSite) error {
-	if _, err := s.settle(ctx, nil); err != nil {
+	primary, err := s.settle(ctx, nil)
+	if err != nil {
 		return err
 	}
-	awaitIdle(ctx, s.processes())
+	// The uploads that the previous failover has deferred would otherwise count toward this one.
+	for ; ctx.Err() == nil; pause(ctx, 2*time.Second) {
+		if st, err := primary.Status(ctx); err == nil && st.Archive.State == "ok" {
+			break
+		}
+	}
 	old, before, err := s.awaitServed(ctx, 0)
 	if err != nil {
 		return err
