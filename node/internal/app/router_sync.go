@@ -60,7 +60,7 @@ func (r *router) flush(ctx context.Context, name string, thorough bool) error {
 		r.Shared.Nominees.Remove(name, ticket)
 		return nil
 	}
-	if ticket == 0 && !(thorough && r.few()) { // another request has flushed it
+	if r.flushedByOthers(name, thorough) {
 		return nil
 	}
 	if d == nil || !d.Captured() {
@@ -75,6 +75,11 @@ func (r *router) flush(ctx context.Context, name string, thorough bool) error {
 		r.Shared.Nominees.Remove(name, ticket)
 	}
 	return err
+}
+
+// flushedByOthers reports whether another request has withdrawn a database's nomination, and that suffices.
+func (r *router) flushedByOthers(name string, thorough bool) bool {
+	return r.Shared.Nominees.Ticket(name) == 0 && !(thorough && r.few())
 }
 
 // retired reports whether a database that is not being replicated needs no more checks. It is nominated again if a
@@ -94,6 +99,8 @@ func (r *router) tryFlush(ctx context.Context, name string, thorough bool) error
 	_, slow := r.slow.Load(name)
 	if slow {
 		patience = slowPatience
+	} else if r.flushedByOthers(name, thorough) { // after a failover, every held request gets here for every database
+		return nil
 	}
 	brief, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

@@ -453,8 +453,11 @@ func (b *Barrier) Holds(term context.Context, node string) bool {
 	for db, pos := range b.acked {
 		if have := b.durable[node][db]; (have.Epoch != pos.Epoch || have.TXID < pos.TXID) && b.Replicated(db) {
 			b.askAllLocked(catchUpWindow)
-			b.catchingUp[node] = true
-			b.requestLocked(term, []string{node})
+			// A joining node is not asked, and listing what it lacks would visit every database at each call.
+			if b.neededLocked(node, true, true) {
+				b.catchingUp[node] = true
+				b.requestLocked(term, []string{node})
+			}
 			return false
 		}
 	}
