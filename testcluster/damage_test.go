@@ -166,7 +166,8 @@ func TestDamageIsRepaired(t *testing.T) {
 			// report. So also count the log messages about damage.
 			seen := func() (count int) {
 				log := n.LogTail(1 << 30)
-				for _, output := range []string{"damage is repaired", "it was overwritten", "pages were modified outside SQLite", "written to outside SQLite"} {
+				for _, output := range []string{"damage is repaired", "it was overwritten", "pages were modified outside SQLite",
+					"written to outside SQLite", "is not fenced; comparing it"} {
 					count += strings.Count(log, output)
 				}
 				return count

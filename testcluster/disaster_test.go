@@ -183,12 +183,13 @@ func (a *archived) digest(n *testcluster.Node) app.Digest {
 	return d
 }
 
-// hashObjects returns a hash of the names and contents of all objects in the archive.
+// hashObjects returns a hash of the names and contents of all objects in the archive. It omits probe objects, which
+// remain if a node stops while it checks the store.
 func (a *archived) hashObjects() string {
 	a.t.Helper()
 	h := sha256.New()
 	a.must(filepath.WalkDir(a.dir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || e.IsDir() {
+		if err != nil || e.IsDir() || strings.Contains(path, "lsnode-check-") {
 			return err
 		}
 		text, err := os.ReadFile(path)
