@@ -49,6 +49,9 @@ func serveTenants(dir string) http.HandlerFunc {
 		case http.MethodPost:
 			statement = "INSERT INTO t VALUES(1)"
 		}
+		if other := r.URL.Query().Get("also"); other != "" {
+			serveTenants(dir)(httptest.NewRecorder(), httptest.NewRequest(r.Method, "/"+other, nil))
+		}
 		rows := 0
 		db, err := sql.Open("sqlite3", "file:"+path+"?_busy_timeout=20000&mode="+mode)
 		if err == nil {
@@ -136,6 +139,7 @@ func TestProxyWithTenants(t *testing.T) {
 	w := newTenantTrio(t)
 	w.subtest("signups are durable and readable everywhere", tenantSignups)
 	w.subtest("a signup outlasts a host that hangs", signupWithHungHost)
+	w.subtest("one request syncs several tenants", severalTenantsInOneRequest)
 	w.subtest("a quiet tenant is not visited", quietTenants)
 	w.subtest("trouble affects only its tenant", troubledTenants)
 	w.subtest("an import fails no other write", tenantImports)
@@ -172,6 +176,16 @@ func tenantSignups(t *testing.T, w *trio) {
 	b.want(primary, http.MethodPut, "deleted", http.StatusOK, 1)
 	w.wantOnMajority(primary, "deleted--app")
 	b.want(followers[0], http.MethodGet, "deleted", http.StatusOK, 1)
+}
+
+// An earlier sync of a tenant must not count for its next commit.
+func severalTenantsInOneRequest(t *testing.T, w *trio) {
+	primary, b := w.primary(), newTenantBrowser(t)
+	for rows, method := 1, http.MethodPut; rows < 6; rows, method = rows+1, http.MethodPost {
+		b.want(primary, method, "payer?also=payee", http.StatusOK, rows)
+		w.wantOnMajority(primary, "payer--app")
+		w.wantOnMajority(primary, "payee--app")
+	}
 }
 
 func signupWithHungHost(t *testing.T, w *trio) {

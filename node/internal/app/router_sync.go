@@ -60,7 +60,7 @@ func (r *router) flush(ctx context.Context, name string, thorough bool) error {
 		r.Shared.Nominees.Remove(name, ticket)
 		return nil
 	}
-	if r.flushedByOthers(name, thorough) {
+	if r.flushedByOthers(ticket, thorough) {
 		return nil
 	}
 	if d == nil || !d.Captured() {
@@ -78,8 +78,8 @@ func (r *router) flush(ctx context.Context, name string, thorough bool) error {
 }
 
 // flushedByOthers reports whether another request has withdrawn a database's nomination, and that suffices.
-func (r *router) flushedByOthers(name string, thorough bool) bool {
-	return r.Shared.Nominees.Ticket(name) == 0 && !(thorough && r.few())
+func (r *router) flushedByOthers(ticket uint64, thorough bool) bool {
+	return ticket == 0 && !(thorough && r.few())
 }
 
 // retired reports whether a database that is not being replicated needs no more checks. It is nominated again if a
@@ -99,8 +99,8 @@ func (r *router) tryFlush(ctx context.Context, name string, thorough bool) error
 	_, slow := r.slow.Load(name)
 	if slow {
 		patience = slowPatience
-	} else if r.flushedByOthers(name, thorough) { // after a failover, every held request gets here for every database
-		return nil
+	} else if r.flushedByOthers(r.Shared.Nominees.Ticket(name), thorough) {
+		return nil // after a failover, every held request gets here for every database
 	}
 	brief, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -238,7 +238,10 @@ func (w *syncWindow) sync(ctx context.Context) (err error) {
 		group, ctx := errgroup.WithContext(ctx)
 		group.SetLimit(maxConcurrentSyncs)
 		for _, name := range names {
-			group.Go(func() error { return w.syncOne(ctx, name) })
+			// Concurrent requests have each other's commits in their windows.
+			if d := w.Databases.Known(name); d == nil || !d.LogSynced(w.term.Epoch) {
+				group.Go(func() error { return w.syncOne(ctx, name) })
+			}
 		}
 		err = group.Wait()
 	}

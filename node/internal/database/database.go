@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/host/batch"
 	"github.com/lsnode/lsnode/node/internal/metrics"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // Database is one replicated database on this node. The embedded [dbfile.Database] holds its local state.
@@ -19,6 +20,8 @@ type Database struct {
 	Syncs      batch.Group[api.Synced] // Batches concurrent requests to wait until a quorum has the commits on disk.
 	RollbackMu vtime.Mutex             // Held while an operator rolls the database back to an earlier state.
 	InDirtySet atomic.Bool             // set while the database is on the node's list of changed databases
+	// LastSync is the result of the last successful sync on this node, or nil.
+	LastSync atomic.Pointer[walstream.Position]
 	// Disowned is set before a database is removed whose path now belongs to another database, or to none. The file at
 	// the path is then not fenced.
 	Disowned atomic.Bool
@@ -57,3 +60,10 @@ var ErrLost = errors.New("no node that answers has a copy of it; start a node th
 	"if none is left, remove the lost hosts (lsnode remove), run lsnode unregister, " +
 	"put a backup at the database's path on the primary " +
 	"(lsnode restore creates one from an archive), and run lsnode register")
+
+// LogSynced reports whether a sync in the given epoch has confirmed every logged commit, and capture is healthy. It
+// does not check the WAL for newer commits.
+func (d *Database) LogSynced(epoch walstream.Epoch) bool {
+	pos := d.LastSync.Load()
+	return pos != nil && pos.Epoch == epoch && *pos == d.TXLog.Last(d.Name) && d.Captured() && !d.Unexplained()
+}

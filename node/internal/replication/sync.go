@@ -90,6 +90,7 @@ func (c *Syncer) syncOnce(ctx context.Context, r *role.Session, d *database.Data
 		d.Counts.SyncErrors.Inc()
 		return api.Synced{}, c.notSynced(r, d.Name, pos, nodes, err)
 	}
+	d.LastSync.Store(&pos)
 	return api.Synced{Bookmark: pos.Bookmark(), TXID: pos.TXID.String(), Nodes: c.NodeNames(nodes)}, nil
 }
 

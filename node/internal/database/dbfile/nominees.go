@@ -34,7 +34,7 @@ func (n *Nominees) Add(name string) {
 func (n *Nominees) Names() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.Collect(maps.Keys(n.tickets))
+	return slices.AppendSeq(make([]string, 0, len(n.tickets)), maps.Keys(n.tickets))
 }
 
 // Ticket identifies a database's latest nomination. It is 0 if the database is not nominated.
