@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
 func TestLogKeepsWhatIsNeeded(t *testing.T) {
@@ -111,4 +113,29 @@ func testGrowingLogEndsDeferralOfUploads(t *testing.T) {
 	}
 	dbtest.SQLite(t, h.path("busy"), "PRAGMA busy_timeout=10000; INSERT INTO t VALUES(randomblob(1500000))")
 	h.waitFor("the upload", archived)
+}
+
+func TestDroppingArchivedCommitsRaisesNoWarning(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := startPairWithArchive(t)
+		l.pass(10 * time.Second)
+		primary := l.primary.node()
+		drop := func(n *Node, to walstream.TXID) (warned bool) {
+			n.archives.CountEarlyDrops(txlog.Dropped{Database: "app", To: dbtest.At(1, to), Early: true})
+			l.log.mu.Lock()
+			defer l.log.mu.Unlock()
+			return strings.Contains(l.log.text.String(), "dropped unarchived commits")
+		}
+		for range 5 { // spans several uploads, of which Raft records only some
+			l.pass(time.Second)
+			for _, h := range l.hosts {
+				if drop(h.node(), primary.roles.Session().Archiver.Status("app")[0].TXID) {
+					l.fail("%s warns of archived commits", h)
+				}
+			}
+		}
+		if !drop(primary, primary.shared.TXLog.Last("app").TXID+1) {
+			l.fail("no warning of an unarchived commit")
+		}
+	})
 }

@@ -3,6 +3,7 @@ package archiving
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
@@ -34,13 +35,14 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 		return a.reportedStatus(session != nil, now)
 	}
 	var places []api.ArchivePlace
+	databases := a.Databases.All()
 	for _, s := range a.destinations {
 		v := a.accesses[s.index].Load().verdict(uint64(session.Epoch))
 		places = append(places, api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason,
-			Retention: s.retainer.Load().status()})
+			Retention: s.retainer.Load().status(), Databases: slices.Grow([]api.ArchiveDatabase(nil), len(databases))})
 	}
 	interval := a.Policy().Segment
-	for _, d := range a.Databases.All() {
+	for _, d := range databases {
 		empty := a.Shared.TXLog.Last(d.Name).TXID == 0
 		for i, s := range session.Archiver.Status(d.Name) {
 			db, state := primaryDatabaseStatus(d.Name, s, empty, interval, now)
@@ -165,6 +167,15 @@ func (a *Archives) ArchivedTXIDs() func(db string) walstream.TXID {
 	}
 }
 
+// uploaded returns the last commit that this primary has archived in a destination, or 0 on another node. The reports
+// in Raft are several seconds older.
+func (a *Archives) uploaded(db string, place int) walstream.TXID {
+	if session := a.Roles.Session(); session != nil && session.Archiver != nil {
+		return session.Archiver.At(place).Status(db).TXID
+	}
+	return 0
+}
+
 // CountEarlyDrops updates a metric when the transaction log reaches its size limit and drops commits that it
 // was asked to retain. Without an archive, all such commits are counted. With an archive, only unarchived
 // commits are counted, and a warning is logged.
@@ -177,7 +188,12 @@ func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 		reports := a.reports()
 		// Do not count dropped commits that some archive destination already has.
 		for place := range a.destinations {
-			from = max(from, a.report(reports, d.Database, place).TXID)
+			from = max(from, a.report(reports, d.Database, place).TXID, a.uploaded(d.Database, place))
+			// A follower's log matters to the archive only while the primary has trouble archiving.
+			v := a.primaryVerdicts.Load().forDestination(a.Config.Archives(), place, a.Cluster.State().Primary, time.Now())
+			if v.State == api.ArchiveOK {
+				return
+			}
 		}
 	}
 	if d.To.TXID <= from {
