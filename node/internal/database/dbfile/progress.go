@@ -91,11 +91,21 @@ func (p *Progress) SetState(state api.State, err error) {
 	p.mu.Lock()
 	was := p.state
 	p.state, p.err, p.copied, p.undecided = state, text, api.Progress{}, undecided
+	if state == api.StatePrimary { // After a demotion, the whole term would otherwise count as lag.
+		p.Current, p.marks = time.Time{}, nil
+	}
 	p.reportLocked()
 	p.mu.Unlock()
 	if was != state && p.OnStateChange != nil {
 		p.OnStateChange(was, state, text)
 	}
+}
+
+// State returns the database's state, more cheaply than [Progress.Status].
+func (p *Progress) State() api.State {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state
 }
 
 // NotCreated reports whether the database is only waiting for an application to create it.

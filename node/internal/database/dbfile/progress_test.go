@@ -154,3 +154,13 @@ func (p *Progress) lag(now time.Time) (time.Duration, bool) {
 	defer p.mu.Unlock()
 	return p.lagLocked(now), !p.Current.IsZero()
 }
+
+func TestTermAsPrimaryDoesNotCountAsLag(t *testing.T) {
+	p, now := NewProgress(), time.Now()
+	p.ObservePrimary(walstream.Position{}, now)
+	p.SetState(api.StatePrimary, nil)
+	p.SetState(api.StateCatchingUp, nil)
+	if s := p.Status("app", "", now.Add(time.Hour)); !s.LagUnknown || s.LagMS != 0 {
+		t.Errorf("a former primary reports a lag of %v ms", s.LagMS)
+	}
+}
