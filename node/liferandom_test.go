@@ -238,7 +238,7 @@ func (l *randomLife) loseFile() {
 	if one := draw(l.rand, lost...); l.chance(50) {
 		lost = []*lifeDatabase{one}
 	}
-	// After a fault, the file of one other voter may have diverged.
+	// After a fault, the file of one other voter may have diverged, and its log may lack the pages to undo that.
 	spares := len(l.where(func(o *lifeHost) bool { return o != h && !o.cfg.Witness && slices.Contains(l.voters, o.id) }))
 	if len(l.voters) >= 3 && (spares > 1 || l.events == 0) && l.intact() && len(l.commands) == 0 {
 		l.loseFiles(h, lost...)

@@ -232,6 +232,22 @@ func TestCandidateWithoutFileWaitsUntilAllNodesRespond(t *testing.T) {
 	})
 }
 
+// With a second database, the candidate does not wait. The last primary returns and undoes its unreplicated commit.
+func TestOnlyFileIsUsedAfterQuarantine(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{}, Config{Witness: true})
+		l.createDatabase(h[0], "tenant")
+		l.pass(5 * time.Second)
+		l.cut(h[:1], h[1:])
+		l.pass(stepsPerUse * lifeStep)
+		h[0].crash(true)
+		l.loseFiles(h[1], l.databases[0])
+		l.await("a new primary", func() bool { return l.primary == h[1] })
+		l.repair()
+		l.audit()
+	})
+}
+
 // The test is not parallel, because other tests close the deleted files of the whole process.
 func TestEmbeddedNodeClosesDeletedDatabase(t *testing.T) {
 	virtualtest.RunSub(t, "primary and follower", func(t *testing.T) {

@@ -214,6 +214,11 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	case err == nil && repair:
 		f.Database.Progress.SetState(api.StateRepairing, nil)
 		err = f.Database.repair(ctx, f.Upstream.Epoch, f.Upstream.Dial(f.Upstream.Primary), f.Upstream.timeline(), found)
+		// The primary has lost its file, so this may be the only one. If the log can undo the quarantined commits, the
+		// primary can copy the result.
+		if errors.Is(err, pull.ErrUnknownDatabase) && f.Database.LacksReplica() {
+			err = errors.Join(err, f.Database.RepairFromLog(ctx))
+		}
 	case err == nil:
 		err = f.Database.finishMerge(ctx)
 	}
