@@ -25,6 +25,8 @@ var laneConcurrency = [lanes]int{laneUpload: 4, laneMaintenance: 2, laneTest: 1}
 type Archiver struct {
 	cfg  Config
 	wake chan struct{}
+	// opening estimates how long this primary takes to open its databases. Work that can wait does so for that long.
+	opening time.Duration
 
 	mu        sync.Mutex
 	databases map[string]*Database // guarded by mu
@@ -123,8 +125,18 @@ func New(cfg Config) *Archiver {
 	if cfg.DeleteStore == nil {
 		cfg.DeleteStore = func(ctx context.Context) (store.Store, error) { return cfg.Node.Store(ctx) }
 	}
-	return &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}, marks: map[string]*marked{}}
+	a := &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}, marks: map[string]*marked{}}
+	if cfg.Registry != nil {
+		names, _ := cfg.Registry.Names()
+		a.opening = min(time.Duration(len(names))*openEach, maxOpening)
+	}
+	return a
 }
+
+const (
+	openEach   = 5 * time.Millisecond // generous estimate of the time that a new primary needs to open one database
+	maxOpening = 25 * time.Second     // the registry also lists deleted databases
+)
 
 // A failover renews the schema version of every database. If an archive lacks nothing else, the upload for the nth
 // database waits for n*renewalEach, so that thousands of idle databases delay neither the failover nor the uploads of
@@ -156,11 +168,11 @@ func (a *Archiver) Database(name string) *Database {
 	switch last := a.cfg.Log.Last(name); {
 	case recorded(last):
 	case last == renewal.Post && recorded(renewal.Pre) && len(a.databases) > promptRenewals:
-		d.plan.deferred = now.Add(a.cfg.Policy.Segment + time.Duration(len(a.databases))*renewalEach)
+		d.plan.deferred = now.Add(a.opening + a.cfg.Policy.Segment + time.Duration(len(a.databases))*renewalEach)
 	default:
 		d.touchLocked(now)
 	}
-	d.plan.firstCheck = now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach)
+	d.plan.firstCheck = now.Add(max(a.opening, proveFirst) + time.Duration(len(a.databases))*proveFirstEach)
 	if lastReport.TXID != 0 {
 		// The Raft state says that this database was archived before. Objects may have been deleted since then,
 		// or the encryption keys may have changed. Check the archive soon, even if the database stays idle.

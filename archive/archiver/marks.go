@@ -205,14 +205,11 @@ func (a *Archiver) tryMark(ctx context.Context, name string) bool {
 	return err == nil
 }
 
-// openEach is a generous estimate of the time that a new primary needs to open one database.
-const openEach = 5 * time.Millisecond
-
 // checkMarks checks the marks of every name that the archive has.
 func (a *Archiver) checkMarks(ctx context.Context) {
 	// The listing of a directory archive visits every database, so it waits until a new primary has opened them.
-	names, _ := a.cfg.Registry.Names()
-	backoff.Sleep(ctx, time.Duration(len(names))*openEach)
+	backoff.Sleep(ctx, a.opening)
+	var names []string
 	retry := backoff.Backoff{Min: proveFirst, Max: markRetryMax}
 	for err := errors.ErrUnsupported; err != nil; {
 		if store.Pause(ctx, retry.Next()) != nil {

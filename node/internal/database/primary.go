@@ -76,6 +76,8 @@ type Session struct {
 	// retry later.
 	Fetch    func(ctx context.Context, d *Database) error
 	Archiver *fanout.Archiver // nil if there is no archive, or if the archiver failed to start
+
+	queued atomic.Int64 // databases that wait for their turn to be opened
 }
 
 // mayWrite reports whether applications may currently write on this node.
@@ -113,6 +115,7 @@ type Primary struct {
 // for the next database. Goroutines would otherwise reach the limiter in any order. Call it before Run.
 func (r *Primary) Queue(after chan struct{}) chan struct{} {
 	r.after, r.started = after, make(chan struct{})
+	r.Session.queued.Add(1)
 	return r.started
 }
 
@@ -121,6 +124,7 @@ func (r *Primary) passTurn() {
 	if r.started != nil {
 		close(r.started)
 		r.started = nil
+		r.Session.queued.Add(-1)
 	}
 }
 
@@ -539,9 +543,7 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 
 // Busy reports whether databases are queuing to be opened, as after a failover with many tenants. Capture then
 // postpones the checkpoints of idle databases, whose fsyncs would delay the others.
-func (r *Primary) Busy() bool {
-	return len(r.Database.UnfenceLimiter) > cap(r.Database.UnfenceLimiter)/2
-}
+func (r *Primary) Busy() bool { return r.Session.queued.Load() > dbfile.UnfenceSlots }
 
 // ship appends a transaction to the log and then sends it to the followers. Logging comes first, so that a
 // follower can fetch from this node's log any transaction it has heard of. After the term has ended, ship only

@@ -67,10 +67,18 @@ func (s *Set) NameFiles(ctx context.Context) error {
 	// The "tried" map holds, for each database, the last primary that this node asked to record the file name.
 	// The request is repeated only after the primary changes.
 	tried, warned := map[string]string{}, map[string]bool{}
+	correct := map[string]string{} // the registered file names that have been found to match, by database
 	for {
 		changed, started := s.Cluster.Changed(), time.Now()
 		for _, name := range s.Cluster.State().Databases {
+			file := s.Registry.File(name)
+			if checked, ok := correct[name]; ok && checked == file {
+				continue
+			}
 			at, want, misnamed := s.Registry.Misnamed(name)
+			if at == want && (file != "" || filepath.Ext(at) == ".db") {
+				correct[name] = file
+			}
 			if misnamed && !warned[name] {
 				warned[name] = true
 				s.Shared.Logger.Warn("the replica's file name differs from the registered name; "+
@@ -81,7 +89,7 @@ func (s *Set) NameFiles(ctx context.Context) error {
 					"database", name, "path", at, "right", want)
 			}
 			primary := s.Cluster.State().Primary.Node
-			if s.Registry.File(name) != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
+			if file != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
 				continue
 			}
 			// Remember this request to add the file name to the cluster state, and repeat it only after the

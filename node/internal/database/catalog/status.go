@@ -37,7 +37,7 @@ func (s *Set) isPending(name string) bool {
 	if u := d.Progress.Undecided(); u != nil {
 		return u.Blocking
 	}
-	state := d.Progress.Status(name, d.Path, time.Now()).State
+	state := d.Progress.State()
 	return state != api.StatePrimary && state.Replicated()
 }
 

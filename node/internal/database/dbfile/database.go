@@ -85,6 +85,19 @@ type Shared struct {
 // checkpoint together after a failover and slow it down.
 const idleStagger = 10 * time.Millisecond
 
+// idleAfter returns how long the nth open replica waits before its idle checkpoint. All but the first hundred wait until
+// a failover with thousands of databases has ended.
+func idleAfter(n int) time.Duration {
+	wait := apply.DefaultIdleAfter + time.Duration(n)*idleStagger
+	if n > 100 {
+		wait += 10 * time.Second
+	}
+	return wait
+}
+
+// OpenCount returns the number of open databases.
+func (s *Shared) OpenCount() int { return int(s.openCount.Load()) }
+
 // Database is the local state of one database: its file, its table of page checksums, and its state record. The
 // state record is the metadata that this node stores about the file.
 //
@@ -232,7 +245,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	replica, err := apply.Open(apply.Config{
 		DB: file, Table: table, SyncLog: d.TXLog.Sync, Logger: d.Logger,
 		StatePath: d.AppliedPath(), FileMode: d.FileMode, FileGroup: d.FileGroup, Checkpointed: d.Progress.Checkpointed,
-		IdleAfter: apply.DefaultIdleAfter + time.Duration(d.openCount.Load())*idleStagger,
+		IdleAfter: idleAfter(d.OpenCount()),
 	})
 	if err == nil {
 		err = d.migrateDoubt(ctx, replica)
