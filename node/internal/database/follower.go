@@ -53,6 +53,8 @@ type Upstream struct {
 	// Restores, if not nil, limits how many replicas are created from the archive concurrently. Copies from other nodes
 	// have their own limit, so that a store that hangs does not delay them.
 	Restores dbfile.Limiter
+	// Seeds, if not nil, queues the new replicas that are not known to be in the archive.
+	Seeds dbfile.Limiter
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
 	// Last is an optional callback that returns the primary's newest position for a database and the time at
@@ -296,14 +298,14 @@ func (f *Follower) stream(ctx context.Context) error {
 	f.Database.Progress.SetState(api.StateStreaming, nil)
 	f.Database.failures.Store(0)
 	f.finishRepairs()
-	checkDue := f.nextFileCheck()
+	checkDue, active := f.nextFileCheck(false), false
 	for {
 		var err error
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-f.inbox.work:
-			err = f.step(ctx)
+			active, err = true, f.step(ctx)
 		case <-f.inbox.late:
 			err = f.skipBacklog(ctx)
 		case <-f.repairRequested:
@@ -312,7 +314,7 @@ func (f *Follower) stream(ctx context.Context) error {
 			if err = f.checkFile(ctx); err == nil {
 				err = f.letWALRestart(ctx)
 			}
-			checkDue = f.nextFileCheck()
+			checkDue, active = f.nextFileCheck(active), false
 		}
 		if err != nil {
 			return err
@@ -346,8 +348,12 @@ func (f *Follower) step(ctx context.Context) error {
 	return err
 }
 
-// fileCheckInterval is how often a follower checks that its replica has not been replaced or overwritten.
-const fileCheckInterval = 2 * time.Second
+// fileCheckInterval is how often a follower checks that its replica has not been replaced or overwritten. It
+// checks at most filesPerInterval idle replicas in that time, so that they cost a bounded share of a core.
+const (
+	fileCheckInterval = 2 * time.Second
+	filesPerInterval  = 1000
+)
 
 // fileCheckStagger is the spacing of the time slots within fileCheckInterval. Each replica's periodic file
 // check runs in one slot, chosen by a hash of its name.
@@ -355,8 +361,12 @@ const fileCheckStagger = 200 * time.Millisecond
 
 // nextFileCheck returns a channel that fires when this replica is due to be checked. Checks are staggered,
 // because checking thousands of replicas at once would delay incoming commits.
-func (f *Follower) nextFileCheck() <-chan time.Time {
-	return aligned.AfterAmong(fileCheckInterval, fileCheckStagger, f.Database.Name)
+func (f *Follower) nextFileCheck(active bool) <-chan time.Time {
+	intervals := 1
+	if !active {
+		intervals += (f.Database.OpenCount() - 1) / filesPerInterval
+	}
+	return aligned.AfterAmong(time.Duration(intervals)*fileCheckInterval, fileCheckStagger, f.Database.Name)
 }
 
 // checkFile returns an error if another program has replaced or overwritten the replica. To stay fast, it

@@ -45,7 +45,18 @@ func (f *Follower) seed(ctx context.Context) error {
 	if u.Archive == nil {
 		return f.seedFromNodes(ctx)
 	}
-	if u.Archived(f.Database.Name) && !u.archiveFailing() {
+	archived := func() bool { return u.Archived(f.Database.Name) && !u.archiveFailing() }
+	// A joining node learns of a database before it learns of its uploads, so it decides when the turn has come.
+	release := func() {}
+	if !archived() {
+		done, err := u.Seeds.Acquire(ctx)
+		if err != nil {
+			return err
+		}
+		release = done
+	}
+	if archived() {
+		release()
 		err := f.seedFromArchive(ctx, u.archiveFailing)
 		if err == nil || ctx.Err() != nil {
 			return err
@@ -55,6 +66,7 @@ func (f *Follower) seed(ctx context.Context) error {
 		return f.seedFromNodes(ctx)
 	}
 	err := f.seedFromNodes(ctx)
+	release()
 	// The first attempts can fail merely because the primary is still opening a new database.
 	if f.seedAttempts++; err == nil || ctx.Err() != nil || f.seedAttempts < nodeSeedAttempts {
 		return err

@@ -32,6 +32,20 @@ func TestSeedAvoidsAnArchiveThatCannotHelp(t *testing.T) {
 	}
 }
 
+func TestQueuedSeedUsesAnUploadThatBecameKnown(t *testing.T) {
+	t.Parallel()
+	asked, searched := 0, false
+	u := &Upstream{Epoch: 1, Line: timelineOf(), Seeds: dbfile.NewLimiter(), Sources: func() []string { return nil },
+		Archived: func(string) bool { asked++; return asked > 1 },
+		Archive: func(context.Context, string) (*restore.Point, error) {
+			searched = true
+			return nil, errors.New("outage")
+		}}
+	if err := NewFollower(newTestNode(t).d, u).seed(t.Context()); !searched || len(u.Seeds) > 0 {
+		t.Errorf("searched the archive: %v; slots held: %d; error: %v", searched, len(u.Seeds), err)
+	}
+}
+
 func TestImportWithoutJournalIsHeaderlessUntilItCommits(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -79,7 +79,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 		Examine: examine, LookupChecksum: r.checksumLookup(t.Primary), Pulls: make(dbfile.Limiter, maxConcurrentPulls),
 	}}
 	if r.Config.Archive != "" {
-		l.upstream.Archive, l.upstream.Restores = r.findSeed, dbfile.NewLimiter()
+		l.upstream.Archive, l.upstream.Restores, l.upstream.Seeds = r.findSeed, dbfile.NewLimiter(), dbfile.NewLimiter()
 		l.upstream.Archived = func(name string) bool { return len(r.Cluster.State().Archive[name]) > 0 }
 	}
 	l.heads.client = pull.NewClient(pull.ClientConfig{Dial: r.PullDialer(t.Primary), Logger: r.Shared.Logger})

@@ -167,3 +167,14 @@ func (t *followerTracker) forgetFormer(members map[string]state.Node) (ids []str
 	}
 	return ids
 }
+
+// manyMissing is a number of databases that take a node longer to copy than a few heartbeat intervals.
+const manyMissing = 200
+
+// lacksMany reports whether a follower has yet to copy many of the primary's databases.
+func (t *followerTracker) lacksMany(id string, databases int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f := t.nodes[id]
+	return f != nil && databases-len(f.positions) > manyMissing
+}

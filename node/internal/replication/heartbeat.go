@@ -88,6 +88,10 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 			if nodes[id].Nonvoter && !h.Cluster.Alive(id) && round/maxReplicaRounds%deadReplicaTurns != 0 {
 				continue
 			}
+			joining := !nodes[id].Nonvoter && h.followers.lacksMany(id, len(own.Positions)) && !h.Cluster.IsVoter(id)
+			if joining && round%maxReplicaRounds != 0 { // each heartbeat visits every database on both nodes
+				continue
+			}
 			if _, inFlight := busy.LoadOrStore(id, true); inFlight {
 				continue
 			}
