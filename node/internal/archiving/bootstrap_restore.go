@@ -276,6 +276,6 @@ func (r *bootstrapRestore) restoreDatabase(ctx context.Context, b plannedRestore
 		}
 	}
 	b.d.Logger.Info("restoring a database from the archive", "database", b.d.Name, "path", b.d.Path,
-		"position", b.point.Position, "time", b.point.Time, "bytes", b.point.Plan.Bytes())
+		"position", b.point.Position, "point_time", b.point.Time, "bytes", b.point.Plan.Bytes())
 	return r.bootstrap.archives.ReadPoint(ctx, b.point, func(p *restore.Point) error { return b.d.RestoreFromArchive(ctx, 0, p) })
 }

@@ -266,7 +266,7 @@ func (r *rollback) run(ctx context.Context) (before walstream.Position, pages in
 		switch {
 		case err == nil:
 			r.d.Logger.Warn("rolled the database back", "database", r.d.Name, "from", before, "to", r.point.Position,
-				"time", r.point.Time, "pages", pages)
+				"point_time", r.point.Time, "pages", pages)
 			r.awaitArchived(ctx, before)
 			return before, pages, nil
 		case !timedOut:

@@ -128,7 +128,7 @@ func (f *Follower) seedFromArchive(ctx context.Context, skip func() bool) error 
 		return fmt.Errorf("restore %s from the archive: %w", f.Database.Name, err)
 	}
 	f.Database.Logger.Info("seeding from the archive", "database", f.Database.Name, "path", f.Database.Path,
-		"position", p.Position, "time", p.Time, "bytes", p.Plan.Bytes())
+		"position", p.Position, "point_time", p.Time, "bytes", p.Plan.Bytes())
 	return f.Database.RestoreFromArchive(ctx, f.Upstream.Epoch, p)
 }
 
