@@ -37,6 +37,10 @@ var errBehind = errors.New("the source is behind")
 // archiveRest is how long replicas are seeded from other nodes after the archive has failed to respond.
 const archiveRest = time.Minute
 
+// archivePatience limits a search of the archive while other nodes can supply the replica. The store's own retries
+// take minutes.
+const archivePatience = 15 * time.Second
+
 // seed creates a replica of the database when this node has no file for it. It prefers the archive, which spares other
 // nodes from reading their whole file. The archive comes last if it is failing or is not known to have the database,
 // because a sync of a new database waits for this replica.
@@ -57,7 +61,7 @@ func (f *Follower) seed(ctx context.Context) error {
 	}
 	if archived() {
 		release()
-		err := f.seedFromArchive(ctx, u.archiveFailing)
+		err := f.seedFromArchive(ctx, false)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
@@ -71,7 +75,7 @@ func (f *Follower) seed(ctx context.Context) error {
 	if f.seedAttempts++; err == nil || ctx.Err() != nil || f.seedAttempts < nodeSeedAttempts {
 		return err
 	}
-	if archiveErr := f.seedFromArchive(ctx, func() bool { return false }); archiveErr != nil {
+	if archiveErr := f.seedFromArchive(ctx, true); archiveErr != nil {
 		return errors.Join(err, archiveErr)
 	}
 	return nil
@@ -107,17 +111,22 @@ func (f *Follower) seedFromNodes(ctx context.Context) error {
 }
 
 // seedFromArchive creates the replica from the newest state in the archive. Later transactions are then
-// pulled from the nodes' logs. It gives up if skip returns true when its turn comes.
-func (f *Follower) seedFromArchive(ctx context.Context, skip func() bool) error {
+// pulled from the nodes' logs. Unless it is the last resort, it gives up if the archive is failing or slow to search.
+func (f *Follower) seedFromArchive(ctx context.Context, lastResort bool) error {
 	done, err := f.Upstream.Restores.Acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
-	if skip() {
+	if !lastResort && f.Upstream.archiveFailing() {
 		return errors.New("the archive has just failed for another database")
 	}
-	p, err := f.Upstream.Archive(ctx, f.Database.Name)
+	search, cancel := context.WithTimeout(ctx, archivePatience)
+	defer cancel()
+	if lastResort {
+		search = ctx
+	}
+	p, err := f.Upstream.Archive(search, f.Database.Name)
 	if err != nil {
 		if ctx.Err() == nil && !errors.Is(err, restore.ErrNoDatabase) && !errors.Is(err, restore.ErrDamaged) {
 			f.Upstream.archiveFailed.Store(new(time.Now()))

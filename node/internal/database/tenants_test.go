@@ -32,6 +32,20 @@ func TestSeedAvoidsAnArchiveThatCannotHelp(t *testing.T) {
 	}
 }
 
+func TestSeedLeavesAnArchiveThatHangs(t *testing.T) {
+	d := newTestNode(t).d
+	synctest.Test(t, func(t *testing.T) {
+		triedNodes := false
+		u := &Upstream{Sources: func() []string { triedNodes = true; return nil }, Archived: func(string) bool { return true },
+			Archive: func(ctx context.Context, _ string) (*restore.Point, error) { <-ctx.Done(); return nil, ctx.Err() }}
+		ctx, cancel := context.WithTimeout(t.Context(), archiveRest)
+		defer cancel()
+		if err := NewFollower(d, u).seed(ctx); !triedNodes || !u.archiveFailing() {
+			t.Errorf("tried the nodes: %v; the archive counts as failing: %v; error: %v", triedNodes, u.archiveFailing(), err)
+		}
+	})
+}
+
 func TestQueuedSeedUsesAnUploadThatBecameKnown(t *testing.T) {
 	t.Parallel()
 	asked, searched := 0, false
