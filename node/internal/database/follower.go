@@ -97,6 +97,7 @@ type Follower struct {
 	lastHold apply.Stats // the replica's WAL after letWALRestart last stopped applying
 	// seedAttempts counts the seeds that have tried the nodes first. Only [Follower.Run] uses it.
 	seedAttempts int
+	cannotUndo   bool // undoFromLog, which reads the whole file, has found that the log lacks pages
 
 	repairMu       sync.Mutex
 	pendingRepairs []repairRequest // repair requests not yet started; guarded by repairMu
@@ -216,10 +217,8 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	case err == nil && repair:
 		f.Database.Progress.SetState(api.StateRepairing, nil)
 		err = f.Database.repair(ctx, f.Upstream.Epoch, f.Upstream.Dial(f.Upstream.Primary), f.Upstream.timeline(), found)
-		// The primary has lost its file, so this may be the only one. If the log can undo the quarantined commits, the
-		// primary can copy the result.
 		if errors.Is(err, pull.ErrUnknownDatabase) && f.Database.LacksReplica() {
-			err = errors.Join(err, f.Database.RepairFromLog(ctx))
+			err = errors.Join(err, f.undoFromLog(ctx))
 		}
 	case err == nil:
 		err = f.Database.finishMerge(ctx)
@@ -228,6 +227,18 @@ func (f *Follower) runOnce(ctx context.Context) error {
 		return err
 	}
 	return f.stream(ctx)
+}
+
+// undoFromLog removes quarantined commits from the replica without help from the primary, which has lost its file and
+// can then copy the result.
+func (f *Follower) undoFromLog(ctx context.Context) error {
+	if !f.cannotUndo {
+		err := f.Database.RepairFromLog(ctx)
+		if f.cannotUndo = errors.Is(err, dbfile.ErrNotInLog); !f.cannotUndo {
+			return err
+		}
+	}
+	return errors.New("the primary has no file to repair this replica from; run lsnode status there for the next step")
 }
 
 // settlingTimeline returns the timeline against which the replica is checked for lost commits.
