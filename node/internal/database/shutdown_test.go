@@ -1,11 +1,13 @@
 package database
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/database/release"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 )
@@ -34,7 +36,14 @@ func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early s
 		dbtest.Must(t, h.Fence(t.Context(), false))
 		stop()
 		s.close()
-		app.Quit() // the last connection removes the WAL
+		app.Quit()
+		// The last connection removes the WAL. A child process that another test is starting can briefly hold the node's
+		// inherited locks, and so prevent that.
+		testenv.Eventually(t, "the WAL is removed", func() bool {
+			dbtest.Rows(t, s.path)
+			_, err := os.Stat(s.path + "-wal")
+			return err != nil
+		})
 		if epoch == 0 {
 			dbtest.Run(t, "cp", s.path, early)
 			s.open()
