@@ -162,7 +162,7 @@ func (g *Gossip) Rekey(use []byte, accept ...[]byte) error {
 }
 
 func (g *Gossip) announceLoop(ctx context.Context) {
-	for {
+	for ctx.Err() == nil { // After a shutdown, each announcement would delay Close by its whole timeout.
 		select {
 		case <-g.announce:
 			// UpdateNode waits until this node's new metadata has been broadcast. A timeout is harmless,
