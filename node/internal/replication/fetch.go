@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -136,7 +135,7 @@ func (o *Peers) pendingAdoption(ctx context.Context) string {
 	for name := range o.Databases.Registry.Local() {
 		d := o.Databases.Known(name)
 		if d == nil || s.IsRegistered(name) || s.IsUnregistered(name) ||
-			!d.Progress.Status(name, d.Path, time.Now()).State.Replicated() {
+			!d.Progress.State().Replicated() {
 			continue
 		}
 		if !o.Shared.TXLog.Last(name).IsZero() || d.Unadopted(ctx) {
