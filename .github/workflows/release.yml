@@ -35,7 +35,7 @@ jobs:
           flags=(--verify-tag --generate-notes)
           case "$GITHUB_REF_NAME" in *-*) flags+=(--prerelease) ;; esac
           find dist -maxdepth 1 -type f -print0 | xargs -0 gh release create "$GITHUB_REF_NAME" "${flags[@]}"
-      - uses: docker/setup-buildx-action@v3
+      - uses: docker/setup-buildx-action@v4
       - name: Publish the images
         env:
           GH_TOKEN: ${{ github.token }}

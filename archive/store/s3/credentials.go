@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"sync"
@@ -105,6 +106,15 @@ func isCredentialsError(method string, err error) bool {
 	s := status(err)
 	return s == http.StatusUnauthorized || s == http.StatusForbidden || deniedCodes[code(err)] || method == http.MethodHead &&
 		s == http.StatusBadRequest
+}
+
+// retryDenied prevents the retry of a request whose credentials were rejected and are unchanged. The SDK would
+// retry an expired token with backoff, which only delays the error.
+func retryDenied(err error) aws.Ternary {
+	if _, renewed := errors.AsType[*outdatedError](err); !renewed && deniedCodes[code(err)] {
+		return aws.FalseTernary
+	}
+	return aws.UnknownTernary
 }
 
 // outdatedError marks a rejection of credentials that have since been replaced.

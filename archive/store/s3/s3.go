@@ -157,6 +157,7 @@ func retryer(o Options) aws.Retryer {
 			return max(wait, min(retryAfter(err), o.MaxBackoff)), backoffErr
 		})
 		ro.RateLimiter = ratelimit.None
+		ro.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(retryDenied)}, ro.Retryables...)
 		ro.Retryables = append(ro.Retryables,
 			retry.RetryableHTTPStatusCode{Codes: map[int]struct{}{http.StatusConflict: {}, http.StatusTooManyRequests: {}}},
 			retry.RetryableErrorCode{Codes: map[string]struct{}{"SlowDown": {}}})
