@@ -321,8 +321,7 @@ func TestHostsInterrupted(t *testing.T) {
 	h := newHosts(t)
 	h.mustRun(h.argv...)
 	calls := strings.Count(read(t, filepath.Join(h.dir, "calls")), "\n")
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	var lost []string
 	for call := range calls {
 		lost = append(lost, "-"+strconv.Itoa(call+1), "+"+strconv.Itoa(call+1))

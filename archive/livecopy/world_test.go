@@ -20,6 +20,7 @@ import (
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -56,8 +57,7 @@ func newWorld(t testing.TB, st store.Store) *world {
 
 // newApplication returns a simulated database that has no commits and has archived nothing yet.
 func newApplication(t testing.TB, st store.Store) *world {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	return &world{t: t, st: st, path: filepath.Join(t.TempDir(), "source.db"), rng: rand.New(rand.NewPCG(seed, 0)), pageSize: 4096, cluster: "test"}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -62,8 +63,7 @@ func TestEveryDamageIsTold(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", twoEpochs)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -95,8 +96,7 @@ func TestPlanFromOutline(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	b := &busyArchive{t: t, rng: rand.New(rand.NewPCG(seed, 0)), st: store.NewMemory(nil)}
 	b.begin()
 	l := &listing{Store: b.st}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -75,8 +76,7 @@ func naive(c Chain, target walstream.TXID) (boundary, base walstream.TXID, steps
 }
 
 func TestPlanAgainstTryingAll(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	found := map[string]int{}
 	for i := range 3000 {

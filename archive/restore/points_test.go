@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
 // Chain.restorePoints returns exactly the TXIDs to which MakePlan can restore. The test uses random archives
 // with gaps and overlapping segments.
 func TestRestorePoints(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 500 {
 		f := &Folder{}

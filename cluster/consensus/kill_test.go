@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // victimDir is the environment variable that passes the Raft directory to the child process.
@@ -80,8 +81,7 @@ func TestKilledWhileApplying(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testenv.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	dir := t.TempDir()
 	acknowledged := 0

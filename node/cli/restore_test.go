@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/units"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -232,8 +233,7 @@ func TestKilledRestoreLeavesNoHalfDatabase(t *testing.T) {
 	}
 	w := archivetest.New(t, st, "app", archivetest.Options{PageSize: 4096, Pages: 3000}, "epoch 1\nsnapshot 1\nraw 2-5")
 	want := w.At(1, 5)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	out := filepath.Join(t.TempDir(), "out.db")
 	killed, rounds := 0, 8

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -34,8 +33,7 @@ var (
 // other.
 func TestMirrorsGetExactlyTheirEvents(t *testing.T) {
 	testenv.Extended(t, "reconfigures sinks on a real cluster")
-	seed := cmp.Or(*seedFlag, rand.Uint64())
-	t.Logf("-seed %d", seed)
+	seed := testenv.Seed(t)
 	w := startWorld(t, seed, nil, "--changes-bytes", "4MB")
 	d := &database{name: testcluster.DatabaseName, schema: schema{rng: w.rng}}
 	for _, step := range []struct {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http/httptest"
@@ -21,8 +20,6 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
-
-var seedFlag = flag.Uint64("seed", 0, "seed of TestMirrorsMatchDatabase; default: random")
 
 // stepLimit is the timeout for one test step. It allows for a busy machine.
 const stepLimit = 90 * time.Second
@@ -41,12 +38,11 @@ const stepLimit = 90 * time.Second
 // One pass covers every migration and every kind of disturbance, in random order. There is one pass, or
 // twenty with LSNODE_LONG=1.
 //
-// The -seed flag repeats the SQL and the order of the steps, but not the timing. Steps are subtests, so -run
+// LSNODE_SEED repeats the SQL and the order of the steps, but not the timing. Steps are subtests, so -run
 // selects them.
 func TestMirrorsMatchDatabase(t *testing.T) {
 	testenv.Extended(t, "runs every migration on a real cluster")
-	seed := cmp.Or(*seedFlag, rand.Uint64())
-	t.Logf("-seed %d", seed)
+	seed := testenv.Seed(t)
 	w := newWorld(t, seed)
 	for range testenv.ByTier(1, 1, 20) {
 		steps := []step{

@@ -105,8 +105,7 @@ func TestCheckpoint(t *testing.T) {
 	for _, size := range []string{"512", "4096", "65536"} {
 		t.Run(size, func(t *testing.T) {
 			t.Parallel()
-			seed := rand.Uint64()
-			t.Logf("seed %d", seed)
+			seed := testenv.Seed(t)
 			rnd := rand.New(rand.NewPCG(seed, 1))
 			f := openFiles(t, size, "insert into t values(1, 'one')")
 			steps := []string{

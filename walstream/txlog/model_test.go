@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0: another each time")
+var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0: that of testenv.Seed")
 
 // model tracks the expected contents of a log.
 type model struct {

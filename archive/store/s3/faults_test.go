@@ -19,13 +19,13 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/s3"
 	"github.com/lsnode/lsnode/testcluster/s3server"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // proxied returns a fault-injecting proxy for the server and a store that connects through it.
 func proxied(t *testing.T, change func(*s3.Options)) (*s3server.Proxy, *s3.Store) {
 	t.Helper()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	p, err := s3server.StartProxy(serverEndpoint(t), seed, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/archive/store/sealed"
 	"github.com/lsnode/lsnode/archive/store/storetest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // newKey generates an age key pair. It returns the public key and the path of the private key file.
@@ -107,8 +108,7 @@ func random(rng *rand.Rand, n int) []byte {
 
 func seeded(t testing.TB) *rand.Rand {
 	t.Helper()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	return rand.New(rand.NewPCG(seed, 0))
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/spool"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // get calls Get and reads up to limit bytes, or all of them if limit is negative.
@@ -34,8 +35,7 @@ func get(t *testing.T, s store.Store, key string, offset, length, limit int64) (
 // A range that was read completely is served from the cache, even after reopening. A partially read range
 // is fetched again.
 func TestGet(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	content := make([]byte, 100_000)
 	for i := range content {

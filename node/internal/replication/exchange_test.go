@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
@@ -60,8 +61,7 @@ func (l loggedEnds) move(t *testing.T, name string, txid int) {
 // Each side learns the other's exact positions from the changes, despite lost messages and restarts. The messages stay
 // small although the follower lacks most databases, as with --take.
 func TestHeartbeatsCarryOnlyChanges(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testenv.Seed(t)
 	r, cluster := rand.New(rand.NewPCG(seed, 0)), &state.State{}
 	primary, follower := newLoggedEnds(t, cluster), newLoggedEnds(t, cluster)
 	for i := range 200 {

@@ -4,7 +4,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
@@ -36,7 +35,7 @@ func TestLife(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") == "1" {
 		lives, acts, parallel = 20, 50, 4
 	}
-	for r := range RunAll(t.Context(), o, Plans(uint64(time.Now().UnixNano()), lives, acts), parallel) {
+	for r := range RunAll(t.Context(), o, Plans(testenv.Seed(t), lives, acts), parallel) {
 		t.Logf("seed %d: %d acts, %d commits, %s; %q", r.Seed, r.Acts, r.Commits, r.Took, r.Notes)
 		if r.Fault != nil {
 			t.Errorf("%v\nagain: go run ./testcluster/chaos/life/run -life %s\n%s", r.Fault, r.Life, r.Logs)

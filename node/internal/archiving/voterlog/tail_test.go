@@ -11,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/txlog"
@@ -35,8 +36,7 @@ func newFixture(t *testing.T) *fixture {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = log.Close() })
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testenv.Seed(t)
 	b := &fixture{t: t, log: log, store: store.NewMemory(nil), key: archivevoter.NewKey(), random: rand.New(rand.NewPCG(seed, 0))}
 	b.commit(1)
 	b.archived = log.Last("app")

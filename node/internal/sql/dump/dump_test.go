@@ -140,8 +140,7 @@ func TestValues(t *testing.T) {
 	values := []any{nil, int64(math.MinInt64), int64(math.MaxInt64), 1.0, 0.1, 1e15, 1e19, math.Inf(1), math.Inf(-1),
 		math.MaxFloat64, math.SmallestNonzeroFloat64, "", "it's", "caf\xe9", "a\x00b", "a\r\nb\r", "\\n\n", "\n.quit\nCOMMIT;\n",
 		"😀", []byte{}, []byte{0, 255}}
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testenv.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 5000 {
 		values = append(values, math.Float64frombits(random.Uint64()), float64(random.IntN(1e9))/1e6)

@@ -19,8 +19,7 @@ func TestConcurrentTransactions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	c := newClient(t)
 	c.want("", "CREATE TABLE log(v)")
 	c.task.Limits.Idle = 5 * time.Millisecond

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // simple holds requests that the fast path, decodeSimple, must accept.
@@ -34,8 +35,7 @@ func TestDecodeMatchesHrana(t *testing.T) {
 			t.Errorf("the fast path rejects %s", text)
 		}
 	}
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testenv.Seed(t)
 	random, corpus := rand.New(rand.NewPCG(seed, 0)), slices.Concat(simple, unusual)
 	const alphabet = "{}[]\",:\\u0123456789eE+-. \n\x00\xffntf"
 	for i := range 50_000 {
