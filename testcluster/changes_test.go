@@ -136,6 +136,7 @@ func TestRowChangesOfRollback(t *testing.T) {
 // TestTouchedTables checks that commit events on every node, including followers, name the modified tables.
 func TestTouchedTables(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	w := started(t, time.Minute, testcluster.Options{Args: calm})
 	banks := w.startBanks(20)
 	primary := w.ready(banks)

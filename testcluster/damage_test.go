@@ -143,6 +143,7 @@ func (l *accountReader) waitReads() {
 // reader of an undamaged table must keep working throughout.
 func TestDamageIsRepaired(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "repeats the repair tests of package node with real processes")
 	testenv.Tool(t, "sqlite3", "python3")
 	w := started(t, 3*time.Minute, testcluster.Options{Args: append([]string{"--audit-interval", "0"}, calm...)})
 	bank := w.writer(w.primary(), "bank", "--count", "50")

@@ -18,6 +18,7 @@ import (
 // must be unaffected.
 func TestDatabasesThatAppearLater(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "repeats the discovery tests of package node with real processes")
 	dir := filepath.Join(t.TempDir(), "dbs")
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatal(err)

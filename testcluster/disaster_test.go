@@ -240,6 +240,7 @@ func (a *archived) refusedStart(n *testcluster.Node) string {
 // all archived commits, and continue archiving.
 func TestDisaster(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "repeats the bootstrap tests of package node with real processes")
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
 	a.startAll()
 	before, err := a.Nodes[0].Status(a.ctx)

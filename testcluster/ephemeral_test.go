@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestEphemeralReplica stops, restarts and kills an ephemeral replica. It must leave and return by itself with its
 // replica, and must hold up no operation while it is dead.
 func TestEphemeralReplica(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "repeats the membership tests of package cluster with real processes")
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 2, Args: calm})
 	first, e := w.Nodes[0], w.Nodes[1]
 	e.Args = append(e.Args, "--ephemeral")

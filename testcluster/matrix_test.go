@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"testing"
 	"time"
 
@@ -100,16 +99,13 @@ const sampledCells = 3
 //   - any other commit, and any foreign file, survives in the cluster, in quarantine or in a renamed file.
 //
 // The exceptions are the limits in docs/reference/files.md, which [matrixCell.limits] lists. LSNODE_LONG=1 runs
-// all cells. Otherwise a sample runs, which LSNODE_SEED repeats.
+// all cells. Otherwise a fixed sample runs, which LSNODE_SEED changes.
 func TestFileMatrix(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for each file fault")
 	cells := matrixCells()
 	if !long() {
-		seed, err := strconv.ParseUint(os.Getenv("LSNODE_SEED"), 10, 64)
-		if err != nil {
-			seed = rand.Uint64()
-		}
-		t.Logf("LSNODE_SEED=%d", seed)
+		seed := testenv.Seed(t)
 		rand.New(rand.NewPCG(seed, 0)).Shuffle(len(cells), func(i, j int) { cells[i], cells[j] = cells[j], cells[i] })
 		cells = cells[:sampledCells]
 	}

@@ -12,6 +12,7 @@ import (
 	natsserver "github.com/nats-io/nats-server/v2/server"
 
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // documentedNATS starts a NATS server with one of the configurations in the manual: 0 for the hub, 1 for a leaf
@@ -61,6 +62,7 @@ func wantsDeltas(server *natsserver.Server, s testcluster.Status) bool {
 // replicas share a leaf node. Neither takes the database "other".
 func TestCommitCrossesToARegionOnce(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Nonvoters: true, Args: calm, Databases: []string{testcluster.DatabaseName, "other"}})
 	hub, hubURL := documentedNATS(t, 0, 0)
 	ports, err := hub.Varz(nil)
@@ -123,7 +125,7 @@ func (w *world) checkMessagesUsable() {
 // receive a message that it does not understand, and deltas must resume once the last old node is gone.
 func TestReadReplicasAcrossVersions(t *testing.T) {
 	t.Parallel()
-	programs := fromCommit(t, latestRelease)
+	programs := fromCommit(t, releaseWithoutDeltas)
 	for _, external := range []bool{false, true} {
 		t.Run(fmt.Sprint("external NATS: ", external), func(t *testing.T) {
 			o := testcluster.Options{Nonvoters: true, Args: calm}

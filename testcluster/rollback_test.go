@@ -55,6 +55,7 @@ func (a *archived) rollback(n *testcluster.Node, point url.Values) rollbackRespo
 // the archive.
 func TestRollbackUnderLoad(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "repeats the rollback test of package node under load")
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
 	a.startAll()
 	var readers []*app.Child

@@ -126,6 +126,7 @@ func (w *world) disruptions(n *testcluster.Node) (all []string) {
 // API and the archive must all reject the old token.
 func TestRotateTokenWithoutOutage(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "repeats the rotation tests of package cluster under load")
 	w := newWebCluster(t, 4*time.Minute, append([]string{"--proxy-sync"}, calm...)...)
 	dir := filepath.Join(w.Dir, "archive")
 	w.must(os.Mkdir(dir, 0o755))

@@ -36,6 +36,7 @@ const prefix = "backups/cluster"
 // newOnS3 creates a cluster that archives to S3 through a proxy.
 func newOnS3(t *testing.T, limit time.Duration, o testcluster.Options) *onS3 {
 	t.Helper()
+	testenv.Extended(t, "compiles an S3 server")
 	w := newWorld(t, limit, o)
 	a := &onS3{server: startS3(w)}
 	a.directEndpoint = a.server.Endpoint()

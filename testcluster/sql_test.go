@@ -230,6 +230,7 @@ func TestCaches(t *testing.T) {
 // requests over several nodes, which forward them to the primary.
 func TestWritesOverFailovers(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "waits for several failovers or restarts")
 	w := started(t, time.Duration(pick(4, 20))*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
 	so, err := library()
 	w.must(err)

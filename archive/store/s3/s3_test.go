@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// server is shared by the tests that need a real S3 server. Each test uses its own key prefix. It is nil with
-// -short and in the child process of TestCertificateAuthority.
+// server is shared by the tests that need a real S3 server. Each test uses its own key prefix. It is nil in the
+// default tier and in the child process of TestCertificateAuthority.
 var server *s3server.Server
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -34,8 +34,8 @@ func run(m *testing.M) int {
 			return 1
 		}
 	}
-	if flag.Parse(); testing.Short() {
-		return m.Run() // With -short, start no server; serverEndpoint skips the tests that need one.
+	if flag.Parse(); testing.Short() || testenv.Quick() {
+		return m.Run() // serverEndpoint skips the tests that need a server.
 	}
 	dir, err := os.MkdirTemp("", "s3-*")
 	if err != nil {
@@ -58,12 +58,13 @@ func run(m *testing.M) int {
 // buildErr is why there is no server, usually because its source cannot be downloaded.
 var buildErr error
 
-// serverEndpoint returns the URL of the shared S3 server. With -short there is none, and it skips the test.
+// serverEndpoint returns the URL of the shared S3 server. If there is none, it skips the test.
 func serverEndpoint(t *testing.T) string {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("needs an S3 server")
 	}
+	testenv.Extended(t, "compiles an S3 server")
 	if buildErr != nil {
 		testenv.Missing(t, testenv.Tools, "needs an S3 server: %v", buildErr)
 	}
