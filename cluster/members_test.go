@@ -465,6 +465,12 @@ func TestHostThatKeepsFallingBehindBecomesVoter(t *testing.T) {
 			data.mu.Lock()
 			defer data.mu.Unlock()
 			data.late[id] = 1
+			// The host catches up even if no check follows. Otherwise two hosts could alternate forever.
+			time.AfterFunc(10*time.Millisecond, func() {
+				data.mu.Lock()
+				defer data.mu.Unlock()
+				data.late[id] = 0
+			})
 		}
 		data.mu.Unlock()
 		for _, name := range []string{"n2", "n3"} {
