@@ -47,7 +47,7 @@ type Record struct {
 type Claim struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"`
-	Count uint64 `json:"count"` // incremented each time a primary acquires or renews the lease
+	Count uint64 `json:"count"` // grows each time a primary acquires or renews the lease
 }
 
 // Raft is the persistent state of a Raft voter.

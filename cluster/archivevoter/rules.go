@@ -87,7 +87,9 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	next.Raft = log
 	next.Raft.VoteTerm, next.Raft.Vote = r.Raft.VoteTerm, r.Raft.Vote
 	if claim != (Claim{}) {
-		claim.Count = r.Lease.Count + 1
+		// The other host times a claim from when it first saw it. A claim must therefore differ from every earlier
+		// one, including those that a release has erased.
+		claim.Count = max(r.Number, r.Lease.Count) + 1
 		next.Lease = claim
 	}
 	if held != nil {

@@ -258,6 +258,20 @@ func TestClaimIsOver(t *testing.T) {
 	}
 }
 
+// A host that saw a claim long ago, but not its release, does not take the next claim for that expired one.
+func TestClaimAfterUnseenReleaseStands(t *testing.T) {
+	p := newPair(t, store.NewMemory(nil))
+	p.claim(p.a, 5, 7)
+	p.lead(p.a, 1, 1, 1, 1)
+	p.vote(p.b, 2, 3, 1, Claimed)
+	if err := p.a.Release(t.Context(), 5); err != nil {
+		t.Fatal(err)
+	}
+	p.clock.advance(time.Hour)
+	p.lead(p.a, 1, 1, 1, 1)
+	p.vote(p.b, 2, 3, 1, Claimed)
+}
+
 // TestFencedClaimIsOver checks that a host can be elected before the primary's lease expires if it knows that
 // the primary has stopped writing.
 func TestFencedClaimIsOver(t *testing.T) {
