@@ -3,7 +3,6 @@ package gossip
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -30,9 +29,13 @@ const maxApplication = 24
 
 // Gossip is this node's gossip instance. It is safe for concurrent use.
 type Gossip struct {
-	config   Config
-	members  *members
+	config    Config
+	members   *members
+	transport *transport
+	// list is nil until this node has contact with another. It may be read once started is closed, and is still nil
+	// then if gossip was closed first.
 	list     *memberlist.Memberlist
+	started  chan struct{}
 	keys     *memberlist.Keyring
 	announce chan struct{} // signals announceLoop that the metadata has changed
 	cancel   context.CancelFunc
@@ -59,19 +62,22 @@ func Open(ctx context.Context, config Config) (*Gossip, error) {
 	g := &Gossip{
 		config:   config,
 		members:  newMembers(config.Mux.NodeID(), self, config.Logger),
+		started:  make(chan struct{}),
 		announce: make(chan struct{}, 1),
 	}
 	if g.keys, err = memberlist.NewKeyring(config.Accept, config.Key); err != nil {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
-	t := newTransport(config.Mux, advertise)
+	g.transport = newTransport(config.Mux, advertise)
 	name := incarnationName(config.Mux.NodeID(), time.Now().UnixNano())
-	if g.list, err = memberlist.Create(config.options(name, t, g.members, g.keys)); err != nil {
-		return nil, fmt.Errorf("open gossip: %w", errors.Join(err, t.Shutdown()))
-	}
+	g.members.recordSelf(name)
 	loops, cancel := context.WithCancel(context.Background())
 	g.cancel = cancel
-	g.wg.Go(func() { g.announceLoop(loops) })
+	g.wg.Go(func() {
+		if g.startOnContact(loops, name) {
+			g.announceLoop(loops)
+		}
+	})
 	g.wg.Go(func() { g.rejoinLoop(loops) })
 	return g, nil
 }
@@ -161,6 +167,26 @@ func (g *Gossip) Rekey(use []byte, accept ...[]byte) error {
 	return nil
 }
 
+// startOnContact starts memberlist at the first contact with another node, and reports whether it has. Memberlist's
+// timers cannot be paused, and would wake a node that is alone four times a second.
+func (g *Gossip) startOnContact(ctx context.Context, name string) bool {
+	defer close(g.started)
+	for {
+		select {
+		case <-g.announce:
+			g.members.recordSelf(name)
+		case <-g.transport.contact:
+			var err error
+			if g.list, err = memberlist.Create(g.config.options(name, g.transport, g.members, g.keys)); err != nil {
+				g.config.Logger.Error("cannot start gossip", "error", err)
+			}
+			return err == nil
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
 func (g *Gossip) announceLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		select {
@@ -202,6 +228,10 @@ func (g *Gossip) join(address string) {
 		// In memberlist's "NAME/HOST:PORT" syntax, NAME identifies the node that is expected at the address.
 		hostport = id + "/" + hostport
 	}
+	g.transport.noteContact()
+	if <-g.started; g.list == nil {
+		return
+	}
 	if _, err := g.list.Join([]string{hostport}); err != nil {
 		g.config.Logger.Debug("call node", "part", "gossip", "address", address, "error", err)
 	}
@@ -223,7 +253,11 @@ func (g *Gossip) Close() error {
 	g.closed = true
 	g.cancel()
 	// Shutdown also cancels any connection attempt in which rejoinLoop is blocked.
-	err := g.list.Shutdown()
+	shutdown := g.transport.Shutdown
+	if <-g.started; g.list != nil {
+		shutdown = g.list.Shutdown
+	}
+	err := shutdown()
 	g.wg.Wait()
 	if err != nil {
 		return fmt.Errorf("close gossip: %w", err)

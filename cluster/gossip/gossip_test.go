@@ -171,8 +171,7 @@ func testOthersAreIgnored(t *testing.T) {
 	s := strangers.start("s", "c1")
 	w.start("o", "c2")
 
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testenv.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	conn, err := network.From(virtualtest.Context(t)).ListenPacket(t.Context(), ":0")
 	if err != nil {
@@ -233,4 +232,23 @@ func TestTooMuchToSay(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A node that is alone runs no timers of memberlist, but knows itself, and responds to a node that it has never heard of.
+func TestStartsAtFirstContact(t *testing.T) { virtualtest.Run(t, testStartsAtFirstContact) }
+
+func testStartsAtFirstContact(t *testing.T) {
+	w := &world{t: t, token: secure.NewToken()}
+	a := w.start("a", "c1")
+	a.Announce("primary", 7)
+	announced := func(n *node) func() bool {
+		return func() bool { m, _ := n.Member("a"); return m.Alive && m.Epoch == 7 && m.Name == "name-a" }
+	}
+	a.until(t, "its own role", announced(a))
+	if time.Sleep(time.Minute); a.Started() {
+		t.Error("memberlist runs on a node that is alone")
+	}
+	b := (&world{t: t, token: w.token, known: w.get()}).start("b", "c1")
+	b.until(t, "the role of a", announced(b))
+	a.until(t, "b is alive", func() bool { return a.Alive("b") })
 }

@@ -115,6 +115,11 @@ func (m *members) NotifyJoin(node *memberlist.Node) { m.recordAlive(node, "node 
 // NotifyUpdate implements [memberlist.EventDelegate].
 func (m *members) NotifyUpdate(node *memberlist.Node) { m.recordAlive(node, "") }
 
+// recordSelf records this node's current metadata, as memberlist does once it runs.
+func (m *members) recordSelf(name string) {
+	m.recordAlive(&memberlist.Node{Name: name, Meta: m.NodeMeta(memberlist.MetaMaxSize)}, "")
+}
+
 func (m *members) recordAlive(node *memberlist.Node, line string) {
 	s, ok := parseIncarnation(node)
 	if !ok {

@@ -23,6 +23,7 @@ type transport struct {
 	listener  *mux.Listener
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
+	contact   chan struct{}   // signals that there is something to receive or to send
 	ctx       context.Context // canceled by Shutdown
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup // waits for the packetLoop and streamLoop goroutines
@@ -38,6 +39,7 @@ func newTransport(m *mux.Mux, advertise netip.AddrPort) *transport {
 		listener:  m.Listener(Protocol),
 		packets:   make(chan *memberlist.Packet),
 		streams:   make(chan net.Conn),
+		contact:   make(chan struct{}, 1),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.wg.Go(t.packetLoop)
@@ -63,10 +65,19 @@ func (t *transport) packetLoop() {
 			continue
 		}
 		packet := &memberlist.Packet{Buf: append([]byte(nil), buffer[:n]...), From: from, Timestamp: time.Now()}
+		t.noteContact()
 		select {
 		case t.packets <- packet:
 		case <-t.ctx.Done():
 		}
+	}
+}
+
+// noteContact signals t.contact without blocking.
+func (t *transport) noteContact() {
+	select {
+	case t.contact <- struct{}{}:
+	default:
 	}
 }
 
@@ -77,6 +88,7 @@ func (t *transport) streamLoop() {
 		if err != nil {
 			return
 		}
+		t.noteContact()
 		select {
 		case t.streams <- conn:
 		case <-t.ctx.Done():

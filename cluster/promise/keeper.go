@@ -172,8 +172,10 @@ func (k *Keeper) renewLoop(ctx context.Context, node string) {
 			k.logger.Warn("renew lease", "epoch", k.epoch, "error", err)
 			warned = true
 		}
+		interval, joined := k.pace(min(asked.Renewal, granted.Renewal))
 		select {
-		case <-aligned.After(k.pace(min(asked.Renewal, granted.Renewal))):
+		case <-aligned.After(interval):
+		case <-joined:
 		case <-ctx.Done():
 			return
 		}
@@ -182,13 +184,20 @@ func (k *Keeper) renewLoop(ctx context.Context, node string) {
 
 // The pace method returns how long to sleep between lease renewals or lease checks, normally the given
 // interval. If this node is the only voter, its lease cannot expire, so the method doubles the interval.
-func (k *Keeper) pace(renewal time.Duration) time.Duration {
+//
+// While no other member could become a voter, the interval is at least a second, and this node's own grant may lapse.
+// The sleep must then end when the returned channel is closed, because the grant counts as soon as there is a second
+// voter. The channel is nil otherwise.
+func (k *Keeper) pace(renewal time.Duration) (time.Duration, <-chan struct{}) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.holder.Sole() {
-		return 2 * renewal
+	switch {
+	case !k.holder.Sole():
+		return renewal, nil
+	case len(k.members) > 1:
+		return 2 * renewal, nil
 	}
-	return renewal
+	return max(2*renewal, time.Second), k.changed.Next()
 }
 
 func (k *Keeper) recordGrant(node string, sent time.Duration, timing lease.Timing) {
@@ -359,9 +368,10 @@ func (k *Keeper) AwaitLost(ctx context.Context) error {
 		if left <= 0 {
 			return ErrLeaseLost
 		}
+		interval, _ := k.pace(k.timing().Renewal)
 		select {
 		case <-time.After(left):
-		case <-aligned.After(k.pace(k.timing().Renewal)): // poll, because a change of voters is not signaled
+		case <-aligned.After(interval): // poll, because a change of voters is not signaled
 		case <-changed:
 		case <-ctx.Done():
 			return ctx.Err()

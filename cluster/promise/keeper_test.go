@@ -7,10 +7,12 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 )
 
 // lan is the timing for hosts on a local network.
@@ -75,4 +77,33 @@ func TestLeaseEndsWithItsTerm(t *testing.T) {
 	if until := k.Until(); until != 0 {
 		t.Errorf("it has come back until %v", until)
 	}
+}
+
+// A primary that is alone rarely renews its lease, and has a fresh grant of its own as soon as another member joins.
+func TestOwnGrantIsRenewedWhenMemberJoins(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		var renewals atomic.Int64
+		k := NewKeeper(3, "a", lan, slog.New(slog.DiscardHandler), func(context.Context, string) error {
+			renewals.Add(1)
+			return nil
+		})
+		voters := func() ([]string, bool) { return []string{"a"}, true }
+		k.SetMembers(voters, []string{"a"})
+		go k.Run(t.Context())
+		if time.Sleep(time.Minute); renewals.Load() > 62 {
+			t.Errorf("%d renewals in a minute", renewals.Load())
+		}
+		for i := 0; k.Fresh("a"); i++ {
+			if time.Sleep(lan.Renewal); i > 20 {
+				t.Fatal("the grant does not lapse")
+			}
+		}
+		k.SetMembers(voters, []string{"a", "b"})
+		for range 20 {
+			if synctest.Wait(); !k.Fresh("a") {
+				t.Fatal("the primary has no grant of its own")
+			}
+			time.Sleep(lan.Renewal)
+		}
+	})
 }

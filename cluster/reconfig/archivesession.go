@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/member"
@@ -113,18 +114,18 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &claimState{t: t}
 	silent := t.member.Silence()
 	for {
-		wait := time.Second
+		wait, after := time.Second, aligned.After
 		if t.member.State().ArchiveVoter().Wanted {
-			wait = silent / 2
+			wait, after = silent/2, time.After
 		}
 		if v := t.vote.voting(); v != h.v {
 			h.v, h.claims = v, false
 		}
 		if h.v != nil {
-			wait = h.step(ctx, clock.Now()-t.keeper.HeardOther())
+			wait, after = h.step(ctx, clock.Now()-t.keeper.HeardOther()), time.After
 		}
 		select {
-		case <-time.After(wait):
+		case <-after(wait):
 		case <-ctx.Done():
 			if h.v != nil {
 				h.v.Claim(nil)

@@ -314,8 +314,14 @@ func (vs *Voters) AwaitCaughtUp(ctx context.Context, check func() error) error {
 func (vs *Voters) Run(ctx context.Context) {
 	// Poll, because replication progress changes constantly and is not signaled.
 	for {
+		interval, changed := time.Second, vs.member.Changed() // A node that is alone has nobody to add.
+		if len(vs.member.State().Nodes) > 1 {
+			interval, changed = max(2*vs.currentTiming().Renewal, 100*time.Millisecond), nil
+		}
 		select {
-		case <-aligned.After(max(2*vs.currentTiming().Renewal, 100*time.Millisecond)):
+		case <-aligned.After(interval):
+		case <-changed:
+			continue
 		case <-ctx.Done():
 			return
 		}
