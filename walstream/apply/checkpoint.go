@@ -42,14 +42,20 @@ func (r *Replica) Stats() Stats {
 // the applied position in the state file. Under continuous load a WAL restart requires pausing Apply, which Run
 // does once the WAL reaches four times CheckpointFrames.
 //
-// After an idle replica has been checkpointed completely, Run sleeps until the next Apply or Fence. Failures,
-// such as a full disk, are logged and retried. Only one Run may be active at a time.
+// While the replica is fenced, Run also lets the checkpoints of other clients complete. Failures, such as a full
+// disk, are logged and retried. Only one Run may be active at a time.
 func (r *Replica) Run(ctx context.Context) error {
+	running.Add(1)
+	defer running.Add(-1)
 	idle := time.NewTimer(r.c.IdleAfter)
 	defer idle.Stop()
 	next := r.checkpointInterval() // WAL length that triggers the next checkpoint
 	var retry <-chan time.Time     // set while readers keep a long WAL from restarting
+	var clients <-chan time.Time   // set while the replica is fenced
 	for {
+		if clients == nil && r.Fenced() {
+			clients = time.After(nextCheckpointerPoll())
+		}
 		isIdle := false
 		select {
 		case <-ctx.Done():
@@ -59,6 +65,11 @@ func (r *Replica) Run(ctx context.Context) error {
 			if r.walFrames() < next {
 				continue
 			}
+		case <-clients:
+			if clients = nil; r.Fenced() {
+				clients = time.After(r.serveCheckpointer(ctx))
+			}
+			continue
 		case <-idle.C:
 			isIdle = true
 		case <-retry:
@@ -109,19 +120,15 @@ const readerPoll = 50 * time.Millisecond
 // obstructed reports whether a lock prevents the next step toward a WAL restart: a complete checkpoint, or after
 // that the restart itself.
 func (r *Replica) obstructed() bool {
-	held := func(lock int64) bool {
-		_, held, err := sqlitefile.Holder(r.files.Shm, lock)
-		return held || err != nil
-	}
 	end := r.walFrames()
 	copied := r.files.Index.Backfill() == end
 	for i := range sqlitefile.ReadLocks {
 		mark, _ := r.files.Index.ReadMark(i) // mark 0 is always zero, and an unused mark is the highest number
-		if (copied && i > 0 || !copied && mark < end) && held(sqlitefile.LockRead(i)) {
+		if (copied && i > 0 || !copied && mark < end) && r.locked(sqlitefile.LockRead(i)) {
 			return true
 		}
 	}
-	return held(sqlitefile.LockCheckpoint)
+	return r.locked(sqlitefile.LockCheckpoint)
 }
 
 // checkpointInterval returns how many frames the WAL may grow before the next checkpoint. The value is

@@ -26,7 +26,18 @@ type checkpoints struct {
 
 // Checkpoint copies WAL frames up to limit into the database file, as far as readers allow. It returns false if
 // another checkpoint is in progress or the wal-index needs recovery. See [sqlitefile.Checkpoint].
-func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
+func (db *DB) Checkpoint(limit uint32) (ran bool, err error) { return db.checkpoint(limit, false) }
+
+// CheckpointForWaiter is [DB.Checkpoint] without the checkpoint lock, which belongs to a connection that waits for the
+// write lock. The caller must hold the write lock, and may restart the WAL only with the checkpoint lock.
+//
+// That is safe even if the other checkpoint is running. Read lock 0 keeps the two from copying at the same time, and the
+// write lock excludes recovery. At worst, the other checkpoint then reports fewer frames as copied than there are.
+func (db *DB) CheckpointForWaiter(limit uint32) (ran bool, err error) {
+	return db.checkpoint(limit, true)
+}
+
+func (db *DB) checkpoint(limit uint32, unlocked bool) (ran bool, err error) {
 	if !db.ckpt.TryLock() {
 		return false, nil
 	}
@@ -39,7 +50,7 @@ func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	// process's.
 	f.Stamp = &db.ckpt.stamp
 	copy := sqlitefile.Checkpoint
-	if db.ckpt.held.Load() {
+	if unlocked || db.ckpt.held.Load() {
 		copy = sqlitefile.CheckpointHeld
 	}
 	return copy(f, limit)
