@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -115,4 +116,45 @@ func TestApplicationCheckpointsDuringHungSnapshotUploads(t *testing.T) {
 	dbtest.Must(t, n.Unregister(t.Context(), "big2"))
 	go func() { testenv.Eventually(t, "closing", func() bool { return !d.IsOpen() }); close(closed) }()
 	dbtest.Within(t, closed, "closing the database")
+}
+
+// The WAL is on a small disk of its own, and the application commits more than that disk holds while the upload hangs.
+func TestHungFirstSnapshotDoesNotFillTheDatabasesDisk(t *testing.T) {
+	testenv.Extended(t, "mounts file systems and writes 100 MB")
+	t.Parallel()
+	h := newTenantHost(t, t.TempDir(), "n1")
+	h.cfg.Changes, h.cfg.LogBytes = nil, 4<<20
+	testenv.Tmpfs(t, h.cfg.DataDir, 36<<20) // too small to stage the snapshot
+	testenv.Tmpfs(t, h.cfg.DBDir, 80<<20)
+	h.start().create("app", 4096, 1)
+	n, held := h.node.Load(), heldSnapshots{started: make(chan struct{}), resume: make(chan struct{})}
+	_, err := n.archives().WrapStore(t.Context(), func(s store.Store) store.Store { held.Store = s; return held })
+	dbtest.Must(t, err)
+	dbtest.SQLite(t, h.path("big")+".new", "PRAGMA journal_mode=wal; CREATE TABLE t(v); INSERT INTO t VALUES(randomblob(20000000)), (0)")
+	dbtest.Must(t, os.Rename(h.path("big")+".new", h.path("big")))
+	dbtest.Within(t, held.started, "the upload")
+	dbtest.SQLite(t, h.path("big"), "PRAGMA busy_timeout=20000; PRAGMA secure_delete=off; UPDATE t SET v=randomblob(4000000) WHERE rowid=1; VACUUM")
+	for i := range 80 {
+		dbtest.SQLite(t, h.path("big"), fmt.Sprintf("PRAGMA busy_timeout=20000; UPDATE t SET v=printf('%%.1000000c', char(%d)) WHERE rowid=2", '0'+i))
+		if size, err := os.Stat(h.path("big") + "-wal"); err == nil && size.Size() > 35<<20 {
+			time.Sleep(200 * time.Millisecond) // leaves time to notice the shortage
+		}
+	}
+	close(held.resume)
+	go func() {
+		for done := t.Context().Done(); ; {
+			select {
+			case <-held.started:
+			case <-done:
+				return
+			}
+		}
+	}()
+	testenv.Eventually(t, "the snapshot", func() bool { return n.Archived(t.Context(), "big") == nil })
+	if errs := h.metric(`lsnode_archive_errors_total{database="big"}`); errs != 0 {
+		t.Errorf("%v uploads failed", errs)
+	}
+	if c, err := restore.NewSource(held.Store, "big").Check(t.Context(), 1, nil); err != nil || len(c.Problems) > 0 {
+		t.Errorf("%+v, %v", c, err)
+	}
 }

@@ -16,16 +16,12 @@ import (
 
 // watchedOpener is a [Node] that can tell how an open [Source] affects the application.
 type watchedOpener interface {
-	// OpenWatched is [Node.Open]. Until the source is closed, observe returns the number of bytes by which the WAL has
-	// grown, and whether a checkpoint waits for the source. After an error from observe, the source must be closed.
-	OpenWatched(ctx context.Context, db string) (_ *Source, observe func() (walGrowth int64, waiting bool, err error), _ error)
+	// OpenWatched is [Node.Open]. Until the source is closed, observe reports whether the source has let the WAL grow much,
+	// and whether a checkpoint waits for the source. After an error from observe, the source must be closed.
+	OpenWatched(ctx context.Context, db string) (_ *Source, observe func() (strained, waiting bool, err error), _ error)
 }
 
-const (
-	observeEvery = 50 * time.Millisecond
-	// maxWALGrowth is the growth of the WAL from which a snapshot is staged, if there is room.
-	maxWALGrowth = 64 << 20
-)
+const observeEvery = 50 * time.Millisecond
 
 // relief says what to do about a read transaction that an upload keeps open.
 type relief int
@@ -36,13 +32,13 @@ const (
 	giveUp             // end the transaction, which fails the upload
 )
 
-// chooseRelief decides for a snapshot of the given size. Neither the staged file nor the WAL may use more space than
-// it leaves free.
-func chooseRelief(walGrowth int64, checkpointWaits bool, size, free int64) relief {
+// chooseRelief decides for a snapshot of the given size. The staged file may not use more space than it leaves free.
+// The source itself applies that rule to the WAL.
+func chooseRelief(walStrained, checkpointWaits bool, size, free int64) relief {
 	switch {
-	case (checkpointWaits || walGrowth > maxWALGrowth) && size <= free/2:
+	case (checkpointWaits || walStrained) && size <= free/2:
 		return stageFile
-	case checkpointWaits || walGrowth > free:
+	case checkpointWaits:
 		return giveUp
 	}
 	return keepReading
@@ -89,7 +85,7 @@ func (h *heldSource) close(why error) {
 // fromDatabase builds a snapshot from the live database alone, and waits until its position is durable on a quorum.
 // The pages have no other source, so a large snapshot keeps its read transaction open during the upload.
 func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (_ *snapshotFile, err error) {
-	held, observe := new(heldSource), func() (int64, bool, error) { return 0, false, nil }
+	held, observe := new(heldSource), func() (bool, bool, error) { return false, false, nil }
 	if node, ok := a.cfg.Node.(watchedOpener); ok {
 		held.src, observe, err = node.OpenWatched(ctx, d.name)
 	} else {
@@ -128,14 +124,14 @@ func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (_ *snapshotFi
 }
 
 // watchSource returns when the source of f must be closed, with the reason.
-func (a *Archiver) watchSource(ctx context.Context, f *ltxstream.File, observe func() (int64, bool, error)) error {
+func (a *Archiver) watchSource(ctx context.Context, f *ltxstream.File, observe func() (bool, bool, error)) error {
 	for waits, staged := 0, f.Staged(); !staged; {
 		select {
 		case <-time.After(observeEvery):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		growth, waiting, err := observe()
+		strained, waiting, err := observe()
 		if err != nil {
 			return err
 		}
@@ -147,7 +143,7 @@ func (a *Archiver) watchSource(ctx context.Context, f *ltxstream.File, observe f
 		if !known {
 			free = math.MaxInt64
 		}
-		switch chooseRelief(growth, waits > 2, f.Size(), free) {
+		switch chooseRelief(strained, waits > 2, f.Size(), free) {
 		case stageFile:
 			if err := f.Stage(); err != nil {
 				return fmt.Errorf("stage the snapshot: %w", err)

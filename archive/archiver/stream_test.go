@@ -31,15 +31,15 @@ func (w *world) ReadCurrent(_ context.Context, db string, after walstream.Positi
 }
 
 // OpenWatched implements [watchedOpener].
-func (w *world) OpenWatched(ctx context.Context, db string) (*Source, func() (int64, bool, error), error) {
+func (w *world) OpenWatched(ctx context.Context, db string) (*Source, func() (bool, bool, error), error) {
 	src, err := w.Open(ctx, db)
 	w.reading.Add(1)
 	src.Close = func() error { w.reading.Add(-1); return nil }
-	return src, func() (int64, bool, error) {
+	return src, func() (bool, bool, error) {
 		if w.closing.Load() {
-			return 0, false, errTest
+			return false, false, errTest
 		}
-		return 0, w.checkpointWaits.Load(), nil
+		return false, w.checkpointWaits.Load(), nil
 	}, err
 }
 
@@ -199,15 +199,14 @@ func TestFirstSnapshotEndsItsReadTransactionOnDemand(t *testing.T) {
 
 func TestChooseRelief(t *testing.T) {
 	for _, c := range []struct {
-		growthMB int64
-		waits    bool
-		freeMB   int64
-		want     relief
+		strained, waits bool
+		freeMB          int64
+		want            relief
 	}{
-		{10, false, 5000, keepReading}, {100, false, 5000, stageFile}, {0, true, 5000, stageFile},
-		{100, false, 1500, keepReading}, {0, true, 1500, giveUp}, {30, false, 20, giveUp},
+		{false, false, 5000, keepReading}, {true, false, 5000, stageFile}, {false, true, 5000, stageFile},
+		{true, false, 1500, keepReading}, {false, true, 1500, giveUp},
 	} {
-		if got := chooseRelief(c.growthMB<<20, c.waits, 1000<<20, c.freeMB<<20); got != c.want {
+		if got := chooseRelief(c.strained, c.waits, 1000<<20, c.freeMB<<20); got != c.want {
 			t.Errorf("%+v: %d", c, got)
 		}
 	}

@@ -189,8 +189,8 @@ func (c *Capture) restartDueLocked(l pollResult) bool {
 	}
 	copied := c.db.Index().Backfill()
 	now, _ := c.db.Index().Header()
-	if now.MaxFrame < c.cfg.ForceFrames || now.Salt != l.header.Salt || copied < now.MaxFrame-now.MaxFrame/8 ||
-		!c.forceBackoff.ready(now.MaxFrame/urgentFactor >= c.cfg.ForceFrames) {
+	if now.MaxFrame < c.forceFrames() || now.Salt != l.header.Salt || copied < now.MaxFrame-now.MaxFrame/8 ||
+		!c.forceBackoff.ready(now.MaxFrame/urgentFactor >= c.forceFrames()) {
 		return false
 	}
 	if copied < now.MaxFrame {
@@ -216,7 +216,7 @@ func (c *Capture) startWritebackLocked() {
 		return
 	}
 	c.writtenBack = end
-	nearPause := c.at.frame >= c.cfg.ForceFrames/4*3
+	nearPause := c.at.frame >= c.forceFrames()/4*3
 	c.checkpoints.Go(func() {
 		defer c.writingBack.Store(false)
 		// This is only a hint. It does not wait for the result, so the next fsync reports any I/O error.

@@ -42,12 +42,16 @@ type gate struct {
 func (h *walHold) pauseAtCommit(ctx context.Context, interrupted func() bool) (p *pause, again bool, err error) {
 	alarm := newAlarm(longestPause)
 	g := gate{hold: h, lock: noLock}
+	own := h.mark(max(h.held, 1))
 	var write *sqlitedb.WriteLock
 	if again, err = g.arm(); g.lock != noLock && err == nil {
 		write, again, err = g.await(ctx, interrupted, alarm)
 	}
 	if g.lock != noLock {
-		_ = h.setMark(g.lock, noLimit) // The old mark is harmless, as after a crash.
+		if g.lock != h.held {
+			own = noLimit
+		}
+		_ = h.setMark(g.lock, own) // The old mark is harmless, as after a crash.
 	}
 	if write != nil {
 		return h.begin(write, alarm), false, nil

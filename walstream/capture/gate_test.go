@@ -235,3 +235,50 @@ func TestCheckpointsKeepPreviousPages(t *testing.T) {
 	}
 	w.finish([]int64{1, 2, 3, 4, 5})
 }
+
+type keepingSink struct {
+	deltaSink
+	keeps atomic.Bool
+}
+
+func (s *keepingSink) KeepsPreviousPages() bool { return s.keeps.Load() }
+
+// For a Sink that depends on the previous pages, that limit also applies to a short WAL and to repeated checkpoints. It
+// takes effect with the next flush, even if readers occupy all other read locks.
+func TestCheckpointsNeverPassAKeepingSink(t *testing.T) {
+	w := newFixture(t, newDatabase(t))
+	sink := &keepingSink{deltaSink: deltaSink{Sink: w.oracle, db: w.db}}
+	w.newCapture(func(c *capture.Config) { c.Sink = sink })
+	if _, err := w.c.Rebase(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	flush := func() {
+		if _, err := w.c.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var endReads []func()
+	for i := 1; i < 4; i++ {
+		shell(t, w.path, fmt.Sprintf("insert into log values(%d)", i))
+		flush()
+		run, _ := openShell(t, w.path)
+		run("begin; select count(*) from log;")
+		endReads = append(endReads, func() { run("commit;") })
+	}
+	shell(t, w.path, "insert into log values(4)")
+	sink.keeps.Store(true)
+	flush()
+	sink.spoiled.Store(0)
+	for _, end := range endReads {
+		end()
+	}
+	for i := 5; i < 8; i++ {
+		shell(t, w.path, fmt.Sprintf("insert into log values(%d)", i), "pragma wal_checkpoint")
+		flush()
+	}
+	if n := sink.spoiled.Load(); n > 0 {
+		t.Errorf("%d commits were checkpointed before they were shipped", n)
+	}
+	w.run()
+	w.finish([]int64{1, 2, 3, 4, 5, 6, 7})
+}

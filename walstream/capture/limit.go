@@ -18,6 +18,9 @@ const (
 // A deltaSink can need the previous images of a transaction's pages, which a checkpoint overwrites.
 type deltaSink interface{ NeedsPreviousPages() bool }
 
+// A keepingSink can depend on those images. Checkpoints then never pass the last captured frame.
+type keepingSink interface{ KeepsPreviousPages() bool }
+
 // limiter chooses the mark of capture's read lock, beyond which checkpoints do not copy. There is normally no limit,
 // with two exceptions:
 //
@@ -66,9 +69,28 @@ func (k *limiter) next(cfg *Config, h sqlitefile.IndexHeader, copied uint32, del
 
 // limitLocked returns the mark that capture's read lock should have, once everything up to h is captured.
 func (c *Capture) limitLocked(h sqlitefile.IndexHeader, copied uint32) uint32 {
-	limit := c.limiter.next(&c.cfg, h, copied, copied < h.MaxFrame && c.sendsDeltas(), time.Now())
+	cfg := c.cfg
+	cfg.ForceFrames = c.forceFrames()
+	limit := c.limiter.next(&cfg, h, copied, copied < h.MaxFrame && c.sendsDeltas(), time.Now())
+	if c.hold.strict = c.keepsPages(); c.hold.strict {
+		limit = min(limit, h.MaxFrame)
+	}
 	c.limit.Store(limit)
 	return limit
+}
+
+func (c *Capture) keepsPages() bool {
+	s, ok := c.cfg.Sink.(keepingSink)
+	return ok && s.KeepsPreviousPages()
+}
+
+// forceFrames returns the WAL length from which a restart is forced. It is lower for a [keepingSink], which keeps the
+// application's own checkpoints from completing.
+func (c *Capture) forceFrames() uint32 {
+	if c.keepsPages() {
+		return c.cfg.ForceFrames / 4
+	}
+	return c.cfg.ForceFrames
 }
 
 func (c *Capture) sendsDeltas() bool {

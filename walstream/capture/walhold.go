@@ -33,6 +33,8 @@ type walHold struct {
 	held int // index of the read lock, or noLock
 	// pinned is the salt of the WAL for which read lock 0 was last given up before its commits were shipped.
 	pinned *sqlitefile.Salt
+	// strict is set while checkpoints must not pass the limit, even if that needs a reader's older mark.
+	strict bool
 
 	// file holds the database file's change time and size, as last observed while our read lock blocked
 	// checkpoints. As long as checkpoints stay blocked, a different time or size means that a program has
@@ -91,14 +93,14 @@ func (h *walHold) preventRestart(limit uint32) (bool, error) {
 	if next == noLock && err == nil {
 		next, err = h.claimLock(limit)
 	}
-	if next == noLock && err == nil && h.held <= 0 {
+	if next == noLock && err == nil && (h.held <= 0 || h.strict && h.mark(h.held) > limit) {
 		// Every available read lock has a read mark, which limits checkpoints. Take the highest-numbered lock
 		// for now.
 		//
 		// A checkpoint visits the locks in ascending order and resets the outdated marks of free locks. It thus
 		// resets the lower locks before it waits for ours. A later call can switch to one of those, which lets
 		// the checkpoint continue.
-		next, err = h.tryLock(func(int) bool { return true })
+		next, err = h.tryLock(func(i int) bool { return h.mark(i) <= limit })
 	}
 	if next == noLock || err != nil {
 		return h.held > 0, err

@@ -15,53 +15,33 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-const readAhead = 128 << 10
-
 // Open starts a snapshot of a database for uploading. It implements [archiver.Node].
 func (a *archiverNode) Open(ctx context.Context, db string) (*archiver.Source, error) {
 	src, _, err := a.OpenWatched(ctx, db)
 	return src, err
 }
 
-// OpenWatched is Open, and also returns a function that reports the WAL's growth and whether a checkpoint waits.
-func (a *archiverNode) OpenWatched(ctx context.Context, db string) (*archiver.Source, func() (int64, bool, error), error) {
+// OpenWatched is Open, and also returns [dbfile.LongRead.Observe].
+func (a *archiverNode) OpenWatched(ctx context.Context, db string) (*archiver.Source, func() (bool, bool, error), error) {
 	d := a.archives.Databases.Known(db)
 	if d == nil {
 		return nil, nil, api.ErrUnknownDatabase
 	}
-	s, err := d.Snapshot(ctx)
+	s, err := dbfile.StartLongRead(ctx, d.Database)
 	if err != nil {
 		return nil, nil, err
 	}
-	before, _, err := dbfile.ObserveWAL(d.Database)
-	if err != nil {
-		return nil, nil, errors.Join(err, s.Close())
-	}
-	// Pages are read in order, so one system call fetches many.
-	var first, count uint32
-	ahead := make([]byte, min(readAhead/s.PageSize, s.PageCount)*s.PageSize)
 	src := &archiver.Source{
 		Position: s.Position, Time: s.Time, PageSize: s.PageSize, PageCount: s.PageCount, Close: s.Close,
 		Read: func(no uint32, dst []byte) error {
 			d.Counts.ArchivePages.Inc()
-			if no < first || no >= first+count {
-				first, count = no, min(readAhead/s.PageSize, s.PageCount-no+1)
-				if err := s.ReadPages(first, ahead[:count*s.PageSize]); err != nil {
-					count = 0
-					return err
-				}
-			}
-			copy(dst, ahead[(no-first)*s.PageSize:])
-			return nil
+			return s.ReadPage(no, dst)
 		},
 	}
 	if last, ok := a.archives.Shared.TXLog.LastHeader(db); ok && last.Post == s.Position {
 		src.Time = last.Time
 	}
-	return src, func() (int64, bool, error) {
-		size, checkpointing, err := dbfile.ObserveWAL(d.Database)
-		return size - before, checkpointing, err
-	}, nil
+	return src, s.Observe, nil
 }
 
 // ReadCurrent reads pages in one short read transaction, and lists the pages that were written since a position.

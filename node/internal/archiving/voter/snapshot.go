@@ -4,22 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
 
-	"github.com/lsnode/lsnode/archive/ltxfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/pull"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // errNotOpen postpones the upload of a database snapshot. A new primary returns it until it has opened the
 // database and learned the last archived position. That position may show that no snapshot is needed.
 var errNotOpen = errors.New("the database is not writable yet")
 
-// snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a
-// temporary file first, because the upload may be slow and an open snapshot would make the WAL grow.
+// snapshotTxn returns a full database as one transaction that writes every page.
 func (v *Archive) snapshotTxn(ctx context.Context, r *role.Session,
 	name string) (_ *walstream.Txn, done func() error, err error) {
 	d := v.Roles.Databases.Known(name)
@@ -31,40 +28,19 @@ func (v *Archive) snapshotTxn(ctx context.Context, r *role.Session,
 			return nil, nil, errNotOpen
 		}
 	}
-	snap, err := d.Snapshot(ctx)
+	snap, err := dbfile.StartLongRead(ctx, d.Database)
 	if err != nil {
 		return nil, nil, err
 	}
 	v.Shared.Logger.Info("sending a full snapshot to the archive voter because the log does not reach "+
 		"back to the archived position",
 		"database", name, "position", snap.Position, "pages", snap.PageCount)
-	f, err := v.spool(ctx, snap)
-	if err = errors.Join(err, snap.Close()); err == nil {
-		err = v.awaitDurable(ctx, name, snap.Position)
-	}
-	if err != nil {
-		if f != nil {
-			err = errors.Join(err, f.Close())
-		}
-		return nil, nil, err
+	if err := v.awaitDurable(ctx, name, snap.Position); err != nil {
+		return nil, nil, errors.Join(err, snap.Close())
 	}
 	h := walstream.Header{Database: name, Kind: walstream.KindPages, PageSize: snap.PageSize, PageCount: snap.PageCount,
 		Time: snap.Time, Post: snap.Position}
-	return &walstream.Txn{Header: h, Pages: pagesOf(f)}, f.Close, nil
-}
-
-// spool writes a snapshot into a temporary file.
-func (v *Archive) spool(ctx context.Context, snap *pull.Snapshot) (*ltxfile.File, error) {
-	dir := filepath.Join(v.Config.DataDir, "archive")
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	f, err := ltxfile.Snapshot(ctx, dir, ltxfile.Header{PageSize: snap.PageSize, Commit: snap.PageCount, Min: 1,
-		Max: snap.Position.TXID, Time: snap.Time}, snap.ReadPages)
-	if err == nil && f.Pages != snap.Position.Checksum {
-		err = fmt.Errorf("page checksum %s does not match position %s", f.Pages, snap.Position)
-	}
-	return f, err
+	return &walstream.Txn{Header: h, Pages: pagesOf(h, snap.ReadPage)}, snap.Close, nil
 }
 
 // awaitDurable blocks until this host's log has pos on disk.
@@ -75,19 +51,25 @@ func (v *Archive) awaitDurable(ctx context.Context, name string, pos walstream.P
 	return v.Shared.TXLog.Sync(ctx)
 }
 
-// pagesOf returns an iterator over the pages of an LTX file.
-func pagesOf(f *ltxfile.File) walstream.Pages {
+// pagesOf iterates over all pages of the database that h describes. It ends with an error unless they have the
+// position's checksum.
+func pagesOf(h walstream.Header, read func(no uint32, dst []byte) error) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
-		r, err := ltxfile.NewReader(io.NewSectionReader(f, 0, f.Size()), f.Size())
-		if err != nil {
-			yield(walstream.Page{}, err)
-			return
-		}
-		for data := make([]byte, r.Header().PageSize); ; {
-			no, err := r.Next(data)
-			if errors.Is(err, io.EOF) || !yield(walstream.Page{No: no, Data: data}, err) || err != nil {
+		sum, data := walstream.ChecksumFlag, make([]byte, h.PageSize)
+		for no := uint32(1); no <= h.PageCount; no++ {
+			if no == sqlitefile.LockBytePage(h.PageSize) {
+				continue
+			}
+			err := read(no, data)
+			if no == 1 {
+				sqlitefile.Normalise(data)
+			}
+			if sum = sum.XOR(pagesum.Page(no, data)); !yield(walstream.Page{No: no, Data: data}, err) || err != nil {
 				return
 			}
+		}
+		if sum != h.Post.Checksum {
+			yield(walstream.Page{}, fmt.Errorf("page checksum %s does not match position %s", sum, h.Post))
 		}
 	}
 }

@@ -189,7 +189,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	}
 	c, err := capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
-		Table: d.Table, Sink: w.Sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
+		Table: d.Table, Sink: savingSink{w.Sink, d}, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
 		OnActivity: func() { d.Nominees.Add(d.Name) },
 	})
 	if err != nil {

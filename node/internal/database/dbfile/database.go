@@ -137,7 +137,8 @@ type Database struct {
 	heldBack   atomic.Bool // see HoldBack
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
-	closing   atomic.Bool                     // Close is waiting for the borrowers
+	closing   atomic.Bool // Close is waiting for the borrowers
+	longReads longReads
 	fsyncs    batch.Group[struct{}]           // batches concurrent SyncFiles calls
 	flushes   batch.Group[walstream.Position] // batches concurrent FlushShared calls
 
@@ -175,6 +176,8 @@ type Parts struct {
 	// file.
 	Table   *pagesum.Table
 	replica *apply.Replica // applies transactions and makes the file read-only or writable
+	// wasIntact is true if the last run shut down cleanly and had no reason to suspect the file.
+	wasIntact bool
 
 	walLink     string // temporary name from [Database.linkWAL], which Close removes
 	walRetained bool   // the WAL has a permanent second name, because quarantining failed
@@ -254,7 +257,8 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	if err != nil {
 		return errors.Join(err, table.Close(), file.Close())
 	}
-	d.Parts = Parts{File: file, Table: table, replica: replica}
+	d.Parts = Parts{File: file, Table: table, replica: replica,
+		wasIntact: replica.Start() == apply.StartClean || replica.Start() == apply.StartTouched && replica.Record().Ended}
 	d.state.setHandle(reconcile.Open)
 	d.startCheckpointer()
 	d.warnMounted()
