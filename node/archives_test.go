@@ -220,3 +220,51 @@ func fillNewer(k *testArchive) {
 	k.claim()
 	k.addSnapshot("app", 7, 12, "INSERT INTO t VALUES(1),(2)")
 }
+
+// A destination that was unavailable during two recoveries is used again, unless it has a commit that they lacked.
+func TestDestinationThatMissedTwoRecoveries(t *testing.T) {
+	for _, ahead := range []bool{false, true} {
+		t.Run("ahead="+strconv.FormatBool(ahead), func(t *testing.T) {
+			virtualtest.Run(t, func(t *testing.T) { testDestinationThatMissedTwoRecoveries(t, ahead) })
+		})
+	}
+}
+
+func testDestinationThatMissedTwoRecoveries(t *testing.T, ahead bool) {
+	a := newTestArchive(t)
+	b := a.newDestination()
+	commit := func(cfg Config, row string) *testNode {
+		n := start(t, cfg)
+		n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+		dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES("+row+")")
+		return n
+	}
+	cfg := a.config()
+	cfg.ArchiveAlso = []string{"file://" + b.dir}
+	dbtest.CreateTable(t, cfg.Databases[0].Path)
+	n := commit(cfg, "1")
+	n.waitFor("both destinations", func() bool { return n.status().Archive.State == api.ArchiveOK })
+	n.stop()
+	if cfg.ArchiveAlso = nil; ahead {
+		cfg.Archive = "file://" + b.dir
+	}
+	commit(cfg, "2").stop()
+
+	cfg = a.config()
+	commit(cfg, "3").stop()
+	commit(cfg, "4").stop() // the first recovery's start is now two manifests back
+	cfg = a.config()
+	commit(cfg, "5").stop()
+	cfg.ArchiveAlso = []string{"file://" + b.dir}
+	n = commit(cfg, "6")
+	if ahead {
+		n.waitFor("the refusal", func() bool { return strings.Contains(n.get("/v1/status"), "replace this URL with an empty") })
+		b.wantArchived("1 2")
+		return
+	}
+	n.waitFor("the second destination", func() bool {
+		return n.metric(`lsnode_archive_place_backlog_transactions{database="app",place="file://`+b.dir+`"}`) == 0
+	})
+	n.stop()
+	b.wantArchived("1 2 3 4 5 6")
+}

@@ -24,16 +24,31 @@ var errSurveyed = errors.New("the ruling is certain")
 
 // survey reads the holdings of a destination with the record o. It only reads, and no pages. It fails if a request
 // fails, because an unknown database may be the one that the claimant lacks.
-func (a *Archives) survey(ctx context.Context, st store.Store, c claimant, o owner.Owner) (*holdings, error) {
+func (s *destination) survey(ctx context.Context, st store.Store, c claimant, o owner.Owner) (*holdings, error) {
+	a := s.archives
 	var (
 		mu             sync.Mutex
 		h              holdings
 		lacking, wrote bool
 	)
+	var others []func() (store.Store, error)
+	for _, dest := range a.destinations {
+		if dest != s {
+			others = append(others, sync.OnceValues(func() (store.Store, error) { return a.OpenStore(ctx, dest.url) }))
+		}
+	}
 	err := eachDatabase(ctx, st, func(ctx context.Context, name string) error {
 		d, err := a.surveyDatabase(ctx, st, c, name)
 		if err != nil || d.head.IsZero() {
 			return err
+		}
+		for _, other := range others {
+			if c.continues(o, d) {
+				break
+			}
+			if d.ancestors, err = c.ancestors(ctx, other, name); err != nil {
+				return err
+			}
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -87,6 +102,41 @@ func (a *Archives) surveyDatabase(ctx context.Context, st store.Store, c claiman
 		return d, err
 	}
 	return d, nil
+}
+
+// ancestors returns the positions at which earlier primaries took a database over, on the timeline from which the
+// claimant was restored. The claimant remembers only that last recovery, so the positions come from the manifests in
+// another of its destinations, as far as they have not expired.
+func (c claimant) ancestors(ctx context.Context, open func() (store.Store, error), name string) (all []walstream.Position, _ error) {
+	var at walstream.Position
+	for _, t := range c.History {
+		if start := t.Start[name]; !start.IsZero() && uint64(start.Epoch) < c.Began() {
+			at = start
+		}
+	}
+	for at.Epoch != 0 {
+		st, err := open()
+		if err != nil {
+			return nil, err
+		}
+		m, err := readManifest(ctx, st, name, at.Epoch)
+		if err != nil && !archiver.Unusable(err) {
+			return nil, fmt.Errorf("read the history in %s: %w", st.URL(), err)
+		} else if err != nil || m.Cluster != c.ClusterID {
+			break
+		}
+		earlier := walstream.Position{Epoch: m.Parent, TXID: min(m.Branch, at.TXID)}
+		if m.Start.TXID <= at.TXID { // otherwise the timeline left this folder before its primary took over
+			if all = append(all, m.Start); m.Parent == 0 {
+				earlier = m.Start
+			}
+		}
+		if earlier.Epoch >= at.Epoch {
+			break
+		}
+		at = earlier
+	}
+	return all, nil
 }
 
 // readManifest reads the manifest of a folder without listing the folder.

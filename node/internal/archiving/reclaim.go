@@ -71,7 +71,7 @@ func (a *Archives) reclaimOnce(ctx context.Context, dest *destination) error {
 	now := a.Cluster.State()
 	c := dest.claimant(now)
 	c.adopt, c.held = true, a.Roles.Session() == nil // another node may have been primary since before the takeover
-	r, err := a.consult(ctx, st, c, o)
+	r, err := dest.consult(ctx, st, c, o)
 	if r.refusal != "" {
 		a.Shared.Logger.Error("refusing --adopt-archive, because this cluster never wrote to the archive and would replace its backups",
 			"archive", dest.url, "reason", r.refusal, "remedy", unrelatedRemedy)

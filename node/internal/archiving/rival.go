@@ -41,12 +41,12 @@ func (s *destination) claimant(now *state.State) claimant {
 }
 
 // consult returns the ruling on the record o, and surveys the destination if the ruling depends on that.
-func (a *Archives) consult(ctx context.Context, st store.Store, c claimant, o owner.Owner) (ruling, error) {
+func (s *destination) consult(ctx context.Context, st store.Store, c claimant, o owner.Owner) (ruling, error) {
 	r := c.judge(o, nil)
 	if !r.survey {
 		return r, nil
 	}
-	h, err := a.survey(ctx, st, c, o)
+	h, err := s.survey(ctx, st, c, o)
 	if err != nil {
 		return r, err
 	}
@@ -54,7 +54,7 @@ func (a *Archives) consult(ctx context.Context, st store.Store, c claimant, o ow
 }
 
 const unrelatedRemedy = "to continue from the archive, stop all nodes, move their data directories and database files away, " +
-	"and start again; to keep this cluster's data, give it another archive"
+	"and start again; to keep this cluster's data, give it another archive: replace this URL with an empty prefix or directory"
 
 // refuse returns the error for a ruling's refusal, with the remedies.
 func (r ruling) refuse(url string, o owner.Owner) error {
@@ -84,7 +84,7 @@ func (s *destination) admitLocked(ctx context.Context, o owner.Owner, now *state
 	if last := s.refused; last.epoch == epoch && last.written.Equal(o.Written) && (o.Cluster != "" || time.Since(last.at) < ownershipTTL) {
 		return last.err
 	}
-	r, err := a.consult(ctx, s.store, c, o)
+	r, err := s.consult(ctx, s.store, c, o)
 	if err != nil {
 		return err
 	}

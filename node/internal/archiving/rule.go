@@ -52,6 +52,9 @@ type heldDatabase struct {
 	// head is the state that a plain restore returns. It has only an epoch if it is unreadable, or if the claimant wrote
 	// the newest manifest.
 	head walstream.Position
+	// ancestors holds positions that the claimant descends from through earlier recoveries, according to its other
+	// destinations. It may be empty if the claimant's own history is enough.
+	ancestors []walstream.Position
 }
 
 // ruling is the result of [claimant.judge]. The zero value admits the claimant.
@@ -187,10 +190,11 @@ func (c claimant) continues(o owner.Owner, d heldDatabase) bool {
 	}
 	// A destination may lag behind the one that the claimant was restored from. Positions of different recoveries and
 	// resets are not comparable, and their epochs are at least resetMargin apart.
-	return slices.ContainsFunc(c.History, func(t state.Term) bool {
-		start := t.Start[d.name]
+	includes := func(start walstream.Position) bool {
 		return restore.Head{Position: d.head}.Is(start) && (sameID || d.head.Checksum != 0) ||
 			sameID && uint64(start.Epoch) < c.Began() && d.head.TXID < start.TXID &&
 				d.head.Epoch <= start.Epoch && start.Epoch < d.head.Epoch+resetMargin
-	})
+	}
+	return slices.ContainsFunc(c.History, func(t state.Term) bool { return includes(t.Start[d.name]) }) ||
+		slices.ContainsFunc(d.ancestors, includes)
 }

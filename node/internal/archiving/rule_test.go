@@ -93,6 +93,14 @@ func TestOnlyDescendantsWriteToArchive(t *testing.T) {
 		"recovery, then a restart":       {func(x *trial) { x.recoveredFrom(position(4, 40)); x.o.Floor = 1e6 }, admit, admit},
 		"recovery from a current copy":   {func(x *trial) { x.recoveredFrom(position(4, 40)) }, ifGone, ifGone},
 		"destination that lagged":        {func(x *trial) { x.recoveredFrom(position(6, 50)) }, ifGone, ifGone},
+		"destination that missed two recoveries": {func(x *trial) {
+			x.recoveredFrom(position(1e6+1, 50))
+			x.app.ancestors = []walstream.Position{position(4, 45)}
+		}, ifGone, ifGone},
+		"rehearsal from a rehearsal, with its manifests": {func(x *trial) {
+			x.recoveredFrom(position(1e6+1, 50))
+			x.app.ancestors = []walstream.Position{position(4, 39), position(3, 20)}
+		}, unrelated, unrelated},
 		"destination with a database deleted since": {func(x *trial) {
 			x.recoveredFrom(position(0, 0))
 			x.Deleted = map[string]state.Position{"app": position(6, 50)}
