@@ -116,7 +116,7 @@ func (d *departure) limitBacklog(ctx context.Context) {
 }
 
 func (d *departure) blockWriters(ctx context.Context) {
-	ctx, cancel := within(ctx, d.term)
+	ctx, cancel := d.term.Within(ctx)
 	defer cancel()
 	d.n.handoverMu.Lock()
 	defer d.n.handoverMu.Unlock()
@@ -184,7 +184,7 @@ func (n *Node) ownCommits(r *role.Session) map[string]walstream.Position {
 // last commits, it archives them first.
 func (d *departure) fenceWithoutHandover(ctx context.Context) error {
 	n, r := d.n, d.term
-	ctx, cancel := within(ctx, r)
+	ctx, cancel := r.Within(ctx)
 	defer cancel()
 	n.awaitOpened(ctx)
 	n.outwaitTransactions(ctx, r)

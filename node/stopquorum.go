@@ -90,7 +90,7 @@ func (n *Node) handleExit(ctx context.Context, from string, request exitRequest)
 		return none, nil
 	}
 	term.Exits.Add(1)
-	ctx, cancel := within(ctx, term)
+	ctx, cancel := term.Within(ctx)
 	defer cancel()
 	brief, cancelBrief := context.WithTimeout(ctx, n.cluster.Timing().Lease)
 	defer cancelBrief()
@@ -208,11 +208,4 @@ func (n *Node) resumeHeldWriters(term *role.Session) {
 		n.handoverMu.Unlock()
 		backoff.Sleep(term.Ctx, stayPoll)
 	}
-}
-
-// within returns a context that also ends with a term.
-func within(ctx context.Context, term *role.Session) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(term.Ctx, cancel)
-	return ctx, func() { stop(); cancel() }
 }

@@ -38,9 +38,8 @@ func (a *Archives) WithArchiver(ctx context.Context, op, name string,
 	if _, err := d.Flush(ctx); err != nil {
 		return fmt.Errorf("%s %s: %w", op, name, err)
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := r.Within(ctx)
 	defer cancel()
-	defer context.AfterFunc(r.Ctx, cancel)()
 	err = do(ctx, r.Archiver)
 	if errors.Is(err, archiver.ErrUnknown) || err != nil && r.Ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", api.ErrNotServed, err)
@@ -102,9 +101,8 @@ func (a *Archives) Flush(ctx context.Context) error {
 	if r == nil || r.Archiver == nil {
 		return nil
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := r.Within(ctx)
 	defer cancel()
-	defer context.AfterFunc(r.Ctx, cancel)()
 	// The commits are safe once any one archive destination has them. The remaining destinations therefore get
 	// only finalFlushTimeout, even if the shutdown has more time left.
 	othersCtx, cancelOthers := context.WithTimeout(r.Ctx, finalFlushTimeout)

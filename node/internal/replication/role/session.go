@@ -29,6 +29,13 @@ type Session struct {
 	opened atomic.Bool
 }
 
+// Within returns a context that ends with ctx or with the term.
+func (s *Session) Within(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(s.Ctx, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
 // FirstWrite records when the first application commit of a term was captured.
 type FirstWrite struct {
 	done atomic.Bool

@@ -40,9 +40,8 @@ func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfi
 		if r.Sole() {
 			return errSole
 		}
-		term, cancel := context.WithCancel(ctx)
+		term, cancel := r.Within(ctx)
 		defer cancel()
-		defer context.AfterFunc(r.Ctx, cancel)()
 		return r.HandOver(term)
 	}
 	if done, follows := v.follower.RepairPages(d, found); follows {
