@@ -144,10 +144,12 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	if err != nil {
 		return err
 	}
-	err = n.fetchTarget(ctx, d, epoch, line, target, repair)
-	for _, id := range n.roles.LiveDataPeers() {
-		if err != nil && haveTarget && d.Missing() && n.mustCopyFrom(id) && !slices.Contains(target.From, id) {
-			err = d.RebuildFromOlder(ctx, epoch, n.roles.PullDialer(id), line)
+	err = n.fetchTarget(ctx, d, epoch, line, target, &repair)
+	if err != nil && (repair || d.Missing()) {
+		if otherErr := n.repairWithoutHolders(ctx, d, epoch, line, target); otherErr != nil {
+			err = errors.Join(err, otherErr)
+		} else {
+			err = n.fetchTarget(ctx, d, epoch, line, target, new(false))
 		}
 	}
 	if err != nil && haveTarget && n.others.NoneHasReplica(ctx, d) {
@@ -163,32 +165,48 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	return nil
 }
 
+// repairWithoutHolders makes the file match the local log when no voter at the target position can supply its pages.
+// It takes them from that log, and from an older replica if necessary.
+func (n *Node) repairWithoutHolders(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
+	target promote.Target) error {
+	if !d.Missing() && d.RepairFromLog(ctx) == nil {
+		return nil
+	}
+	err := errBeyondRepair
+	for _, id := range n.roles.LiveDataPeers() {
+		if err != nil && n.mustCopyFrom(id) && !slices.Contains(target.From, id) {
+			err = d.RebuildFromOlder(ctx, epoch, n.roles.PullDialer(id), line)
+		}
+	}
+	return err
+}
+
 // errBeyondRepair means that fetchTarget has no source for a database's data.
 var errBeyondRepair = errors.New("the database file does not match its log, and none of the nodes that responded can repair it")
 
 // fetchTarget fetches the transactions that a database needs to reach the target position. It tries each voter
 // that has them, until one succeeds.
 //
-// If repair is true, it first repairs the database file, using another voter's data or this node's own
-// transaction log.
+// If *repair is set, it first repairs the database file, using another voter's data or this node's own
+// transaction log, and clears *repair on success.
 func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
-	target promote.Target, repair bool) error {
+	target promote.Target, repair *bool) error {
 	err := errBeyondRepair
 	for _, from := range target.From {
 		switch {
 		case archivevoter.Is(from):
-			err = n.vote.Fetch(ctx, d, epoch, line, target, &repair)
+			err = n.vote.Fetch(ctx, d, epoch, line, target, repair)
 		case from != n.cluster.Self():
-			err = n.fetchFrom(ctx, d, epoch, line, target, from, &repair)
+			err = n.fetchFrom(ctx, d, epoch, line, target, from, repair)
 			// The other node may refuse to send the missing commits, for example because it has not opened its
 			// databases yet. Wrap a refusal in a cluster.SourceError, which makes the cluster try to promote
 			// that node instead. A "busy" response is not a refusal.
 			if refused := new(pull.RemoteError); errors.As(err, &refused) && !errors.Is(err, pull.ErrBusy) {
 				err = &cluster.SourceError{Node: from, Err: err}
 			}
-		case repair:
+		case *repair:
 			err = d.RepairFromLog(ctx)
-			repair = err != nil
+			*repair = err != nil
 		default:
 			err = nil
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
@@ -161,15 +162,15 @@ func (d *Database) diffFromLog(ctx context.Context) (rest *walstream.Txn, file *
 		return nil, nil, ErrNotInLog
 	}
 	if file, err = d.readSums(ctx); err == nil {
-		rest, err = d.pagesFromLog(file, d.TXLog.First(d.Name))
+		rest, err = d.pagesFromLog(ctx, file, d.TXLog.First(d.Name))
 	}
 	return rest, file, err
 }
 
 // pagesFromLog returns one transaction with the pages that were logged after a position and that differ from
 // the file, whose page checksums the caller passes. If those pages would not produce the content of the newest
-// commit, the error is [ErrNotInLog].
-func (d *Database) pagesFromLog(file *pagesum.Table, after walstream.Position) (*walstream.Txn, error) {
+// commit, even with the schema version of that commit, the error is [ErrNotInLog].
+func (d *Database) pagesFromLog(ctx context.Context, file *pagesum.Table, after walstream.Position) (*walstream.Txn, error) {
 	last, _ := d.TXLog.LastHeader(d.Name)
 	rest := &walstream.Txn{Header: last, Pages: walstream.NoPages}
 	rest.Kind, rest.Pre, rest.PageCount = walstream.KindPages, walstream.Position{}, file.PageCount()
@@ -193,7 +194,21 @@ func (d *Database) pagesFromLog(file *pagesum.Table, after walstream.Position) (
 	}
 	update.Commit(last.Post)
 	if got := result.Checksum(); got != last.Post.Checksum {
-		return nil, fmt.Errorf("%w: the available pages yield checksum %s, but the log ends at %s", ErrNotInLog, got, last.Post)
+		want := got.XOR(result.Get(1)).XOR(last.Post.Checksum)
+		page1, _, err := d.firstPage(ctx)
+		if err != nil || !undoRenewal(page1, want) {
+			return nil, fmt.Errorf("%w: the available pages yield checksum %s, but the log ends at %s", ErrNotInLog, got, last.Post)
+		}
+		sqlitefile.Normalise(page1)
+		update = result.Begin(rest.PageCount, nil)
+		update.Set(1, want)
+		update.Commit(last.Post)
+		others := filterPages(rest.Pages, func(p walstream.Page) bool { return p.No != 1 })
+		rest.Pages = func(yield func(walstream.Page, error) bool) {
+			if yield(walstream.Page{No: 1, Data: page1}, nil) {
+				others(yield)
+			}
+		}
 	}
 	if want := d.tableAt(last.Post); want != nil {
 		if left := differingPages(result, want); len(left) > 0 {

@@ -279,7 +279,7 @@ func (d *Database) compareWithLog(ctx context.Context, s *observation) error {
 		return fmt.Errorf("find the file's position in the log: %w", err)
 	}
 	if !matched.IsZero() && known {
-		if _, err = d.pagesFromLog(file, matched); errors.Is(err, ErrNotInLog) {
+		if _, err = d.pagesFromLog(ctx, file, matched); errors.Is(err, ErrNotInLog) {
 			matched = walstream.Position{}
 		} else if err != nil {
 			return err

@@ -2,6 +2,7 @@ package dbfile
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -75,4 +76,37 @@ func (d *Database) replicaFirstPage(ctx context.Context) (page1 []byte, count ui
 		}
 	}
 	return d.firstPage(ctx)
+}
+
+// schemaCookieOffset is the offset in page 1 of the four bytes that [Database.RenewSchema] changes.
+const schemaCookieOffset = 40
+
+// undoRenewal changes the schema version in page 1 so that the page has the given checksum, and reports whether that is
+// possible. It recovers the page from before a renewal that a failover or a power loss has cut from the log, when
+// neither the log nor any replica has that page anymore.
+//
+// The checksum is a CRC, so flipping a bit of the page always flips the same bits of the checksum. Gaussian elimination
+// finds the combination of the version's 32 bits that yields all 63 bits of want.
+func undoRenewal(page1 []byte, want walstream.Checksum) bool {
+	type flip struct {
+		version uint32
+		sum     uint64
+	}
+	field, before := page1[schemaCookieOffset:], pagesum.Page(1, page1)
+	version := binary.BigEndian.Uint32(field)
+	var basis []flip // each has a highest bit of sum that the later ones lack
+	reduce := func(f flip) flip {
+		for _, b := range basis {
+			if f.sum^b.sum < f.sum {
+				f = flip{f.version ^ b.version, f.sum ^ b.sum}
+			}
+		}
+		return f
+	}
+	for bit := range 32 {
+		binary.BigEndian.PutUint32(field, version^1<<bit)
+		basis = append(basis, reduce(flip{1 << bit, uint64(pagesum.Page(1, page1) ^ before)}))
+	}
+	binary.BigEndian.PutUint32(field, version^reduce(flip{sum: uint64(want ^ before)}).version)
+	return pagesum.Page(1, page1) == want
 }
