@@ -502,3 +502,32 @@ func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
 		}
 	}
 }
+
+// Differing pages are a fault only if the last run left the replica intact.
+func TestMismatchIsReportedOnlyForAnIntactReplica(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]int{"intact": 1, "verification unfinished": 0} {
+		t.Run(name, func(t *testing.T) {
+			_, s, _, stop := followed(t)
+			defer stop()
+			s.restart()
+			_, err := s.settle(timelineOf(), false) // After this check, a shutdown records the file's modification time.
+			dbtest.Must(t, err)
+			s.close()
+			if want == 0 { // A run that must verify the file, as after a power loss, ends before it has done so.
+				dbtest.Run(t, "touch", s.path)
+				s.open()
+				dbtest.Must(t, errors.Join(s.d.OpenIfExists(t.Context()), s.d.FenceHeld(t.Context(), nil)))
+				s.crash()
+				s.close()
+			}
+			dbtest.Must(t, os.RemoveAll(s.path+"-wal"))
+			dbtest.Must(t, os.RemoveAll(s.path+"-shm"))
+			dbtest.Run(t, "dd", "if=/dev/zero", "of="+s.path, "bs=1", "seek=8188", "count=4", "conv=notrunc", "status=none")
+			s.open()
+			if repair, err := s.settle(timelineOf(), false); err != nil || s.counted().mismatches != want {
+				t.Errorf("repair %t, %v; %d mismatches, want %d", repair, err, s.counted().mismatches, want)
+			}
+		})
+	}
+}

@@ -81,6 +81,7 @@ func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, er
 		case reconcile.CreatePlaceholder, reconcile.Fetch:
 			return false, errors.Join(fmt.Errorf("open %s: %w", d.Path, ErrAbsent), d.CreatePlaceholder())
 		case reconcile.Repair:
+			reportMismatch(d, &s)
 			repair, err = d.rollForward(ctx, &s)
 		default:
 			err = d.step(ctx, a, &q, &s)
@@ -95,6 +96,16 @@ func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, er
 		}
 	}
 	return false, fmt.Errorf("reconcile %s: %w", d.Path, errKeepsChanging)
+}
+
+// reportMismatch reports a replica whose pages have changed since a clean shutdown, which the repair would otherwise
+// hide. After a crash or a power failure, differing pages are expected.
+func reportMismatch(d *Database, s *observation) {
+	if d.wasIntact && !s.abandoned && reconcile.Classify(s.Observation) == reconcile.Damaged {
+		d.Counts.Mismatches.Inc()
+		d.Logger.Warn("repairing a replica that does not match its checksum: it was modified outside SQLite, or the disk is failing",
+			"database", d.Name, "path", d.Path)
+	}
 }
 
 // step performs one intermediate action that [reconcile.Decide] chose, such as waiting or making the file
