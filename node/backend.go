@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/database"
@@ -192,25 +193,45 @@ func (n *Node) Switchover(ctx context.Context, to string) error {
 	if err := n.cluster.Switchover(ctx, to); err != nil {
 		return toAPIError(err)
 	}
-	// The cluster state already names the new primary. Wait briefly until this node also recognizes that
-	// primary, so that a status request right after the switchover reports it.
-	ctx, cancel := context.WithTimeout(ctx, followTimeout)
-	defer cancel()
-	for {
-		changed := n.cluster.Changed()
-		if n.roles.Primary() != "" {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
+	// The cluster state already names the new primary. Wait briefly until this node also recognizes that primary, and
+	// until it accepts writes, because a script may request the status or write next.
+	following, cancelFollowing := context.WithTimeout(ctx, followTimeout)
+	defer cancelFollowing()
+	n.databases.Await(following, func() bool { return n.roles.Primary() != "" })
+	timeout := writableTimeout
+	if deadline, ok := ctx.Deadline(); ok { // The response must arrive before the client gives up.
+		timeout = min(timeout, time.Until(deadline)/2)
 	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	// The switchover has succeeded in any case, and older versions lack the method.
+	if primary := n.cluster.State().Primary.Node; primary == n.cluster.Self() {
+		_, _ = n.handleWritable(ctx, primary, member.Empty{})
+	} else {
+		_ = n.cluster.Call(ctx, primary, methodWritable, member.Empty{}, nil)
+	}
+	return nil
 }
 
-// followTimeout limits how long a successful switchover waits for this node to follow the new primary.
-const followTimeout = 2 * time.Second
+// These limit how long a successful switchover waits for this node to follow the new primary, and for that node to open
+// its databases, of which there may be thousands.
+const (
+	followTimeout   = 2 * time.Second
+	writableTimeout = 30 * time.Second
+)
+
+// methodWritable is the RPC method that responds when a new primary accepts writes, or is no longer primary.
+const methodWritable = "node.writable"
+
+func (n *Node) handleWritable(ctx context.Context, _ string, none member.Empty) (member.Empty, error) {
+	ctx, cancel := context.WithTimeout(ctx, writableTimeout)
+	defer cancel()
+	n.databases.Await(ctx, func() bool {
+		role := n.cluster.Role()
+		return n.roles.Opened() || role != cluster.RolePrimary && role != cluster.RoleCandidate
+	})
+	return none, nil
+}
 
 // Leave implements [api.Backend].
 func (n *Node) Leave(ctx context.Context) error { return toAPIError(n.cluster.Leave(ctx)) }

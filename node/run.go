@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sealed"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/internal/retained"
 	"github.com/lsnode/lsnode/node/api"
@@ -318,6 +319,7 @@ func (n *Node) registerHandlers() error {
 	n.initial.Handle()
 	n.handleDeletions()
 	n.handleShutdowns()
+	n.cluster.Server.Handle(methodWritable, member.Method(n.handleWritable))
 	ends := &quorum.Responder{Shared: n.shared, Ends: n.heartbeats.Ends, OnHeartbeat: n.heartbeats.Receive,
 		Inventory: n.others.Inventory}
 	ends.Handle(n.cluster.Server)

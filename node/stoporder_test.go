@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -162,6 +163,28 @@ func TestHungUploadDelaysNoSwitchover(t *testing.T) {
 	})
 }
 
+func TestSwitchoverReturnsWhenWritesSucceed(t *testing.T) {
+	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
+		for range 4 {
+			l.create()
+		}
+		l.repair()
+		for i := range 6 { // The request goes to the primary, the target or the third node.
+			asked, target := l.hosts[i/2].node(), l.hosts[(i+1)%3].node()
+			var err error
+			var writable bool
+			l.await("a switchover", l.background(func(ctx context.Context) {
+				err = asked.Switchover(ctx, target.cfg.Name)
+				writable = target.roles.Session() != nil && target.databases.Writable()
+			}))
+			if err != nil || !writable {
+				l.fail("switchover %d returned %v; writable: %t", i, err, writable)
+			}
+			l.pass(time.Second)
+		}
+	})
+}
+
 func TestStoppingFollowerIsNotChosen(t *testing.T) {
 	runPlanned(t, "auto", []Config{{}, {Priority: 9}, {}, {}, {}}, func(l *plannedLife) {
 		preferred := l.hosts[1]
@@ -172,4 +195,27 @@ func TestStoppingFollowerIsNotChosen(t *testing.T) {
 			l.fail("the successor is %v: %v", l.primary, err)
 		}
 	})
+}
+
+// The followers get their signal during each step of the primary's handover, and their hosts are then silent.
+func TestPrimaryDoesNotWaitForAStoppedSuccessor(t *testing.T) {
+	for _, delay := range []time.Duration{4, 6, 8, 12} {
+		t.Run(fmt.Sprint(int(delay), " round trips"), func(t *testing.T) {
+			runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
+				l.readOnly = true
+				l.pass(2 * time.Second) // The archive has everything.
+				for i, h := range l.hosts {
+					if i == 1 {
+						time.Sleep(delay * l.roundTrip)
+					}
+					l.run(h).signalled, l.run(h).powerOff = time.Now(), true
+					h.terminate()
+				}
+				for _, h := range l.hosts {
+					h.awaitExit()
+				}
+				l.readOnly, l.writtenAt = false, time.Time{}
+			})
+		})
+	}
 }
