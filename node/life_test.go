@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,12 +41,15 @@ type life struct {
 	base      Config        // the settings that all hosts share
 	roundTrip time.Duration // between the most distant hosts
 	archive   *store.Memory // may be nil
+	second    *store.Memory // the store of base.ArchiveAlso; may be nil
 	hosts     []*lifeHost
 	databases []*lifeDatabase
 	readOnly  bool // the applications do not write
 	requests  sync.WaitGroup
 	afterStep func()        // may be nil
 	abortTime time.Duration // how long a failed upload takes to clean up, whatever its context
+	// lostRequests counts the requests to the archive that wait for their timeout, which can outlast an outage.
+	lostRequests atomic.Int32
 
 	began    time.Time
 	steps    int
@@ -326,9 +330,14 @@ func (l *life) canServe(group []*lifeHost) bool {
 			return false
 		}
 	}
-	// A known limit: a voter rejects a candidate that became a voter while it was away.
+	// A known limit: a voter rejects a candidate that became a voter while it was away. The new voter in turn rejects
+	// candidates with a shorter Raft log.
+	unknown := func(h *lifeHost) bool {
+		return slices.ContainsFunc(views, func(voters []string) bool { return !slices.Contains(voters, h.id) })
+	}
 	electable := func(h *lifeHost) bool {
-		return h.promotable() && !slices.ContainsFunc(views, func(voters []string) bool { return !slices.Contains(voters, h.id) })
+		return h.promotable() && !unknown(h) &&
+			!slices.ContainsFunc(group, func(o *lifeHost) bool { return unknown(o) && o.lastIndex > h.lastIndex })
 	}
 	// Another: a file that is ahead of its log needs pages from the most advanced voter, which may have lost its file.
 	fileLost := slices.ContainsFunc(group, func(h *lifeHost) bool { return !h.cfg.Witness && l.databases[0].seen[h] == nil })

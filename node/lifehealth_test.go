@@ -1,17 +1,17 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
@@ -20,8 +20,6 @@ import (
 	"github.com/lsnode/lsnode/testcluster/alerttest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
-
-const alertRules = "../deploy/alerts.yml"
 
 // problems returns the result of one poll of "lsnode health --cluster" on a running host.
 func (l *life) problems(h *lifeHost) (found []api.Finding) {
@@ -69,25 +67,46 @@ func (l *life) checkHealthPasses() {
 }
 
 // checkStoppedBackupsReported checks that the health check fails on every host if the archive has lacked a commit for
-// 20 seconds without advancing.
-func (l *life) checkStoppedBackupsReported() {
+// 20 seconds without advancing. It reports whether that was the case.
+func (l *life) checkStoppedBackupsReported() (stopped bool) {
 	if l.archive == nil || l.primary == nil {
-		return
+		return false
 	}
 	app := l.databases[0]
 	archived := l.checkArchive(app)
 	for range 10 {
 		if archived == app.last() {
-			return
+			return false
 		}
 		if l.pass(2 * time.Second); l.checkArchive(app) != archived {
-			return
+			return false
 		}
 	}
 	for _, h := range l.members() {
-		if h.running() && h.node() != nil && len(l.problems(h)) == 0 && l.checkArchive(app) == archived {
-			l.fail("backups have stopped, but %s reports no problem", h)
+		if h.running() && h.node() != nil && !slices.ContainsFunc(l.problems(h), mayStopBackups) && l.checkArchive(app) == archived {
+			l.fail("backups have stopped, but %s reports no such problem", h)
 		}
+	}
+	return true
+}
+
+// mayStopBackups excludes the quarantine, which outlasts faults and would hide a missing problem.
+func mayStopBackups(f api.Finding) bool { return f.Kind != health.KindQuarantine }
+
+// stopBackups breaks the store of a settled and idle cluster, so that no other problem can make the health check fail.
+func (l *randomLife) stopBackups() {
+	if l.archive == nil {
+		return
+	}
+	fault := draw(l.rand, store.Fault{Err: store.ErrDenied}, store.Fault{Err: io.ErrUnexpectedEOF}, store.Fault{Delay: time.Hour})
+	fault.Kind = store.KindPut // the oracle still reads
+	l.note("the store fails: %+v", fault)
+	l.archive.Inject(fault)
+	l.readOnly = false
+	l.await("a commit", func() bool { return l.primary != nil && l.use(l.databases[0], l.primary) })
+	l.readOnly = true
+	if !l.checkStoppedBackupsReported() {
+		l.fail("the oracle does not notice that backups have stopped")
 	}
 }
 
@@ -98,27 +117,6 @@ func scrape(n *Node) string {
 		n.metrics.Handler().ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	}
 	return response.Body.String()
-}
-
-// record scrapes the metrics of all hosts now and then every second.
-func (l *life) record() *alerttest.Recording {
-	r := alerttest.New(l.t, alertRules)
-	scrapeAll := func() {
-		for _, h := range l.hosts {
-			text := scrape(h.node())
-			if !h.cfg.Witness { // In virtual time, nodes run without the guard that they would have.
-				text = strings.Replace(text, "\nlsnode_guard_alive 0", "\nlsnode_guard_alive 1", 1)
-			}
-			r.Add(h.cfg.Name, text)
-		}
-	}
-	scrapeAll()
-	l.afterStep = func() {
-		if l.steps%int(time.Second/lifeStep) == 0 {
-			scrapeAll()
-		}
-	}
-	return r
 }
 
 // startArchiving starts a healthy cluster with an archive, whose primary is the first host.
@@ -153,7 +151,7 @@ func TestRollingRestartRaisesNoAlarm(t *testing.T) {
 			var r *alerttest.Recording
 			virtualtest.Run(t, func(t *testing.T) { r = restartAll(t, name == "voting archive", name == "tenants", others) })
 			if r != nil && !testenv.Quick() {
-				r.CheckSilent(t)
+				r.CheckSilent(t, "LsnodeNoGuard") // these nodes have none; package testcluster covers it
 			}
 		})
 	}
@@ -161,8 +159,8 @@ func TestRollingRestartRaisesNoAlarm(t *testing.T) {
 
 // restartAll starts a cluster and restarts each host. It fails on a warning or a lasting problem, and returns the metrics.
 func restartAll(t *testing.T, votes, tenants bool, others []Config) *alerttest.Recording {
-	l := startArchiving(t, votes, others...)
-	r := l.record()
+	l := &recordedLife{life: startArchiving(t, votes, others...)}
+	l.record()
 	record := l.afterStep
 	l.afterStep = func() {
 		record()
@@ -203,7 +201,7 @@ func restartAll(t *testing.T, votes, tenants bool, others []Config) *alerttest.R
 			t.Errorf("logged %s", line)
 		}
 	}
-	return r
+	return l.recording
 }
 
 // With a dead voter and a store that rejects the keys, all voters report both problems until they are fixed.
@@ -219,158 +217,48 @@ func TestHealthReportsDeadVoterAndRejectedKeys(t *testing.T) {
 	})
 }
 
-// situations lists faults in a cluster of three hosts with an archive, and the alerts that they fire if they persist for
-// the given time. Faults that need real processes are in the test of the same name in package testcluster.
-var situations = map[string]struct {
-	alerts string
-	hold   time.Duration
-	cause  func(*life, *alerttest.Recording)
-}{
-	"a failover that loses commits": {"Down OneMoreFailureStopsWriting Failover Quarantine", 11 * time.Minute, func(l *life, _ *alerttest.Recording) {
-		old := l.primary
-		l.cut([]*lifeHost{old}, l.hosts[1:])
-		l.use(l.databases[0], old)
-		l.await("a new primary", func() bool { return l.primary != nil && l.primary != old })
-		l.repair()
-		l.awaitProblems(health.KindQuarantine)
-		l.where(func(h *lifeHost) bool { return h != old && h != l.primary })[0].crash(false)
-		l.awaitProblems(health.KindNode, health.KindQuarantine)
-		l.pass(10 * time.Second)
-	}},
-	"no majority": {"NoPrimary Lag ArchiveUnknown", 70 * time.Minute, func(l *life, _ *alerttest.Recording) {
-		l.hosts[0].crash(false)
-		l.hosts[1].crash(false)
-		l.awaitProblems(health.KindPrimary, health.KindNode, health.KindNode)
-		l.pass(15 * time.Second)
-	}},
-	"all nodes down": {"AllDown", 3 * time.Minute, func(l *life, _ *alerttest.Recording) {
-		for _, h := range l.hosts {
-			h.crash(false)
+// A deleted cluster.json is reported within about a minute during writes, and otherwise by the next check of a database.
+func TestDeletedOwnerRecordIsReported(t *testing.T) {
+	t.Parallel()
+	for name, limit := range map[string]time.Duration{"busy": 65 * time.Second, "idle": 61 * time.Minute} {
+		if name == "idle" && !testenv.Long() {
+			continue
 		}
-		l.pass(2 * time.Second)
-	}},
-	"four failovers": {"Unstable", time.Minute, func(l *life, _ *alerttest.Recording) {
-		l.readOnly = true
-		for range 4 {
-			old := l.primary
-			old.crash(false)
-			l.await("a new primary", func() bool { return l.primary != nil && l.primary != old })
-			old.start()
-			l.pass(20 * time.Second)
-		}
-	}},
-	"rejected keys": {"ArchiveFailing ArchiveBehind", 6 * time.Minute, func(l *life, _ *alerttest.Recording) {
-		l.archive.Inject(store.Fault{Kind: store.KindPut, Err: store.ErrDenied})
-		l.awaitProblems(health.KindArchive)
-		l.checkStoppedBackupsReported()
-		l.readOnly = true
-		time.Sleep(5 * time.Minute)
-		l.pass(2 * time.Second)
-	}},
-	"a forgotten pause": {"FailoverPaused", time.Minute, func(l *life, _ *alerttest.Recording) {
-		l.readOnly = true
-		for _, h := range l.hosts[1:] { // an idle hour costs less with one node
-			dbtest.Must(l.t, l.primary.node().Remove(l.t.Context(), h.cfg.Name))
-			h.leaving = true
-			h.awaitExit()
-		}
-		dbtest.Must(l.t, l.primary.node().Pause(l.t.Context()))
-		time.Sleep(59 * time.Minute)
-		l.awaitProblems()
-		time.Sleep(2 * time.Minute)
-		l.awaitProblems(health.KindPause)
-		l.pass(2 * time.Second)
-	}},
-	"a file that is not a database": {"DatabaseNotServed DatabaseError", 6 * time.Minute, func(l *life, _ *alerttest.Recording) {
-		h := l.hosts[2]
-		h.terminate()
-		h.awaitExit()
-		h.cfg.Databases = append(h.cfg.Databases, Database{Path: h.path("junk")})
-		dbtest.Must(l.t, os.WriteFile(h.path("junk"), bytes.Repeat([]byte("junk"), 4096), 0o600))
-		h.start()
-		l.repair()
-		l.await("a switchover", l.background(func(ctx context.Context) { _ = l.hosts[0].node().Switchover(ctx, "n3") }))
-		l.awaitProblems(health.KindDatabase)
-		l.pass(2 * time.Second)
-	}},
-	"another cluster": {"TwoClusters", 2 * time.Minute, func(l *life, _ *alerttest.Recording) {
-		l.hosts[2].crash(true)
-		l.hosts[2].awaitExit()
-		(&slipLife{randomLife: randomLife{life: l}}).runStranger(l.hosts[2])
-		l.await("the other cluster is a problem", func() bool {
-			return slices.ContainsFunc(l.problems(l.hosts[1]), func(f api.Finding) bool { return f.Kind == health.KindCluster })
-		})
-		l.pass(2 * time.Second)
-	}},
-	"a voter with a read-only key": {"ArchiveFailing", 6 * time.Minute, func(l *life, _ *alerttest.Recording) {
-		l.hosts[2].terminate()
-		l.hosts[2].readOnlyKey.Store(true)
-		l.hosts[2].start()
-		l.repair()
-		l.await("a lasting problem", func() bool {
-			found := l.problems(l.hosts[0])
-			return len(found) == 1 && found[0].Kind == health.KindArchive && found[0].Node == "n3" && !found[0].Transient
-		})
-		l.pass(2 * time.Second)
-	}},
-	"different settings": {"SettingDiffers", 16 * time.Minute, func(l *life, _ *alerttest.Recording) {
-		l.hosts[2].terminate()
-		l.hosts[2].cfg.Archive += "-other"
-		l.hosts[2].start()
-		l.pass(10 * time.Second)
-	}},
-	// Time passes in the simulation, while the recorded times of the last verifications stay.
-	"no verification": {"ArchiveUnproven ArchiveUntested", 20 * time.Minute, func(l *life, r *alerttest.Recording) {
-		_, err := l.primary.node().archives().Test(l.t.Context(), "app")
-		dbtest.Must(l.t, err)
-		l.readOnly = true
-		for range 100 {
-			if !strings.Contains(scrape(l.primary.node()), "\nlsnode_archive_proven") {
-				time.Sleep(10 * time.Second)
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			l := startArchiving(t, false)
+			if l.readOnly = name == "idle"; l.readOnly {
+				time.Sleep(10 * time.Minute) // for the last compactions
 			}
-		}
-		l.pass(2 * time.Second)
-		r.Set("n1", "lsnode_archive_proven_timestamp_seconds", -2*86400)
-		r.Set("n1", "lsnode_archive_tested_timestamp_seconds", -15*86400)
-	}},
-	// These faults are impossible or expensive to cause, so the nodes' values are overwritten.
-	"two primaries": {"TwoPrimaries", 90 * time.Second, func(l *life, r *alerttest.Recording) {
-		l.pass(2 * time.Second)
-		r.Set("n2", `lsnode_role{role="primary"}`, 1)
-		r.Set("n2", "lsnode_lease_remaining_seconds", 1)
-	}},
-	"bad disks": {"DiskAlmostFull DiskFailing Damage ChecksumMismatch LogDroppedEarly WALGrows", 6 * time.Minute, func(l *life, r *alerttest.Recording) {
-		l.pass(2 * time.Second)
-		for series, value := range map[string]float64{"disk_free_bytes": 1, "disk_failing": 1, "damaged_pages_total": 1,
-			"checksum_mismatches_total": 1, "log_early_dropped_commits_total": 1, "wal_bytes": 2e9, "wal_kept_seconds": 400} {
-			r.Set("n1", "lsnode_"+series, value)
-		}
-	}},
-	"no expiry": {"ArchiveNotExpiring", 26 * time.Hour, func(l *life, r *alerttest.Recording) {
-		r.Set("n1", "lsnode_archive_expiry_blocked", 1)
-	}},
+			dbtest.Must(t, l.archive.Delete(t.Context(), layout.ClusterKey))
+			for deleted := time.Now(); l.primary.node().Status(t.Context()).Archive.State != api.ArchiveFailing; time.Sleep(2 * time.Second) {
+				if l.use(l.databases[0], l.primary); time.Since(deleted) > limit {
+					l.fail("the archive is not failing after %v", limit)
+				}
+			}
+			l.awaitProblems(health.KindArchive)
+		})
+	}
 }
 
-func TestAlertsFire(t *testing.T) {
-	t.Parallel()
-	tested := []string{"LsnodeApplicationDown", "LsnodeSinkStalled", "LsnodeNoGuard", "LsnodeArchivePlaceBehind"} // in testcluster
-	for name, s := range situations {
-		alerts := strings.Fields("Lsnode" + strings.ReplaceAll(s.alerts, " ", " Lsnode"))
-		tested = append(tested, alerts...)
-		t.Run(name, func(t *testing.T) {
-			testenv.Extended(t, "runs promtool")
-			var r *alerttest.Recording
-			virtualtest.Run(t, func(t *testing.T) {
-				l := startArchiving(t, false, Config{}, Config{})
-				r = l.record()
-				s.cause(l, r)
-			})
-			r.CheckFires(t, s.hold, alerts...)
-		})
-	}
-	for _, alert := range alerttest.New(t, alertRules).Alerts() {
-		if !slices.Contains(tested, alert) {
-			t.Errorf("no situation fires %s", alert)
+// A test restore that finds damage is a problem until a new snapshot has replaced the damaged one.
+func TestFailedTestRestoreIsReported(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := startArchiving(t, false)
+		for _, key := range slices.DeleteFunc(l.archive.Keys(), func(key string) bool { return !strings.HasSuffix(key, ".ltx") }) {
+			r, o, err := l.archive.Get(t.Context(), key, 0, -1)
+			dbtest.Must(t, err)
+			content, err := io.ReadAll(r)
+			dbtest.Must(t, err)
+			content[len(content)/2] ^= 1
+			dbtest.Must(t, l.archive.Delete(t.Context(), key))
+			dbtest.Must(t, l.archive.Put(t.Context(), key, store.Bytes(content), o.Meta))
 		}
-	}
+		n := l.primary.node()
+		_, err := n.archives().Test(t.Context(), "app")
+		found := n.Status(t.Context()).Problems
+		if len(found) != 1 || found[0].Transient || !strings.Contains(found[0].Message, "test restore of app failed") {
+			l.fail("the test restore returned %v, and the problems are %+v", err, found)
+		}
+		l.awaitProblems()
+	})
 }

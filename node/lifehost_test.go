@@ -9,6 +9,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing/synctest"
 	"time"
@@ -106,6 +107,12 @@ func (h *lifeHost) crash(powerOff bool) {
 	synctest.Wait()
 	disk, err := readDisk(h.dir)
 	dbtest.Must(h.life.t, err)
+	if n := h.node(); n != nil { // A crash can fall between two steps, so the oracle's records may be outdated.
+		h.lastIndex = n.cluster.Raft.LastIndex()
+		if h == h.life.primary {
+			h.life.voters = n.cluster.Voters()
+		}
+	}
 	h.process.disk = disk
 	h.disk.frozen.Store(true)
 	h.process.abort(powerOff)
@@ -182,7 +189,11 @@ const storeIP = "127.0.2.1"
 
 // OpenStore implements archiving.Stores.
 func (p *lifeProcess) OpenStore(url string) (store.Store, error) {
-	return remoteStore{p.host.life.archive, p, url}, nil
+	l := p.host.life
+	if slices.Contains(l.base.ArchiveAlso, url) {
+		return remoteStore{l.second, p, url}, nil
+	}
+	return remoteStore{l.archive, p, url}, nil
 }
 
 // remoteStore is the archive as one process reaches it.
@@ -201,6 +212,8 @@ func (s remoteStore) request(ctx context.Context, do func() error) error {
 		if backoff.Sleep(ctx, 15*time.Millisecond) && !s.process.crashed.Load() && h.life.net.Reaches(from, to) {
 			return nil
 		}
+		h.life.lostRequests.Add(1)
+		defer h.life.lostRequests.Add(-1)
 		backoff.Sleep(ctx, 5*time.Second)
 		return errors.Join(os.ErrDeadlineExceeded, ctx.Err())
 	}

@@ -22,12 +22,16 @@ import (
 // lifeCommit is the oracle's record of a transaction, which inserted the row with its ID. The commits of a database
 // form a tree, with a branch for each failover that lost some. Every file must hold one path from the root.
 type lifeCommit struct {
-	id, sum   int // sum covers the IDs of the whole path
-	parent    *lifeCommit
-	host      *lifeHost
-	safe      atomic.Bool // a sync has confirmed it
-	retracted *lifeHost   // a host whose replica showed it, and later did not
-	destroyed bool        // the file in which it was committed was removed, or lost it in a power failure
+	id, sum int // sum covers the IDs of the whole path
+	parent  *lifeCommit
+	host    *lifeHost
+	safe    atomic.Bool // a sync has confirmed it, or the archive has it
+	synced  atomic.Bool // a sync has confirmed it
+	// revoked is set if a sole voter lost it in a power failure before any sync. That node's file is the database, as
+	// without lsnode, even if the archive has the commit.
+	revoked   bool
+	retracted *lifeHost // a host whose replica showed it, and later did not
+	destroyed bool      // the file in which it was committed was removed, or lost it in a power failure
 }
 
 func (c *lifeCommit) includes(other *lifeCommit) bool {
@@ -154,13 +158,14 @@ func (l *life) sync(d *lifeDatabase, c *lifeCommit, n *Node) {
 	l.background(func(ctx context.Context) {
 		if _, err := n.Sync(ctx, d.name); err == nil {
 			c.safe.Store(true)
+			c.synced.Store(true)
 		}
 	})
 }
 
 func (l *life) checkSafe(d *lifeDatabase, at *lifeCommit) {
 	for _, c := range d.commits {
-		if c.safe.Load() && !at.includes(c) {
+		if c.safe.Load() && !c.revoked && !at.includes(c) {
 			l.fail("lost a synced commit: %s continues from %d, without %d", d.name, at.id, c.id)
 		}
 	}

@@ -27,7 +27,7 @@ func (l *plannedLife) observe() {
 	if time.Now().After(l.txnUntil) {
 		l.closeTransaction()
 	}
-	if l.storeHangs || l.endTxn != nil || l.lacksCopies() {
+	if l.storeHangs || l.lostRequests.Load() > 0 || l.endTxn != nil || l.lacksCopies() {
 		l.hindered = time.Now()
 	}
 	for _, h := range l.hosts {

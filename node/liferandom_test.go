@@ -29,7 +29,7 @@ var (
 //   - no synced or archived commit is lost, and other lost commits are quarantined;
 //   - a connected quorum with the data and a promotable node accepts a write within a bounded time and eight
 //     epochs;
-//   - the health check fails while backups have stopped, and passes once the cluster has settled;
+//   - the health check passes once the cluster has settled, and fails while backups have stopped, as they do at the end;
 //   - a healthy cluster holds no election, and its replicas and archive converge;
 //   - no database file makes an invalid state transition.
 //
@@ -95,6 +95,7 @@ func (l *randomLife) live() {
 	l.checkCalm(5 * time.Second)
 	l.checkHealthPasses()
 	l.audit()
+	l.stopBackups()
 }
 
 // build starts two to five hosts.

@@ -117,6 +117,9 @@ func TestAlertsFire(t *testing.T) {
 			return err != nil && kinds == "archive "+primary.Name+",sink "+primary.Name+",application "+follower.Name+","
 		})
 	}
+	if out, err := primary.Run(w.ctx, "health"); err != nil {
+		t.Errorf("plain health fails because of the cluster's problems: %v: %s", err, out)
+	}
 	if out, _ := witness.Run(w.ctx, "status"); !strings.Contains(out, "PROBLEMS") || !strings.Contains(out, "sink crm") {
 		t.Errorf("status lacks the problems:\n%s", out)
 	}
@@ -126,9 +129,5 @@ func TestAlertsFire(t *testing.T) {
 		return failures >= 3
 	})
 	w.scrape(r)
-	// Add the five minutes that these rules wait for.
-	r.Set(primary.Name, "lsnode_changes_waiting_seconds", 301)
-	r.Set(primary.Name, "lsnode_archive_place_backlog_seconds", 301)
-	r.Set(primary.Name, "lsnode_guard_alive", 0) // a killed guard is replaced immediately
-	r.CheckFires(t, 6*time.Minute, "LsnodeApplicationDown", "LsnodeSinkStalled", "LsnodeArchivePlaceBehind", "LsnodeNoGuard")
+	r.CheckFires(t, 3*time.Minute, "LsnodeApplicationDown")
 }

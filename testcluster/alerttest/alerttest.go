@@ -85,21 +85,6 @@ func (r *Recording) Add(instance, text string) {
 	r.scrapes[instance] = append(r.scrapes[instance], s)
 }
 
-// Set overwrites the last values of a node's series that start with prefix, for faults that a test cannot cause. The
-// node must have exported such a series.
-func (r *Recording) Set(instance, prefix string, value float64) {
-	last := r.scrapes[instance][len(r.scrapes[instance])-1].values
-	found := false
-	for series := range last {
-		if strings.HasPrefix(series, prefix) {
-			last[series], found = value, true
-		}
-	}
-	if !found {
-		r.t.Fatalf("%s does not export %s", instance, prefix)
-	}
-}
-
 // schedule describes how one simulated Prometheus job scrapes the cluster.
 type schedule struct {
 	interval, phase time.Duration
@@ -107,28 +92,30 @@ type schedule struct {
 }
 
 // CheckSilent fails the test if an alert fires during the recording, or is still pending after it. It tries scrape
-// intervals of 15 and 60 seconds at several phases, with static and with discovered targets.
-func (r *Recording) CheckSilent(t testing.TB) {
+// intervals of 15 and 60 seconds at several phases, with static and with discovered targets. It ignores the named alerts.
+func (r *Recording) CheckSilent(t testing.TB, except ...string) {
 	t.Helper()
 	var all []schedule
 	for i := range 8 {
 		interval := []time.Duration{15 * time.Second, time.Minute}[i%2]
 		all = append(all, schedule{interval, interval * time.Duration(i/2) / 4, i%4 < 2})
 	}
-	r.evaluate(t, all, time.Second, 15*time.Second, 2*time.Minute, `group by (alertname, instance) (ALERTS or `+fired("")+`)`, nil)
+	others := `alertname!~"` + strings.Join(except, "|") + `"`
+	r.evaluate(t, all, time.Second, 15*time.Second, 2*time.Minute, `group by (alertname, instance) (ALERTS{`+others+`} or `+fired(others)+`)`, nil)
 }
 
 // CheckFires fails the test unless all named alerts fire, if the nodes' last values persist for the given time.
 func (r *Recording) CheckFires(t testing.TB, hold time.Duration, alerts ...string) {
 	t.Helper()
-	step := min(max(15*time.Second, (hold/60).Truncate(time.Minute)), 4*time.Minute)
+	length := r.end.Sub(r.start) + hold
+	step := min(max(15*time.Second, (length/60).Truncate(time.Minute)), 4*time.Minute)
 	r.evaluate(t, []schedule{{interval: step}}, step, max(step, (hold/30).Truncate(step)), hold,
-		`group by (alertname) (`+fired(`,alertname=~"`+strings.Join(alerts, "|")+`"`)+`)`, alerts)
+		`group by (alertname) (`+fired(`alertname=~"`+strings.Join(alerts, "|")+`"`)+`)`, alerts)
 }
 
 // fired returns an expression for the alerts that have ever fired.
 func fired(matchers string) string {
-	return `last_over_time(ALERTS{alertstate="firing"` + matchers + `}[7d])`
+	return `last_over_time(ALERTS{alertstate="firing",` + matchers + `}[7d])`
 }
 
 // evaluate runs the rules at the interval every, and compares the result of a query at the end with the wanted alerts.
