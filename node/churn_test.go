@@ -2,17 +2,22 @@ package node
 
 import (
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/policy"
 	"github.com/lsnode/lsnode/internal/virtualtest"
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -59,48 +64,82 @@ func (s *keySearch) walk(v reflect.Value, field string) {
 	}
 }
 
-// Deleted tenants leave only their tombstones in the memory of the primary and of a follower.
+// Deleted tenants leave only their tombstones in the memory of the primary and of a follower, and nothing in a
+// directory archive once its retention has passed.
 func TestDeletedTenantsLeaveOnlyTombstones(t *testing.T) {
-	testenv.Extended(t, "creates and deletes many databases")
 	virtualtest.Run(t, testDeletedTenantsLeaveOnlyTombstones)
 }
 
 func testDeletedTenantsLeaveOnlyTombstones(t *testing.T) {
-	dir := t.TempDir()
+	tenants, batch := testenv.ByTier(4, 40, 20000), testenv.ByTier(2, 20, 200)
+	dir := virtualtest.TempDir(t)
 	primary, follower := newTenantHost(t, dir, "n1"), newTenantHost(t, dir, "n2")
+	for _, h := range []*tenantHost{primary, follower} {
+		h.cfg.ArchivePolicy = policy.Policy{Retention: time.Minute, Grace: time.Second}
+		// Only a node with a proxy tracks the primary's ledger.
+		h.cfg.Proxies = []proxy.Route{{Listen: "127.0.0.1:0", Target: "127.0.0.1:1"}}
+	}
 	primary.start().create("stays", 4096, 1)
 	follower.cfg.Token, follower.cfg.Peers = primary.token(), []string{primary.peer()}
 	follower.start().awaitRows("stays", "1")
-	client := api.Client{Address: strings.TrimPrefix(primary.url, "http://"), HTTP: primary.http, Token: primary.token()}
-	const tenants = 5
-	for i := range tenants {
-		name := fmt.Sprint("churn", i)
-		primary.create(name, 4096, 1)
-		follower.awaitRows(name, "1")
-		_, err := client.Delete(t.Context(), name, dbtest.Soon)
-		dbtest.Must(t, err)
-	}
-	time.Sleep(2 * time.Minute) // Requests for the deleted databases time out.
-	primary.create("later", 4096, 1)
-	_, err := client.Delete(t.Context(), "later", dbtest.Soon) // A deletion prunes what earlier ones have left.
+	dbtest.CreateTable(t, filepath.Join(dir, "template.db"))
+	template, err := os.ReadFile(filepath.Join(dir, "template.db"))
 	dbtest.Must(t, err)
+	churn := func(names ...string) {
+		for _, name := range names {
+			dbtest.Must(t, os.WriteFile(filepath.Join(dir, "new.db"), template, 0o644))
+			dbtest.Must(t, os.Rename(filepath.Join(dir, "new.db"), primary.path(name)))
+		}
+		for _, name := range names {
+			follower.waitFor(name, func() bool {
+				return !follower.node.Load().shared.TXLog.Last(name).IsZero()
+			})
+		}
+		time.Sleep(time.Second) // Every loop sees the databases before they are deleted.
+		var deletions sync.WaitGroup
+		for _, name := range names {
+			deletions.Go(func() {
+				if _, err := primary.node.Load().Delete(t.Context(), name); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		deletions.Wait()
+	}
+	for first := 0; first < tenants && !t.Failed(); first += batch {
+		var names []string
+		for i := range batch {
+			names = append(names, fmt.Sprint("churn", first+i))
+		}
+		churn(names...)
+	}
+	time.Sleep(2 * time.Minute) // The retention passes, and requests for the deleted databases time out.
+	churn("later")              // A deletion prunes what earlier ones have left.
 	time.Sleep(10 * time.Second)
 	synctest.Wait() // The search takes no locks.
 	allowed := map[string]int{
 		// Tombstones:
 		"state.State.Deleted": tenants, "catalog.Registry.purged": tenants, "catalog.Registry.detached": tenants,
-		// Until the archive's retention or the log's has passed:
-		"archiver.Archiver.marks": tenants, "txlog.segment.touched": tenants,
+		"ledger.Ledger.byName": min(tenants, 6000), // the newest, for followers that lag
+		// Until the log's retention has passed:
+		"txlog.segment.touched": tenants,
 		// Pruned in batches:
-		"ledger.Ledger.byName": tenants, "fanout.Reports.slots": 2,
+		"fanout.Reports.slots": 2 * batch,
 	}
 	for _, h := range []*tenantHost{primary, follower} {
 		s := keySearch{text: "churn", seen: map[[2]any]bool{}, found: map[string]int{}}
 		s.walk(reflect.ValueOf(h.node.Load()), "")
+		t.Logf("%s has deleted names in %v", h.cfg.Name, s.found)
 		for _, field := range slices.Sorted(maps.Keys(s.found)) {
 			if s.found[field] > allowed[field] {
 				t.Errorf("%s: %s has %d deleted names", h.cfg.Name, field, s.found[field])
 			}
 		}
 	}
+	dbtest.Must(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err == nil && strings.HasPrefix(filepath.Base(path), "churn") {
+			err = fmt.Errorf("%s is left", path)
+		}
+		return err
+	}))
 }

@@ -42,6 +42,7 @@ type Set struct {
 
 	purgedAll atomic.Uint64 // a value of State.Deletions at which no deletion was pending
 	pending   pendingScan
+	naming    naming // used only by NameFiles
 
 	mu        sync.Mutex
 	databases map[string]*database.Database // guarded by mu

@@ -59,16 +59,21 @@ func (s *Set) CheckFileUnused(name string) error {
 	return nil
 }
 
+// naming is the state of [Set.NameFiles], by database.
+type naming struct {
+	tried   map[string]string // the last primary that this node asked to record the file name
+	correct map[string]string // the registered file name, if the local one has been found to match
+	warned  map[string]bool
+}
+
 // NameFiles adds missing database file names, such as app.sqlite, to the cluster state. Older lsnode versions
 // did not record them, so other nodes would name their replica app.db. It covers only databases that were
 // discovered by scanning the database directory.
 //
 // It also warns if a local replica has the wrong file name. It runs until ctx is done.
 func (s *Set) NameFiles(ctx context.Context) error {
-	// The "tried" map holds, for each database, the last primary that this node asked to record the file name.
-	// The request is repeated only after the primary changes.
-	tried, warned := map[string]string{}, map[string]bool{}
-	correct := map[string]string{} // the registered file names that have been found to match, by database
+	s.naming = naming{tried: map[string]string{}, correct: map[string]string{}, warned: map[string]bool{}}
+	tried, correct, warned := s.naming.tried, s.naming.correct, s.naming.warned
 	for deletions := uint64(0); ; {
 		changed, started := s.Cluster.Changed(), time.Now()
 		if now := s.Cluster.State(); now.Deletions != deletions {
