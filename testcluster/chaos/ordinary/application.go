@@ -23,7 +23,7 @@ import (
 const (
 	applicationEnv = "LSNODE_ORDINARY_APP"
 	schema         = `PRAGMA journal_mode=WAL; CREATE TABLE entry(id INTEGER PRIMARY KEY, body BLOB);
-		CREATE TABLE counter(n); INSERT INTO counter VALUES(0)`
+		CREATE TABLE counter(n); INSERT INTO counter VALUES(0); CREATE TABLE bulk(id INTEGER PRIMARY KEY, body BLOB)`
 	migrationStep = 200 // the transaction that includes the migration
 	writeInterval = 10 * time.Millisecond
 	readLength    = 500 * time.Millisecond

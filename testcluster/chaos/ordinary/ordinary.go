@@ -7,6 +7,9 @@
 // migration. The disturbances pause hosts for up to 1 s, drop packets for up to 0.5 s, freeze file systems, restart
 // followers, join a host, and run "snapshot" and "verify --deep". An extra error, an undone commit, a failover or a
 // differing row fails the run.
+//
+// Undisturbed workloads follow: small commits, the application's own checkpoints on the primary and on a follower, and
+// an import of 200 MB. They compare errors, the size of the WAL, and how long reads and checkpoints wait.
 package ordinary
 
 import (
@@ -52,18 +55,21 @@ type Result struct {
 	Errors       []string // of the applications on the cluster
 	PlainErrors  []string
 	Differing    []string // the nodes whose rows differ from the plain file's
+	Harmed       []string // the workloads that fared worse on the cluster
 }
 
 // Harmless reports whether the application fared no worse on the cluster.
 func (r Result) Harmless() bool {
-	return len(r.Errors) <= len(r.PlainErrors) && r.Undone == 0 && r.Failovers == 0 && len(r.Differing) == 0
+	return len(r.Errors) <= len(r.PlainErrors) && r.Undone == 0 && r.Failovers == 0 && len(r.Differing) == 0 &&
+		len(r.Harmed) == 0
 }
 
 // String returns a summary with the first errors.
 func (r Result) String() string {
 	return fmt.Sprintf("%d disturbances (%d at the initial timing level), %d commits: %d errors (plain SQLite: %d), "+
-		"%d undone commits, %d failovers, differing rows on %v\n%s", r.Disturbances, r.AtFirstLevel, r.Commits, len(r.Errors),
-		len(r.PlainErrors), r.Undone, r.Failovers, r.Differing, strings.Join(r.Errors[:min(len(r.Errors), 10)], ""))
+		"%d undone commits, %d failovers, differing rows on %v, harmed workloads %q\n%s", r.Disturbances, r.AtFirstLevel,
+		r.Commits, len(r.Errors), len(r.PlainErrors), r.Undone, r.Failovers, r.Differing, r.Harmed,
+		strings.Join(r.Errors[:min(len(r.Errors), 10)], ""))
 }
 
 // day is the state of a run. The first node is the primary.
@@ -86,6 +92,9 @@ func Run(ctx context.Context, o Options) (_ Result, err error) {
 		return Result{}, fmt.Errorf("start: %w", err)
 	}
 	err = errors.Join(d.disturb(ctx), limited(ctx, d.compare))
+	if err == nil && d.result.Failovers == 0 {
+		err = d.compareWorkloads(ctx)
+	}
 	return d.result, err
 }
 
@@ -205,14 +214,7 @@ func (d *day) compare(ctx context.Context) (err error) {
 	if r.Commits = d.replicated.Last().Count; err != nil {
 		return err
 	}
-	primary, err := d.WaitPrimary(ctx)
-	if err == nil {
-		_, err = primary.Run(ctx, "sync", testcluster.DatabaseName)
-	}
-	if err == nil {
-		_, err = d.WaitEqual(ctx, testcluster.DatabaseName)
-	}
-	if err != nil {
+	if err := d.awaitEqual(ctx); err != nil {
 		return err
 	}
 	common := min(r.Commits, d.plain.Last().Count)
@@ -223,6 +225,18 @@ func (d *day) compare(ctx context.Context) (err error) {
 		if got != want || kept != r.Commits {
 			r.Differing = append(r.Differing, n.Name)
 		}
+	}
+	return err
+}
+
+// awaitEqual waits until all replicas are identical to the primary's database.
+func (d *day) awaitEqual(ctx context.Context) error {
+	primary, err := d.WaitPrimary(ctx)
+	if err == nil {
+		_, err = primary.Run(ctx, "sync", testcluster.DatabaseName)
+	}
+	if err == nil {
+		_, err = d.WaitEqual(ctx, testcluster.DatabaseName)
 	}
 	return err
 }
