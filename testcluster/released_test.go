@@ -1,14 +1,17 @@
 package testcluster_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -128,8 +131,11 @@ func TestReleasedDataIsOpened(t *testing.T) {
 	}
 }
 
-// latestRelease is the commit of the newest released version.
-const latestRelease = "35e7803"
+// The commits of later released versions.
+const (
+	releaseWithoutDeltas = "35e7803"
+	latestRelease        = "a8feffac"
+)
 
 // fromCommit builds a released version and the current source tree. It returns the paths of the two binaries, under
 // the keys oldVersion and newVersion.
@@ -173,6 +179,109 @@ func TestUpgradeFromReleased(t *testing.T) {
 	if v := u.verify(); v.Quarantined != 0 || v.Committed == 0 {
 		t.Errorf("%+v: every commit must be handed over", v)
 	}
+}
+
+// TestUpgradeAndDowngrade upgrades a cluster under load from the latest release, and downgrades it again, one node at
+// a time. No commit may be lost, and after each direction both versions must restore every archived commit from each
+// destination. LSNODE_RELEASED_BIN names a binary of that release, which saves compiling it.
+func TestUpgradeAndDowngrade(t *testing.T) {
+	t.Parallel()
+	programs := map[string]string{oldVersion: os.Getenv("LSNODE_RELEASED_BIN")}
+	var err error
+	if programs[oldVersion] == "" {
+		programs = fromCommit(t, latestRelease)
+	} else if programs[newVersion], err = build(); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		name                string
+		hosts, destinations int
+		votes, encrypted    bool
+	}{
+		{name: "three hosts", hosts: 3, destinations: 1},
+		{name: "voting archive", hosts: 2, destinations: 1, votes: true},
+		{name: "two encrypted destinations", hosts: 3, destinations: 2, encrypted: true},
+		{name: "voting archive and two encrypted destinations", hosts: 2, destinations: 2, votes: true, encrypted: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			a := newArchived(t, 4*time.Minute, testcluster.Options{Size: c.hosts, Args: calm})
+			urls := []string{a.url}
+			var flags, restoreFlags []string
+			if c.destinations == 2 {
+				urls = append(urls, "file://"+t.TempDir())
+				flags = append(flags, "--archive", urls[1])
+			}
+			if c.votes {
+				flags = append(flags, "--archive-votes")
+			}
+			if c.encrypted {
+				key := filepath.Join(a.Dir, "archive.key")
+				recipient, err := exec.CommandContext(a.ctx, programs[oldVersion], "archive", "keygen", "-o", key).Output()
+				a.must(err)
+				flags = append(flags, "--archive-recipient", strings.TrimSpace(string(recipient)), "--archive-identity", key)
+				restoreFlags = []string{"--identity", key}
+			}
+			for _, n := range a.Nodes {
+				n.Args = append(n.Args, flags...)
+			}
+			u := a.startOldVersion(programs)
+			waitArchiveOK := func() {
+				t.Helper()
+				_, err := u.primary().WaitFor(u.ctx, "a working archive", func(s testcluster.Status) bool {
+					return s.Archive.State == "ok" && s.Archive.Encrypted == c.encrypted && (!c.votes || s.Archive.Vote.MayFail == 1)
+				})
+				u.must(err)
+			}
+			waitArchiveOK()
+
+			for _, version := range []string{newVersion, oldVersion} {
+				first := u.ready(u.banks)
+				for _, n := range append(u.others(first), first) {
+					u.restartWith(n, version)
+					waitArchiveOK()
+				}
+				// The other version must also read a snapshot that this one has written.
+				_, err := u.primary().Run(u.ctx, "snapshot", testcluster.DatabaseName)
+				u.must(err)
+				sure := a.archivedRecords(u.primary())
+				a.waitDestinations(u.primary())
+				for _, url := range urls {
+					for _, program := range programs {
+						path := filepath.Join(t.TempDir(), "restored.db")
+						argv := append([]string{"restore", url + "/" + testcluster.DatabaseName, "-o", path}, restoreFlags...)
+						if out, err := exec.CommandContext(a.ctx, program, argv...).CombinedOutput(); err != nil {
+							t.Fatalf("%s %q: %v: %s", program, argv, err, out)
+						}
+						a.checkCommits(path, sure)
+					}
+				}
+			}
+			for _, bank := range u.banks {
+				u.finish(bank)
+			}
+			u.finish(u.readers...)
+			v := u.verify()
+			t.Logf("%+v", v)
+			if v.Quarantined != 0 || v.Committed == 0 {
+				t.Errorf("%+v: every commit must be handed over", v)
+			}
+		})
+	}
+}
+
+// waitDestinations is like waitArchived, but waits for every destination instead of the most advanced one.
+func (a *archived) waitDestinations(primary *testcluster.Node) {
+	a.t.Helper()
+	txid := a.waitArchived(primary)
+	var s api.Status
+	a.eventually("every destination at "+txid, func() bool {
+		out, err := primary.Run(a.ctx, "status", "--json")
+		a.must(err)
+		a.must(json.Unmarshal([]byte(out), &s))
+		return !slices.ContainsFunc(s.Archive.Places, func(p api.ArchivePlace) bool {
+			return len(p.Databases) == 0 || p.Databases[0].TXID < txid
+		})
+	}, &s)
 }
 
 // TestArchiveVotesAfterReleased checks that --archive-votes, which lets the archive vote in elections, waits

@@ -65,9 +65,12 @@ func newUpgradeCluster(t *testing.T) *upgradeCluster {
 
 // newUpgradeClusterOf starts a cluster in which all nodes run programs[oldVersion].
 func newUpgradeClusterOf(t *testing.T, programs map[string]string) *upgradeCluster {
-	u := &upgradeCluster{
-		world: newWorld(t, 4*time.Minute, testcluster.Options{Args: calm}), programs: programs, banks: map[*testcluster.Node]*app.Child{},
-	}
+	return newWorld(t, 4*time.Minute, testcluster.Options{Args: calm}).startOldVersion(programs)
+}
+
+// startOldVersion starts all nodes with programs[oldVersion], and their applications.
+func (w *world) startOldVersion(programs map[string]string) *upgradeCluster {
+	u := &upgradeCluster{world: w, programs: programs, banks: map[*testcluster.Node]*app.Child{}}
 	for _, n := range u.Nodes {
 		n.Binary = filepath.Join(u.Dir, n.Name, "bin", "lsnode")
 		u.must(os.MkdirAll(filepath.Dir(n.Binary), 0o755))
@@ -92,9 +95,9 @@ func (u *upgradeCluster) install(n *testcluster.Node, version string) {
 	u.must(os.Rename(tmp, n.Binary))
 }
 
-// replace installs the given version on n and restarts it, after a switchover if n is primary. It returns
-// once the cluster has settled, commits have resumed, and all nodes report n's new version.
-func (u *upgradeCluster) replace(n *testcluster.Node, version string) {
+// restartWith installs the given version on n and restarts it, after a switchover if n is primary. It returns
+// once the cluster has settled and commits have resumed.
+func (u *upgradeCluster) restartWith(n *testcluster.Node, version string) {
 	u.t.Helper()
 	u.install(n, version)
 	if u.primary() == n {
@@ -105,6 +108,12 @@ func (u *upgradeCluster) replace(n *testcluster.Node, version string) {
 	u.must(u.StartNode(n))
 	u.must(u.WaitSettled(u.ctx))
 	u.waitMore(u.banks[u.primary()], 20)
+}
+
+// replace is like restartWith, and also waits until all nodes report n's new version.
+func (u *upgradeCluster) replace(n *testcluster.Node, version string) {
+	u.t.Helper()
+	u.restartWith(n, version)
 	for _, other := range u.Nodes {
 		_, err := other.WaitFor(u.ctx, n.Name+" at "+version, func(s testcluster.Status) bool { return s.Peer(n.Name).Version == version })
 		u.must(err)
