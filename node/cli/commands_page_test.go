@@ -42,7 +42,9 @@ type flagSet struct {
 func commandsPage(t *testing.T) string {
 	t.Helper()
 	model := parserOf(t).Model
-	connection := slices.DeleteFunc(slices.Clone(commandNamed(t, model, "health").Flags), func(f *kong.Flag) bool { return f.Name == "json" })
+	connection := slices.DeleteFunc(slices.Clone(commandNamed(t, model, "health").Flags), func(f *kong.Flag) bool {
+		return f.Name == "json" || f.Name == "cluster"
+	})
 	output := slices.DeleteFunc(slices.Clone(commandNamed(t, model, "health").Flags), func(f *kong.Flag) bool { return f.Name != "json" })
 	const settingsNote = "It accepts the [settings](settings.md) as flags."
 	shared := []flagSet{

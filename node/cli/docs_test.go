@@ -52,7 +52,7 @@ func pages(t *testing.T) (all []page) {
 	if err != nil || len(reference) == 0 {
 		t.Fatalf("pages of docs/reference: %v, %v", reference, err)
 	}
-	for _, path := range slices.Concat(paths, reference, []string{root + "/README.md", root + "/CONTRIBUTING.md", root + "/SECURITY.md"}) {
+	for _, path := range slices.Concat(paths, reference, []string{root + "/README.md", root + "/CHANGELOG.md", root + "/CONTRIBUTING.md", root + "/SECURITY.md"}) {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
