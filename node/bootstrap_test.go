@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream"
@@ -341,5 +342,25 @@ func testBootstrapDamagedArchive(t *testing.T) {
 	}
 	if id, err := identity.Load(cfg.DataDir); err != nil || id.Cluster() != "" {
 		t.Errorf("cluster %s was begun, %v", id.Cluster(), err)
+	}
+}
+
+// A host that joins directly after a recovery restores its replica from the archive, and spares the new primary.
+func TestJoinAfterRecoverySeedsFromArchive(t *testing.T) {
+	virtualtest.Run(t, testJoinAfterRecoverySeedsFromArchive)
+}
+
+func testJoinAfterRecoverySeedsFromArchive(t *testing.T) {
+	k := newTestArchive(t)
+	k.claim()
+	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
+	n1, cfg := start(t, k.config()), k.config()
+	n1.waitFor("a term as primary", func() bool { return n1.state("app") == api.StatePrimary })
+	cfg.Name, cfg.Peers = "n2", []string{n1.peer()}
+	n2 := start(t, cfg)
+	n2.waitFor("the replica", func() bool { return n2.state("app") == api.StateStreaming })
+	dbtest.WantRows(t, cfg.Databases[0].Path, "1 2")
+	if pages := n1.metric(`lsnode_served_pages_total{database="app"}`); pages != 0 {
+		t.Errorf("the primary served %v pages", pages)
 	}
 }

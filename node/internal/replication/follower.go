@@ -85,7 +85,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	}
 	if r.Config.Archive != "" {
 		l.upstream.Archive, l.upstream.Restores, l.upstream.Seeds = r.findSeed, dbfile.NewLimiter(), dbfile.NewLimiter()
-		l.upstream.Archived = func(name string) bool { return len(r.Cluster.State().Archive[name]) > 0 }
+		l.upstream.Archived = func(name string) bool { return isArchived(r.Cluster.State(), name) }
 	}
 	l.heads.client = pull.NewClient(pull.ClientConfig{Dial: r.PullDialer(t.Primary), Logger: r.Shared.Logger})
 	l.upstream.Last, l.exchange = l.heads.get, newExchange(time.Now())
@@ -94,6 +94,16 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	r.current.Store(l)
 	defer r.current.CompareAndSwap(l, nil)
 	return l.run(ctx)
+}
+
+// isArchived reports whether the archive is known to have a database: the cluster has recorded an upload, or was
+// restored with the database. Hosts join a restored cluster before it has recorded any uploads.
+func isArchived(s *state.State, name string) bool {
+	if len(s.Archive[name]) > 0 {
+		return true
+	}
+	start, _ := s.Line().Start(name, s.Began())
+	return s.Deleted[name].IsZero() && start.Epoch != 0 && uint64(start.Epoch) < s.Began()
 }
 
 // stayFenced closes all databases to writers and blocks until ctx is done. It is used while there is no
