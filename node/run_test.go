@@ -229,7 +229,9 @@ func TestFilesAppear(t *testing.T) {
 	state := func(name, state string) bool {
 		return n.metric(`lsnode_database_state{database="`+name+`",state="`+state+`"}`) == 1
 	}
-	dbtest.CreateTable(t, filepath.Join(watched, "first.db"))
+	// The file arrives complete, because the TXID below would otherwise depend on when the node notices it.
+	dbtest.CreateTable(t, filepath.Join(dir, "first.db"))
+	dbtest.Must(t, os.Rename(filepath.Join(dir, "first.db"), filepath.Join(watched, "first.db")))
 	n.waitFor("first", func() bool { return state("first", "primary") })
 	dbtest.Must(t, os.WriteFile(filepath.Join(watched, "letter.db"), []byte(strings.Repeat("Dear Sir or Madam, ", 500)), 0o644))
 	n.waitFor("letter", func() bool { return state("letter", "refused") })
