@@ -17,6 +17,7 @@ import (
 // already exists, it is left unchanged. EnsureKey returns the public keys (recipients) for the private keys in
 // the file, and whether it created the file. It fails if the existing file holds an SSH key.
 func EnsureKey(path string) (recipients []string, made bool, err error) {
+	//lint:ignore SA1019 age cannot combine a post-quantum recipient with the other kinds, which an archive may already use.
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, false, fmt.Errorf("generate key: %w", err)

@@ -118,12 +118,14 @@ func parseRecipient(text string) (age.Recipient, error) {
 		// The error must not quote the text, which is a secret.
 		return fail("this is a private key, which belongs in the identity file")
 	case strings.HasPrefix(text, "ssh-"):
+		//lint:ignore SA1019 Existing archives are encrypted to SSH keys.
 		r, err := agessh.ParseRecipient(text)
 		if err != nil {
 			return fail(err.Error())
 		}
 		return r, nil
 	case strings.HasPrefix(text, "age1") && !strings.ContainsAny(text, "\n\r"):
+		//lint:ignore SA1019 Existing archives are encrypted to X25519 keys. Post-quantum keys are accepted too.
 		r, err := age.ParseRecipients(strings.NewReader(text))
 		if err != nil {
 			return fail(err.Error())

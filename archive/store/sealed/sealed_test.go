@@ -23,6 +23,7 @@ import (
 // newKey generates an age key pair. It returns the public key and the path of the private key file.
 func newKey(t testing.TB) (recipient, file string) {
 	t.Helper()
+	//lint:ignore SA1019 EnsureKey generates this kind of key.
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
