@@ -341,7 +341,7 @@ func (l *life) canServe(group []*lifeHost) bool {
 	}
 	// Another: a file that is ahead of its log needs pages from the most advanced voter, which may have lost its file.
 	fileLost := slices.ContainsFunc(group, func(h *lifeHost) bool { return !h.cfg.Witness && l.databases[0].seen[h] == nil })
-	usable := func(h *lifeHost) bool { return l.hasData(h) && !(fileLost && h.logCut) }
+	usable := func(h *lifeHost) bool { return l.hasData(h) && !(fileLost && (h.logCut || l.hasGap(h, group))) }
 	return slices.ContainsFunc(group, electable) && slices.ContainsFunc(group, usable)
 }
 
@@ -363,6 +363,19 @@ func isWitness(h *lifeHost) bool { return h.cfg.Witness }
 func (l *life) hasData(h *lifeHost) bool {
 	app := l.databases[0]
 	return app.seen[h] != nil && app.last().includes(app.seen[h])
+}
+
+// hasGap reports whether the hosts with newer commits of app than h all lack both a file and the commits that follow h's.
+func (l *life) hasGap(h *lifeHost, group []*lifeHost) (gap bool) {
+	name, n := l.databases[0].name, h.node()
+	for _, other := range group {
+		if o := other.node(); n != nil && o != nil && o.shared.TXLog.Last(name).TXID > n.shared.TXLog.Last(name).TXID {
+			if gap = o.shared.TXLog.First(name).TXID > n.shared.TXLog.Last(name).TXID && l.databases[0].seen[other] == nil; !gap {
+				break
+			}
+		}
+	}
+	return gap
 }
 
 // repair ends all faults, and waits until every member replicates and the voters are complete.

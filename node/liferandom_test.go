@@ -245,7 +245,8 @@ func (l *randomLife) blackoutAfterSync() {
 // first primary has unreplicated commits. It returns for the second election, in which it may be the only voter with the
 // last synced commit.
 func (l *randomLife) failOverTwice() {
-	if !l.hasPrimary() {
+	// The files of both primaries diverge. If the third host has lost its file, an operator must choose one of them.
+	if !l.hasPrimary() || !l.intact() {
 		return
 	}
 	first, epoch := []*lifeHost{l.primary}, uint64(l.term.Epoch)
