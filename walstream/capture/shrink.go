@@ -44,17 +44,17 @@ func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader,
 	if size <= maxIdleWALBytes || err != nil {
 		return err
 	}
+	insist := size/2 > sqlitefile.FrameOffset(c.cfg.ForceFrames, c.db.PageSize())
 	if synced == nil {
 		k := c.ckpt
-		c.checkpoints.Go(func() { c.prepareShrink(k, t) })
+		c.checkpoints.Go(func() { c.prepareShrink(k, t, insist) })
 		return nil
 	}
 	if !c.ckpt.TryLock() {
 		return nil
 	}
 	defer c.ckpt.Unlock()
-	insist := size/2 > sqlitefile.FrameOffset(c.cfg.ForceFrames, c.db.PageSize())
-	ready := func() bool { now, ok := c.db.Index().Header(); return ok && pointAt(now) == *synced }
+	ready := func() bool { return c.walEndsAt(*synced) }
 	if !ready() && !insist {
 		return nil
 	}
@@ -76,8 +76,8 @@ func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader,
 }
 
 // prepareShrink does the slow part of shrinking the WAL. It sets c.synced to the end of the WAL if that is durable in
-// the database file, and otherwise to a location that no WAL has.
-func (c *Capture) prepareShrink(k *checkpointer, t *filewatch.Target) {
+// the database file, and otherwise to a location that no WAL has. With insist, commits do not cancel the attempt.
+func (c *Capture) prepareShrink(k *checkpointer, t *filewatch.Target, insist bool) {
 	if !k.TryLock() {
 		return
 	}
@@ -93,9 +93,17 @@ func (c *Capture) prepareShrink(k *checkpointer, t *filewatch.Target) {
 		c.log.Warn("checkpoint", "error", err)
 		return
 	}
-	// A truncation would otherwise evict the file from the page cache during the pause.
-	_ = unix.Fadvise(int(c.db.Wal().Fd()), maxIdleWALBytes/2, 0, unix.FADV_DONTNEED)
+	// A truncation would otherwise evict the file from the page cache during the pause. A file that stays must remain
+	// cached: frames are not aligned to pages, so each commit would first read from the disk.
+	if insist || c.walEndsAt(synced) {
+		_ = unix.Fadvise(int(c.db.Wal().Fd()), maxIdleWALBytes/2, 0, unix.FADV_DONTNEED)
+	}
 	c.synced.Store(&synced)
+}
+
+func (c *Capture) walEndsAt(p walPoint) bool {
+	h, ok := c.db.Index().Header()
+	return ok && pointAt(h) == p
 }
 
 // truncateWAL restarts a WAL whose frames are durable in the database file, and empties its file, unless the pause

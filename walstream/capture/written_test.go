@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
@@ -200,6 +202,30 @@ func TestLongWALIsCut(t *testing.T) {
 		return err == nil && size < 10_000_000
 	})
 	w.finish(ids)
+}
+
+// A -wal file that cannot shrink stays in the page cache, so that commits do not have to read it from the disk.
+func TestCanceledShrinkKeepsWALCached(t *testing.T) {
+	w := newFixture(t, newDatabase(t))
+	w.newCapture(nil)
+	defer w.c.Close()
+	_, err := w.c.Rebase(t.Context())
+	w.must(err)
+	reader, err := w.db.Conn(t.Context())
+	w.must(err)
+	defer reader.Close()
+	w.must(reader.BeginRead()) // keeps the checkpoint from completing
+	shell(t, w.path, "create table big(v)", "insert into big values(zeroblob(10000000))")
+	wal, page := w.db.Wal(), make([]byte, 4096)
+	for range 2 { // The kernel can evict the page for other reasons.
+		_, err := wal.ReadAt(page, 7<<20)
+		w.must(errors.Join(err, wal.Sync()))
+		w.c.PrepareShrink()
+		if _, err := unix.Preadv2(int(wal.Fd()), [][]byte{page}, 7<<20, unix.RWF_NOWAIT); !errors.Is(err, unix.EAGAIN) {
+			return
+		}
+	}
+	t.Error("the WAL was evicted from the page cache")
 }
 
 // SQLite up to 3.49 can commit WAL frames without checksums. Such commits are captured, and they are still in
