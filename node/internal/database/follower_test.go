@@ -232,6 +232,34 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	}
 }
 
+// A follower does not dial a node that has died while it waited for another one, or that it no longer needs.
+func TestGapIsFilledWithoutNeedlessDials(t *testing.T) {
+	t.Parallel()
+	other, s, app, stop := followed(t)
+	defer stop()
+	other.insertEach(app, 4, 5)
+	var dialed []string
+	sources := []string{"off", "also-off", "n3", "spare", "n2"}
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Primary: "n2", Sources: func() []string { return sources },
+		Dial: func(id string) pull.Dialer {
+			return func(ctx context.Context) (net.Conn, error) {
+				if dialed = append(dialed, id); id == "off" {
+					sources = sources[2:]
+				}
+				if id == "off" || len(dialed) == 1 {
+					return nil, errors.New("out of reach")
+				}
+				return other.dial()(ctx)
+			}
+		}})
+	_, err := s.settle(timelineOf(), false)
+	dbtest.Must(t, err)
+	dbtest.Must(t, f.pull(t.Context(), walstream.Position{}))
+	if got := fmt.Sprint(dialed); got != "[n2 off n3 n2]" || s.d.TXLog.Last("app") != other.at(6) {
+		t.Errorf("dialed %s, and is at %s", got, s.d.TXLog.Last("app"))
+	}
+}
+
 // TestNothingIsShippedWithoutLease checks that a primary adds no commits to its transaction log after its lease
 // has expired, even as the only voter. The test then simulates a failover. The node must quarantine those
 // commits, which means saving them in a separate directory.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/walstream"
@@ -56,24 +57,28 @@ func unappliable(err error) bool {
 	return errors.Is(err, apply.ErrChecksum) || errors.Is(err, apply.ErrPageSize)
 }
 
-// pullFromPeers pulls from the nodes other than the primary, after a pull from the primary has failed. If that
-// makes progress, it pulls the remainder from the primary. Otherwise it returns the original error, which is
-// the reason argument.
+// pullFromPeers pulls from the nodes other than the primary, after a pull from the primary has failed for the given
+// reason. Once a node has made progress, it pulls the remainder from the primary. It returns the primary's last result.
+//
+// A host that has just been turned off costs a dial timeout, so no node is asked needlessly.
 func (f *Follower) pullFromPeers(ctx context.Context, until walstream.Position, reason error) error {
-	before := f.Database.TXLog.Last(f.Database.Name)
 	for _, id := range f.Upstream.Sources() {
-		if id == f.Upstream.Primary {
+		if id == f.Upstream.Primary || !slices.Contains(f.Upstream.Sources(), id) {
 			continue
 		}
+		before := f.Database.TXLog.Last(f.Database.Name)
 		if err := f.pullFrom(ctx, id, until); err != nil && ctx.Err() == nil {
 			f.Database.Logger.Debug("cannot pull from a node other than the primary", "database", f.Database.Name, "node", id,
 				"error", err)
 		}
+		if f.Database.TXLog.Last(f.Database.Name) == before {
+			continue
+		}
+		if reason = f.pullFrom(ctx, f.Upstream.Primary, until); !errors.Is(reason, txlog.ErrTruncated) {
+			break
+		}
 	}
-	if f.Database.TXLog.Last(f.Database.Name) == before {
-		return reason
-	}
-	return f.pullFrom(ctx, f.Upstream.Primary, until)
+	return reason
 }
 
 // pullFrom is [Follower.pull] with one node as the source.
