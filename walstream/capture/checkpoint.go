@@ -21,9 +21,8 @@ const (
 	longestHold = 25 * time.Millisecond // how long a pause waits for another process's checkpoint
 	// Forcing a WAL restart blocks writers. holdShare limits that blocking to roughly 1/holdShare of the time.
 	// If a successful restart blocked writers for a duration d, shortenLocked waits at least holdShare*d before
-	// it forces another, unless the WAL reaches urgentFactor times Config.ForceFrames.
+	// it forces another, unless the WAL exceeds Config.ForceFrames by a quarter, as in a fast import.
 	holdShare       = 10
-	urgentFactor    = 4
 	checkpointRetry = 100 * time.Microsecond
 	minForceBackoff = 10 * time.Millisecond // initial delay after a forced WAL restart fails
 	maxForceBackoff = 10 * time.Second
@@ -190,7 +189,7 @@ func (c *Capture) restartDueLocked(l pollResult) bool {
 	copied := c.db.Index().Backfill()
 	now, _ := c.db.Index().Header()
 	if now.MaxFrame < c.forceFrames() || now.Salt != l.header.Salt || copied < now.MaxFrame-now.MaxFrame/8 ||
-		!c.forceBackoff.ready(now.MaxFrame/urgentFactor >= c.forceFrames()) {
+		!c.forceBackoff.ready(now.MaxFrame-c.forceFrames() >= c.forceFrames()/4) {
 		return false
 	}
 	if copied < now.MaxFrame {

@@ -282,3 +282,20 @@ func TestCheckpointsNeverPassAKeepingSink(t *testing.T) {
 	w.run()
 	w.finish([]int64{1, 2, 3, 4, 5, 6, 7})
 }
+
+// The rest after a long pause delays the next restart only until the WAL has grown a little further.
+func TestFastImportDoesNotOutgrowTheRestAfterAPause(t *testing.T) {
+	w := newFixture(t, newDatabase(t))
+	w.newCapture(func(c *capture.Config) { c.ForceFrames = 200 })
+	defer w.c.Close()
+	_, err := w.c.Rebase(t.Context())
+	w.must(err)
+	for i, pages := range []string{"210", "50"} {
+		shell(t, w.path, "insert into t(v) values(zeroblob("+pages+" * (select page_size from pragma_page_size)))",
+			"insert into log default values")
+		due, err := w.c.RestartDueAfterLongPause(t.Context())
+		if w.must(err); due != (i > 0) {
+			t.Errorf("after %s more pages, a restart is due: %v", pages, due)
+		}
+	}
+}
