@@ -154,6 +154,24 @@ func startPairWithArchive(t *testing.T) *life {
 	return l
 }
 
+// The follower's last request to the store fails during a partition, after which it has no reason to send another.
+func TestFollowerNoticesThatTheVotingStoreIsBack(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := startPairWithArchive(t)
+		primary, follower := l.hosts[:1], l.hosts[1:]
+		failing := func() bool { return follower[0].node().cluster.ArchiveVote().Err != nil }
+		l.pass(3 * time.Second)
+		l.net.Cut(follower[0].ip, storeIP)
+		l.cut(primary, follower)
+		l.await("a failed request", failing)
+		l.net.Heal()
+		l.net.Cut(follower[0].ip, storeIP)
+		l.pass(time.Minute)
+		l.net.Heal()
+		l.await("the follower reaches the store", func() bool { return !failing() })
+	})
+}
+
 // There are four voters between a third host's promotion to voter and the archive's removal.
 func TestHostDiesWhileThirdHostReplacesArchive(t *testing.T) {
 	t.Parallel()

@@ -236,6 +236,8 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
 				checked = id
 			}
+		} else if v != nil && a.member.Leader() != a.member.Self() {
+			recheck(ctx, v)
 		}
 		if err := a.persist(); err != nil {
 			a.logger.Warn("cannot save the archive voter state", "error", err)
@@ -245,6 +247,19 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// recheckAfter is how long a follower's requests to the store have failed before [recheck] adds its own.
+const recheckAfter = 5 * time.Second
+
+// recheck reads the record again if the last request has failed or was canceled. A follower sends no further request
+// until the next election, and would report the store as unreachable until then.
+func recheck(ctx context.Context, v *archivevoter.Voter) {
+	if s := v.Status(); s.Waits > recheckAfter && s.Err != nil && !errors.Is(s.Err, archivevoter.ErrLost) {
+		ctx, cancel := context.WithTimeout(ctx, v.Timing().Request)
+		defer cancel()
+		_, _ = v.Read(ctx) // Status reports the result
 	}
 }
 
