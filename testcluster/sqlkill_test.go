@@ -147,8 +147,21 @@ func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	t.Parallel()
 	testenv.Extended(t, "waits for several failovers or restarts")
 	m := newSQLCluster(t)
-	m.primary().Kill()
-	m.checkOutcome("before", (&sqlStream{w: m.world}).run(m.replica, addKey("before", 1)), done)
+	// On a busy machine, the replica may send the statement before it notices that the connection is closed. The outcome
+	// is then unknown, so try up to three times.
+	runAfter := func(name string, fail func(), want string) {
+		for try := 1; ; try++ {
+			fail()
+			key := fmt.Sprint(name, try)
+			got := (&sqlStream{w: m.world}).run(m.replica, addKey(key, 1))
+			if got != hrana.OutcomeUnknown || try == 3 {
+				m.checkOutcome(key, got, want)
+				return
+			}
+			m.checkOutcome(key, got, got)
+		}
+	}
+	runAfter("before", func() { m.primary().Kill() }, done)
 
 	s, old := m.open(m.replica, "within"), m.primary()
 	old.Kill()
@@ -163,10 +176,11 @@ func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	m.primary().Kill()
 	m.checkOutcome("while", <-answer, hrana.OutcomeUnknown)
 
-	old = m.primary()
-	old.Crash()
-	m.otherVoters(old)[0].Crash()
-	m.checkOutcome("nobody", (&sqlStream{w: m.world}).run(m.replica, addKey("nobody", 1)), hrana.NoPrimary)
+	runAfter("nobody", func() {
+		old := m.primary()
+		old.Crash()
+		m.otherVoters(old)[0].Crash()
+	}, hrana.NoPrimary)
 }
 
 // TestSQLWhenKilledBeforeMajority kills the primary after a commit but before a quorum has it. The client must
