@@ -65,6 +65,10 @@ func TestAlertsFire(t *testing.T) {
 	}
 	for _, n := range w.Nodes {
 		w.must(w.StartNode(n))
+		testenv.Eventually(t, "the node's address", func() bool {
+			_, err := os.Stat(filepath.Join(n.DataDir, "http.json"))
+			return err == nil
+		})
 		healthy(n)
 	}
 	_, err := witness.WaitFor(w.ctx, "three voters", func(s testcluster.Status) bool { return s.Voters() == 3 })
