@@ -154,6 +154,12 @@ func (s savingSink) NeedsPreviousPages() bool {
 	return s.KeepsPreviousPages() || ok && sink.NeedsPreviousPages()
 }
 
+// Busy forwards the optional method of the wrapped sink.
+func (s savingSink) Busy() bool {
+	sink, ok := s.Sink.(interface{ Busy() bool })
+	return ok && sink.Busy()
+}
+
 var errOverwritten = errors.New("a checkpoint overwrote a page before the snapshot had saved it")
 
 // Ship implements [capture.Sink]. A page that cannot be saved fails the long read, not the transaction.
