@@ -94,9 +94,8 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 		return result, fmt.Errorf("%w: another rollback of this database is in progress", api.ErrRefused)
 	}
 	defer r.d.RollbackMu.Unlock()
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := r.term.Within(ctx)
 	defer cancel()
-	defer context.AfterFunc(r.term.Ctx, cancel)()
 	tasks := b.Cluster.State()
 	if err := record.begin(ctx); err != nil {
 		return result, errors.Join(err, record.cancel(ctx))

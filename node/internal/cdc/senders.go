@@ -112,9 +112,8 @@ func (s *senders) Send(ctx context.Context) error {
 // runTerm delivers changes until ctx is canceled, this node stops being primary, or the sinks are
 // reconfigured.
 func (s *senders) runTerm(ctx context.Context, t *role.Session, reconfigured <-chan struct{}) {
-	ctx, end := context.WithCancel(ctx)
+	ctx, end := t.Within(ctx)
 	defer end()
-	defer context.AfterFunc(t.Ctx, end)()
 	s.mu.Lock()
 	if s.reconfigured != reconfigured {
 		s.mu.Unlock()

@@ -123,9 +123,8 @@ func (c *Syncer) watchCommittedOnce(ctx context.Context, name string, hasReaders
 	case primarySession != nil && len(c.LivePermanentPeers()) > 0 && !hasReaders():
 		return errNothingToWatch
 	case primarySession != nil:
-		ctx, cancel := context.WithCancel(ctx)
+		ctx, cancel := primarySession.Within(ctx)
 		defer cancel()
-		defer context.AfterFunc(primarySession.Ctx, cancel)()
 		return c.streamCommitted(ctx, primarySession, d, func(walstream.TXID) bool { return len(c.LivePermanentPeers()) == 0 || hasReaders() })
 	case followerSession == nil:
 		return errNothingToWatch
