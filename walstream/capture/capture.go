@@ -47,6 +47,7 @@ type Capture struct {
 	writtenBack   int64 // length of the WAL in bytes at the last writeback
 	forceBackoff  forceSchedule
 	limiter       limiter
+	blockedAt     walPoint  // end of the last commit whose automatic checkpoint read lock 0 may have blocked
 	lastSizeCheck time.Time // when shrinkWALLocked last checked the size of the -wal file
 	// lastFileState is the last observed state of the database file. A change since then that no checkpoint
 	// explains means that a program has bypassed SQLite.
@@ -238,7 +239,7 @@ func (c *Capture) unblockCheckpointsLocked(h sqlitefile.IndexHeader) error {
 	if c.sendsDeltas() {
 		limit = c.db.Index().Backfill()
 	}
-	c.hold.pinned = &h.Salt
+	c.hold.pinned, c.blockedAt = &h.Salt, pointAt(h)
 	_, err := c.hold.preventRestart(limit)
 	return err
 }

@@ -41,6 +41,7 @@ type checkpointer struct {
 	vtime.Mutex // held while a checkpoint runs
 	last        struct {
 		copied uint32
+		outrun bool // during the last checkpoint, writers added more than half as many frames as it copied
 		stuck  bool // readers prevented the last checkpoint from copying anything
 		salt   sqlitefile.Salt
 		at     time.Time
@@ -65,6 +66,15 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 	return time.Since(k.last.at) > d
 }
 
+// outrun reports whether the last checkpoint of the WAL was one of capture's, and could not catch up with the writers.
+func (k *checkpointer) outrun(h sqlitefile.IndexHeader, copied uint32) bool {
+	if !k.TryLock() {
+		return false
+	}
+	defer k.Unlock()
+	return k.last.outrun && k.last.salt == h.Salt && k.last.copied == copied
+}
+
 // The due method reports whether a checkpoint should start now. The WAL must have at least threshold frames.
 //
 // If few frames remain to be copied, or readers blocked the previous checkpoint, a new checkpoint would achieve
@@ -87,12 +97,13 @@ func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) b
 }
 
 // The passes method runs up to maxPasses checkpoints in a row. It stops once the number of WAL frames left to
-// copy reaches zero or stops falling. It also stops on an error, if a checkpoint cannot run, or if ctx is done.
+// copy reaches zero or falls too slowly. It also stops on an error, if a checkpoint cannot run, or if ctx is done.
 func (k *checkpointer) passes(ctx context.Context) error {
 	last := uint32(0)
 	for range maxPasses {
 		left, busy, err := k.pass()
-		if err != nil || busy || left == 0 || last != 0 && left >= last || ctx.Err() != nil {
+		losing := last != 0 && left >= last || k.last.outrun && left >= autoCheckpoint
+		if err != nil || busy || left == 0 || losing || ctx.Err() != nil {
 			return err
 		}
 		last = left
@@ -104,6 +115,7 @@ func (k *checkpointer) passes(ctx context.Context) error {
 // busy result is true if the checkpoint could not run, because another one was running or the wal-index needs
 // recovery.
 func (k *checkpointer) pass() (left uint32, busy bool, err error) {
+	start, _ := k.db.Index().Header()
 	before, limit := k.db.Index().Backfill(), k.limit()
 	ran, err := k.db.Checkpoint(limit)
 	if err != nil {
@@ -112,6 +124,7 @@ func (k *checkpointer) pass() (left uint32, busy bool, err error) {
 	h, _ := k.db.Index().Header()
 	copied := k.db.Index().Backfill()
 	k.last.copied, k.last.stuck, k.last.salt, k.last.at = copied, ran && copied == before && copied < limit, h.Salt, time.Now()
+	k.last.outrun = h.Salt == start.Salt && copied > before && h.MaxFrame-start.MaxFrame > (copied-before)/2
 	return h.MaxFrame - min(copied, h.MaxFrame), !ran, nil
 }
 
@@ -170,6 +183,11 @@ func (c *Capture) shortenLocked(ctx context.Context, l pollResult, t *filewatch.
 	if !ok || l.idle || c.limiter.postponedAt > 0 {
 		return false, nil
 	}
+	// An importer's own checkpoints slow it down to the speed of the disk. They would return immediately while a
+	// background checkpoint runs, so if capture has blocked one, the next commit gets another chance.
+	if pointAt(now) == c.blockedAt && c.hold.writerActive() {
+		return false, nil
+	}
 	threshold := c.cfg.CheckpointFrames
 	if now.MaxFrame >= autoCheckpoint && c.sendsDeltas() && !c.hold.locked(sqlitefile.LockCheckpoint) {
 		threshold = min(threshold, autoCheckpoint) // Complete the checkpoint that the limiter has cut short.
@@ -182,14 +200,23 @@ func (c *Capture) shortenLocked(ctx context.Context, l pollResult, t *filewatch.
 
 // restartDueLocked reports whether to force a restart: checkpoints have copied most of a long WAL, but commits continue
 // it. If more is left, a long reader is probably in the way, and readers would wait long for the copying.
+//
+// The exception is a writer that outruns shipping or checkpoints, because only a pause lets them catch up. Even then,
+// at most twice Config.ForceFrames may be left, or the pause would expire without a restart.
 func (c *Capture) restartDueLocked(l pollResult) bool {
 	if l.header.Salt != c.forcedSalt && c.forceBackoff.pause > 0 {
 		c.forceBackoff = forceSchedule{} // The readers that were in the way are gone.
 	}
 	copied := c.db.Index().Backfill()
 	now, _ := c.db.Index().Header()
-	if now.MaxFrame < c.forceFrames() || now.Salt != l.header.Salt || copied < now.MaxFrame-now.MaxFrame/8 ||
-		!c.forceBackoff.ready(now.MaxFrame-c.forceFrames() >= c.forceFrames()/4) {
+	if now.MaxFrame < c.forceFrames() || now.Salt != l.header.Salt {
+		return false
+	}
+	outrun := now.MaxFrame-c.at.frame >= c.cfg.CheckpointFrames || c.ckpt.outrun(now, copied)
+	if outrun && (now.MaxFrame-copied)/2 <= c.cfg.ForceFrames && c.hold.writerActive() {
+		return c.forceBackoff.ready(true)
+	}
+	if copied < now.MaxFrame-now.MaxFrame/8 || !c.forceBackoff.ready(now.MaxFrame-c.forceFrames() >= c.forceFrames()/4) {
 		return false
 	}
 	if copied < now.MaxFrame {

@@ -97,6 +97,16 @@ func (p *pacer) retryDelay(latest time.Duration) time.Duration {
 	return min(max(time.Since(p.lastActivity)/delayDivisor, minPollDelay), latest)
 }
 
+// checkpointDelay returns the poll delay during another process's checkpoint. It grows more slowly for a long WAL: an
+// importer writes its next frame within milliseconds, and restarts the WAL only if capture has read lock 0 by then.
+func (p *pacer) checkpointDelay(long bool) time.Duration {
+	delay := p.retryDelay(maxCheckpointDelay)
+	if long {
+		delay = min(delay, max(time.Since(p.lastActivity)/256, time.Millisecond))
+	}
+	return max(delay, p.interval/4)
+}
+
 // arm requests an inotify notification for the next write to the database. It skips the request during heavy
 // write load, when polling is cheaper.
 func (p *pacer) arm(t *filewatch.Target, warn func(string, ...any)) {

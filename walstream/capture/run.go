@@ -342,7 +342,7 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 		return 0, err
 	}
 	if copying {
-		wait = min(wait, max(p.retryDelay(maxCheckpointDelay), p.interval/4))
+		wait = min(wait, p.checkpointDelay(l.header.MaxFrame >= c.cfg.CheckpointFrames))
 	}
 	// A writer or checkpointer may have finished between the poll and the lock checks above. The wal-index has
 	// then changed, so poll again soon.

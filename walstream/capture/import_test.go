@@ -1,0 +1,77 @@
+package capture_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/capture"
+)
+
+// newImport returns a Capture that does not run, and a function that commits about the given number of pages and then
+// begins the next transaction.
+func newImport(t *testing.T, pragmas string) (w *fixture, commit func(pages int)) {
+	t.Helper()
+	w = newFixture(t, newDatabase(t))
+	w.newCapture(func(c *capture.Config) { c.CheckpointFrames, c.ForceFrames = 100, 400 })
+	w.stop = w.c.Close
+	_, err := w.c.Rebase(t.Context())
+	w.must(err)
+	w.must(w.c.Poll(t.Context()))
+	run, _ := openShell(t, w.path)
+	run("pragma synchronous=off; " + pragmas + "; begin immediate;")
+	return w, func(pages int) {
+		run(fmt.Sprintf("insert into t(v) values(zeroblob(%d)); commit; begin immediate;", pages*int(w.db.PageSize())))
+	}
+}
+
+// Read lock 0 blocks the checkpoint of an import's first batch. Capture checkpoints only if the importer also leaves
+// the second batch in the WAL.
+func TestImporterRunsItsOwnCheckpoints(t *testing.T) {
+	for pragma, want := range map[string]uint64{"pragma wal_autocheckpoint=100": 0, "pragma wal_autocheckpoint=0": 1} {
+		w, commit := newImport(t, pragma)
+		commit(120)
+		w.must(w.c.Poll(t.Context()))
+		if n := w.c.Stats().Checkpoints; n != 0 {
+			t.Errorf("%s: capture ran %d checkpoints after the first batch", pragma, n)
+		}
+		commit(120)
+		w.must(w.c.Poll(t.Context()))
+		if s := w.c.Stats(); s.Checkpoints != want || w.db.Index().Backfill() != s.WALFrames {
+			t.Errorf("%s: capture ran %d checkpoints, want %d; %d of %d frames are copied",
+				pragma, s.Checkpoints, want, w.db.Index().Backfill(), s.WALFrames)
+		}
+	}
+}
+
+// A writer that outruns capture is paused although much of the WAL is not checkpointed, unless the WAL is still short
+// or too much is left for one pause.
+func TestRestartIsDueIfWriterOutrunsCapture(t *testing.T) {
+	for _, c := range []struct {
+		name                      string
+		before, shipping, copying int // pages committed before the poll, during shipping, and during a checkpoint
+		want                      bool
+	}{
+		{"shipping keeps up", 400, 50, 0, false},
+		{"shipping is outrun", 300, 150, 0, true},
+		{"shipping is outrun, short WAL", 150, 150, 0, false},
+		{"shipping is outrun, too much left", 600, 300, 0, false},
+		{"the checkpoint keeps up", 400, 0, 100, false},
+		{"the checkpoint is outrun", 250, 0, 200, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w, commit := newImport(t, "pragma wal_autocheckpoint=0")
+			commit(c.before)
+			var during func()
+			if c.copying > 0 {
+				during = func() { commit(c.copying) }
+			} else {
+				w.oracle.fail = func(*walstream.Txn) error { commit(c.shipping); return nil }
+			}
+			due, err := w.c.RestartDue(t.Context(), during)
+			if w.must(err); due != c.want {
+				t.Errorf("a restart is due: %v", due)
+			}
+		})
+	}
+}
