@@ -184,12 +184,13 @@ func (d *Database) Unexplained() bool { return d.state.get().Finding == reconcil
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	// After an error the location stays as it is, and all pages are compared below.
 	last.Place, _ = d.currentPlace(ctx, last)
+	sink := savingSink{Sink: w.Sink, primary: w.Sink, d: d}
 	if w.Sole {
-		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}
+		sink.Sink = soleSink{Sink: w.Sink, d: d, last: last}
 	}
 	c, err := capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
-		Table: d.Table, Sink: savingSink{w.Sink, d}, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
+		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
 		OnActivity: func() { d.Nominees.Add(d.Name) },
 	})
 	if err != nil {

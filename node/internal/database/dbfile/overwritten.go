@@ -142,21 +142,23 @@ type longReads struct {
 // savingSink saves the pages that a transaction overwrites for the database's long reads.
 type savingSink struct {
 	capture.Sink
-	d *Database
+	// primary is the sink beneath all wrappers, which hide its optional methods.
+	primary capture.Sink
+	d       *Database
 }
 
 // KeepsPreviousPages tells capture whether checkpoints must stop at the last shipped commit.
 func (s savingSink) KeepsPreviousPages() bool { return s.d.longReads.open.Load() > 0 }
 
-// NeedsPreviousPages forwards the optional method of the wrapped sink.
+// NeedsPreviousPages forwards the optional method of the primary's sink.
 func (s savingSink) NeedsPreviousPages() bool {
-	sink, ok := s.Sink.(interface{ NeedsPreviousPages() bool })
+	sink, ok := s.primary.(interface{ NeedsPreviousPages() bool })
 	return s.KeepsPreviousPages() || ok && sink.NeedsPreviousPages()
 }
 
-// Busy forwards the optional method of the wrapped sink.
+// Busy forwards the optional method of the primary's sink.
 func (s savingSink) Busy() bool {
-	sink, ok := s.Sink.(interface{ Busy() bool })
+	sink, ok := s.primary.(interface{ Busy() bool })
 	return ok && sink.Busy()
 }
 

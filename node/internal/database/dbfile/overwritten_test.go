@@ -48,7 +48,7 @@ func (busySink) Busy() bool { return true }
 
 // Capture finds the method by a type assertion, so a wrapper can hide it without a compile error.
 func TestSavingSinkReportsABusySink(t *testing.T) {
-	var wrapped capture.Sink = savingSink{Sink: busySink{}}
+	var wrapped capture.Sink = savingSink{Sink: soleSink{Sink: busySink{}}, primary: busySink{}}
 	if s, ok := wrapped.(interface{ Busy() bool }); !ok || !s.Busy() {
 		t.Error("capture cannot see that the sink is busy")
 	}

@@ -121,12 +121,6 @@ type soleSink struct {
 	last walstream.Header
 }
 
-// NeedsPreviousPages forwards the optional method of the wrapped sink.
-func (s soleSink) NeedsPreviousPages() bool {
-	sink, ok := s.Sink.(interface{ NeedsPreviousPages() bool })
-	return ok && sink.NeedsPreviousPages()
-}
-
 // malformedError reports that the database file is corrupt on the cluster's only voter.
 //
 // Callers wrap this error in text that can vary between retries. [Database.Resume] finds the malformedError
