@@ -127,12 +127,29 @@ func (r *register) update(ctx context.Context,
 			continue
 		}
 		if !errors.Is(err, ErrChanged) {
-			failed = err
+			failed = writeError{err}
 			backoff.Sleep(ctx, retryDelay)
 		}
 	}
 	failed = cmp.Or(failed, errors.New("too many concurrent updates"))
 	return nil, 0, 0, fmt.Errorf("update archive voter record: %w", failed)
+}
+
+// A writeError is the failure of a write, as opposed to a read or a conflict.
+type writeError struct{ error }
+
+func (e writeError) Unwrap() error { return e.error }
+
+// probe writes and deletes an object beside the [Record]. Unlike the other methods, it is safe for concurrent use.
+func (r *register) probe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, r.timing.Request)
+	defer cancel()
+	key := Folder(r.id) + contentPrefix + newWriteID()
+	_, err := r.store.Replace(ctx, key, "", []byte("probe"))
+	if err == nil {
+		_ = r.store.Delete(ctx, key) // as in deleteOverflow
+	}
+	return err
 }
 
 // write replaces the [Record] in the object store by compare-and-swap. It fails if the object has changed since

@@ -3,6 +3,7 @@ package archivevoter
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -52,6 +53,9 @@ type Voter struct {
 	// operation resets it to 0. Guarded by mu.
 	pendingSince time.Duration
 	lastErr      error // error of the last operation on the store, or nil; guarded by mu
+	// voteErr is why the store rejected this host's last vote. A read does not show that the next vote would succeed, so
+	// only a write clears it. Guarded by mu.
+	voteErr error
 }
 
 // A Claimant represents a primary that claims its lease from the archive voter because its follower is
@@ -107,12 +111,16 @@ func (v *Voter) acquire(ctx context.Context) (release func(), err error) {
 	}, nil
 }
 
-// recordResult saves the outcome of an operation on the store, for [Voter.Status] to report.
+// recordResult saves the outcome of an operation on the store, for [Voter.Status] to report. The caller must hold
+// v.sem.
 func (v *Voter) recordResult(err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.lastErr = err
-	if err == nil {
+	if v.reg.record != nil && v.reg.record.Write == v.reg.lastWriteID {
+		v.voteErr = nil
+	}
+	v.lastErr = cmp.Or(err, v.voteErr)
+	if v.lastErr == nil {
 		v.pendingSince = 0
 	}
 }
@@ -186,6 +194,11 @@ func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, 
 	old, _, verdict, err := v.update(ctx, maxAge, func(r *Record, claimActive bool) (*Record, Verdict) {
 		return v.reg.rival.Vote(r, c, claimActive, v.cfg.Now(), v.cfg.Timing)
 	})
+	if _, rejected := errors.AsType[writeError](err); rejected {
+		v.mu.Lock()
+		v.voteErr = err
+		v.mu.Unlock()
+	}
 	if err != nil {
 		return 0, 0, fmt.Errorf("request the archive's vote: %w", err)
 	}
@@ -434,7 +447,20 @@ func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, 
 	if err != nil {
 		return nil, err
 	}
+	v.retryWrite(ctx)
 	return old.Held.Positions(), nil
+}
+
+// retryWrite checks whether a store that has rejected a vote accepts writes again.
+func (v *Voter) retryWrite(ctx context.Context) {
+	v.mu.Lock()
+	rejected := v.voteErr != nil
+	v.mu.Unlock()
+	if rejected && v.reg.probe(ctx) == nil {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.voteErr, v.lastErr, v.pendingSince = nil, nil, 0
+	}
 }
 
 // Status summarizes this host's recent requests to the object store that holds the emulated Raft voter's state.

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
@@ -467,5 +469,50 @@ func TestCanceledAfterRead(t *testing.T) {
 	p.store = cancelingStore{p.store, cancel}
 	if _, err := p.voter("b").Read(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want %v", err, context.Canceled)
+	}
+}
+
+// readOnlyStore rejects writes while denied is set.
+type readOnlyStore struct {
+	Store
+	denied *bool
+}
+
+func (s readOnlyStore) Replace(ctx context.Context, key, version string, content []byte) (string, error) {
+	if *s.denied {
+		return "", fs.ErrPermission
+	}
+	return s.Store.Replace(ctx, key, version, content)
+}
+
+// A host that cannot write cannot take over, so successful reads must not hide that its vote was rejected.
+func TestRejectedVoteIsReportedUntilAWriteSucceeds(t *testing.T) {
+	for name, repair := range map[string]func(p *pair, v *Voter){
+		"probe": func(p *pair, v *Voter) { _, _ = v.Read(p.t.Context()) },
+		"vote": func(p *pair, v *Voter) {
+			_, _, _ = v.Vote(p.t.Context(), Candidate{Node: "b", Term: 3, LastIndex: 3, LastTerm: 1})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p, denied := newPair(t, store.NewMemory(nil)), true
+				p.store = readOnlyStore{p.store, &denied}
+				v := p.voter("b")
+				if _, _, err := v.Vote(t.Context(), Candidate{Node: "b", Term: 2, LastIndex: 3, LastTerm: 1}); err == nil {
+					t.Fatal("the vote succeeded")
+				}
+				if _, err := v.Read(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				if s := v.Status(); !errors.Is(s.Err, fs.ErrPermission) || s.Waits == 0 {
+					t.Errorf("after a read: %+v", s)
+				}
+				denied = false
+				repair(p, v)
+				if s := v.Status(); s.Err != nil || s.Waits != 0 {
+					t.Errorf("once writes succeed: %+v", s)
+				}
+			})
+		})
 	}
 }
