@@ -209,7 +209,7 @@ func (c *Capture) restartDueLocked(l pollResult) bool {
 	}
 	copied := c.db.Index().Backfill()
 	now, _ := c.db.Index().Header()
-	if now.MaxFrame < c.forceFrames() || now.Salt != l.header.Salt {
+	if now.MaxFrame < c.forceFrames() || now.Salt != l.header.Salt || c.hugeTransactionOpen(now) {
 		return false
 	}
 	outrun := now.MaxFrame-c.at.frame >= c.cfg.CheckpointFrames || c.ckpt.outrun(now, copied)
@@ -229,6 +229,17 @@ func (c *Capture) restartDueLocked(l pollResult) bool {
 		}
 	}
 	return false
+}
+
+// hugeTransactionBytes is the size from which a transaction takes too long to ship and copy during a pause.
+const hugeTransactionBytes = 48 << 20
+
+// hugeTransactionOpen reports whether the uncommitted frames exceed hugeTransactionBytes and an eighth of the WAL. Such
+// a commit should run its own checkpoint, during which readers and other writers proceed. Frames that were rolled back
+// count too, but only until commits have reused their space.
+func (c *Capture) hugeTransactionOpen(h sqlitefile.IndexHeader) bool {
+	f, err := frameHeader(c.db, h.MaxFrame+max(hugeTransactionBytes/c.db.PageSize(), h.MaxFrame/8))
+	return err == nil && f.PageNo != 0 && (f.Salt == h.Salt || f.Unsealed())
 }
 
 // writebackBytes is how much of the WAL is passed to the disk at a time.
@@ -265,7 +276,7 @@ func (c *Capture) forceRestartLocked(ctx context.Context) (again bool, err error
 	start := time.Now()
 	p, again, err := c.hold.pauseAtCommit(ctx, func() bool {
 		h, ok := c.db.Index().Header()
-		return c.waiting.Load() > 0 || ok && pointAt(h) != c.at && time.Since(start) > unshippedWait
+		return c.waiting.Load() > 0 || ok && (pointAt(h) != c.at && time.Since(start) > unshippedWait || c.hugeTransactionOpen(h))
 	})
 	if p != nil {
 		return false, c.duringPauseLocked(ctx, p, func() error { return nil })

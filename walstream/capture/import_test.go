@@ -3,14 +3,16 @@ package capture_test
 import (
 	"fmt"
 	"testing"
+	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// newImport returns a Capture that does not run, and a function that commits about the given number of pages and then
-// begins the next transaction.
-func newImport(t *testing.T, pragmas string) (w *fixture, commit func(pages int)) {
+// newImport returns a Capture that does not run, and an importer with an open transaction. The commit function adds
+// about the given number of pages, commits, and begins the next transaction.
+func newImport(t *testing.T, pragmas string) (w *fixture, commit func(pages int), run func(sql string)) {
 	t.Helper()
 	w = newFixture(t, newDatabase(t))
 	w.newCapture(func(c *capture.Config) { c.CheckpointFrames, c.ForceFrames = 100, 400 })
@@ -18,18 +20,18 @@ func newImport(t *testing.T, pragmas string) (w *fixture, commit func(pages int)
 	_, err := w.c.Rebase(t.Context())
 	w.must(err)
 	w.must(w.c.Poll(t.Context()))
-	run, _ := openShell(t, w.path)
+	run, _ = openShell(t, w.path)
 	run("pragma synchronous=off; " + pragmas + "; begin immediate;")
 	return w, func(pages int) {
 		run(fmt.Sprintf("insert into t(v) values(zeroblob(%d)); commit; begin immediate;", pages*int(w.db.PageSize())))
-	}
+	}, run
 }
 
 // Read lock 0 blocks the checkpoint of an import's first batch. Capture checkpoints only if the importer also leaves
 // the second batch in the WAL.
 func TestImporterRunsItsOwnCheckpoints(t *testing.T) {
 	for pragma, want := range map[string]uint64{"pragma wal_autocheckpoint=100": 0, "pragma wal_autocheckpoint=0": 1} {
-		w, commit := newImport(t, pragma)
+		w, commit, _ := newImport(t, pragma)
 		commit(120)
 		w.must(w.c.Poll(t.Context()))
 		if n := w.c.Stats().Checkpoints; n != 0 {
@@ -60,7 +62,7 @@ func TestRestartIsDueIfWriterOutrunsCapture(t *testing.T) {
 		{"the checkpoint is outrun", 250, 0, 200, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w, commit := newImport(t, "pragma wal_autocheckpoint=0")
+			w, commit, _ := newImport(t, "pragma wal_autocheckpoint=0")
 			commit(c.before)
 			var during func()
 			if c.copying > 0 {
@@ -73,5 +75,29 @@ func TestRestartIsDueIfWriterOutrunsCapture(t *testing.T) {
 				t.Errorf("a restart is due: %v", due)
 			}
 		})
+	}
+}
+
+// A gate opens again if the transaction that would close it becomes huge, and is not armed again for it.
+func TestHugeTransactionStartsNoPause(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	w, commit, run := newImport(t, "pragma wal_autocheckpoint=0")
+	commit(250)
+	due, err := w.c.RestartDue(t.Context(), func() { commit(200) })
+	if w.must(err); !due {
+		t.Fatal("no restart is due")
+	}
+	start, done := time.Now(), make(chan error)
+	go func() { _, err := capture.ForceRestart(w.c, t.Context()); done <- err }()
+	testenv.Eventually(t, "the gate is armed", func() bool { return armed(w.db) })
+	run("insert into t(v) values(zeroblob(55000000));")
+	written := time.Since(start)
+	if w.must(<-done); written < capture.ArmedWait/2 && time.Since(start) >= capture.ArmedWait {
+		t.Error("the gate stayed armed until its timeout")
+	}
+	if due, err = w.c.RestartDue(t.Context(), nil); due || err != nil {
+		t.Errorf("a restart is due: %v, %v", due, err)
 	}
 }
