@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -24,9 +25,7 @@ const Timeout = 30 * time.Second
 
 // Seeded returns a random number generator and logs its seed.
 func Seeded(t testing.TB) *mathrand.Rand {
-	seed := mathrand.Uint64()
-	t.Logf("seed %d", seed)
-	return mathrand.New(mathrand.NewPCG(seed, 0))
+	return mathrand.New(mathrand.NewPCG(testenv.Seed(t), 0))
 }
 
 // Port is a loopback listener that uses mutual TLS 1.3, like a node's port.
