@@ -2,9 +2,12 @@ package lease
 
 import (
 	"errors"
+	"math/rand"
 	"testing"
 	"testing/quick"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 const ms = time.Millisecond
@@ -196,7 +199,7 @@ func TestNeverBoth(t *testing.T) {
 			answered++
 		}
 		return !valid || !answer
-	}, &quick.Config{MaxCount: 2000})
+	}, &quick.Config{MaxCount: 2000, Rand: rand.New(rand.NewSource(int64(testenv.Seed(t))))})
 	if err != nil {
 		t.Error(err)
 	}
