@@ -49,6 +49,7 @@ type Capture struct {
 	limiter       limiter
 	blockedAt     walPoint  // end of the last commit whose automatic checkpoint read lock 0 may have blocked
 	lastSizeCheck time.Time // when shrinkWALLocked last checked the size of the -wal file
+	shrinkRetried bool      // the current attempt to shrink that file repeats a canceled one
 	// lastFileState is the last observed state of the database file. A change since then that no checkpoint
 	// explains means that a program has bypassed SQLite.
 	lastFileState fileState

@@ -101,3 +101,29 @@ func TestHugeTransactionStartsNoPause(t *testing.T) {
 		t.Errorf("a restart is due: %v, %v", due, err)
 	}
 }
+
+// The WAL of an import shrinks although a commit cancels the first attempt. Two canceled attempts cause no third.
+func TestCanceledShrinkIsRetriedOnce(t *testing.T) {
+	for commits, shrinks := range []bool{true, true, false} {
+		w := newFixture(t, newDatabase(t))
+		w.newCapture(func(c *capture.Config) { c.Poll = time.Hour })
+		w.stop = w.c.Close
+		_, err := w.c.Rebase(t.Context())
+		w.must(err)
+		run, _ := openShell(t, w.path)
+		run("pragma synchronous=off; insert into t(v) values(zeroblob(9000000));")
+		_, err = capture.Step(w.c, t.Context())
+		w.must(err)
+		run("pragma wal_checkpoint;")
+		for attempt := range 3 {
+			w.must(w.c.Poll(t.Context())) // prepares the attempt
+			if attempt < commits {
+				run("insert into log default values;")
+			}
+			w.must(w.c.Poll(t.Context()))
+		}
+		if size, err := w.db.WALBytes(); err != nil || size < 8<<20 != shrinks {
+			t.Errorf("after %d canceled attempts, the WAL has %d bytes (%v)", commits, size, err)
+		}
+	}
+}

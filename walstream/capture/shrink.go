@@ -56,6 +56,7 @@ func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader,
 	defer c.ckpt.Unlock()
 	ready := func() bool { return c.walEndsAt(*synced) }
 	if !ready() && !insist {
+		c.retryShrinkLocked(t)
 		return nil
 	}
 	p, err := c.hold.pause(ctx, true)
@@ -63,8 +64,10 @@ func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader,
 		return err
 	}
 	if !ready() && !insist {
+		c.retryShrinkLocked(t)
 		return p.end()
 	}
+	c.shrinkRetried = false
 	return c.duringPauseLocked(ctx, p, func() error {
 		if !ready() {
 			if err := c.db.SyncMain(); err != nil {
@@ -73,6 +76,15 @@ func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader,
 		}
 		return c.truncateWAL(ctx, p)
 	})
+}
+
+// retryShrinkLocked repeats a canceled attempt once, directly after the commit that canceled it. Polls follow the rhythm
+// of a periodic writer, so every regular attempt can start just before one of its commits.
+func (c *Capture) retryShrinkLocked(t *filewatch.Target) {
+	if c.shrinkRetried = !c.shrinkRetried; c.shrinkRetried {
+		c.lastSizeCheck = time.Time{}
+		t.Wake()
+	}
 }
 
 // prepareShrink does the slow part of shrinking the WAL. It sets c.synced to the end of the WAL if that is durable in
