@@ -60,7 +60,7 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 		errs := make([]error, len(pieces))
 		var all sync.WaitGroup
 		for i, piece := range pieces {
-			key := Folder(r.id) + contentPrefix + newWriteID()
+			key := r.newContentKey()
 			next.overflow.objects = append(next.overflow.objects, key)
 			all.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, r.timing.Request)
@@ -83,6 +83,9 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 // If the archive voter's [Record] is too large for one object, it is split into pieces under [Folder].
 // contentPrefix starts the name of each piece.
 const contentPrefix = "content-"
+
+// newContentKey returns an unused key that [IsContent] recognizes.
+func (r *register) newContentKey() string { return Folder(r.id) + contentPrefix + newWriteID() }
 
 // IsContent reports whether an object key names a piece of the given archive voter's [Record]. A Record is
 // stored in pieces if it is too large for one object. This package deletes obsolete pieces itself, so other

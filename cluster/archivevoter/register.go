@@ -144,7 +144,7 @@ func (e writeError) Unwrap() error { return e.error }
 func (r *register) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.timing.Request)
 	defer cancel()
-	key := Folder(r.id) + contentPrefix + newWriteID()
+	key := r.newContentKey()
 	_, err := r.store.Replace(ctx, key, "", []byte("probe"))
 	if err == nil {
 		_ = r.store.Delete(ctx, key) // as in deleteOverflow
