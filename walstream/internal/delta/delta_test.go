@@ -14,6 +14,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
@@ -123,8 +124,8 @@ func TestRoundTrip(t *testing.T) {
 		{"moved bytes", d, d.txn(1100, d.shifted(1, 3)), d.read, 200},
 		{"cells move to a new page", d, d.txn(1101, split), d.read, 150},
 		{"a hundred pages", d, d.txn(1100, d.shifted(1, 100)), d.read, 100 * 100},
-		// With some seeds, collisions in the hash table hide the previous images of a few dozen pages.
-		{"the maximum size", d, d.txn(1100, d.shifted(2, 1025)), d.read, 1024 * 500},
+		// With some of the long tier's seeds, hash collisions hide the previous images of a few dozen pages.
+		{"the maximum size", d, d.txn(1100, d.shifted(2, 1025)), d.read, 1024 * testenv.ByTier(100, 100, 500)},
 		{"some images are missing", d, d.txn(1100, d.shifted(1, 4)), evenOnly, 2*4096 + 250},
 		{"all images are missing", d, d.txn(1100, d.shifted(1, 1)), evenOnly, 4096 + 100},
 		{"truncation without pages", d, d.txn(5, nil), d.read, 50},
