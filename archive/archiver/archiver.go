@@ -280,6 +280,7 @@ func (a *Archiver) startDue(ctx context.Context, jobs *sync.WaitGroup) time.Dura
 				a.queue.set(t, at)
 				continue
 			}
+			t.d.plan.started(l, job, now)
 			t.running = true
 			a.running[l]++
 			jobs.Go(func() { a.run(ctx, t, job) })
@@ -322,7 +323,7 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 		a.cfg.Logger.Log(ctx, level, "archiving failed; retrying", "database", t.d.name, "error", err,
 			"retry_in", t.d.plan.failures[j].retry.Sub(now))
 	}
-	if t.lane == laneUpload {
+	if j == jobUpload {
 		t.d.flushWaiters.notify(err)
 	}
 	a.scheduleLocked(t.d, now)

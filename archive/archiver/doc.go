@@ -25,6 +25,8 @@
 //     objects.
 //   - The test lane runs test restores.
 //
+// The due jobs of a lane take turns, so none starves on a slow store.
+//
 // Invariants:
 //   - Only transactions that are durable on a quorum are archived.
 //   - An Archiver writes new transactions only to the folder of its own epoch, and writes the folder's manifest

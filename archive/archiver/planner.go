@@ -125,6 +125,8 @@ type planner struct {
 	// Each job backs off separately, so that a failing job does not starve the others of its lane. In a full
 	// store, only deletions can succeed.
 	failures [jobKinds]failure
+	// overtaken counts, for each job that is due, the jobs of its lane that have started in the meantime.
+	overtaken [jobKinds]int
 }
 
 // failure is the state of a job whose last attempt failed. The zero value means no failure.
@@ -153,20 +155,38 @@ func newPlanner(p Policy, lastReport Report, now time.Time) *planner {
 
 // next returns the job that is due in the given lane: uploads, maintenance or test restores. If none is due, it
 // returns jobNone and the time at which to ask again. That time is zero if nothing is scheduled.
+//
+// On a slow store, a job can be due again as soon as it finishes. Due jobs therefore take turns: the job that was
+// overtaken most often runs first, and priority only breaks ties. No job is overtaken twice by the same job.
 func (s *planner) next(l lane, now time.Time) (job, time.Time) {
-	var first time.Time
+	due, first := s.dueJobs(l, now)
+	if len(due) == 0 {
+		return jobNone, first
+	}
+	return slices.MaxFunc(due, func(a, b job) int { return s.overtaken[a] - s.overtaken[b] }), now
+}
+
+// dueJobs returns the jobs of lane l that are due, highest priority first, and the earliest due time of the others.
+func (s *planner) dueJobs(l lane, now time.Time) (due []job, first time.Time) {
 	for _, c := range s.candidates(l) {
-		if c.at.IsZero() {
-			continue
-		}
-		if c.at = later(c.at, s.failures[c.job].retry); !c.at.After(now) {
-			return c.job, now
-		}
-		if first.IsZero() || c.at.Before(first) {
-			first = c.at
+		switch at := later(c.at, s.failures[c.job].retry); {
+		case c.at.IsZero():
+		case !at.After(now):
+			due = append(due, c.job)
+		case first.IsZero() || at.Before(first):
+			first = at
 		}
 	}
-	return jobNone, first
+	return slices.Compact(due), first // each compaction level is a candidate
+}
+
+// started records that job j of lane l has started, ahead of the other jobs that are due.
+func (s *planner) started(l lane, j job, now time.Time) {
+	due, _ := s.dueJobs(l, now)
+	for _, other := range due {
+		s.overtaken[other]++
+	}
+	s.overtaken[j] = 0
 }
 
 type candidate struct {

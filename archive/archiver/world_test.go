@@ -45,6 +45,7 @@ type world struct {
 	wrap      func(store.Store) store.Store // if set, wraps the store of the archivers that are started from now on
 	hold      walstream.Epoch               // Config.Hold of those archivers
 	registry  Registry                      // Config.Registry of those archivers
+	tellDelay time.Duration                 // how long a progress report takes; set it before the first term
 	log       *txlog.Log
 	epoch     walstream.Epoch
 
@@ -359,6 +360,7 @@ func (w *world) Report(string) Report {
 
 // Tell implements [Node].
 func (w *world) Tell(_ context.Context, _ string, r Report) error {
+	time.Sleep(w.tellDelay)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.reportsFail {
