@@ -70,7 +70,7 @@ var allowed = []struct {
 // subdirectories, except those that have their own entry. A package may import packages of its own entry and
 // of lower layers. Different entries of one layer must not import each other.
 var nodeLayers = [][]string{
-	{"internal/host", "internal/units", "internal/dbname", "internal/ledger", "internal/health", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
+	{"internal/host", "internal/units", "internal/dbname", "internal/ledger", "internal/health", "internal/fate", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
 		"internal/cdc/debezium"},
 	{"api", "child", "proxy", "internal/database/dbtest"},
 	// The fanout and changelog packages are in a lower layer than their parent directories, because other

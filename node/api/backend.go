@@ -53,7 +53,8 @@ type Backend interface {
 	Ready() error
 
 	// Wait blocks until the commit at pos is visible to readers of the local database. Errors:
-	// ErrUnknownDatabase, ErrLineLost, or ctx.Err() if the deadline passes first.
+	// ErrUnknownDatabase, ErrLineLost, ErrUnconfirmed if the commit is too old to tell, or ctx.Err() if the
+	// deadline passes first.
 	Wait(ctx context.Context, db string, pos walstream.Position) error
 
 	// Sync blocks until everything committed to the database before the call is durable on a quorum of the

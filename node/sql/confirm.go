@@ -79,6 +79,9 @@ func (s *Service) survived(ctx context.Context, name string, after walstream.TXI
 	if errors.Is(err, api.ErrLineLost) {
 		return survivalBefore(s.Cluster.State().Line(), name, after, at), nil
 	}
+	if errors.Is(err, api.ErrUnconfirmed) {
+		return survivedUnknown, nil
+	}
 	if err == nil {
 		_, err = s.host.Sync(ctx, name)
 	}

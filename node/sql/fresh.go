@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/fate"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -101,13 +102,11 @@ func (s *Service) owedWrite(name string, local bool) (none walstream.Position) {
 	if at.IsZero() {
 		return none
 	}
+	view := fate.View{Line: s.Cluster.State().Line(), Database: name}
 	if d := s.Databases.Known(name); d != nil && local {
-		if shown, _ := d.Progress.Position(); shown.Compare(at) >= 0 {
-			return none
-		}
+		view.Has, _ = d.Progress.Position()
 	}
-	// An epoch that this node has not heard of yet is not on its timeline either.
-	if line := s.Cluster.State().Line(); uint64(at.Epoch) <= line.Newest() && !line.OnLine(name, at) {
+	if view.Of(at) != fate.Pending {
 		return none
 	}
 	return at

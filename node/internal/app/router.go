@@ -168,9 +168,9 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 		} else if r.proxied(name) {
 			err = r.Databases.Wait(ctx, name, pos)
 		}
-		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnknownDatabase) {
-			// This replica cannot catch up with what the client has seen: the commit was lost, or the database
-			// is unknown here. ErrLost sends the client's request to the primary instead.
+		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnconfirmed) || errors.Is(err, api.ErrUnknownDatabase) {
+			// This replica cannot catch up with what the client has seen: the commit was lost or is too old to tell, or
+			// the database is unknown here. ErrLost sends the client's request to the primary instead.
 			err = fmt.Errorf("%w: %w", proxy.ErrLost, err)
 		}
 		if err != nil {

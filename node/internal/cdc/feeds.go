@@ -11,11 +11,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+	"github.com/lsnode/lsnode/node/internal/fate"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
@@ -244,6 +246,17 @@ func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 		return walstream.Position{}, nil
 	}
 	return d.Progress.Committed()
+}
+
+// Fate implements [changelog.Database].
+func (f feedSource) Fate(at walstream.Position, asked time.Time) fate.Fate {
+	n := f.feeds
+	view := fate.View{Database: f.name}
+	if d := n.Databases.Known(f.name); d != nil {
+		view.Current = d.Progress.CurrentSince(asked) || d.Progress.State() == api.StatePrimary && n.Current() == cluster.RolePrimary
+	}
+	view.Line, view.Has = n.Cluster.State().Line(), n.Shared.TXLog.Last(f.name)
+	return view.Of(at)
 }
 
 // CanPause implements [changelog.Database]. It reports whether this node may postpone recording row changes, to

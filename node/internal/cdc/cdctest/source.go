@@ -18,6 +18,7 @@ import (
 	_ "github.com/mattn/go-sqlite3"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/fate"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -131,6 +132,11 @@ func (w *Source) Final() (walstream.Position, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.final, w.more
+}
+
+// Fate implements changelog.Database, for a primary that has had no failover.
+func (w *Source) Fate(at walstream.Position, _ time.Time) fate.Fate {
+	return fate.View{Has: w.Log.Last("app"), Current: true}.Of(at)
 }
 
 func (w *Source) CanPause(walstream.Position) bool { return false }

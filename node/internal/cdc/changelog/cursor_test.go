@@ -1,11 +1,14 @@
 package changelog
 
 import (
+	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/fate"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -53,7 +56,7 @@ func TestResumeNeedsProof(t *testing.T) {
 	commit(head{Pre: kept(3, 15), Post: kept(3, 16)}) // TXIDs 13 to 15 produced no events, so they have no entries.
 	commit(head{Pre: kept(3, 16), Post: kept(4, 20), Merged: true})
 	dbtest.Must(t, l.mark(kept(4, 23)))
-	f := &Feed{store: l, cfg: Config{Log: positionLog{positions: []walstream.Position{kept(2, 13), kept(4, 21)}}}}
+	f := &Feed{store: l, cfg: Config{Database: laggingDatabase{}, Log: positionLog{positions: []walstream.Position{kept(2, 13), kept(4, 21)}}}}
 	resets := func(from id) (begun bool) {
 		r := &reader{feed: f, send: func(e Event) error { begun = e.Type == Begin; return nil }}
 		if err := r.resume(t.Context(), from); err != nil {
@@ -98,4 +101,30 @@ func TestResumeNeedsProof(t *testing.T) {
 	if <-ahead {
 		t.Error("a reader ahead of a lagging change log was reset")
 	}
+}
+
+// laggingDatabase is on a node that has no evidence about any commit.
+type laggingDatabase struct{ Database }
+
+func (laggingDatabase) Fate(walstream.Position, time.Time) fate.Fate { return fate.Pending }
+
+// foreignDatabase is on a node that knows that the cluster lacks every commit that a reader names.
+type foreignDatabase struct{ Database }
+
+func (foreignDatabase) Fate(walstream.Position, time.Time) fate.Fate { return fate.Lost }
+
+func TestReaderAheadIsResetOnlyIfItsCommitIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &store{dir: t.TempDir()}
+		defer func() { dbtest.Must(t, l.close()) }()
+		dbtest.Must(t, l.rotate(kept(1, 10), "created"))
+		for db, want := range map[Database]error{laggingDatabase{}: ErrStalled, foreignDatabase{}: nil} {
+			begun := false
+			r := &reader{feed: &Feed{store: l, cfg: Config{Database: db, Log: positionLog{}}},
+				send: func(e Event) error { begun = e.Type == Begin; return nil }}
+			if err := r.resume(t.Context(), id{at: kept(1, 11)}); !errors.Is(err, want) || begun != (want == nil) {
+				t.Errorf("%T: got %v, reset: %v", db, err, begun)
+			}
+		}
+	})
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/node/internal/fate"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pull"
@@ -48,6 +49,8 @@ type Database interface {
 	//   - This node's transaction log retains them until recording resumes.
 	//   - They are being replicated to another node, which can record them if this node fails.
 	CanPause(at walstream.Position) bool
+	// Fate returns what the node knows about the commit at a position that a client presented at the given time.
+	Fate(at walstream.Position, asked time.Time) fate.Fate
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
 	// Clone makes the given file a copy-on-write clone of the database file, if the file system supports that.

@@ -10,6 +10,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/fate"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
@@ -35,7 +36,7 @@ const heartbeat = 10 * time.Second
 //   - [Start], to get all existing rows first
 //   - "", to get only new events
 //
-// If the requested events are unavailable, Follow behaves as for Start. In both cases, a [Begin] event precedes
+// If the requested events are no longer available, Follow behaves as for Start. In both cases, a [Begin] event precedes
 // the existing rows.
 //
 // Follow runs until ctx is canceled or an error occurs, including an error from the callback.
@@ -190,12 +191,16 @@ func (r *reader) awaitGrowth(ctx context.Context, grown <-chan struct{}) (bool, 
 }
 
 // resume positions the reader after the given event. If the change log cannot continue from there, resume
-// starts a snapshot, which sends the reader all rows.
+// starts a snapshot, which sends the reader all rows. If this node merely lacks the event so far, resume fails
+// instead, because its rows are older than the reader's.
 func (r *reader) resume(ctx context.Context, from id) error {
-	l := r.feed.store
+	l, asked := r.feed.store, time.Now()
+	awaited := func() bool {
+		return from.at.Compare(l.position()) > 0 && r.feed.cfg.Database.Fate(from.at, asked) != fate.Lost
+	}
 	// The requested position can be that of a recent commit that the change log has not recorded yet. Wait for
 	// that commit as long as the change log keeps advancing.
-	for grown := l.grown(); from.at.Compare(l.position()) > 0; grown = l.grown() {
+	for grown := l.grown(); awaited(); grown = l.grown() {
 		// A stalled change log lacks the position only for now, so the consumer must not discard its data.
 		if _, err := r.feed.Stalled(); err != nil {
 			return err
@@ -206,8 +211,12 @@ func (r *reader) resume(ctx context.Context, from id) error {
 			break
 		}
 	}
+	behind := awaited()
 	at, err := l.find(from, r.feed.logged)
 	if errors.Is(err, errBehind) || errors.Is(err, errUnknownPosition) {
+		if behind {
+			return fmt.Errorf("%w on this node, which has not received that commit yet; retry, or use another node", ErrStalled)
+		}
 		return r.startSnapshot(err.Error())
 	}
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/fate"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -26,24 +28,32 @@ const (
 	recheckInterval = 200 * time.Millisecond
 )
 
-// Wait blocks until local readers see the given position of a database. It fails if the database is
-// unknown, the position was lost in a failover, or ctx is done.
+// forgottenError is the result of a wait for a commit whose fate no node can tell any more.
+type forgottenError struct{}
+
+func (forgottenError) Error() string {
+	return "the commit is older than the failovers that the cluster remembers, so its outcome is unknown"
+}
+
+func (forgottenError) Is(target error) bool { return target == api.ErrUnconfirmed }
+
+// Wait blocks until local readers see the given position of a database. It fails if the database is unknown, or ctx is
+// done. The error wraps [api.ErrLineLost] if the commit was lost, and [api.ErrUnconfirmed] if it is too old to tell.
 func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) error {
-	d := s.Known(name)
-	if d == nil && s.Config.Witness {
-		return fmt.Errorf("wait for %s: %w here: %w; use another node", name, api.ErrUnknownDatabase, ErrWitness)
-	}
-	if d == nil {
-		return fmt.Errorf("wait for %s: %w", name, api.ErrUnknownDatabase)
+	d, err := s.awaitKnown(ctx, name, pos)
+	if err != nil {
+		return fmt.Errorf("wait for %s: %w", name, err)
 	}
 	for {
 		state := s.Cluster.Changed()
 		visible, advanced := d.Progress.Position()
-		switch {
-		case !s.Cluster.State().Line().OnLine(name, pos):
-			return fmt.Errorf("wait for %s of %s: %w", pos, name, api.ErrLineLost)
-		case visible.Compare(pos) >= 0:
+		switch (fate.View{Line: s.Cluster.State().Line(), Database: name, Has: visible}).Of(pos) {
+		case fate.Kept:
 			return nil
+		case fate.Lost:
+			return fmt.Errorf("wait for %s of %s: %w", pos, name, api.ErrLineLost)
+		case fate.Forgotten:
+			return fmt.Errorf("wait for %s of %s: %w", pos, name, forgottenError{})
 		}
 		select {
 		case <-advanced:
@@ -52,6 +62,26 @@ func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) err
 			return fmt.Errorf("wait for %s of %s: the visible position is %s: %w", pos, name, visible, ctx.Err())
 		}
 	}
+}
+
+// awaitKnown returns the database of a position. It waits for a database that this node has yet to open, and while
+// the position shows that this node's cluster state is behind.
+func (s *Set) awaitKnown(ctx context.Context, name string, pos walstream.Position) (d *database.Database, _ error) {
+	if s.Config.Witness {
+		return nil, fmt.Errorf("%w here: %w; use another node", api.ErrUnknownDatabase, ErrWitness)
+	}
+	settled := func() bool {
+		now := s.Cluster.State()
+		d = s.Known(name)
+		return d != nil || !s.Config.Takes(name) || !now.IsRegistered(name) && uint64(pos.Epoch) <= now.Line().Newest()
+	}
+	if !settled() && !s.Await(ctx, settled) {
+		return nil, fmt.Errorf("this node has not opened the database yet: %w", ctx.Err())
+	}
+	if d == nil {
+		return nil, fmt.Errorf("%w on this node", api.ErrUnknownDatabase)
+	}
+	return d, nil
 }
 
 // Changes yields immediately, and again whenever the cluster, this node's term as primary or the state of a database

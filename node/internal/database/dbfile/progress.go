@@ -213,6 +213,13 @@ func (p *Progress) ObservePrimary(pos walstream.Position, at time.Time) {
 	}
 }
 
+// CurrentSince reports whether the replica is known to have every commit that was made before the given time.
+func (p *Progress) CurrentSince(t time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.Current.After(t)
+}
+
 // SetSynced records that a quorum has acknowledged commits up to t as durable in the given epoch.
 func (p *Progress) SetSynced(epoch walstream.Epoch, t walstream.TXID) {
 	p.mu.Lock()
