@@ -273,3 +273,19 @@ func TestWiderColumnListBackfills(t *testing.T) {
 	send(t, m, receiver)
 	testenv.Eventually(t, "the added column", func() bool { return mirror.value("orders", "status") == "open" })
 }
+
+func TestSchemaWithoutItsKeyIsWithheld(t *testing.T) {
+	renamed := changelog.Event{Type: changelog.Schema, Data: []byte(`{"source":{"table":"t"},"tableChanges":[{"type":"ALTER","id":"t",` +
+		`"from":{"id":"t","columns":["id","v"]},"table":{"primaryKeyColumnNames":["key"],"columns":[{"name":"key"},{"name":"v"}]}}]}`)}
+	for options, want := range map[string]string{
+		"column=t.id&column=t.v": "add column=t.key", "exclude-column=t.key": "part of the key", "column=t.key": "<nil>",
+	} {
+		r, err := ParseReceiver("s=nats://h/s#" + options)
+		if err == nil {
+			_, err = r.selection.redact(renamed)
+		}
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", options, err, want)
+		}
+	}
+}

@@ -122,19 +122,21 @@ func (s selection) redact(e changelog.Event) ([]byte, error) {
 		return s.redactSchema(table, e.Data)
 	}
 	for column := range event.Key {
-		switch {
-		case !s.excludes(table, column):
-		case len(s.listed) > 0 && isRowid(column, e.Data):
-		case len(s.listed) > 0:
-			return nil, fmt.Errorf("column %q of table %q is part of the key, which identifies each row; "+
-				"add column=%s.%s to the sink's options", column, table, escapeOption(table), escapeOption(column))
-		default:
-			return nil, fmt.Errorf("column %q of table %q is part of the key and cannot be excluded; "+
-				"remove its exclude-column option, or use exclude-table",
-				column, table)
+		if s.excludes(table, column) && (len(s.listed) == 0 || !isRowid(column, e.Data)) {
+			return nil, s.keyError(table, column)
 		}
 	}
 	return slices.Clone(debezium.WithoutColumns(e.Data, func(column string) bool { return s.excludes(table, column) })), nil
+}
+
+// keyError returns the error for a key column that the sink's options withhold.
+func (s selection) keyError(table, column string) error {
+	if len(s.listed) > 0 {
+		return fmt.Errorf("column %q of table %q is part of the key, which identifies each row; "+
+			"add column=%s.%s to the sink's options", column, table, escapeOption(table), escapeOption(column))
+	}
+	return fmt.Errorf("column %q of table %q is part of the key and cannot be excluded; "+
+		"remove its exclude-column option, or use exclude-table", column, table)
 }
 
 // tableChange is one element of the "tableChanges" array in a schema event.
@@ -153,6 +155,7 @@ type tableOrigin struct {
 
 // redactSchema removes the excluded columns from the column lists of a schema event, so that they match the
 // rows. The DDL is unchanged, except that a sink with a column list gets none: it shows the other columns' defaults.
+// It fails if the table's key is among the excluded columns.
 func (s selection) redactSchema(table string, data []byte) ([]byte, error) {
 	var event map[string]json.RawMessage
 	var changes []tableChange
@@ -182,6 +185,10 @@ func (s selection) redactColumnLists(table string, change tableChange) error {
 	if err := json.Unmarshal(change.Table["columns"], &columns); err != nil {
 		return err
 	}
+	var key []string
+	if err := json.Unmarshal(change.Table["primaryKeyColumnNames"], &key); err != nil {
+		return err
+	}
 	kept, keptFrom := []json.RawMessage{}, []*string{}
 	for i, definition := range columns {
 		var column struct{ Name string }
@@ -189,6 +196,9 @@ func (s selection) redactColumnLists(table string, change tableChange) error {
 			return err
 		}
 		if s.excludes(table, column.Name) {
+			if slices.Contains(key, column.Name) {
+				return s.keyError(table, column.Name)
+			}
 			continue
 		}
 		var was *string
