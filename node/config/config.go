@@ -463,7 +463,7 @@ func DatabaseName(path string) string {
 }
 
 // ParseDatabase parses "[NAME=]PATH". The text before the first "=" counts as NAME only if it is a valid
-// database name, so a path may contain "=". White space around that "=" is an error, because it would
+// database name, or if an absolute path follows, so a path may contain "=". White space around that "=" is an error, because it would
 // silently become part of a relative path.
 func ParseDatabase(s string) (Database, error) {
 	if name, path, ok := strings.Cut(s, "="); ok && walstream.ValidName(strings.TrimSpace(name)) {
@@ -474,6 +474,10 @@ func ParseDatabase(s string) (Database, error) {
 			return Database{}, fmt.Errorf("parse database %q: path is missing after %q", s, name+"=")
 		}
 		return Database{Name: name, Path: path}, nil
+	}
+	if name, path, _ := strings.Cut(s, "="); !strings.Contains(name, "/") && strings.HasPrefix(path, "/") {
+		return Database{}, fmt.Errorf("parse database %q: the name %q must be 1 to 64 ASCII letters, digits, dots, underscores or hyphens; "+
+			"if it is part of a relative path, start that with ./", s, name)
 	}
 	if s == "" {
 		return Database{}, errors.New("parse database: path is missing")

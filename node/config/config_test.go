@@ -22,6 +22,9 @@ func TestParseDatabase(t *testing.T) {
 		{in: "main=/data/app.db", want: Database{"main", "/data/app.db"}},
 		{in: "main=a=b.db", want: Database{"main", "a=b.db"}},
 		{in: "/data/a=b.db", want: Database{"a=b", "/data/a=b.db"}},
+		{in: "müller=/data/app.db", err: `parse database "müller=/data/app.db": the name "müller" must be 1 to 64 ASCII letters, ` +
+			`digits, dots, underscores or hyphens; if it is part of a relative path, start that with ./`},
+		{in: "./müller=/app.db", want: Database{"app", "./müller=/app.db"}},
 		{in: "./a=b", want: Database{"a=b", "./a=b"}},
 		{in: "/data/.db", want: Database{".db", "/data/.db"}},
 		{in: "main=", err: `parse database "main=": path is missing after "main="`},

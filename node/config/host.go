@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/internal/symlink"
@@ -192,8 +193,11 @@ func (c Config) CheckFolders() error {
 			errors.Is(err, fs.ErrPermission) {
 			continue
 		}
-		errs = append(errs, fmt.Errorf("database %s, %s: directory %s does not exist; create it, or correct the path in --db",
-			db.Name, db.Path, dir))
+		remedy := "create it, or correct the path in --db"
+		if strings.Contains(dir, "=") {
+			remedy += "; in NAME=PATH, the name may have only ASCII letters, digits, dots, underscores and hyphens"
+		}
+		errs = append(errs, fmt.Errorf("database %s, %s: directory %s does not exist; %s", db.Name, db.Path, dir, remedy))
 	}
 	return errors.Join(errs...)
 }
