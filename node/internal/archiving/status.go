@@ -96,8 +96,12 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 				report = a.report(reports, d.Name, i)
 			}
 			db, state := reportedDatabaseStatus(d, report, policy, a.startedAt, now)
-			// A single transaction can be a deferred renewal of the schema version, which only the primary knows.
-			if state == api.ArchiveLagging && db.Backlog == 1 && v.ID != "" && a.endsWithOwnCommit(d.Name) {
+			if v.Progress != nil {
+				v.Progress.update(&db)
+			}
+			// The primary knows best whether it lags. With an older one, a single transaction can be a deferred
+			// renewal of the schema version.
+			if state == api.ArchiveLagging && (v.Progress != nil || db.Backlog == 1 && v.ID != "" && a.endsWithOwnCommit(d.Name)) {
 				state = api.ArchiveOK
 			}
 			db.Error, db.Warning = cmp.Or(v.Errors[d.Name], db.Error), v.Warnings[d.Name]
@@ -121,6 +125,10 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 	db := api.ArchiveDatabase{Name: name, Backlog: s.Transactions, BacklogBytes: s.Bytes}
 	if s.TXID != 0 {
 		db.TXID, db.At = s.TXID.String(), s.Time.UTC().Format(time.RFC3339Nano)
+	}
+	// Until its first upload, a new primary has only its predecessor's last report. A check of the archive can be newer.
+	if s.Proven > s.TXID && uint64(s.Proven-s.TXID) < s.Transactions {
+		db.Backlog -= uint64(s.Proven - s.TXID)
 	}
 	setProofs(&db, archiver.Proof{TXID: s.Proven, At: s.ProvenAt}, s.Tested)
 	if s.Warning != nil {

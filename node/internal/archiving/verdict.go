@@ -1,6 +1,7 @@
 package archiving
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // Only the primary writes to the archive, so only the primary knows whether archiving works. The replicated
@@ -31,6 +33,8 @@ const (
 	// maxVerdictErrors limits how many database errors the primary reports per destination, because there may
 	// be thousands of databases.
 	maxVerdictErrors = 20
+	// maxVerdictProgress likewise limits the databases whose progress it reports.
+	maxVerdictProgress = 100
 )
 
 // verdict is the state of one archive destination, as the primary sees it.
@@ -42,10 +46,53 @@ type verdict struct {
 	// Warnings holds, by database name, why expired objects stay in the store.
 	Warnings  map[string]string     `json:"warnings,omitempty"`
 	Retention *api.ArchiveRetention `json:"retention,omitempty"`
-	Newest    string                `json:"newest,omitempty"` // see [archiver.Archiver.Newest]
+	Newest    string                `json:"newest,omitempty"`   // see [archiver.Archiver.Newest]
+	Progress  *progress             `json:"progress,omitempty"` // nil from older versions
 
 	// elsewhere is set by a follower if the primary has no such destination.
 	elsewhere bool
+}
+
+// progress updates the archive's positions in the replicated state, which the primary records only every few seconds.
+type progress struct {
+	// Databases holds those with a backlog or a newer position, by name. If there are too many, the largest backlogs
+	// come first.
+	Databases map[string]databaseProgress `json:"databases,omitempty"`
+	Others    uint64                      `json:"others,omitempty"` // the largest backlog of the remaining databases
+}
+
+type databaseProgress struct {
+	TXID    string `json:"txid,omitempty"`
+	At      string `json:"at,omitempty"`
+	Backlog uint64 `json:"backlog,omitempty"`
+}
+
+// progressOf summarizes the primary's status of the databases. recorded returns a position in the replicated state.
+func progressOf(all []api.ArchiveDatabase, recorded func(db string) walstream.TXID) *progress {
+	changed := slices.DeleteFunc(slices.Clone(all), func(db api.ArchiveDatabase) bool {
+		return db.Backlog == 0 && db.TXID <= recorded(db.Name).String()
+	})
+	slices.SortStableFunc(changed, func(a, b api.ArchiveDatabase) int { return cmp.Compare(b.Backlog, a.Backlog) })
+	p := &progress{Databases: map[string]databaseProgress{}}
+	for i, db := range changed {
+		if i == maxVerdictProgress {
+			p.Others = db.Backlog
+			break
+		}
+		p.Databases[db.Name] = databaseProgress{db.TXID, db.At, db.Backlog}
+	}
+	return p
+}
+
+// update corrects the status of a database that a follower has derived from the replicated state.
+func (p *progress) update(db *api.ArchiveDatabase) {
+	now, listed := p.Databases[db.Name]
+	if !listed {
+		now.Backlog = min(db.Backlog, p.Others)
+	}
+	if db.Backlog = now.Backlog; now.TXID > db.TXID {
+		db.TXID, db.At = now.TXID, now.At
+	}
 }
 
 // The verdicts type is the primary's report on the health of all archive destinations. The follower that
@@ -123,8 +170,10 @@ func (a *Archives) HandleVerdict(context.Context, string, []byte) (any, error) {
 	defer a.verdictCache.mu.Unlock()
 	if now := time.Now(); now.Sub(a.verdictCache.last.at) >= verdictPollInterval/2 {
 		a.verdictCache.last = verdicts{at: now, NamesUploads: true}
+		reports := a.reports()
 		for i, p := range a.destinationStatus(now) {
 			v := summarize(p)
+			v.Progress = progressOf(p.Databases, func(db string) walstream.TXID { return a.report(reports, db, i).TXID })
 			if session.Archiver != nil {
 				v.Newest = session.Archiver.At(i).Newest()
 			}
