@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/database"
@@ -65,18 +64,21 @@ func (n *Node) Status(context.Context) api.Status {
 	if vote := report.Archive.Vote; vote != nil {
 		vote.MayFail = report.Voters.MayFail
 	}
-	if err := n.cluster.ElectionError(); err != nil && primary == "" {
-		report.Voters.Note = strings.TrimSuffix(err.Error()+". "+report.Voters.Note, ". ")
+	if report.MissedRecovery = primary == "" && n.cluster.MissedRecovery(); report.MissedRecovery {
+		report.Awaits, report.Voters.MayFail = "", 0
 	}
-	if primary == "" && n.cluster.MissedRecovery() {
-		report.SetMissedRecovery()
+	situation := status.Situation(report, n.cluster.ArchiveVoter() != "", n.roles.WithoutPrimary(), n.roles.Unheard())
+	notes := []string{situation.Note(), report.Voters.Note}
+	if err := n.cluster.ElectionError(); err != nil && primary == "" && !report.MissedRecovery {
+		notes = slices.Insert(notes, 0, err.Error())
 	}
+	report.Voters.Note = strings.Join(slices.DeleteFunc(notes, func(note string) bool { return note == "" }), ". ")
 	report.Databases = n.databases.Status(now)
 	n.feeds.Status(report.Databases)
 	report.Disks = n.disks.Status()
 	report.Application, report.JobWorker = n.app.Status(), n.app.WorkerStatus()
 	report.NATS = n.stream.Status()
-	report.Problems = status.Problems(report, now)
+	report.Problems = status.Problems(report, situation, now)
 	return report
 }
 
@@ -150,7 +152,23 @@ func (b backend) Health() ([]health.Condition, *health.Judge) {
 	for _, name := range notCreated {
 		all = append(all, health.Condition{Name: name, Err: fmt.Errorf("%s is not created yet", name)})
 	}
-	return all, &b.health
+	return b.withStrayFiles(all), &b.health
+}
+
+// withStrayFiles marks the tenants whose paths hold files that are not replicas, and adds the files that deleted
+// tenants have left. Applications can read such files, although this node has no commit of them.
+func (n *Node) withStrayFiles(all []health.Condition) []health.Condition {
+	for i, c := range all {
+		// The first transfer of a signup creates the file before the log has a commit.
+		if d := n.databases.Known(c.Name); c.Empty && d != nil && (c.Failed || !c.Signup) && !d.Missing() {
+			all[i].Stray = d.Path
+		}
+	}
+	for name, path := range n.registry.LeftBehind() {
+		all = append(all, health.Condition{Name: name, Tenant: true, Empty: true, Failed: true, Stray: path,
+			Err: fmt.Errorf("%s is deleted", name)})
+	}
+	return all
 }
 
 // ClusterStatus returns the status with the problems of all nodes.
@@ -183,54 +201,6 @@ func (n *Node) requiredDatabases() map[string]bool {
 		}
 	}
 	return required
-}
-
-// Switchover implements [api.Backend].
-func (n *Node) Switchover(ctx context.Context, to string) error {
-	if err := n.initial.Choose(ctx, to); err != nil {
-		return fmt.Errorf("select the files for node %s: %w", to, err)
-	}
-	if err := n.cluster.Switchover(ctx, to); err != nil {
-		return toAPIError(err)
-	}
-	// The cluster state already names the new primary. Wait briefly until this node also recognizes that primary, and
-	// until it accepts writes, because a script may request the status or write next.
-	following, cancelFollowing := context.WithTimeout(ctx, followTimeout)
-	defer cancelFollowing()
-	n.databases.Await(following, func() bool { return n.roles.Primary() != "" })
-	timeout := writableTimeout
-	if deadline, ok := ctx.Deadline(); ok { // The response must arrive before the client gives up.
-		timeout = min(timeout, time.Until(deadline)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	// The switchover has succeeded in any case, and older versions lack the method.
-	if primary := n.cluster.State().Primary.Node; primary == n.cluster.Self() {
-		_, _ = n.handleWritable(ctx, primary, member.Empty{})
-	} else {
-		_ = n.cluster.Call(ctx, primary, methodWritable, member.Empty{}, nil)
-	}
-	return nil
-}
-
-// These limit how long a successful switchover waits for this node to follow the new primary, and for that node to open
-// its databases, of which there may be thousands.
-const (
-	followTimeout   = 2 * time.Second
-	writableTimeout = 30 * time.Second
-)
-
-// methodWritable is the RPC method that responds when a new primary accepts writes, or is no longer primary.
-const methodWritable = "node.writable"
-
-func (n *Node) handleWritable(ctx context.Context, _ string, none member.Empty) (member.Empty, error) {
-	ctx, cancel := context.WithTimeout(ctx, writableTimeout)
-	defer cancel()
-	n.databases.Await(ctx, func() bool {
-		role := n.cluster.Role()
-		return n.roles.Opened() || role != cluster.RolePrimary && role != cluster.RoleCandidate
-	})
-	return none, nil
 }
 
 // Leave implements [api.Backend].

@@ -25,6 +25,7 @@ const (
 // out the few replicas that need attention without querying them all.
 func (n *Node) announceProblems(ctx context.Context) error {
 	for backoff.Until(ctx, aligned.After(problemInterval)) {
+		n.roles.WithoutPrimary() // notes the time if there is one
 		n.cluster.AnnounceProblem(string(n.problem()))
 	}
 	return nil
@@ -49,7 +50,7 @@ func (n *Node) problem() api.Problem {
 			return api.ProblemNotReady
 		}
 	}
-	if err := health.Current(all, problemLag); err != nil && !errors.Is(err, health.ErrLagUnknown) {
+	if err := health.Current(n.withStrayFiles(all), problemLag); err != nil && !errors.Is(err, health.ErrLagUnknown) {
 		return api.ProblemLagging
 	}
 	return ""

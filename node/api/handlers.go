@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -170,11 +171,12 @@ type Switched struct {
 
 func (s *Server) switchover(w http.ResponseWriter, r *http.Request) {
 	s.runChange(w, r, func(ctx context.Context) (any, error) {
-		if err := s.cfg.Backend.Switchover(ctx, r.URL.Query().Get("to")); err != nil {
+		to := r.URL.Query().Get("to")
+		if err := s.cfg.Backend.Switchover(ctx, to); err != nil {
 			return nil, err
 		}
 		st := s.cfg.Backend.Status(r.Context())
-		return Switched{Primary: st.Primary, Epoch: st.Epoch}, nil
+		return Switched{Primary: cmp.Or(st.Primary, to), Epoch: st.Epoch}, nil
 	})
 }
 

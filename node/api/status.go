@@ -14,12 +14,11 @@ const (
 	RolePrimary   Role = "primary"
 	RoleFollower  Role = "follower"
 	RoleCandidate Role = "candidate" // about to become primary, but not yet writable
-	// RoleFenced means that a node is read-only and follows no primary.
-	//
-	// A node also reports this role for another member if that member is down, or if the reporting node knows
+	RoleFenced    Role = "fenced"    // read-only, and follows no primary
+	RoleWitness   Role = "witness"   // votes but stores no databases
+	// RoleUnknown is the role that a node reports for a member that is down, and for all other members while it knows
 	// of no primary.
-	RoleFenced  Role = "fenced"
-	RoleWitness Role = "witness" // votes but stores no databases
+	RoleUnknown Role = "unknown"
 )
 
 // State is the replication state of one database on a node.

@@ -1,10 +1,10 @@
 package api
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/lsnode/lsnode/cluster/majority"
+	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // Voters describes how close the cluster is to losing its quorum, as seen by the responding node.
@@ -20,6 +20,8 @@ type Voters struct {
 
 // CountVoters computes the cluster's failure tolerance from its voting members, including the archive if it
 // votes. Writes need a quorum of live voters that replicate and have disk space, one of which may be primary.
+//
+// The note omits the dead voters, because the advice about them depends on the rest of the status.
 func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	var (
 		all, alive                   int
@@ -58,9 +60,6 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	spare := majority.Of(all).Spare(alive)
 	v.MayFail = max(0, min(spare-len(full)-len(stalled), len(able)-1))
 	var notes []string
-	if len(v.Dead) > 0 {
-		notes = append(notes, deadNote(v.Dead, min(spare, v.MayFail)))
-	}
 	if len(full) > 0 && all > 1 {
 		notes = append(notes, "A voter's disk is full on "+strings.Join(full, ", ")+
 			": a failover may not be possible, and sync cannot count on that voter. Free some space there")
@@ -90,32 +89,5 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 // host would be wrong. The status instead advises the operator to make the host reachable.
 func (s *Status) SetMissedRecovery() {
 	s.MissedRecovery, s.Awaits, s.Voters.MayFail = true, "", 0
-	s.Voters.Note = "the cluster was recovered without this node, and the recovered host is unreachable: start that " +
-		"host or repair the network, and this node joins it. If that host is permanently lost, stop all nodes, and " +
-		"either start from the archive or run lsnode recover on one, which discards the commits since the recovery"
-}
-
-// deadNote returns the advice about dead voters for Voters.Note. spare is how many more voters can fail; it
-// is negative if the quorum is lost.
-func deadNote(dead []string, spare int) string {
-	who, they, removes := dead[0]+" is a voter and is down", "it", "lsnode remove "+dead[0]
-	if len(dead) > 1 {
-		who, they, removes = strings.Join(dead, ", ")+" are voters and are down", "they", "lsnode remove NAME for each"
-	}
-	may := "no other host may fail now"
-	switch {
-	case spare < 0:
-		return fmt.Sprintf("%s: no majority is left, so writes are unavailable. If %s cannot be restarted, run lsnode recover",
-			who, they)
-	case spare == 1:
-		may = "one more host may fail"
-	case spare > 1:
-		may = fmt.Sprintf("%d more hosts may fail", spare)
-	}
-	be := "is"
-	if they == "they" {
-		be = "are"
-	}
-	return fmt.Sprintf("%s: %s. If %s %s permanently lost, run %s, which works only while there is a majority", who, may, they,
-		be, removes)
+	s.Voters.Note = health.Situation{MissedRecovery: true}.Note()
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // writeStatus prints st as text. The format is not stable; scripts should use --json.
@@ -27,10 +28,8 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 			p.paint(yellow, "PAUSED"), localTime(paused.Since), printable(paused.By))
 	}
 	if awaits := printable(st.Awaits); awaits != "" {
-		fmt.Fprintf(&b,
-			"%s, the last primary, which may have the only copy of its latest commits. Start it, "+
-				"or if it is permanently lost, run: lsnode remove %s\n\n",
-			p.paint(red, "WAITING for "+awaits), awaits)
+		fmt.Fprintf(&b, "%s, the last primary, which may have the only copy of its latest commits: %s\n\n",
+			p.paint(red, "WAITING for "+awaits), health.Situation{Awaits: awaits}.Remedy(awaits))
 	}
 	for _, other := range st.OtherClusters {
 		fmt.Fprintf(&b, "%s: cluster %s at %s has this token too. If lsnode run has created one of them by mistake, "+

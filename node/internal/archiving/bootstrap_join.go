@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -15,8 +14,12 @@ import (
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/health"
+	"github.com/lsnode/lsnode/node/internal/replication"
 )
 
 // ClusterAliveError reports that the cluster that owns an archive is still running, so a new cluster must
@@ -25,13 +28,14 @@ type ClusterAliveError struct {
 	Archive string   // URL of the archive
 	Cluster string   // ID of the running cluster
 	Members []string // addresses of the members that responded
+
+	noPrimary bool // each of them reports that it reaches no primary
 }
 
-// Error describes the problem and how to join the running cluster.
+// Error describes the problem and what to do instead.
 func (e *ClusterAliveError) Error() string {
-	return fmt.Sprintf("archive %s belongs to running cluster %s, so this node would become a second primary; "+
-		"join it with lsnode join --peers %s and the same flags (lsnode run --or-join does so automatically)",
-		e.Archive, e.Cluster, strings.Join(e.Members, ","))
+	return fmt.Sprintf("archive %s belongs to running cluster %s, so this node would become a second primary; %s",
+		e.Archive, e.Cluster, health.JoinRemedy(e.Members, e.noPrimary))
 }
 
 // memberProbeTimeout limits the check that a cluster is down before it is restored from its archive. It is how
@@ -48,7 +52,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 		if err != nil {
 			return err
 		} else if len(alive) > 0 {
-			return &ClusterAliveError{Archive: p.URL, Cluster: p.Owner.Cluster, Members: alive}
+			return &ClusterAliveError{Archive: p.URL, Cluster: p.Owner.Cluster, Members: alive, noPrimary: b.lackPrimary(ctx, token, alive)}
 		}
 		if owners[p.URL] = p.Owner; hidden {
 			limit = longWatch + min(b.archives.Policy().Segment, time.Minute)
@@ -78,6 +82,25 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 			"archive", ownership.URLs(), "cluster", ownership.Cluster, "members", ownership.Owned[0].Owner.Places())
 	}
 	return err
+}
+
+// lackPrimary reports whether the nodes at all the given addresses respond that they reach no primary.
+func (b *Bootstrap) lackPrimary(ctx context.Context, token secure.Token, addresses []string) bool {
+	credentials, err := secure.NewCredentials(token, b.Cluster.Self())
+	if err != nil {
+		return false
+	}
+	client := rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
+		return network.DialTLS(ctx, credentials.ClientConfig(rpc.Protocol), address)
+	})
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(ctx, memberProbeTimeout)
+	defer cancel()
+	return !slices.ContainsFunc(addresses, func(address string) bool {
+		var response api.NodeOverview
+		err := client.Call(ctx, address, replication.MethodOverview, replication.OverviewRequest{Problems: true, Brief: true}, &response)
+		return err != nil || !slices.ContainsFunc(response.Problems, func(p api.Finding) bool { return p.Kind == health.KindPrimary })
+	})
 }
 
 // probeMembers contacts the members that an archive lists, except at the addresses to skip. It returns the addresses

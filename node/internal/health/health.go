@@ -1,5 +1,7 @@
 // Package health judges a node by the conditions of its databases. /readyz, /replica and the problem that a read
 // replica announces all use it, so that one tenant's trouble or a signup takes a node out of service in none of them.
+//
+// It also turns a node's view of the cluster into advice; see [Situation].
 package health
 
 import (
@@ -17,6 +19,8 @@ type Condition struct {
 	Failed bool  // an attempt to serve it has failed, so waiting may not help
 	Empty  bool  // the node has no commit of it yet
 	Signup bool  // it was created while the node was running
+	// Stray is the path of a file that applications can read as this database, but that is not its replica.
+	Stray string
 
 	Lag        time.Duration // time since the replica was last known to be current
 	LagUnknown bool
@@ -63,10 +67,13 @@ func (j *Judge) Serving(all []Condition) error {
 var ErrLagUnknown = errors.New("not known yet")
 
 // Current returns an error unless every replica was current within maxLag. That includes tenants that are not served,
-// because applications still read their old rows. It excludes empty tenants, and signups until their first heartbeat.
+// because applications still read their old rows. It excludes tenants without a file, and signups until their first
+// heartbeat.
 func Current(all []Condition, maxLag time.Duration) (unknown error) {
 	for _, c := range all {
 		switch {
+		case c.Stray != "":
+			return fmt.Errorf("%s is not a replica of database %s, and may have old rows; move it away", c.Stray, c.Name)
 		case c.Tenant && (c.Empty || c.Signup && c.LagUnknown):
 		case c.Lag > maxLag:
 			return fmt.Errorf("database %s lags by %s, more than %s", c.Name, c.Lag.Round(time.Millisecond), maxLag)

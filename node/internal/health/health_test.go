@@ -12,6 +12,7 @@ func conditions(letters string) (all []Condition) {
 	for _, letter := range letters {
 		c := map[rune]Condition{
 			's': {}, 'f': {Err: err, Failed: true, Lag: time.Hour}, 'p': {Err: err}, 'l': {Lag: time.Minute}, 'u': {LagUnknown: true},
+			'o': {Err: err, Failed: true, Empty: true, LagUnknown: true, Signup: true, Stray: "old.db"},
 			'n': {Err: err, Empty: true, LagUnknown: true}, 'j': {Signup: true, LagUnknown: true}, 'k': {Signup: true, Lag: time.Minute},
 		}[letter|0x20]
 		c.Tenant = letter >= 'a'
@@ -44,7 +45,7 @@ func TestServing(t *testing.T) {
 }
 
 func TestOnlyNewTenantsAreExemptFromTheLagLimit(t *testing.T) {
-	for databases, want := range map[string]bool{"Ssp": true, "snj": true, "ssl": false, "ssf": false, "ssu": false, "ssk": false, "sJ": false} {
+	for databases, want := range map[string]bool{"Ssp": true, "snj": true, "sso": false, "ssl": false, "ssf": false, "ssu": false, "ssk": false, "sJ": false} {
 		if err := Current(conditions(databases), time.Second); (err == nil) != want {
 			t.Errorf("databases %q: got %v, want current=%v", databases, err, want)
 		}

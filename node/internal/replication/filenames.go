@@ -12,6 +12,12 @@ import (
 // MethodOverview is the RPC that returns a node's [api.NodeOverview].
 const MethodOverview = "node.overview"
 
+// OverviewRequest is the request of [MethodOverview]. Older versions ignore it.
+type OverviewRequest struct {
+	Problems bool `json:"problems,omitempty"` // include the node's problems
+	Brief    bool `json:"brief,omitempty"`    // omit its databases and its lag
+}
+
 // fileNamesTimeout limits the request for the primary's file names.
 const fileNamesTimeout = time.Second
 

@@ -74,14 +74,8 @@ func (o *Overviews) SampleLag(ctx context.Context) error {
 	return nil
 }
 
-// overviewRequest is the request of [replication.MethodOverview]. Older versions ignore it.
-type overviewRequest struct {
-	Problems bool `json:"problems,omitempty"` // include the node's problems
-	Brief    bool `json:"brief,omitempty"`    // omit its databases and its lag
-}
-
 // local returns this node's part of the overview.
-func (o *Overviews) local(ctx context.Context, q overviewRequest) api.NodeOverview {
+func (o *Overviews) local(ctx context.Context, q replication.OverviewRequest) api.NodeOverview {
 	n := api.NodeOverview{Name: o.Config.Name, Role: o.Roles.Reported()}
 	if q.Problems {
 		st := o.status(ctx)
@@ -95,7 +89,7 @@ func (o *Overviews) local(ctx context.Context, q overviewRequest) api.NodeOvervi
 
 // HandleOverview handles the RPC [replication.MethodOverview].
 func (o *Overviews) HandleOverview(ctx context.Context, _ string, body []byte) (any, error) {
-	var q overviewRequest
+	var q replication.OverviewRequest
 	if err := rpc.Decode(body, &q); err != nil {
 		return nil, err
 	}
@@ -104,7 +98,7 @@ func (o *Overviews) HandleOverview(ctx context.Context, _ string, body []byte) (
 
 // ClusterStatus returns this node's status with the problems of all nodes, which have the given time to respond.
 func (o *Overviews) ClusterStatus(ctx context.Context, timeout time.Duration) api.Status {
-	responses := o.gather(ctx, overviewRequest{Problems: true, Brief: true}, timeout)
+	responses := o.gather(ctx, replication.OverviewRequest{Problems: true, Brief: true}, timeout)
 	st := o.status(ctx)
 	st.Problems = Combine(st, responses)
 	return st
@@ -136,7 +130,7 @@ func (o *Overviews) Overview(ctx context.Context) api.Overview {
 	nudge.Send(o.wanted)
 	o.gathering.Lock()
 	if time.Since(o.gatheredAt) > overviewTTL {
-		o.nodes, o.gatheredAt = o.gather(context.WithoutCancel(ctx), overviewRequest{Problems: true}, overviewTimeout), time.Now()
+		o.nodes, o.gatheredAt = o.gather(context.WithoutCancel(ctx), replication.OverviewRequest{Problems: true}, overviewTimeout), time.Now()
 	}
 	nodes := slices.Clone(o.nodes)
 	o.gathering.Unlock()
@@ -149,7 +143,7 @@ func (o *Overviews) Overview(ctx context.Context) api.Overview {
 
 // gather returns this node's overview, followed by those of the other live nodes. It queries the nodes
 // concurrently and omits those that do not respond in time.
-func (o *Overviews) gather(ctx context.Context, q overviewRequest, timeout time.Duration) []api.NodeOverview {
+func (o *Overviews) gather(ctx context.Context, q replication.OverviewRequest, timeout time.Duration) []api.NodeOverview {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	members := o.Cluster.State().Members()

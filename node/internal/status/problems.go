@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/health"
 )
@@ -33,7 +34,7 @@ func (f *findings) add(kind string, transient bool, remedy, format string, value
 
 // Problems returns the problems that one node's status shows: its own, and those of the cluster that it knows without
 // asking other nodes. The result is never nil. This file alone decides what counts as a problem.
-func Problems(st api.Status, now time.Time) []api.Finding {
+func Problems(st api.Status, situation health.Situation, now time.Time) []api.Finding {
 	f := findings{node: st.Node, all: []api.Finding{}}
 	if st.Primary == "" || st.Role == api.RoleCandidate {
 		f.add(health.KindPrimary, true, "run lsnode status there", "%s cannot reach a writable primary", st.Node)
@@ -68,7 +69,7 @@ func Problems(st api.Status, now time.Time) []api.Finding {
 	}
 	for _, n := range st.Nodes {
 		if !n.Alive && !n.ReadReplica {
-			f.all = append(f.all, down(n))
+			f.all = append(f.all, down(n, situation))
 		}
 	}
 	if f.node = ""; st.Paused != nil && olderThan(st.Paused.Since, maxPause, now) {
@@ -90,10 +91,14 @@ func olderThan(since string, age time.Duration, now time.Time) bool {
 	return err == nil && now.Sub(at) > age
 }
 
-func down(n api.Node) api.Finding {
+func down(n api.Node, situation health.Situation) api.Finding {
+	if slices.Contains(situation.Unheard, n.Name) {
+		return api.Finding{Kind: health.KindUnknown, Node: n.Name, Transient: true,
+			Message: n.Name + " has not responded since this node started", Remedy: "check the status again"}
+	}
 	return api.Finding{Kind: health.KindNode, Node: n.Name, Transient: true,
 		Message: n.Name + " is " + when(n.Voter, "a voter and is ") + "down",
-		Remedy:  "start it, or if it is permanently lost, run lsnode remove " + n.Name}
+		Remedy:  situation.Remedy(n.Name)}
 }
 
 // databases records one problem for all databases for which describe returns a text, because there can be thousands.
@@ -135,7 +140,8 @@ func (f *findings) archive(a api.Archive) {
 			when(p.State == api.ArchiveUnknown, "in state ")+string(p.State), f.node, when(reason != "", ": %s", reason))
 	}
 	if v := a.Vote; v != nil && v.State == api.VoteUnreachable {
-		f.add(health.KindArchive, true, remedy, "the archive is a voter, and %s cannot reach it: %s", f.node, v.Error)
+		f.add(health.KindArchive, true, remedy, "the archive is a voter, and %s cannot reach it: %s", f.node,
+			cmp.Or(v.Error, a.Reason, "the store does not respond or rejects writes"))
 	}
 }
 
@@ -183,7 +189,9 @@ func Combine(st api.Status, responses []api.NodeOverview) []api.Finding {
 			primary = r
 		}
 	}
-	if primary.Name == "" {
+	// A primary that does not respond may only be cut off from this node.
+	none := primary.Name == "" && majorityLacksPrimary(st.Nodes, byName)
+	if none {
 		all = append(all, api.Finding{Kind: health.KindPrimary, Transient: true, Message: "there is no primary",
 			Remedy: "run lsnode status for the cause, and see docs/troubleshooting.md"})
 	}
@@ -200,12 +208,13 @@ func Combine(st api.Status, responses []api.NodeOverview) []api.Finding {
 			unknown.Message, unknown.Remedy = n.Name+" does not respond", "check that host and the network"
 			all = append(all, unknown)
 		default:
-			all = append(all, down(n))
+			// This node's own problems say that the host is down, with the advice for its situation.
+			all = append(all, slices.DeleteFunc(slices.Clone(st.Problems), func(p api.Finding) bool { return p.Node != n.Name })...)
 		}
 		for _, p := range r.Problems {
 			switch {
 			case p.Node != n.Name && (p.Node != "" || n.Name != st.Node):
-			case p.Kind == health.KindPrimary && (primary.Name == "" || n.ReadReplica):
+			case p.Kind == health.KindPrimary && (none || n.ReadReplica):
 			case p.Kind == health.KindArchive && n.Name != primary.Name && (archiveKnown || primary.Name == "" && p.Transient):
 			default:
 				all = append(all, p)
@@ -216,4 +225,18 @@ func Combine(st api.Status, responses []api.NodeOverview) []api.Finding {
 		return cmp.Or(slices.Index(health.Kinds, a.Kind)-slices.Index(health.Kinds, b.Kind), cmp.Compare(a.Node, b.Node))
 	})
 	return all
+}
+
+// majorityLacksPrimary reports whether most voting hosts have responded that they reach no primary.
+func majorityLacksPrimary(nodes []api.Node, responses map[string]api.NodeOverview) bool {
+	voters, lacking := 0, 0
+	for _, n := range nodes {
+		if n.Voter {
+			voters++
+			if slices.ContainsFunc(responses[n.Name].Problems, func(p api.Finding) bool { return p.Kind == health.KindPrimary }) {
+				lacking++
+			}
+		}
+	}
+	return majority.Of(voters).Reached(lacking)
 }

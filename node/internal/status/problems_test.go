@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // healthyStatuses returns the statuses of the voters n1, which is primary, and n2, and of the read replica r.
@@ -44,10 +45,11 @@ func TestClusterProblems(t *testing.T) {
 		"no primary": {everywhere(func(st *api.Status) {
 			st.Primary, st.Role, st.Archive.State = "", api.RoleFenced, api.ArchiveUnknown
 		}), "primary ?"},
-		"isolated follower": {func(all nodes) { all["n2"].Primary = "" }, "primary n2?"},
-		"silent voter":      {func(all nodes) { delete(all, "n2") }, "unknown n2?"},
-		"dead voter":        {func(all nodes) { delete(all, "n2"); all["n1"].Nodes[1].Alive = false }, "node n2?"},
-		"dead read replica": {func(all nodes) { delete(all, "r"); all["n1"].Nodes[2].Alive = false }, ""},
+		"isolated follower":        {func(all nodes) { all["n2"].Primary = "" }, "primary n2?"},
+		"cut off from the primary": {func(all nodes) { delete(all, "n1"); all["n2"].Primary = "" }, "primary n2?unknown n1?"},
+		"silent voter":             {func(all nodes) { delete(all, "n2") }, "unknown n2?"},
+		"dead voter":               {func(all nodes) { delete(all, "n2"); all["n1"].Nodes[1].Alive = false }, "node n2?"},
+		"dead read replica":        {func(all nodes) { delete(all, "r"); all["n1"].Nodes[2].Alive = false }, ""},
 		"read replica without access": {func(all nodes) {
 			all["r"].Archive.State, all["r"].Primary, all["r"].Databases[0].Error = api.ArchiveFailing, "", "interrupted"
 		}, ""},
@@ -82,7 +84,8 @@ func TestClusterProblems(t *testing.T) {
 		tt.change(all)
 		var responses []api.NodeOverview
 		for _, st := range all {
-			responses = append(responses, api.NodeOverview{Name: st.Node, Role: st.Role, Problems: Problems(*st, now)})
+			st.Problems = Problems(*st, health.Situation{}, now)
+			responses = append(responses, api.NodeOverview{Name: st.Node, Role: st.Role, Problems: st.Problems})
 		}
 		for _, asked := range []string{"n1", "n2"} {
 			if all[asked] == nil {
@@ -113,7 +116,15 @@ func TestLaggingArchiveNamesTheOldestBacklog(t *testing.T) {
 	st.Archive.State = api.ArchiveLagging
 	st.Archive.Databases = []api.ArchiveDatabase{{Name: "a", BacklogSeconds: 1}, {Name: "b", BacklogSeconds: 42}}
 	const want = "the archive s3://b is lagging on n1: commits of b have waited 42 s for their upload"
-	if got := Problems(*st, time.Now()); len(got) != 1 || got[0].Message != want {
+	if got := Problems(*st, health.Situation{}, time.Now()); len(got) != 1 || got[0].Message != want {
 		t.Errorf("got %+v, want only %q", got, want)
+	}
+}
+
+func TestUnreachableArchiveVoterHasACause(t *testing.T) {
+	st := healthyStatuses()["n2"]
+	st.Archive.Vote = &api.ArchiveVote{State: api.VoteUnreachable}
+	if got := Problems(*st, health.Situation{}, time.Now()); len(got) != 1 || !strings.HasSuffix(got[0].Message, "rejects writes") {
+		t.Errorf("got %+v", got)
 	}
 }

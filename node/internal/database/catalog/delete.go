@@ -28,6 +28,19 @@ func (r *Registry) Purged(name string) Purged {
 	return r.purged[name]
 }
 
+// LeftBehind returns, by name, the files in the watched directory that a deletion has left alone and that still exist.
+func (r *Registry) LeftBehind() map[string]string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	left := map[string]string{}
+	for name := range r.detached {
+		if path := r.purged[name].Kept; path != "" && r.found[name] != "" && !r.gone[name] {
+			left[name] = path
+		}
+	}
+	return left
+}
+
 // purge is the outcome of removing one deleted database.
 type purge struct {
 	Purged

@@ -35,11 +35,15 @@ type Roles struct {
 
 	lease   atomic.Pointer[cluster.Lease] // set while this node is primary
 	session atomic.Pointer[Session]       // set while this node serves as primary, from before its databases are writable
+
+	started    time.Time
+	sawPrimary atomic.Int64 // when WithoutPrimary last found a primary, as a duration since started
 }
 
 // New returns the Roles of the node that owns the databases in d.
 func New(d *catalog.Set, disks *disk.Disks) *Roles {
-	return &Roles{Config: d.Config, Cluster: d.Cluster, Databases: d, Shared: d.Shared, Metrics: d.Metrics, Disks: disks}
+	return &Roles{Config: d.Config, Cluster: d.Cluster, Databases: d, Shared: d.Shared, Metrics: d.Metrics, Disks: disks,
+		started: time.Now()}
 }
 
 // SetLease records that this node is primary under lease, until unset is called.
@@ -107,6 +111,32 @@ func (r *Roles) Primary() string {
 	return ""
 }
 
+// WithoutPrimary returns for how long [Roles.Primary] has been empty. The node calls it every few seconds, which
+// determines the precision.
+func (r *Roles) WithoutPrimary() time.Duration {
+	uptime := time.Since(r.started)
+	if r.Primary() != "" {
+		r.sawPrimary.Store(int64(uptime))
+	}
+	return uptime - time.Duration(r.sawPrimary.Load())
+}
+
+// introductionTime is how long after a start gossip may still be discovering the live members.
+const introductionTime = 10 * time.Second
+
+// Unheard returns the names of the members of which this node knows nothing yet, because it has only just started.
+func (r *Roles) Unheard() (names []string) {
+	if time.Since(r.started) > introductionTime {
+		return nil
+	}
+	for _, m := range r.Cluster.State().Members() {
+		if _, heard := r.Cluster.Gossip(m.ID); !heard && !r.Cluster.Alive(m.ID) {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
 // MemberRole returns the role of the member with the given ID, as this node sees it. The primary argument is
 // the result of [Roles.Primary].
 func (r *Roles) MemberRole(id, primary string) api.Role {
@@ -117,7 +147,10 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 		return api.RoleWitness
 	case id == primary:
 		return api.RolePrimary
-	case primary == "" || !r.Cluster.Alive(id):
+	case primary == "" || !r.Cluster.Alive(id): // this node may be the one that is cut off
+		return api.RoleUnknown
+	}
+	if announced, _ := r.Cluster.Gossip(id); announced.Role == string(cluster.RoleFenced) {
 		return api.RoleFenced
 	}
 	return api.RoleFollower

@@ -1,0 +1,98 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// RecoverAfter is how long a node must have gone without a primary before it mentions "lsnode recover". A node that has
+// just started, or has just lost contact, counts hosts as down that are not.
+const RecoverAfter = 20 * time.Second
+
+// Situation is what one node knows about the hosts that are down. Its methods are the only source of advice about
+// them, so that no two messages disagree.
+type Situation struct {
+	Down    []string // the voters that this node counts as down
+	Unheard []string // the members that do not count as down yet, because this node has only just started
+	// Majority means that the other voters are a majority. An archive that votes counts unless it is known to fail.
+	Majority bool
+	MayFail  int // how many more hosts may fail
+
+	Primary   bool          // a live primary is known
+	NoPrimary time.Duration // otherwise, for how long this node has known none
+	Paused    bool          // automatic failover is paused
+	Awaits    string        // the last primary, if this node's election waits for it
+	// MissedRecovery means that a host that is down has recovered the cluster without this node.
+	MissedRecovery bool
+
+	Witness bool // this node has no databases
+	// Informed is a live voter, if this node has no vote. Only voters take part in elections and use the archive's vote.
+	Informed string
+}
+
+// Note describes the voters that are down, and what to do. It returns "" if there is nothing to do.
+func (s Situation) Note() string {
+	if s.MissedRecovery {
+		return "the cluster was recovered without this node, and the recovered host is unreachable: " + s.Remedy()
+	}
+	if len(s.Down) == 0 {
+		return ""
+	}
+	who := s.Down[0] + " is a voter and is down"
+	if len(s.Down) > 1 {
+		who = strings.Join(s.Down, ", ") + " are voters and are down"
+	}
+	effect := "no other host may fail now"
+	switch {
+	case !s.Majority && !s.Primary:
+		effect = "no majority is left that this node can reach, and writes need one"
+	case s.MayFail == 1:
+		effect = "one more host may fail"
+	case s.MayFail > 1:
+		effect = fmt.Sprintf("%d more hosts may fail", s.MayFail)
+	}
+	remedy := s.Remedy(s.Down...)
+	return who + ": " + effect + ". " + strings.ToUpper(remedy[:1]) + remedy[1:]
+}
+
+// Remedy returns what to do about the named hosts, which are down. It names a command only if that can succeed now, and
+// states what the command loses.
+func (s Situation) Remedy(hosts ...string) string {
+	start, lost, remove := "start the host or repair the network", "it is permanently lost", "run lsnode remove "+strings.Join(hosts, " ")
+	if len(hosts) > 1 {
+		start, lost = "start the hosts or repair the network", "they are permanently lost"
+	}
+	where := "this node"
+	if s.Witness {
+		where = "a node that has the databases"
+	}
+	switch {
+	case s.MissedRecovery:
+		return "start that host or repair the network, and this node joins it. If that host is permanently lost, stop all nodes, and " +
+			"either start from the archive or run lsnode recover on one, which discards the commits since the recovery"
+	case s.Primary && s.Majority:
+		return fmt.Sprintf("%s. If %s, %s", start, lost, remove)
+	case len(hosts) == 1 && hosts[0] == s.Awaits:
+		return fmt.Sprintf("%s. If %s, %s, which loses the commits that only it has", start, lost, remove)
+	case s.Majority && s.Paused:
+		return start + ", or run lsnode resume to let another node take over"
+	case s.Primary || s.Majority || s.NoPrimary < RecoverAfter:
+		return start + ", and check the status again"
+	case s.Informed != "":
+		return start + ", and see the status on " + s.Informed
+	}
+	return fmt.Sprintf("%s. If the voters that are down are permanently lost, stop %s and run lsnode recover there, "+
+		"which loses the commits that it lacks", start, where)
+}
+
+// JoinRemedy returns what to do with a new node that has found members of its archive's cluster at the given addresses.
+// Only a primary can admit a node.
+func JoinRemedy(addresses []string, noPrimary bool) string {
+	if noPrimary {
+		return "that cluster has no primary to admit a node, so follow the advice of lsnode status at " +
+			strings.Join(addresses, " or ") + ", or stop those nodes to recover from the archive"
+	}
+	return "join it with lsnode join --peers " + strings.Join(addresses, ",") +
+		" and the same flags (lsnode run --or-join does so automatically)"
+}
