@@ -50,6 +50,11 @@ type life struct {
 	abortTime time.Duration // how long a failed upload takes to clean up, whatever its context
 	// lostRequests counts the requests to the archive that wait for their timeout, which can outlast an outage.
 	lostRequests atomic.Int32
+	uploadTime   time.Duration // how long the store takes for an upload
+
+	examiner    *examiner // may be nil
+	storeBroken bool      // the store has an injected fault
+	strayFiles  bool      // a host may have a file that is no replica
 
 	began    time.Time
 	steps    int
@@ -213,6 +218,9 @@ func (l *life) endStep() {
 		h.reap()
 	}
 	l.checkLeases()
+	if l.examiner != nil {
+		l.examiner.step()
+	}
 	if l.afterStep != nil {
 		defer l.afterStep()
 	}

@@ -102,6 +102,7 @@ func (l *randomLife) stopBackups() {
 	fault.Kind = store.KindPut // the oracle still reads
 	l.note("the store fails: %+v", fault)
 	l.archive.Inject(fault)
+	l.storeBroken = true
 	l.readOnly = false
 	l.await("a commit", func() bool { return l.primary != nil && l.use(l.databases[0], l.primary) })
 	l.readOnly = true

@@ -43,6 +43,7 @@ type lifeHost struct {
 type lifeProcess struct {
 	*virtualtest.Process
 	host     *lifeHost
+	examiner *examiner // may be nil
 	node     atomic.Pointer[Node]
 	crashed  atomic.Bool
 	stopping bool
@@ -72,7 +73,7 @@ func (h *lifeHost) promotable() bool { return !h.cfg.NoPromote && !h.cfg.Witness
 func (h *lifeHost) start() {
 	h.awaitExit()
 	h.life.note("start %s", h)
-	p := &lifeProcess{Process: h.life.net.Start(h.ip), host: h, opened: map[string]bool{}, exit: make(chan error, 1)}
+	p := &lifeProcess{Process: h.life.net.Start(h.ip), host: h, examiner: h.life.examiner, opened: map[string]bool{}, exit: make(chan error, 1)}
 	ctx, stop := context.WithCancel(network.With(context.Background(), p))
 	h.process, p.stop = p, stop
 	h.disk.frozen.Store(false)
@@ -231,7 +232,16 @@ func (s remoteStore) Put(ctx context.Context, key string, body store.Body, meta 
 	if s.process.host.readOnlyKey.Load() {
 		return store.ErrDenied
 	}
-	err := s.request(ctx, func() error { return s.Store.Put(ctx, key, body, meta) })
+	if l := s.process.host.life; l.uploadTime > 0 && !backoff.Sleep(ctx, l.uploadTime) {
+		return ctx.Err()
+	}
+	err := s.request(ctx, func() error {
+		err := s.Store.Put(ctx, key, body, meta)
+		if err == nil {
+			s.process.examiner.recordUpload(key)
+		}
+		return err
+	})
 	if h := s.process.host; errors.Is(err, context.Canceled) && !h.life.net.Reaches(h.ip, storeIP) {
 		time.Sleep(h.life.abortTime)
 	}

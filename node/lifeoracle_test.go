@@ -25,6 +25,7 @@ type lifeCommit struct {
 	id, sum int // sum covers the IDs of the whole path
 	parent  *lifeCommit
 	host    *lifeHost
+	at      time.Time
 	safe    atomic.Bool // a sync has confirmed it, or the archive has it
 	synced  atomic.Bool // a sync has confirmed it
 	// revoked is set if a sole voter lost it in a power failure before any sync. That node's file is the database, as
@@ -47,6 +48,8 @@ type lifeDatabase struct {
 	commits []*lifeCommit             // by ID; the first created the table
 	seen    map[*lifeHost]*lifeCommit // the state in which each existing file was last read
 	doomed  bool                      // the operator has started to delete it
+	// deletedAt is when a primary was first seen to have deleted it.
+	deletedAt time.Time
 }
 
 func (d *lifeDatabase) last() *lifeCommit { return d.commits[len(d.commits)-1] }
@@ -67,7 +70,7 @@ func (l *life) createDatabase(h *lifeHost, name string) *lifeDatabase {
 	defer db.Close()
 	_, err := db.Exec("PRAGMA journal_mode=WAL; CREATE TABLE t(id INTEGER PRIMARY KEY, pad); INSERT INTO t VALUES(0, '')")
 	dbtest.Must(l.t, err)
-	d := &lifeDatabase{name: name, commits: []*lifeCommit{{host: h}}, seen: map[*lifeHost]*lifeCommit{}}
+	d := &lifeDatabase{name: name, commits: []*lifeCommit{{host: h, at: time.Now()}}, seen: map[*lifeHost]*lifeCommit{}}
 	l.databases = append(l.databases, d)
 	return d
 }
@@ -148,15 +151,17 @@ func (l *life) use(d *lifeDatabase, h *lifeHost) bool {
 		l.note("%s commits %d of %s after %d", h, id, d.name, at.id)
 		l.checkSafe(d, at)
 	}
-	d.commits = append(d.commits, &lifeCommit{id: id, sum: at.sum + id, parent: at, host: h})
+	d.commits = append(d.commits, &lifeCommit{id: id, sum: at.sum + id, parent: at, host: h, at: time.Now()})
 	d.seen[h] = d.last()
 	return true
 }
 
 // sync asks for a confirmation of c in the background.
 func (l *life) sync(d *lifeDatabase, c *lifeCommit, n *Node) {
+	examiner := l.examiner
 	l.background(func(ctx context.Context) {
-		if _, err := n.Sync(ctx, d.name); err == nil {
+		if result, err := n.Sync(ctx, d.name); err == nil {
+			examiner.recordSync(d, c, result)
 			c.safe.Store(true)
 			c.synced.Store(true)
 		}
@@ -191,6 +196,11 @@ func (l *life) checkLeases() {
 			l.fail("%s is primary in epoch %d after epoch %d", h, s.Epoch, l.term.Epoch)
 		}
 		l.primary, l.term, l.voters = h, s, n.cluster.Voters()
+		for _, d := range l.databases {
+			if _, deleted := n.cluster.State().Deleted[d.name]; deleted && d.deletedAt.IsZero() {
+				d.deletedAt = time.Now()
+			}
+		}
 		for _, other := range l.hosts {
 			other.removed = other.leaving && n.cluster.State().Nodes[other.id].ID == ""
 		}
@@ -200,6 +210,11 @@ func (l *life) checkLeases() {
 // audit stops the writes of a healthy cluster, and compares the replicas, quarantines and archive with the oracle.
 func (l *life) audit() {
 	l.readOnly = true
+	if l.examiner != nil {
+		for _, check := range l.examiner.claims {
+			check()
+		}
+	}
 	for _, d := range l.databases {
 		for _, h := range l.members() {
 			if d.live() && !h.cfg.Witness {

@@ -39,7 +39,9 @@ func TestPlannedLives(t *testing.T) {
 	for seed := *lifeSeed; seed < *lifeSeed+count; seed++ {
 		virtualtest.RunSub(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 77))
-			newPlannedLife(t, r, draw[time.Duration](r, 1, 1, 2, 5)*time.Millisecond).live()
+			l := newPlannedLife(t, r, draw[time.Duration](r, 1, 1, 2, 5)*time.Millisecond)
+			l.examine(seed)
+			l.live()
 		})
 	}
 }

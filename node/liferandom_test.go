@@ -48,6 +48,7 @@ func TestRandomLives(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			trip := draw(r, 1, 1, 5, 20, 80, 150, 300, 600) * int(time.Millisecond)
 			l := &randomLife{life: newLife(t, time.Duration(trip)), rand: r}
+			l.examine(seed)
 			l.live()
 		})
 	}
