@@ -17,6 +17,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/internal/httpclient"
 )
 
 var _ store.Store = (*Store)(nil)
@@ -89,9 +90,10 @@ func New(o Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open Azure Blob Storage: %w", err)
 	}
+	pool := &httpclient.Pool{New: func() httpclient.Doer { return direct{transport()} }}
 	client, err := access.client(o.Container, &container.ClientOptions{ClientOptions: azcore.ClientOptions{
 		Retry:           retryOptions(o),
-		Transport:       &exchange.Client{Next: direct{transport()}, Kind: kindOf, Timeout: o.Timeout, Observer: o.Observer},
+		Transport:       &exchange.Client{Next: pool, Kind: kindOf, Timeout: o.Timeout, Observer: o.Observer},
 		PerCallPolicies: []policy.Policy{listPolicy{}},
 	}})
 	if err != nil {
@@ -112,13 +114,11 @@ func retryOptions(o Options) policy.RetryOptions {
 	return r
 }
 
-// transport returns a transport like the SDK's, but without compression, which would hide a response's
-// length. It trusts the system's certificates or those in SSL_CERT_FILE.
+// transport returns a transport without compression, which would hide a response's length.
 func transport() *http.Transport {
-	return &http.Transport{
-		Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: 16, IdleConnTimeout: 90 * time.Second,
-		TLSHandshakeTimeout: 10 * time.Second, ExpectContinueTimeout: time.Second, DisableCompression: true,
-	}
+	t := httpclient.NewTransport()
+	t.DisableCompression = true
+	return t
 }
 
 // direct sends requests without an [http.Client], so that redirects are not followed and errors do not

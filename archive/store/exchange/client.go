@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/httpclient"
 )
 
 // Default values for the options of the HTTP-based stores.
@@ -68,8 +69,18 @@ func (c *Client) watch(ctx context.Context) *stall {
 	s := new(stall)
 	s.timeout.Store(int64(c.Timeout))
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
-	s.timer = time.AfterFunc(c.Timeout, func() { s.cancel(errStalled) })
+	s.timer = time.AfterFunc(c.Timeout, func() {
+		c.retireConnections()
+		s.cancel(errStalled)
+	})
 	return s
+}
+
+// retireConnections keeps the retry of a stalled request off the connections that are open now, which may be dead.
+func (c *Client) retireConnections() {
+	if pool, ok := c.Next.(*httpclient.Pool); ok {
+		pool.Retire()
+	}
 }
 
 func (s *stall) reset() { s.timer.Reset(time.Duration(s.timeout.Load())) }

@@ -55,6 +55,7 @@ func (e *exchange) send(r *http.Request) (*http.Response, error) {
 			return got.resp, got.err
 		case <-e.hang.C:
 			if limit := e.client.patience(r); limit < e.client.Timeout {
+				e.client.retireConnections()
 				close(e.abandoned)
 				return nil, fmt.Errorf("%w (%v)", errStalled, limit)
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/lsnode/lsnode/archive/internal/unconditional"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/internal/httpclient"
 )
 
 var _ store.Store = (*Store)(nil)
@@ -114,8 +115,8 @@ func New(ctx context.Context, o Options) (*Store, error) {
 			// If o.Region is empty, the SDK takes the region from the environment.
 			config.WithRegion(o.Region),
 			config.WithDefaultRegion(defaultRegion),
-			// Without an explicit client, cfg.HTTPClient would be nil unless AWS_CA_BUNDLE is set.
-			config.WithHTTPClient(awshttp.NewBuildableClient()),
+			// The SDK applies AWS_CA_BUNDLE only to its own type of client, and returns that type.
+			config.WithHTTPClient(awshttp.NewBuildableClient().WithTransportOptions(httpclient.EnablePings)),
 			config.WithRetryer(func() aws.Retryer { return retryer(o) }),
 		)
 	}
@@ -126,7 +127,9 @@ func New(ctx context.Context, o Options) (*Store, error) {
 	keys := &credentialReloader{load: load, source: cfg.Credentials}
 	cfg.Credentials = keys
 	google := &google{}
-	cfg.HTTPClient = &exchange.Client{Next: cfg.HTTPClient, Kind: kindOf, Answered: google.translateResponse, Timeout: o.Timeout,
+	template := cfg.HTTPClient.(*awshttp.BuildableClient)
+	pool := &httpclient.Pool{New: func() httpclient.Doer { return template.Freeze() }}
+	cfg.HTTPClient = &exchange.Client{Next: pool, Kind: kindOf, Answered: google.translateResponse, Timeout: o.Timeout,
 		Observer: o.Observer}
 	client := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		// An endpoint from the environment is assumed not to be Amazon's, so it gets path-style addressing.

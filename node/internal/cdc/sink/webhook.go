@@ -13,6 +13,8 @@ import (
 	"net/url"
 	"strconv"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/httpclient"
 )
 
 const (
@@ -27,17 +29,18 @@ const (
 // webhook publishes changes as Standard Webhooks requests.
 type webhook struct {
 	*Receiver
-	client *http.Client
+	client *httpclient.Pool
 	slots  chan struct{} // semaphore with one token per request in flight
 }
 
 func newWebhook(r *Receiver) *webhook {
-	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.MaxIdleConnsPerHost = webhookConcurrency
-	return &webhook{Receiver: r, slots: make(chan struct{}, webhookConcurrency), client: &http.Client{
-		Transport:     transport,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	client := &httpclient.Pool{New: func() httpclient.Doer {
+		return &http.Client{
+			Transport:     httpclient.NewTransport(),
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		}
 	}}
+	return &webhook{Receiver: r, slots: make(chan struct{}, webhookConcurrency), client: client}
 }
 
 // requestBody returns the JSON body for messages. It copies the events verbatim, because json.Marshal would
