@@ -32,7 +32,8 @@ type Options struct {
 	// Attempts is the maximum number of times a request is sent. The default is 6, which adds up to about 13 s
 	// of backoff.
 	Attempts int
-	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
+	// MaxBackoff is the maximum delay before a retry. The default is 5 s. Regardless of Attempts, an upload that has
+	// stored a block waits 60 times as long for an outage to end.
 	MaxBackoff time.Duration
 	// Timeout is how long a request may stall without sending or receiving a byte. The default is 60 s.
 	// Unless the store has proved that slow, most requests are retried after 15 s.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/internal/parts"
 )
 
 // responseError formats a service error on one line. The SDK's own message takes about twenty lines.
@@ -61,9 +62,12 @@ func (s *Store) classify(err error) error {
 	var response *azcore.ResponseError
 	if !errors.As(err, &response) {
 		if dns := new(net.DNSError); errors.As(err, &dns) && dns.IsNotFound {
-			return fmt.Errorf("%w; check that the storage account exists", err)
+			err = fmt.Errorf("%w; check that the storage account exists", err)
 		}
-		return err
+		if err == nil || errors.Is(err, store.ErrDenied) {
+			return err
+		}
+		return parts.OutageError{Err: err}
 	}
 	err = responseError{response}
 	switch c := bloberror.Code(response.ErrorCode); c {
@@ -85,6 +89,9 @@ func (s *Store) classify(err error) error {
 		return fmt.Errorf("%w: %w", store.ErrNotFound, err)
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return &store.BusyError{After: exchange.RetryAfter(response.RawResponse.Header), Err: err}
+	}
+	if parts.OutageStatus(response.StatusCode) {
+		return parts.OutageError{Err: err}
 	}
 	return err
 }

@@ -240,3 +240,26 @@ func TestOvertaken(t *testing.T) {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}
 }
+
+// An outage that outlasts a request's attempts does not discard the blocks that are stored.
+func TestUploadOutlastsOutage(t *testing.T) {
+	var requests atomic.Int64
+	s, plain := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
+		// Eight blocks succeed. The last block and the block list then each fail more often than there are attempts.
+		switch n := requests.Add(1); {
+		case n <= 8 || n == 13 || n > 17:
+			return false
+		case n < 13:
+			panic(http.ErrAbortHandler)
+		}
+		azuretest.WriteError(w, http.StatusInternalServerError, "InternalError", "down")
+		return true
+	})
+	want := body(9 * partSize)
+	if err := s.Put(t.Context(), "large", store.Bytes(want), nil); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := content(t, plain, "large"); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("%d bytes, %v", len(got), err)
+	}
+}

@@ -85,11 +85,11 @@ func (s *Store) write(ctx context.Context, key, version string, body store.Body,
 
 // putBlocks uploads a large object in blocks. The object becomes visible when the block list is committed.
 func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta store.Meta) error {
-	size, count := parts.Split(body.Size(), s.options.PartSize, maxBlocks)
-	ids := make([]string, count)
+	size := parts.Size(body.Size(), s.options.PartSize, maxBlocks)
+	ids := make([]string, parts.Count(body.Size(), size))
 	client := s.client.NewBlockBlobClient(s.name(key))
 	uploadID := rand.Text() // keeps block IDs distinct from those of concurrent writers
-	err := parts.Send(ctx, body, size, func(ctx context.Context, i int, part store.Body) error {
+	err := parts.Send(ctx, body, size, s.options.MaxBackoff, func(ctx context.Context, i int, part store.Body) error {
 		content, sum, err := section(part, 0, part.Size())
 		if err != nil {
 			return err
@@ -104,8 +104,11 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 	if err != nil {
 		return err
 	}
-	_, err = client.CommitBlockList(ctx, ids, &blockblob.CommitBlockListOptions{Metadata: encodeMeta(meta),
-		AccessConditions: ifVersion("")})
+	err = parts.Outlast(ctx, s.options.MaxBackoff, parts.IsOutage, func() error {
+		_, err := client.CommitBlockList(ctx, ids, &blockblob.CommitBlockListOptions{Metadata: encodeMeta(meta),
+			AccessConditions: ifVersion("")})
+		return s.classifyCreate(err)
+	})
 	if code(err) == bloberror.InvalidBlockList {
 		// Azure discards our uploaded blocks if another writer creates the blob first. If that is what
 		// happened, report ErrExists.
@@ -114,7 +117,7 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("commit block list: %w", s.classifyCreate(err))
+		return fmt.Errorf("commit block list: %w", err)
 	}
 	return nil
 }

@@ -7,9 +7,10 @@
 //
 // Invariants:
 //   - Every Put and Replace is conditional, so the server decides which writer wins, unless Options.Unconditional is set.
-//   - Put streams an object from its body. A large object is uploaded in parts, of which four are in memory,
+//   - Put streams an object from its body. A large object is uploaded in parts, of which up to four are in memory,
 //     except on Google Cloud Storage. It becomes visible when the last request completes the upload.
-//   - No request stalls for longer than Options.Timeout or is sent more than Options.Attempts times.
+//   - No request stalls for longer than Options.Timeout or is sent more than Options.Attempts times, except that a
+//     multipart upload waits for an outage to end.
 //
 // Credentials come from the AWS SDK's default chain (environment, shared files, roles), and CA certificates
 // from the system or AWS_CA_BUNDLE.

@@ -12,12 +12,14 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/internal/parts"
 )
 
 // S3 error codes that are more specific than the HTTP status.
 const (
 	codeNoBucket = "NoSuchBucket"
 	codeNoUpload = "NoSuchUpload"
+	codeTooLarge = "EntityTooLarge"
 	codeArchived = "InvalidObjectState"
 )
 
@@ -82,6 +84,9 @@ func (s *Store) classify(err error) error {
 		return wrap(store.ErrChanged)
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return &store.BusyError{After: retryAfter(err), Err: err}
+	}
+	if parts.OutageStatus(status(err)) || code(err) == "RequestTimeout" || errors.As(err, new(*smithyhttp.RequestSendError)) {
+		return parts.OutageError{Err: err}
 	}
 	return err
 }

@@ -5,8 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
-	"time"
+	"net/http"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -16,27 +15,59 @@ import (
 	"github.com/lsnode/lsnode/archive/store/internal/parts"
 )
 
-// putParts uploads a large object as a multipart upload. The object becomes visible with the last request.
-// On error, putParts aborts the upload. If the process dies instead, sweepUploads in a later process can
-// abort the upload once it is a day old.
+const (
+	maxParts = 10_000 // Amazon's limit
+	fewParts = 1000   // the limit of some other stores, such as Scaleway
+)
+
+// errPartCount marks a rejection that may be due to a limit of fewParts.
+var errPartCount = errors.New("the store may not accept this many parts")
+
+// putParts uploads a large object as a multipart upload. It uses at most fewParts parts if memory allows. If the store
+// rejects the number or the size of the parts, putParts starts over once with the other extreme.
 func (s *Store) putParts(ctx context.Context, key string, body store.Body, meta store.Meta) error {
-	s.sweep.Do(func() { s.sweepUploads(ctx) })
+	s.sweepUploads(ctx)
+	small := parts.Size(body.Size(), s.options.PartSize, maxParts)
+	large := parts.Size(body.Size(), s.options.PartSize, fewParts)
+	size := max(small, min(large, s.roomyPart))
+	if s.needsFewParts.Load() {
+		size = large
+	}
+	err := s.putPartsOf(ctx, key, body, meta, size)
+	switch {
+	case errors.Is(err, errPartCount):
+		if err = s.putPartsOf(ctx, key, body, meta, large); err == nil {
+			s.needsFewParts.Store(true)
+		}
+	case size > small && (status(err) == http.StatusRequestEntityTooLarge || code(err) == codeTooLarge):
+		err = s.putPartsOf(ctx, key, body, meta, small)
+	}
+	return err
+}
+
+// putPartsOf uploads an object in parts of the given size. The object becomes visible with the last request. On error,
+// putPartsOf aborts the upload. If the process dies instead, sweepUploads in a later process does.
+func (s *Store) putPartsOf(ctx context.Context, key string, body store.Body, meta store.Meta, size int64) error {
 	out, err := s.client.CreateMultipartUpload(ctx,
 		&s3.CreateMultipartUploadInput{Bucket: s.bucket(), Key: s.name(key), Metadata: meta})
 	if err != nil {
 		return fmt.Errorf("start upload: %w", s.classify(err))
 	}
-	u := upload{store: s, key: key, id: out.UploadId}
-	sent, err := u.send(ctx, body)
+	u := upload{store: s, key: key, id: out.UploadId, body: body, meta: meta}
+	s.sweeper.running.Store(aws.ToString(u.id), true)
+	sent, err := u.send(ctx, size)
 	if err == nil {
-		err = u.complete(ctx, sent)
+		err = parts.Outlast(ctx, s.options.MaxBackoff, parts.IsOutage, func() error { return u.complete(ctx, sent) })
 	}
+	s.sweeper.running.Delete(aws.ToString(u.id))
 	if err == nil {
 		return nil
 	}
-	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
-	defer cancel()
-	return errors.Join(err, s.abort(after, s.name(key), u.id))
+	abortErr := s.abort(context.WithoutCancel(ctx), s.name(key), u.id)
+	if abortErr != nil {
+		s.abortAfter(sweepEvery, s.name(key), u.id)
+	}
+	return errors.Join(err, abortErr)
 }
 
 // upload is a multipart upload in progress.
@@ -44,13 +75,14 @@ type upload struct {
 	store *Store
 	key   string
 	id    *string
+	body  store.Body
+	meta  store.Meta
 }
 
 // send uploads all parts, several at a time.
-func (u upload) send(ctx context.Context, body store.Body) ([]types.CompletedPart, error) {
-	size, count := parts.Split(body.Size(), u.store.options.PartSize, maxParts)
-	sent := make([]types.CompletedPart, count)
-	err := parts.Send(ctx, body, size, func(ctx context.Context, i int, part store.Body) error {
+func (u upload) send(ctx context.Context, size int64) ([]types.CompletedPart, error) {
+	sent := make([]types.CompletedPart, parts.Count(u.body.Size(), size))
+	err := parts.Send(ctx, u.body, size, u.store.options.MaxBackoff, func(ctx context.Context, i int, part store.Body) error {
 		number, n := aws.Int32(int32(i+1)), part.Size()
 		sum, err := contentMD5(part, 0, n)
 		if err != nil {
@@ -61,7 +93,7 @@ func (u upload) send(ctx context.Context, body store.Body) ([]types.CompletedPar
 			Body: io.NewSectionReader(part, 0, n), ContentLength: aws.Int64(n), ContentMD5: sum,
 		})
 		if err != nil {
-			return fmt.Errorf("part %d: %w", i+1, u.store.classify(err))
+			return fmt.Errorf("part %d: %w", i+1, blameCount(u.store.classify(err), i+1))
 		}
 		sent[i] = types.CompletedPart{ETag: out.ETag, PartNumber: number}
 		return nil
@@ -69,59 +101,54 @@ func (u upload) send(ctx context.Context, body store.Body) ([]types.CompletedPar
 	return sent, err
 }
 
+// blameCount adds errPartCount to err if the store has rejected a request that involves over fewParts parts. The error
+// codes for that vary between stores.
+func blameCount(err error, count int) error {
+	if count > fewParts && status(err) == http.StatusBadRequest && !errors.Is(err, store.ErrDenied) {
+		return fmt.Errorf("%w: %w", errPartCount, err)
+	}
+	return err
+}
+
+// complete assembles the object from its parts.
+//
+// S3 sends status 200 before it starts, and the result or an error later. If the server fails in between, the response
+// just ends. Only the ETag in the result, or else the object itself, shows that the upload succeeded.
 func (u upload) complete(ctx context.Context, sent []types.CompletedPart) error {
-	_, err := u.store.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
+	out, err := u.store.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
 		Bucket: u.store.bucket(), Key: u.store.name(u.key), UploadId: u.id, IfNoneMatch: u.store.condition(anyETag),
 		MultipartUpload: &types.CompletedMultipartUpload{Parts: sent},
 	})
-	if code(err) == codeNoUpload {
-		// An earlier attempt whose response was lost may have completed the upload.
-		if _, statErr := u.store.head(ctx, u.key); statErr == nil {
-			return fmt.Errorf("complete upload: %w", store.ErrExists)
-		}
-		return fmt.Errorf("complete upload: the upload was aborted: %w", err)
+	switch {
+	case err == nil && aws.ToString(out.ETag) != "":
+	case err == nil || status(err) == http.StatusOK:
+		err = u.confirm(ctx, parts.OutageError{Err: errors.New("the response has no result, and the object does not exist")})
+	case code(err) == codeNoUpload: // an earlier attempt whose response was lost may have completed the upload
+		err = u.confirm(ctx, fmt.Errorf("the upload was aborted: %w", err))
+	default:
+		err = blameCount(u.store.classifyCreate(err), len(sent))
 	}
 	if err != nil {
-		return fmt.Errorf("complete upload: %w", u.store.classifyCreate(err))
+		return fmt.Errorf("complete upload: %w", err)
 	}
 	return nil
 }
 
-// abort cancels a multipart upload, which deletes its parts.
-func (s *Store) abort(ctx context.Context, name, id *string) error {
-	_, err := s.client.AbortMultipartUpload(ctx,
-		&s3.AbortMultipartUploadInput{Bucket: s.bucket(), Key: name, UploadId: id})
-	if err != nil && code(err) != codeNoUpload {
-		return fmt.Errorf("abort upload: %w", err)
+// confirm returns nil if the object has the upload's size and metadata, [store.ErrExists] if it differs, and missing if
+// it does not exist.
+func (u upload) confirm(ctx context.Context, missing error) error {
+	o, err := u.store.head(ctx, u.key)
+	if errors.Is(err, store.ErrNotFound) {
+		return missing
+	} else if err != nil {
+		return err
+	}
+	same := o.Size == u.body.Size()
+	for name, value := range u.meta { // the store may add metadata
+		same = same && o.Meta[name] == value
+	}
+	if !same {
+		return store.ErrExists
 	}
 	return nil
-}
-
-// uploadAge is the age at which an incomplete upload is assumed to belong to a dead process.
-const uploadAge = 24 * time.Hour
-
-// sweepUploads aborts incomplete multipart uploads that are older than uploadAge and whose keys Options.Own
-// accepts. It runs once per Store, before the first multipart upload. It silently gives up on the first
-// error, because leftover uploads only cost money and do not affect correctness.
-func (s *Store) sweepUploads(ctx context.Context) {
-	if s.options.Own == nil {
-		return
-	}
-	pages := s3.NewListMultipartUploadsPaginator(s.client,
-		&s3.ListMultipartUploadsInput{Bucket: s.bucket(), Prefix: s.name("")})
-	for pages.HasMorePages() {
-		page, err := pages.NextPage(ctx)
-		if err != nil {
-			return
-		}
-		for _, u := range page.Uploads {
-			key, hasPrefix := strings.CutPrefix(aws.ToString(u.Key), *s.name(""))
-			if u.Initiated == nil || time.Since(*u.Initiated) < uploadAge || !hasPrefix || !s.options.Own(key) {
-				continue
-			}
-			if err := s.abort(ctx, u.Key, u.UploadId); err != nil {
-				return
-			}
-		}
-	}
 }

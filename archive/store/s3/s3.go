@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -21,6 +21,7 @@ import (
 	"github.com/lsnode/lsnode/archive/internal/unconditional"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/internal/parts"
 	"github.com/lsnode/lsnode/internal/httpclient"
 )
 
@@ -44,14 +45,15 @@ type Options struct {
 	// Attempts is the maximum number of times a request is sent. The default is 6, for which the delays between
 	// attempts add up to about 18 s.
 	Attempts int
-	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
+	// MaxBackoff is the maximum delay before a retry. The default is 5 s. Regardless of Attempts, an upload that has
+	// stored a part waits 60 times as long for an outage to end.
 	MaxBackoff time.Duration
 	// Timeout is how long a request may stall without sending or receiving a byte. The default is 60 s.
 	// Unless the store has proved that slow, most requests are retried after 15 s.
 	Timeout time.Duration
 	// PartSize is the size above which Put uses a multipart upload, except on Google Cloud Storage. The default is
 	// 16 MiB, and servers require at least 5 MiB. Parts have this size or 8 MiB, whichever is less, unless an object
-	// would need more than 10,000 of them.
+	// would need more than 1,000 of them.
 	PartSize int64
 
 	// Own reports whether a key belongs to this store's caller rather than to another application that shares
@@ -65,9 +67,6 @@ type Options struct {
 const (
 	defaultRegion = "us-east-1"
 	minPart       = 5 << 20
-	maxParts      = 10_000
-	// cleanupTimeout limits the time spent aborting a failed upload.
-	cleanupTimeout = 30 * time.Second
 )
 
 func (o Options) withDefaults() Options {
@@ -98,9 +97,12 @@ func (o Options) Validate() error {
 type Store struct {
 	client  *s3.Client
 	options Options
-	sweep   sync.Once // Ensures that only the first multipart upload looks for stale uploads to abort.
+	sweeper sweeper
 	etags   etags
 	google  *google
+
+	roomyPart     int64       // parts exceed this size only if the store requires it; tests lower it
+	needsFewParts atomic.Bool // the store has rejected an upload of more than fewParts parts
 }
 
 // New returns a Store. It reads the environment and the AWS configuration files but does not contact the
@@ -143,7 +145,7 @@ func New(ctx context.Context, o Options) (*Store, error) {
 		so.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
 	})
-	return &Store{client: client, options: o, google: google}, nil
+	return &Store{client: client, options: o, google: google, roomyPart: parts.Roomy}, nil
 }
 
 // retryer returns the retry policy. Besides the SDK's defaults, it retries conflicts between concurrent

@@ -26,7 +26,9 @@ func (b *startCounter) ReadAt(p []byte, off int64) (int, error) {
 func TestInterruptedUploadResumesAtItsLastSync(t *testing.T) {
 	testenv.Extended(t, "uploads 70 MB")
 	server, root := serve(t, "internal-sftp"), t.TempDir()
-	s, want := open(t, options(server, root)), content(67<<20)
+	o := withAttempts(options(server, root), 1) // so that the outage outlasts the attempts
+	o.MaxBackoff = time.Second
+	s, want := open(t, o), content(67<<20)
 	body := &startCounter{Body: &hookedBody{Reader: bytes.NewReader(want), at: 65 << 20, hook: server.Kill}}
 	if err := s.Put(t.Context(), "a/b", body, nil); err != nil {
 		t.Fatal(err)

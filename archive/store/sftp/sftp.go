@@ -34,7 +34,8 @@ type Options struct {
 	// the connection fails. A write is also retried if it loses its lock on the object to another writer; see
 	// Patience.
 	Attempts int
-	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
+	// MaxBackoff is the maximum delay before a retry. The default is 5 s. Regardless of Attempts, an upload that can
+	// resume waits 60 times as long for an outage to end.
 	MaxBackoff time.Duration
 	// Timeout is how long to wait for data from the server. Idle connections are also closed after this time.
 	// The default is 60 s.

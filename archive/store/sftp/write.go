@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/parts"
 )
 
 // File names in a writer's staging directory.
@@ -190,11 +191,11 @@ func (s *Store) delete(ctx context.Context, key string) error {
 // withClaim runs f as an attempt to change one object, and removes the attempt's temporary files afterward. f
 // must lock the object with claim.acquire before changing it.
 //
-// If the connection or the lock is lost, withClaim retries f, and an upload resumes at its last sync. Temporary files
-// remain if the last attempt loses its connection.
+// If the connection or the lock is lost, withClaim retries f, and an upload resumes at its last sync. An upload that has
+// such progress to lose also waits for an outage to end. Temporary files remain if the last attempt loses its connection.
 func (s *Store) withClaim(ctx context.Context, key string, f func(*session, *claim) error) error {
 	var before *claim // The previous attempt's staging directory, which a retry cleans up.
-	_, err := withRetry(ctx, s, func(c *session) (struct{}, error) {
+	attempt := func(c *session) (struct{}, error) {
 		k, err := s.newClaim(c, key)
 		if before != nil {
 			// Take over the content that the previous attempt has synced.
@@ -213,6 +214,10 @@ func (s *Store) withClaim(ctx context.Context, key string, f func(*session, *cla
 			k.release()
 		}
 		return struct{}{}, err
-	}, nil)
-	return err
+	}
+	resumable := func(err error) bool { return isConnLost(err) && before != nil && before.synced > 0 }
+	return parts.Outlast(ctx, s.options.MaxBackoff, resumable, func() error {
+		_, err := withRetry(ctx, s, attempt, nil)
+		return err
+	})
 }

@@ -1,0 +1,48 @@
+package parts
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store"
+)
+
+// patience is how long an upload waits for an unavailable store, in units of the store's maximum backoff. With the
+// default of 5 s, that is five minutes. The caller sees no error meanwhile, so the wait must not be much longer.
+const patience = 60
+
+// Outlast calls step until it succeeds, fails with an error for which waits is false, or has been failing for
+// patience times maxBackoff. It keeps an outage from discarding what a large upload has already sent.
+func Outlast(ctx context.Context, maxBackoff time.Duration, waits func(error) bool, step func() error) error {
+	err := step()
+	for end := time.Now().Add(patience * maxBackoff); err != nil && ctx.Err() == nil && waits(err) && time.Now().Before(end); {
+		if err := store.Pause(ctx, maxBackoff); err != nil {
+			return err
+		}
+		err = step()
+	}
+	return err
+}
+
+// OutageError marks a request that got no response, or one for which [OutageStatus] is true.
+type OutageError struct{ Err error }
+
+// Error implements error.
+func (e OutageError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the underlying error.
+func (e OutageError) Unwrap() error { return e.Err }
+
+// OutageStatus reports whether an HTTP status means that the server or a gateway is failing. It excludes a full store,
+// which needs deletions instead of time, and the statuses of a [store.BusyError].
+func OutageStatus(status int) bool {
+	return status == http.StatusRequestTimeout || status == http.StatusInternalServerError ||
+		status == http.StatusBadGateway || status == http.StatusGatewayTimeout
+}
+
+// IsOutage reports whether err wraps an [OutageError] or a [store.BusyError].
+func IsOutage(err error) bool {
+	return errors.As(err, new(OutageError)) || errors.As(err, new(*store.BusyError))
+}
