@@ -57,6 +57,7 @@ func (s *Store) classify(err error) error {
 	if err == nil {
 		return nil
 	}
+	err = s.explainPathStyle(err)
 	wrap := func(sentinel error) error { return fmt.Errorf("%w: %w", sentinel, err) }
 	switch {
 	case deniedCodes[code(err)]:

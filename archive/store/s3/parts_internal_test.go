@@ -101,9 +101,7 @@ func reject(w http.ResponseWriter, status int, code string) bool {
 }
 
 func TestPartsFitTheStoresLimits(t *testing.T) {
-	if testing.Short() {
-		t.Skip("sends thousands of requests")
-	}
+	testenv.Extended(t, "sends thousands of requests")
 	t.Run("1,000 parts", func(t *testing.T) {
 		p := &partServer{intercept: func(w http.ResponseWriter, _ *http.Request, part int) bool {
 			return part > 1000 && reject(w, http.StatusBadRequest, "InvalidArgument")

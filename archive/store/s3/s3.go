@@ -101,8 +101,9 @@ type Store struct {
 	etags   etags
 	google  *google
 
-	roomyPart     int64       // parts exceed this size only if the store requires it; tests lower it
-	needsFewParts atomic.Bool // the store has rejected an upload of more than fewParts parts
+	pathStyleEndpoint string      // the custom endpoint, if the bucket is addressed in the path
+	roomyPart         int64       // parts exceed this size only if the store requires it; tests lower it
+	needsFewParts     atomic.Bool // the store has rejected an upload of more than fewParts parts
 }
 
 // New returns a Store. It reads the environment and the AWS configuration files but does not contact the
@@ -145,7 +146,11 @@ func New(ctx context.Context, o Options) (*Store, error) {
 		so.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
 	})
-	return &Store{client: client, options: o, google: google, roomyPart: parts.Roomy}, nil
+	s := &Store{client: client, options: o, google: google, roomyPart: parts.Roomy}
+	if so := client.Options(); so.UsePathStyle {
+		s.pathStyleEndpoint = aws.ToString(so.BaseEndpoint)
+	}
+	return s, nil
 }
 
 // retryer returns the retry policy. Besides the SDK's defaults, it retries conflicts between concurrent

@@ -13,7 +13,7 @@ import (
 
 // signer signs S3 requests. It leaves the Accept-Encoding header out of the signature, because a proxy such
 // as Google's front end may rewrite that header. It also translates conditional writes for Google Cloud
-// Storage, and adds the consistency header that the Tigris object store needs.
+// Storage, and adds the Tigris object store's consistency header.
 type signer struct {
 	google         *google
 	customEndpoint bool // an endpoint other than Amazon's default is configured
@@ -39,7 +39,8 @@ func (s *signer) signerFor(secret string) *v4.Signer {
 const (
 	acceptEncoding = "Accept-Encoding"
 	// tigrisStrict is the header that requests strong consistency from Tigris, an S3-compatible service. A host
-	// name does not reliably identify Tigris, so other custom endpoints may receive the header too.
+	// name does not reliably identify Tigris, so other custom endpoints may receive the header too. Tigris no longer
+	// documents the header, so only a bucket's location type can be relied on.
 	tigrisStrict = "X-Tigris-Consistent"
 )
 
