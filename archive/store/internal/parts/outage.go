@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // patience is how long an upload waits for an unavailable store, in units of the store's maximum backoff. With the
@@ -17,8 +18,9 @@ const patience = 60
 // patience times maxBackoff. It keeps an outage from discarding what a large upload has already sent.
 func Outlast(ctx context.Context, maxBackoff time.Duration, waits func(error) bool, step func() error) error {
 	err := step()
-	for end := time.Now().Add(patience * maxBackoff); err != nil && ctx.Err() == nil && waits(err) && time.Now().Before(end); {
-		if err := store.Pause(ctx, maxBackoff); err != nil {
+	end, delay := time.Now().Add(patience*maxBackoff), backoff.Backoff{Min: 200 * time.Millisecond, Max: maxBackoff}
+	for err != nil && ctx.Err() == nil && waits(err) && time.Now().Before(end) {
+		if err := store.Pause(ctx, delay.Next()); err != nil {
 			return err
 		}
 		err = step()
