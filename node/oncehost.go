@@ -74,6 +74,11 @@ func (h onceHost) Local() *once.Local { return h.tasks }
 // Deployed returns the cluster's state at the last "lsnode restart-app" on this node as primary, or nil.
 func (h onceHost) Deployed() *state.State { return h.app.Deployed() }
 
+// ModifiedSince reports whether a release directory may have changed after the given time.
+func (onceHost) ModifiedSince(dir string, since time.Time) bool {
+	return once.ModifiedSince(dir, since)
+}
+
 // Changed returns a channel that is closed at the next change in the cluster.
 func (h onceHost) Changed() <-chan struct{} { return h.cluster.Changed() }
 

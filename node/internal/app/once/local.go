@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
@@ -45,6 +46,20 @@ type use struct {
 	Newest string   `json:"newest"` // the result of newestDir when the last of them was added
 	// Portable supplies [state.Task.Portable] for a task that an older version has recorded.
 	Portable string `json:"portable,omitempty"`
+	// Live is the directory in which the application runs. It is empty from a deploy until the task is done.
+	Live string `json:"live,omitempty"`
+	// Intact maps each of Dirs to the last time at which it is known to have held the release.
+	Intact map[string]time.Time `json:"intact,omitempty"`
+}
+
+// intactNow returns a copy of u which records that dir holds the release now.
+func (u use) intactNow(dir string) use {
+	intact := map[string]time.Time{}
+	maps.Copy(intact, u.Intact)
+	intact[dir] = time.Now()
+	maps.DeleteFunc(intact, func(dir string, _ time.Time) bool { return !slices.Contains(u.Dirs, dir) })
+	u.Intact = intact
+	return u
 }
 
 // newestDir returns the last directory in which the task succeeded for the first time, on any host.
@@ -113,6 +128,30 @@ func (l *Local) resolve(s *state.State, req api.Once) string {
 	return req.ID
 }
 
+// enter records that the application starts in dir, and so has left its other directories. Whatever it wrote there
+// is thus no sign of a new release. intact means that dir still holds the release for which task id was done.
+func (l *Local) enter(id, dir string, intact bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	changed := false
+	for task, u := range l.file.Uses {
+		live := u.Live
+		if live != "" && live != dir {
+			u = u.intactNow(live)
+			u.Live = ""
+		}
+		if task == id && intact {
+			u.Live = dir
+		} else if task == id {
+			u.Live = ""
+		}
+		l.file.Uses[task], changed = u, changed || u.Live != live
+	}
+	if changed {
+		l.saveLocked()
+	}
+}
+
 // update stores the host's tasks, if its state is current. Unless dir is empty, it also records that task id is done
 // for a caller in that directory, with the given [Release.Portable].
 func (l *Local) update(h Host, id, dir, portable string) {
@@ -133,7 +172,13 @@ func (l *Local) update(h Host, id, dir, portable string) {
 		if f.Uses == nil {
 			f.Uses = map[string]use{}
 		}
-		f.Uses[id], changed = use{Dirs: dirs, Newest: newestDir(t), Portable: f.Uses[id].Portable}, true
+		u := f.Uses[id]
+		u.Dirs, u.Newest = dirs, newestDir(t)
+		f.Uses[id], changed = u, true
+	}
+	if u, ok := f.Uses[id]; ok && dir != "" && (u.Live != dir || u.Intact[dir].IsZero()) {
+		u.Live = dir
+		f.Uses[id], changed = u.intactNow(dir), true
 	}
 	if u, ok := f.Uses[id]; ok && portable != "" && u.Portable != portable {
 		u.Portable = portable
@@ -143,7 +188,11 @@ func (l *Local) update(h Host, id, dir, portable string) {
 		return
 	}
 	maps.DeleteFunc(f.Uses, func(id string, _ use) bool { _, known := s.Task(id); return !known })
-	text, err := json.Marshal(f)
+	l.saveLocked()
+}
+
+func (l *Local) saveLocked() {
+	text, err := json.Marshal(l.file)
 	if err == nil {
 		err = durable.WriteFile(l.path, text, 0o600)
 	}

@@ -37,6 +37,8 @@ type Host interface {
 	Local() *Local
 	// Deployed returns the state at the last "lsnode restart-app" that found this node primary, or nil.
 	Deployed() *state.State
+	// ModifiedSince is [ModifiedSince] on the host's file system.
+	ModifiedSince(dir string, since time.Time) bool
 	// Changed returns a channel that is closed at the next change in the cluster. Call it before reading the
 	// state, so that no change is missed.
 	Changed() <-chan struct{}
@@ -84,9 +86,12 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	defer tick.Stop()
 	var reclaim reclaimWatch
 	v, arrived, last := view{req: req, stale: true}, time.Now(), ""
-	for {
+	for first := true; ; first = false {
 		changed := h.Changed()
 		epoch, over := v.observe(h, time.Since(arrived))
+		if first && req.EveryDeploy {
+			v.reused = checkReuse(h, v)
+		}
 		do, why := decide(v)
 		switch do {
 		case done:

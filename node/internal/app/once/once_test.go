@@ -32,6 +32,7 @@ type fakeCluster struct {
 
 	dir      string // holds the nodes' data directories
 	locals   map[string]*Local
+	modified map[string]time.Time // when each release directory was last changed
 	deployed *state.State
 	isolated string // the node that has restarted without a quorum, and so has no state
 }
@@ -44,7 +45,7 @@ type node struct {
 
 func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
 	w := &fakeCluster{state: state.New(), changed: make(chan struct{}), over: make(chan struct{}), content: map[string]walstream.TXID{},
-		dir: t.TempDir(), locals: map[string]*Local{}}
+		dir: t.TempDir(), locals: map[string]*Local{}, modified: map[string]time.Time{}}
 	w.must(t, state.Command{Init: &state.Init{ClusterID: "c"}})
 	for _, n := range nodes {
 		w.must(t, state.Command{PutNode: &state.Node{ID: n, Name: n, Address: n}})

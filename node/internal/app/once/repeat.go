@@ -50,7 +50,7 @@ func newDeploy(v view, t state.Task) string {
 		return ""
 	}
 	switch {
-	case t.Dir != v.req.Dir:
+	case t.Dir != v.req.Dir, v.reused && needsIntactDir(v, t):
 		return moved
 	case t.Rewinds != v.state.Rewinds:
 		return "a database was rolled back"

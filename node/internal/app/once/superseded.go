@@ -14,7 +14,9 @@ import (
 //   - "lsnode restart-app" runs the command of an earlier release, but a failure is only a warning.
 //   - Any other start skips it, until such a deploy has succeeded and made it the current release.
 //
-// A new directory may hold migrations that the checksum misses, so it is never an earlier release.
+// A new directory may hold migrations that the checksum misses, so it is never an earlier release. So may a directory
+// that a deploy has reused. If the releases differ only in their directories, the caller's must therefore be unchanged
+// since the application left it; see checkReuse.
 
 // superseded returns why a request skips its command as that of an earlier release, or "".
 func superseded(v view, t state.Task) string {
@@ -22,8 +24,7 @@ func superseded(v view, t state.Task) string {
 	case later == "", v.isDeploy(t):
 	case later != t.ID:
 		return fmt.Sprintf("release %s has been deployed since", later)
-	// With an unchanged checksum, an earlier directory may have been reused for new code. The command is skipped
-	// only once it has failed.
+	// With an unchanged checksum, the command is skipped only once it has failed.
 	case v.mayLead && t.Rewinds != v.state.Rewinds:
 	case t.Dir == v.req.Dir && (t.SupersededBy != "" || t.End == state.TaskFailed && v.req.UnderExec):
 		return fmt.Sprintf("it fails here since it ran in %s", newestDir(t))
@@ -39,12 +40,27 @@ func (v view) isDeploy(t state.Task) bool { return v.mayLead && v.restarted(t) }
 // laterRelease returns "" unless a request with --every-deploy is for an earlier release. It then returns the ID of a
 // later one, which is the task's own if the releases differ only in their directories.
 func laterRelease(v view, t state.Task) string {
+	if later, distinct := laterTask(v, t); distinct || !v.reused {
+		return later
+	}
+	return ""
+}
+
+// needsIntactDir reports whether a request is for an earlier release if, and only if, its directory is unchanged.
+func needsIntactDir(v view, t state.Task) bool {
+	later, distinct := laterTask(v, t)
+	return later != "" && !distinct
+}
+
+// laterTask is like laterRelease, but assumes that the caller's directory is unchanged. distinct means that the IDs
+// alone tell the releases apart. Checksums do not if the command contains the release's path.
+func laterTask(v view, t state.Task) (id string, distinct bool) {
 	if !v.req.EveryDeploy || v.state.TaskRuns(t) ||
 		!slices.Contains(t.Dirs, v.req.Dir) && !slices.Contains(v.use.Dirs, v.req.Dir) {
-		return ""
+		return "", false
 	}
 	if effect, _ := v.state.Effect(t); effect != state.EffectApplied {
-		return ""
+		return "", false
 	}
 	newer := true // the tasks are in the order of their last attempts
 	for _, other := range slices.Backward(v.state.Tasks) {
@@ -52,13 +68,13 @@ func laterRelease(v view, t state.Task) string {
 			newer = false
 		} else if (newer && other.SupersededBy == "" || other.ID == t.SupersededBy) && sameTool(t, other) &&
 			mayRemain(v.state, other) {
-			return other.ID
+			return other.ID, other.Digest == t.Digest || !v.req.Checksum
 		}
 	}
 	if t.Dir != v.req.Dir || t.SupersededBy == t.ID || t.End == state.TaskFailed && newestDir(t) != v.req.Dir {
-		return t.ID
+		return t.ID, false
 	}
-	return ""
+	return "", false
 }
 
 // EarlierFailure returns the warning for a command of an earlier release that has failed in a deploy.
