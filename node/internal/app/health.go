@@ -46,6 +46,8 @@ type healthCheck struct {
 	// others, if set, supplies more origins to try if the response to a page that the user chose is a redirect or a
 	// client error. They come second, because the page may be meant only for local requests.
 	others *origins
+	// borrowed holds the other nodes' origins, which are tried last.
+	borrowed []origin
 }
 
 func (a *Supervisor) healthCheckOf(cfg config.Config) healthCheck {
@@ -89,7 +91,7 @@ func (h healthCheck) probe(ctx context.Context) (status int, err error) {
 	defer cancel()
 	status, err = h.fetch(ctx)
 	if h.others != nil && status >= http.StatusMultipleChoices && status < http.StatusInternalServerError {
-		if others := h.others.list(); len(others) > 0 {
+		if others := append(h.others.list(), h.borrowed...); len(others) > 0 {
 			_, status, err = h.choose(ctx, others)
 		}
 	}
@@ -156,6 +158,11 @@ func (a *Supervisor) recordBaseline(ctx context.Context, cfg config.Config) {
 	ctx, cancel := context.WithTimeout(ctx, baselineTimeout)
 	defer cancel()
 	best, status, _ := check.choose(ctx, all)
+	if status/100 == 4 {
+		if other, s, _ := check.choose(ctx, a.origins.borrow(ctx)); s != 0 && s/100 != 4 {
+			best, status = other, s
+		}
+	}
 	if a.baseline.Store(&best); status != 0 {
 		a.lastStatus.Store(int32(status))
 	}
@@ -171,6 +178,7 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 	check.deploy, check.previous = s.Trial, int(a.lastStatus.Load())
 	warning := ""
 	var errorsSince time.Time // start of the current series of responses that condemn the release
+	var borrowedAt time.Time
 	// Spare the application unsolicited HTTP requests. Run health checks only in these cases:
 	//   - "lsnode restart-app" has deployed a version that is not confirmed yet (s.Trial).
 	//   - --exec-supervise is set.
@@ -185,6 +193,10 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 			a.lastStatus.Store(int32(status))
 			warning = doubt(status)
 			break
+		}
+		if check.others != nil && status/100 == 4 && time.Since(borrowedAt) >= borrowInterval {
+			check.borrowed, borrowedAt = a.origins.borrow(ctx), time.Now()
+			continue
 		}
 		if !check.condemns(status) {
 			errorsSince = time.Time{}

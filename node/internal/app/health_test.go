@@ -2,6 +2,7 @@ package app
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -125,5 +126,28 @@ func TestCheckRemembersHostsAndSkipsDeletedTenants(t *testing.T) {
 			t.Errorf("the default check would use %+v", a.baseline.Load())
 		}
 		_ = end()
+	}
+}
+
+// The application accepts only its public host name, which only another node has seen.
+func TestCheckBorrowsHostsOfOtherNodes(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(cmp.Or(map[string]int{"shop.example": 200}[r.Host], 400))
+	}))
+	defer server.Close()
+	cfg := config.Config{Exec: "exec sleep 1000", ExecOn: config.ExecPrimary, DataDir: t.TempDir(), ExecHealth: "/up",
+		Proxies: []proxy.Route{{Target: server.Listener.Addr().String()}}}
+	a := NewSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}, nil)
+	a.origins.ofPeers = func(context.Context) []origin { return []origin{{Host: "deleted.example"}, {Host: "shop.example"}} }
+	end := a.Run(func() {})
+	defer func() { _ = end() }()
+	a.child.Want(child.Life{Runs: true})
+	testenv.Eventually(t, "the check passes", a.isHealthy)
+	if a.recordBaseline(t.Context(), config.Config{Proxies: cfg.Proxies}); a.baseline.Load().Host != "shop.example" {
+		t.Errorf("the default check would use %+v", a.baseline.Load())
+	}
+	if own := a.origins.list(); len(own) > 0 {
+		t.Errorf("the node would pass on %v", own)
 	}
 }

@@ -2,6 +2,7 @@ package app
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"net/http"
 	"path/filepath"
@@ -36,10 +37,17 @@ const (
 	// balancers poll often accept any host.
 	rootPreference = 24 * time.Hour
 	originsVersion = 1
+	// borrowTimeout limits the wait for the other nodes' origins, and borrowInterval is how often a health check that
+	// the application keeps rejecting requests them again.
+	borrowTimeout  = time.Second
+	borrowInterval = 5 * time.Second
 )
 
 // origins holds the origins of recent successful requests to the first proxy. It is safe for concurrent use.
 type origins struct {
+	// ofPeers, if set before the first health check, returns the other nodes' origins.
+	ofPeers func(context.Context) []origin
+
 	mu     sync.Mutex
 	recent []visit // the newest first; guarded by mu
 }
@@ -78,6 +86,23 @@ func (s *origins) list() (all []origin) {
 		all = append(all, v.origin)
 	}
 	return all
+}
+
+// borrow returns the origins of other nodes that this node lacks, for a host that has had no visitors. It does not
+// retain them, so that nodes never pass an outdated origin back and forth.
+func (s *origins) borrow(ctx context.Context) (borrowed []origin) {
+	if s.ofPeers == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, borrowTimeout)
+	defer cancel()
+	own := s.list()
+	for _, o := range s.ofPeers(ctx) {
+		if len(borrowed) < 2*maxOrigins && !slices.Contains(own, o) && !slices.Contains(borrowed, o) {
+			borrowed = append(borrowed, o)
+		}
+	}
+	return borrowed
 }
 
 func originsPath(dataDir string) string { return filepath.Join(dataDir, "origins.json") }
