@@ -20,7 +20,7 @@ func Main(args []string, out, errs io.Writer) int {
 		"prober":     runProber,
 		"checkpoint": runCheckpoint, "digest": runDigest, "stamp": runStamp, "watch": runWatch,
 		"insert": runInsert, "load": runLoad, "lookup": runLookup, "requests": runRequests, "spread": runSpread,
-		"claim": runClaim, "web": runWeb, "tenants": runTenants, "workload": runWorkload,
+		"claim": runClaim, "web": runWeb, "tenants": runTenants, "workload": runWorkload, "site": runSite,
 		"mark": runMark, "carry": runCarry, "land": runLand, "spot": runSpot, "exec": runExec, "proof": runProof,
 	}
 	if len(args) == 0 || apps[args[0]] == nil {
@@ -119,6 +119,7 @@ type run struct {
 	observationsPath string
 	listen           string
 	name             string
+	startTime        time.Duration
 }
 
 func (r *run) defineFlags(name string) {
@@ -141,7 +142,7 @@ func (r *run) defineFlags(name string) {
 	s.Int64Var(&r.reopenEvery, "fresh", 50, "reader: a new connection after so many reads; 0: never")
 	s.DurationVar(&r.slowThreshold, "limit", 100*time.Millisecond, "count what took longer")
 	s.StringVar(&r.mode, "mode", "all",
-		"checkpoint: passive, full, restart, truncate, all; workload: insert, insert50, update, queue, fts")
+		"checkpoint: passive, full, restart, truncate, all; workload: insert, insert50, update, queue, fts; site: request, pool")
 	s.StringVar(&r.intervals, "intervals", "", "prober: file for the times at which it could write")
 	s.DurationVar(&r.reportInterval, "every", 100*time.Millisecond, "time between reports")
 	s.Int64Var(&r.maxSize, "grow-to", 0, "mixed: grow the database to so many bytes first; load, workload: insert so many")
@@ -153,14 +154,15 @@ func (r *run) defineFlags(name string) {
 	s.StringVar(&r.url, "url", "",
 		"requests: base URL of the server; bank, register: addresses of nodes, to which each statement goes in turn")
 	s.StringVar(&r.tokenFile, "token-file", "", "bank, register: file of the token for these nodes")
-	s.StringVar(&r.extension, "extension", "", "requests, exec: lsnode.so, which each client loads")
+	s.StringVar(&r.extension, "extension", "", "requests, exec, site: lsnode.so, which each client loads")
 	s.IntVar(&r.clients, "clients", 1, "requests: how many at a time")
 	s.BoolVar(&r.raw, "raw", true, "digest: also the checksum of the raw pages")
 	s.DurationVar(&r.retry, "retry", time.Millisecond,
 		"bank, mixed, register, claim: time until one that was refused tries again")
 	s.StringVar(&r.ack, "ack", "", "bank: after each commit POST to this URL, which syncs")
 	s.StringVar(&r.observationsPath, "looks", "", "reader: file for what it saw and when")
-	s.StringVar(&r.listen, "listen", "", "web, tenants: address to listen on")
+	s.StringVar(&r.listen, "listen", "", "web, tenants, site: address to listen on")
+	s.DurationVar(&r.startTime, "start-time", 0, "site: time until it listens")
 	s.StringVar(&r.name, "name", "", "web: what it tells its clients of where it runs")
 	s.DurationVar(&r.stopAfter, "for", 0, "end after this time; 0: at SIGTERM")
 	r.flagSet = s

@@ -29,6 +29,7 @@
 //	lookup      reads single rows at full speed
 //	requests    measures writes that are durable on a quorum
 //	web         serves HTTP requests that add and count notes
+//	site        starts slowly, and serves reads, writes and event streams over HTTP
 //	tenants     serves HTTP requests that create and write one database per tenant
 //	spread      commits round-robin to the databases in a directory
 //	claim       commits once to each database in a directory as soon as it is writable

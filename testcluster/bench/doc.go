@@ -27,6 +27,7 @@
 //	vanish      failover time after the primary's host is partitioned (needs root)
 //	kill        failover time after SIGKILL of the primary's lsnode, with its guard alive
 //	switchover  gap between successful writes during a switchover
+//	application waits and failed requests through the proxy in a switchover, a reboot and a host's loss (-app-start)
 //	two         failover, syncs and S3 requests with two hosts and the archive as third voter
 //	seed        time to seed a new node, against copying the file over one TLS connection
 //	repair      time to repair 1% of the pages, against reading both files once

@@ -58,6 +58,7 @@ type settings struct {
 	Tenants    int           `json:"tenants"`   // this and the next two are the sizes of the "tenants" benchmark
 	Signups    int           `json:"signups"`
 	Failures   int           `json:"failures"`
+	AppStart   time.Duration `json:"app_start"` // start time of the application in the "application" benchmark
 	Quick      bool          `json:"quick"`
 	Long       bool          `json:"long"`
 	Args       string        `json:"args,omitempty"`    // extra flags for every lsnode
@@ -87,6 +88,7 @@ func parseSettings(args []string) (settings, error) {
 	f.IntVar(&s.Tenants, "tenants", 3000, "tenants at the start of the part tenants")
 	f.IntVar(&s.Signups, "signups", 1000, "tenants that it creates while others write")
 	f.IntVar(&s.Failures, "failures", 50, "host failures, each right after a signup")
+	f.DurationVar(&s.AppStart, "app-start", 15*time.Second, "start time of the application in the part application")
 	f.BoolVar(&s.Quick, "quick", false, "see that all works: few short rounds, small sizes")
 	f.BoolVar(&s.Long, "long", false, "also what takes long: 5,000 databases, 4 GB")
 	f.StringVar(&s.Args, "args", "", "more flags for every lsnode, separated by blanks")
@@ -107,7 +109,8 @@ func parseSettings(args []string) (settings, error) {
 	switch {
 	case s.Quick:
 		defaults = map[string]string{"rounds": "1", "runs": "2", "handovers": "2", "time": "1s", "span": "20s",
-			"mb": "32", "databases": "20", "followers": "4", "tenants": "20", "signups": "5", "failures": "1"}
+			"mb": "32", "databases": "20", "followers": "4", "tenants": "20", "signups": "5", "failures": "1",
+			"app-start": "1s"}
 	case s.Long:
 		defaults = map[string]string{"databases": "5000", "mb": "4096"}
 	}

@@ -42,6 +42,8 @@ var parts = []part{
 	{"kill", "from SIGKILL of the primary's lsnode, whose guard lives, to the first commit on another node",
 		(*bench).kill},
 	{"switchover", "between the last commit on the old primary and the first on the new one", (*bench).switchover},
+	{"application", "the longest waits and the failed requests of an application's users when the primary changes",
+		(*bench).application},
 	{"two", "failover, syncs and requests of two hosts and an archive that votes, by how long its store takes to answer",
 		(*bench).two},
 	{"seed", "from the start of a new node to a copy that streams, beside copying the file over TLS", (*bench).seed},
@@ -82,6 +84,13 @@ func (b *bench) startCluster(ctx context.Context, name string, o testcluster.Opt
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
+}
+
+// extension writes the lsnode.so of a cluster's binary to the cluster's directory, and returns its path.
+func (b *bench) extension(ctx context.Context, c *testcluster.Cluster) (string, error) {
+	path := c.Dir + "/lsnode.so"
+	_, err := c.Nodes[0].Exec(ctx, "extension", "-o", path)
+	return path, err
 }
 
 // plain creates a database for the "bank" test application and returns its path. lsnode does not manage this

@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 
-	"github.com/lsnode/lsnode/node/extension/native"
 	"github.com/lsnode/lsnode/testcluster"
 )
 
@@ -31,11 +29,9 @@ func (b *bench) syncs(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	library := b.partPath("lsnode.so")
-	if built, err := native.Load(ctx); err != nil {
+	library, err := b.extension(ctx, c)
+	if err != nil {
 		return err
-	} else if err := os.WriteFile(library, built, 0o644); err != nil {
-		return fmt.Errorf("write extension: %w", err)
 	}
 	db, url := c.Nodes[0].DB(testcluster.DatabaseName), "http://"+c.Nodes[0].HTTP+"/"+testcluster.DatabaseName
 	writers := []syncWriter{
