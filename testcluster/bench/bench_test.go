@@ -165,7 +165,7 @@ func TestSettings(t *testing.T) {
 			t.Errorf("%q: got %+v, %v", test.args, got, err)
 		}
 	}
-	for _, wrong := range []string{"-parts nonsense", "-rounds x", "lag"} {
+	for _, wrong := range []string{"-parts nonsense", "-rounds x", "-rounds 0", "-against /no/such/lsnode", "lag"} {
 		if got, err := parseSettings(strings.Fields(wrong)); err == nil {
 			t.Errorf("%q: got %+v, want an error", wrong, got)
 		}

@@ -2,7 +2,7 @@
 // SQLite, Litestream and rqlite doing the same work, and prints each result (a "figure") with its targets
 // ("aims").
 //
-//	go run ./testcluster/bench [-quick | -long] [-parts lag,rate,…] [-rounds 5] [-rqlited PATH] [-json FILE]
+//	go run ./testcluster/bench [-quick | -long] [-parts lag,rate,…] [-rounds 5] [-against PATH] [-rqlited PATH] [-json FILE]
 //
 //	part ── rounds ──▶ contender, contender, … ──▶ samples ──▶ figure: values, aims, met or missed
 //	                                                             └─▶ table, and JSON with machine details
@@ -40,8 +40,13 @@
 //	databases, followers, sizes  lag and CPU as each of these grows
 //	wan         bytes per commit and read replica, the rate on a slow link, and the effect on voters (needs root)
 //
-// The -wan flag selects among the measurements of "wan": bytes, link, outage, fanout and lan. With -against PATH, each
-// also runs on another lsnode binary. LSNODE_BIN names the binary under test, which is otherwise built.
+// The -wan flag selects among the measurements of "wan": bytes, link, outage, fanout and lan.
+//
+// LSNODE_BIN names the binary under test, which is otherwise built. With -against PATH, each round runs the whole
+// benchmark once on either binary, and the rounds share -runs, -handovers and -failures. Benchmarks without rounds, such
+// as "requests", are repeated too. A second table then shows each figure's ratio between the binaries, its confidence
+// interval and a verdict. "no difference" means that the interval includes 1, so read its width. "inconclusive" calls
+// for more rounds.
 //
 // A benchmark that cannot run, for example without root for network namespaces or because lsnode lacks a
 // command, is listed as skipped with the reason. The -quick flag is a smoke test whose results are meaningless.

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"slices"
 	"strings"
@@ -63,7 +64,7 @@ type settings struct {
 	Long       bool          `json:"long"`
 	Args       string        `json:"args,omitempty"`    // extra flags for every lsnode
 	WAN        string        `json:"wan"`               // measurements of the "wan" benchmark
-	Against    string        `json:"against,omitempty"` // lsnode binary with which "wan" compares
+	Against    string        `json:"against,omitempty"` // lsnode binary with which to compare
 	Rqlited    string        `json:"rqlited,omitempty"`
 	Litestream string        `json:"-"`
 	S3Server   string        `json:"-"`
@@ -94,7 +95,7 @@ func parseSettings(args []string) (settings, error) {
 	f.StringVar(&s.Args, "args", "", "more flags for every lsnode, separated by blanks")
 	f.StringVar(&s.WAN, "wan", "all", "what the part wan measures, separated by commas: all, or of "+
 		strings.Join(partNames(wanMeasures), " "))
-	f.StringVar(&s.Against, "against", "", "another lsnode binary, with which the part wan compares")
+	f.StringVar(&s.Against, "against", "", "another lsnode binary, with which every part compares in alternating rounds")
 	f.StringVar(&s.Rqlited, "rqlited", "", "path of the rqlited binary; without it the comparison with rqlite is skipped")
 	f.StringVar(&s.Litestream, "litestream", "", "the litestream program; without it one is built")
 	f.StringVar(&s.S3Server, "s3", "", "the versitygw program; without it one is built")
@@ -127,6 +128,14 @@ func parseSettings(args []string) (settings, error) {
 	}
 	if _, err := selectAmong(wanMeasures, s.WAN); err != nil {
 		return s, err
+	}
+	if s.Against != "" {
+		if _, err := exec.LookPath(s.Against); err != nil {
+			return s, fmt.Errorf("check -against: %w", err)
+		}
+	}
+	if s.Rounds < 1 {
+		return s, errors.New("read command line: -rounds must be at least 1")
 	}
 	if f.NArg() > 0 {
 		return s, fmt.Errorf("read command line: don't know what %q is", f.Arg(0))
@@ -195,13 +204,18 @@ func run(ctx context.Context, s settings) (err error) {
 	if err != nil {
 		return err
 	}
+	measure := b.measure
+	if s.Against != "" {
+		measure = b.measureAgainst
+	}
 	var errs []error
 	for _, p := range all {
-		errs = append(errs, b.measure(ctx, p))
+		errs = append(errs, measure(ctx, p))
 		if ctx.Err() != nil {
 			break
 		}
 	}
+	b.report.evaluateComparisons()
 	return errors.Join(append(errs, b.report.print(os.Stdout), b.report.save(s.Out))...)
 }
 

@@ -22,7 +22,7 @@ const (
 func (b *bench) wanOutage(ctx context.Context) error {
 	size := min(b.SizeMB, outageMB)
 	name := fmt.Sprintf("replica of %d MB on a half-full link, stopped for %v: ", size, outageLength)
-	return b.withReplicas(ctx, version{binary: b.binary}, 1, size, []string{outageWorkload}, func(c *testcluster.Cluster) error {
+	return b.withReplicas(ctx, 1, size, []string{outageWorkload}, func(c *testcluster.Cluster) error {
 		all, err := b.costs(ctx, c, c.Nodes[1], outageWorkload, outageRate)
 		if err != nil {
 			return err

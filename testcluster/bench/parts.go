@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,7 +63,7 @@ var parts = []part{
 // cluster creates a cluster in its own directory, with the benchmark's binaries and flags. It does not
 // start the nodes.
 func (b *bench) cluster(name string, o testcluster.Options) (*testcluster.Cluster, error) {
-	o.Binary, o.Apps, o.Dir = cmp.Or(o.Binary, b.binary), b.apps, b.partPath(name)
+	o.Binary, o.Apps, o.Dir = b.binary, b.apps, b.partPath(name)
 	o.Args = append(strings.Fields(b.Args), o.Args...)
 	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory: %w", err)

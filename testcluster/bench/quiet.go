@@ -18,7 +18,7 @@ func (b *bench) quiet(ctx context.Context) error {
 		return err
 	}
 	if testcluster.NetworkMissing() == "" {
-		if err := b.withReplicas(ctx, version{binary: b.binary}, 1, 0, nil, func(c *testcluster.Cluster) error {
+		if err := b.withReplicas(ctx, 1, 0, nil, func(c *testcluster.Cluster) error {
 			return b.idleTraffic(ctx, c.Nodes[1])
 		}); err != nil {
 			return err

@@ -38,40 +38,18 @@ func (b *bench) wan(ctx context.Context) error {
 	return nil
 }
 
-// version is an lsnode binary in a comparison.
-type version struct {
-	binary string
-	label  string // suffix for the names of its results; empty for the binary under test
-}
-
-// versions returns the binary under test, followed by the one that -against names, if any.
-func (b *bench) versions() []version {
-	if b.Against == "" {
-		return []version{{binary: b.binary}}
-	}
-	return []version{{binary: b.binary}, {b.Against, ", other binary"}}
-}
-
-// aims returns the targets for the binary under test, and none for the other.
-func (v version) aims(aims ...aim) []aim {
-	if v.label != "" {
-		return nil
-	}
-	return aims
-}
-
 // wanFillMB is the amount of row data that each workload's table starts with, unless -mb is lower. That is ten
 // times SQLite's page cache, even without the indexes.
 const wanFillMB = 20
 
 // withReplicas starts a primary on one host and read replicas on a second, and calls measure. The database
 // starts with rows for the given workloads.
-func (b *bench) withReplicas(ctx context.Context, v version, replicas int, fillMB int64, fill []string,
+func (b *bench) withReplicas(ctx context.Context, replicas int, fillMB int64, fill []string,
 	measure func(*testcluster.Cluster) error) (err error) {
 	if why := testcluster.NetworkMissing(); why != "" {
 		return &skipError{why}
 	}
-	c, err := b.cluster("replicas", testcluster.Options{Binary: v.binary, Size: 1 + replicas, Nonvoters: true, Namespace: true})
+	c, err := b.cluster("replicas", testcluster.Options{Size: 1 + replicas, Nonvoters: true, Namespace: true})
 	if err != nil {
 		return err
 	}
@@ -163,23 +141,17 @@ func (b *bench) wanBytes(ctx context.Context) error {
 		b.skip("FTS5 insert", "build the benchmark with the tag sqlite_fts5")
 		loads, fill = slices.DeleteFunc(loads, func(l load) bool { return l.workload == "fts" }), fill[:2]
 	}
-	for _, v := range b.versions() {
-		err := b.withReplicas(ctx, v, 1, wanFillMB, fill, func(c *testcluster.Cluster) error {
-			for _, l := range loads {
-				all, err := b.costs(ctx, c, c.Nodes[1], l.workload, l.rate)
-				if err != nil {
-					return err
-				}
-				b.add(medianFigure(fmt.Sprintf("%s, %d commits/s: a replica's traffic%s", l.name, l.rate, v.label), "bytes/commit",
-					each(all, func(c cost) float64 { return c.received + c.sent }), v.aims(l.aims...)...))
+	return b.withReplicas(ctx, 1, wanFillMB, fill, func(c *testcluster.Cluster) error {
+		for _, l := range loads {
+			all, err := b.costs(ctx, c, c.Nodes[1], l.workload, l.rate)
+			if err != nil {
+				return err
 			}
-			return nil
-		})
-		if err != nil {
-			return err
+			b.add(medianFigure(fmt.Sprintf("%s, %d commits/s: a replica's traffic", l.name, l.rate), "bytes/commit",
+				each(all, func(c cost) float64 { return c.received + c.sent }), l.aims...))
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // hasFTS5 reports whether the test applications, which run in this binary, can use FTS5.
@@ -199,21 +171,15 @@ const sustainedLag = 250 * time.Millisecond
 // wanLink raises the rate of inserts until a replica on a 10 Mbit/s link falls behind, and reports the highest
 // rate that it sustained.
 func (b *bench) wanLink(ctx context.Context) error {
-	for _, v := range b.versions() {
-		err := b.withReplicas(ctx, v, 1, wanFillMB, []string{"insert"}, func(c *testcluster.Cluster) error {
-			if err := c.Network.Throttle(2, 10_000_000); err != nil {
-				return err
-			}
-			best, err := b.highestRate(ctx, c)
-			b.add(medianFigure("inserts with two indexes that a replica sustains on 10 Mbit/s"+v.label, "/s", []float64{best},
-				v.aims(atLeast("median", 1500))...))
-			return err
-		})
-		if err != nil {
+	return b.withReplicas(ctx, 1, wanFillMB, []string{"insert"}, func(c *testcluster.Cluster) error {
+		if err := c.Network.Throttle(2, 10_000_000); err != nil {
 			return err
 		}
-	}
-	return nil
+		best, err := b.highestRate(ctx, c)
+		b.add(medianFigure("inserts with two indexes that a replica sustains on 10 Mbit/s", "/s", []float64{best},
+			atLeast("median", 1500)))
+		return err
+	})
 }
 
 // highestRate returns the highest rate of inserts that the writer achieved and the replica sustained. It stops
@@ -247,75 +213,55 @@ func (b *bench) highestRate(ctx context.Context, c *testcluster.Cluster) (best f
 func (b *bench) wanFanout(ctx context.Context) error {
 	replicas := min(b.Followers, 40)
 	name := fmt.Sprintf("primary with %d replicas, 100 commits/s: ", replicas)
-	var cpu [][]float64
-	for _, v := range b.versions() {
-		err := b.withReplicas(ctx, v, replicas, wanFillMB, []string{"insert"}, func(c *testcluster.Cluster) error {
-			all, err := b.costs(ctx, c, c.Nodes[0], "insert", 100)
-			if err != nil {
-				return err
-			}
-			cpu = append(cpu, each(all, func(c cost) float64 { return c.cpu }))
-			b.add(medianFigure(name+"sent"+v.label, "bytes/commit", each(all, func(c cost) float64 { return c.sent }),
-				v.aims(atMost("median", 60_000*float64(replicas)/40))...))
-			b.add(medianFigure(name+"CPU"+v.label, "ms/commit", cpu[len(cpu)-1]))
-			return b.checkStreaming(ctx, c)
-		})
+	return b.withReplicas(ctx, replicas, wanFillMB, []string{"insert"}, func(c *testcluster.Cluster) error {
+		all, err := b.costs(ctx, c, c.Nodes[0], "insert", 100)
 		if err != nil {
 			return err
 		}
-	}
-	if len(cpu) > 1 {
-		b.add(ratioFigure(name+"CPU ÷ other binary", cpu[0], cpu[1], atMost("ratio", 1)))
-	}
-	return nil
+		b.add(medianFigure(name+"sent", "bytes/commit", each(all, func(c cost) float64 { return c.sent }),
+			atMost("median", 60_000*float64(replicas)/40)))
+		b.add(medianFigure(name+"CPU", "ms/commit", each(all, func(c cost) float64 { return c.cpu })))
+		return b.checkStreaming(ctx, c)
+	})
 }
 
-// wanVoters compares three voters on loopback with those of the other binary, without and with a read replica.
+// wanVoters measures three voters on loopback, without and with a read replica. Its figures serve comparisons with
+// -against.
 func (b *bench) wanVoters(ctx context.Context) error {
 	if b.Against == "" {
 		return &skipError{"nothing to compare with: pass -against PATH"}
 	}
 	for replicas, name := range []string{"three voters", "three voters and a read replica"} {
-		if err := b.compareVoters(ctx, name, replicas); err != nil {
+		if err := b.measureVoters(ctx, name, replicas); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *bench) compareVoters(ctx context.Context, name string, replicas int) error {
-	var clusters []*testcluster.Cluster
-	for i, v := range b.versions() {
-		c, err := b.cluster(fmt.Sprintf("voters-%d-%d", replicas, i), testcluster.Options{Binary: v.binary, Size: 3 + replicas})
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		for _, n := range c.Nodes[3:] {
-			n.Nonvoter = true
-		}
-		limited, cancel := context.WithTimeout(ctx, 2*time.Minute)
-		defer cancel()
-		if err := c.Start(limited); err != nil {
-			return err
-		}
-		if err := b.warm(ctx, c); err != nil {
-			return err
-		}
-		clusters = append(clusters, c)
+func (b *bench) measureVoters(ctx context.Context, name string, replicas int) error {
+	c, err := b.cluster(fmt.Sprint("voters-", replicas), testcluster.Options{Size: 3 + replicas})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	for _, n := range c.Nodes[3:] {
+		n.Nonvoter = true
+	}
+	limited, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	if err := c.Start(limited); err != nil {
+		return err
+	}
+	if err := b.warm(ctx, c); err != nil {
+		return err
 	}
 	for _, m := range b.voterMeasures(ctx) {
-		got := make([][]float64, len(clusters))
-		err := b.rounds(len(clusters), func(round, i int) error {
-			value, err := m.run(clusters[i], round)
-			got[i] = append(got[i], value)
-			return errors.Join(err, waitEqual(ctx, clusters[i]))
-		})
-		if err != nil {
+		value, err := m.run(c)
+		if err := errors.Join(err, waitEqual(ctx, c)); err != nil {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
-		b.add(medianFigure(name+": "+m.name, m.unit, got[0]))
-		b.add(ratioFigure(name+": "+m.name+" ÷ other binary", got[0], got[1], m.aim))
+		b.add(medianFigure(name+": "+m.name, m.unit, []float64{value}))
 	}
 	return nil
 }
@@ -323,8 +269,7 @@ func (b *bench) compareVoters(ctx context.Context, name string, replicas int) er
 // voterMeasure is one quantity by which clusters of voters are compared.
 type voterMeasure struct {
 	name, unit string
-	aim        aim // for the ratio to the other binary
-	run        func(c *testcluster.Cluster, round int) (float64, error)
+	run        func(c *testcluster.Cluster) (float64, error)
 }
 
 func (b *bench) voterMeasures(ctx context.Context) []voterMeasure {
@@ -335,20 +280,20 @@ func (b *bench) voterMeasures(ctx context.Context) []voterMeasure {
 		}
 		return perSecond(r)
 	}
-	durable := func(clients string) func(*testcluster.Cluster, int) (float64, error) {
-		return func(c *testcluster.Cluster, _ int) (float64, error) {
+	durable := func(clients string) func(*testcluster.Cluster) (float64, error) {
+		return func(c *testcluster.Cluster) (float64, error) {
 			url := "http://" + c.Nodes[0].HTTP + "/" + testcluster.DatabaseName
 			return rate(c, "requests", "--client", "lsnode", "--url", url, "--clients", clients)
 		}
 	}
 	return []voterMeasure{
-		{"median lag at 500 commits/s", "ms", atMost("ratio", 1.1), func(c *testcluster.Cluster, round int) (float64, error) {
-			lags, err := b.lagOn(ctx, c, 500, []int{1 + round%2}, 20*time.Microsecond)
+		{"median lag at 500 commits/s", "ms", func(c *testcluster.Cluster) (float64, error) {
+			lags, err := b.lagOn(ctx, c, 500, []int{1}, 20*time.Microsecond)
 			return percentiles(lags, time.Millisecond)["p50"], err
 		}},
-		{"durable commits, 1 client", "/s", atLeast("ratio", 0.9), durable("1")},
-		{"durable commits, 16 clients", "/s", atLeast("ratio", 0.9), durable("16")},
-		{"commits at full speed", "/s", atLeast("ratio", 0.9), func(c *testcluster.Cluster, _ int) (float64, error) {
+		{"durable commits, 1 client", "/s", durable("1")},
+		{"durable commits, 16 clients", "/s", durable("16")},
+		{"commits at full speed", "/s", func(c *testcluster.Cluster) (float64, error) {
 			return rate(c, "insert")
 		}},
 	}
