@@ -121,12 +121,12 @@ func (r *Roles) WithoutPrimary() time.Duration {
 	return uptime - time.Duration(r.sawPrimary.Load())
 }
 
-// introductionTime is how long after a start gossip may still be discovering the live members.
-const introductionTime = 10 * time.Second
+// gossipTime is how long gossip may take to discover the live members, or to spread a change.
+const gossipTime = 10 * time.Second
 
 // Unheard returns the names of the members of which this node knows nothing yet, because it has only just started.
 func (r *Roles) Unheard() (names []string) {
-	if time.Since(r.started) > introductionTime {
+	if time.Since(r.started) > gossipTime {
 		return nil
 	}
 	for _, m := range r.Cluster.State().Members() {
@@ -150,7 +150,10 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 	case primary == "" || !r.Cluster.Alive(id): // this node may be the one that is cut off
 		return api.RoleUnknown
 	}
-	if announced, _ := r.Cluster.Gossip(id); announced.Role == string(cluster.RoleFenced) {
+	// A deposed primary stays fenced if it cannot reach its successor. Every node announces that role briefly, when it
+	// starts (with epoch 0) and when it hands over.
+	announced, _ := r.Cluster.Gossip(id)
+	if announced.Role == string(cluster.RoleFenced) && announced.Epoch != 0 && time.Since(r.Cluster.State().Primary.Since) > gossipTime {
 		return api.RoleFenced
 	}
 	return api.RoleFollower
