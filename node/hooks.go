@@ -80,7 +80,7 @@ func (n *Node) stepDownOnHookFailure(ctx context.Context) {
 			continue
 		}
 		switchCtx, cancel := context.WithTimeout(ctx, stepDownTimeout)
-		err := n.cluster.Switchover(switchCtx, "")
+		err := n.others.SwitchToVoter(switchCtx, "")
 		cancel()
 		if err != nil {
 			n.log.Error("the promote hook failed, but this node stays primary because no other node can take over", "error", err)

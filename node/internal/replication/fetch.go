@@ -66,7 +66,7 @@ func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, hold
 		return fmt.Errorf("node %s has a file of %s with rows; it becomes primary once this node has adopted %s",
 			name, d.Name, own)
 	}
-	switchover := o.Cluster.Switchover
+	switchover := o.SwitchToVoter
 	if chosen || len(o.Cluster.State().Databases) == 0 {
 		switchover = o.Cluster.TransferPrimary
 	}
@@ -191,7 +191,16 @@ func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r clu
 // Pass a context that is canceled when this node stops being primary. The switchover then continues in the
 // background, because its last steps wait for the caller to return.
 func (o *Peers) HandOverTo(ctx context.Context, node string) error {
-	return handOver(ctx, node, o.Cluster.Switchover)
+	return handOver(ctx, node, o.SwitchToVoter)
+}
+
+// SwitchToVoter is a switchover that no operator has requested. It never moves the sole vote of two hosts, because
+// the failure of either host would meanwhile stop writes.
+func (o *Peers) SwitchToVoter(ctx context.Context, node string) error {
+	if o.Cluster.SoleVoter() {
+		return fmt.Errorf("switch over: %w", cluster.ErrSoleVoter)
+	}
+	return o.Cluster.Switchover(ctx, node)
 }
 
 func handOver(ctx context.Context, node string, switchover func(context.Context, string) error) error {
