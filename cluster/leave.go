@@ -8,7 +8,6 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promote"
 )
 
 // Remove removes the member with the given name or ID, and returns once the change is committed. It returns
@@ -65,7 +64,7 @@ func (c *Cluster) addSuccessorVoter(ctx context.Context) (done func(), err error
 	}
 	done = t.voters.Leave()
 	errs := []error{member.ErrSoleVoter}
-	for _, m := range c.successors(ctx) {
+	for _, m := range t.successors(ctx) {
 		err := t.voters.AwaitCaughtUp(ctx, func() error { return t.voters.AddVoter(ctx, m) })
 		if err == nil {
 			return done, nil
@@ -77,19 +76,17 @@ func (c *Cluster) addSuccessorVoter(ctx context.Context) (done func(), err error
 }
 
 // successors returns the other members that may become voter and primary, best first.
-func (c *Cluster) successors(ctx context.Context) (heirs []consensus.Member) {
-	nodes := c.State().Nodes
+func (t *primary) successors(ctx context.Context) (heirs []consensus.Member) {
+	nodes := t.c.State().Nodes
 	var ids []string
-	for _, m := range c.Raft.Configuration() {
-		if n := nodes[m.ID]; m.ID != c.Self() && !n.Nonvoter && !n.NoPromote {
+	for _, m := range t.c.Raft.Configuration() {
+		if n := nodes[m.ID]; m.ID != t.c.Self() && !n.Nonvoter && !n.NoPromote {
 			heirs, ids = append(heirs, m), append(ids, m.ID)
 		}
 	}
-	fitness := c.succession.Survey(ctx, ids)
-	merit := func(m consensus.Member) promote.Merit {
-		return promote.Merit{Full: fitness[m.ID].Full, Priority: nodes[m.ID].Priority}
-	}
-	slices.SortStableFunc(heirs, func(a, b consensus.Member) int { return merit(b).Compare(merit(a)) })
+	search := t.newSearch(false)
+	search.survey(ctx, ids)
+	slices.SortStableFunc(heirs, func(a, b consensus.Member) int { return search.compare(b.ID, a.ID) })
 	return heirs
 }
 

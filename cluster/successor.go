@@ -17,15 +17,32 @@ type successorSearch struct {
 	full     map[string]bool // whether a disk is full, by ID, for each voter that was queried
 	silent   map[string]bool // the voters that were queried in vain
 	declined map[string]bool // the voters that were chosen, but declined
+	// cannotArchive lists the members on which backups would stop.
+	cannotArchive []string
 }
 
-// survey asks the reachable voting hosts whether their disks are full, to help choose a switchover target. It
+// archiveData is optionally implemented by a [Data] that has an archive.
+type archiveData interface {
+	// CannotArchive returns, on the primary, the IDs of the members that report that they could not continue the
+	// archive.
+	CannotArchive() []string
+}
+
+func (t *primary) newSearch(leaving bool) *successorSearch {
+	return &successorSearch{term: t, leaving: leaving, full: map[string]bool{}, silent: map[string]bool{},
+		declined: map[string]bool{}}
+}
+
+// survey asks the reachable hosts whether their disks are full, to help choose a switchover target. It
 // skips hosts that it has already asked. A host that does not respond is assumed to have free space. That is
 // harmless, because the chosen host checks its own disks before it becomes primary and can pass the role on.
-func (s *successorSearch) survey(ctx context.Context) {
+func (s *successorSearch) survey(ctx context.Context, hosts []string) {
 	c := s.term.c
+	if data, ok := s.term.data.(archiveData); ok {
+		s.cannotArchive = data.CannotArchive()
+	}
 	var pending []string
-	for _, v := range c.VotingHosts() {
+	for _, v := range hosts {
 		switch _, queried := s.full[v]; {
 		case queried:
 		case v == c.Self():
@@ -55,8 +72,20 @@ func (s *successorSearch) merit(node string) promote.Merit {
 	return promote.Merit{Full: s.full[node], Priority: s.term.c.State().Nodes[node].Priority}
 }
 
+// compare returns a positive number if node a is the better successor. Nodes rank by free disk space, then by access
+// to the archive, then by priority.
+func (s *successorSearch) compare(a, b string) int {
+	if cannot := slices.Contains(s.cannotArchive, a); s.full[a] == s.full[b] && cannot != slices.Contains(s.cannotArchive, b) {
+		if cannot {
+			return -1
+		}
+		return 1
+	}
+	return s.merit(a).Compare(s.merit(b))
+}
+
 // choose returns the target of a switchover. If the caller names a target, choose only validates it. Otherwise
-// it picks the highest-ranked node that can take over. Nodes rank by free disk space, then by priority.
+// it picks the highest-ranked node that can take over.
 //
 // Right after an election, a node may seem to lag only because it has not reported yet. If waitForBest is set
 // and a higher-ranked node lags, choose fails, so that the caller can retry.
@@ -69,14 +98,14 @@ func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error
 	if wanted != "" {
 		return wanted, s.check(wanted, voters)
 	}
-	slices.SortStableFunc(voters, func(a, b string) int { return s.merit(b).Compare(s.merit(a)) })
+	slices.SortStableFunc(voters, func(a, b string) int { return s.compare(b, a) })
 	var errs []error
 	var late []string
 	for _, v := range voters {
 		if v == c.Self() {
 			continue
 		}
-		if waitForBest && len(late) > 0 && s.merit(late[0]).Compare(s.merit(v)) > 0 {
+		if waitForBest && len(late) > 0 && s.compare(late[0], v) > 0 {
 			break
 		}
 		err := s.check(v, voters)
@@ -124,9 +153,13 @@ func (s *successorSearch) checkEligible(node string, voters []string) error {
 			member.ErrInvalid)
 	case t.c.State().Nodes[node].NoPromote:
 		return fmt.Errorf("node %s: %w: it runs with --no-promote", name, member.ErrInvalid)
+	case !slices.Contains(voters, node) && t.c.State().Nodes[node].Nonvoter:
+		return fmt.Errorf("node %s: %w; it is a read replica, so choose another node", name, member.ErrNotVoter)
+	case !slices.Contains(voters, node) && len(voters) == 1:
+		return fmt.Errorf("node %s: %w; the other hosts vote once two of them have caught up, so check lsnode status",
+			name, member.ErrNotVoter)
 	case !slices.Contains(voters, node):
-		return fmt.Errorf("node %s: %w; it is a read replica or is still joining, so choose another node", name,
-			member.ErrNotVoter)
+		return fmt.Errorf("node %s: %w; it is still joining, so wait or choose another node", name, member.ErrNotVoter)
 	case s.declined[node]:
 		return fmt.Errorf("node %s: %w: it is shutting down or cannot write to its disk", name, member.ErrInvalid)
 	case !t.keeper.Fresh(node), s.silent[node] && !t.data.CaughtUp(node):

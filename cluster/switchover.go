@@ -13,19 +13,26 @@ import (
 	"github.com/lsnode/lsnode/internal/backoff"
 )
 
-// A switchover that names no target prefers a voter with free disk space and a high priority. It waits up to
+// A switchover that names no target prefers the voter that [successorSearch.compare] ranks highest. It waits up to
 // one lease duration for that voter to catch up, plus preferredWait unless the primary is leaving. Writes continue
 // meanwhile.
 const preferredWait = 2 * time.Second
 
 // Switchover makes another voter primary without losing a commit. The to argument is the target's name or ID.
-// If it is empty, Switchover chooses among the eligible, caught-up voters, preferring free disk space and then
-// a high priority. Switchover may be called on any node, and returns once the new primary is promoted.
+// If it is empty, Switchover chooses among the eligible, caught-up voters, preferring free disk space, then
+// access to the archive, then a high priority. Switchover may be called on any node, and returns once the new
+// primary is promoted.
+//
+// In a cluster of two hosts, only the primary votes. Switchover moves that vote too, and returns once the old
+// primary may be switched off.
 //
 // If the databases cannot be handed over, the old primary keeps its role. A target whose disk is full is
 // rejected while the primary or another eligible voter has free space.
 func (c *Cluster) Switchover(ctx context.Context, to string) error {
-	return c.requestSwitchover(ctx, to, c.switchover)
+	if err := c.requestSwitchover(ctx, to, c.switchover); err != nil {
+		return err
+	}
+	return c.awaitVoteMoved(ctx)
 }
 
 // StepDown hands the primary role to the best voter, because this primary is about to stop or leave the
@@ -122,15 +129,20 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (me
 	if err != nil {
 		return member.Empty{}, fmt.Errorf("switch over: %w", err)
 	}
-	target, search := "", &successorSearch{term: term, leaving: leaving, full: map[string]bool{}, silent: map[string]bool{},
-		declined: map[string]bool{}}
+	if heir, ok := c.secondHost(); ok && !leaving && (wanted == "" || wanted == heir.ID) {
+		defer term.voters.Leave()()
+		if err := term.shareVote(ctx, heir); err != nil {
+			return member.Empty{}, fmt.Errorf("switch over: %w", err)
+		}
+	}
+	target, search := "", term.newSearch(leaving)
 	preferUntil := time.Now().Add(c.Timing().Lease + preferredWait)
 	if leaving {
 		preferUntil = preferUntil.Add(-preferredWait)
 	}
 	for {
 		err = term.voters.AwaitCaughtUp(ctx, func() error {
-			search.survey(ctx)
+			search.survey(ctx, c.VotingHosts())
 			target, err = search.choose(wanted, time.Now().Before(preferUntil))
 			return err
 		})

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -58,10 +59,8 @@ type Voters struct {
 	termCtx  context.Context
 	mu       vtime.Mutex // held during a membership change
 	renewing []string    // the nodes that the Keeper asks to renew the lease; guarded by mu
-	// The leaving flag suspends most automatic voter changes while this node hands over the primary role. Such
-	// a change could make the successor a non-voter. For example, two voters are normally reduced to one,
-	// because two tolerate no failure.
-	leaving atomic.Bool
+	// leaving counts the calls of [Voters.Leave] that are in effect.
+	leaving atomic.Int32
 	// A node can become a voter only when it has every acknowledged commit. The primary sometimes delays new
 	// acknowledgements so that lagging nodes can reach that point. lastCatchUp is when the last such delay
 	// started, for rate limiting. Only Run's goroutine uses it.
@@ -99,12 +98,12 @@ func (vs *Voters) Settle() (resume func()) {
 // returned function is called. Such a change could make the successor a non-voter. For example, two voters are
 // normally reduced to one, because two tolerate no failure.
 func (vs *Voters) Leave() (stay func()) {
-	vs.leaving.Store(true)
-	return func() { vs.leaving.Store(false) }
+	vs.leaving.Add(1)
+	return sync.OnceFunc(func() { vs.leaving.Add(-1) })
 }
 
 // Leaving reports whether this node is handing the primary role to another node.
-func (vs *Voters) Leaving() bool { return vs.leaving.Load() }
+func (vs *Voters) Leaving() bool { return vs.leaving.Load() > 0 }
 
 // Change runs a callback that changes the Raft membership. Only one change runs at a time. Afterwards, lease
 // renewals go to the new set of members. Change returns [member.ErrNoPrimary] if the term has ended or the
@@ -361,7 +360,7 @@ func (vs *Voters) adjust(ctx context.Context) error {
 	switch {
 	case len(voters) == 1 && len(ready) < 2:
 		return nil
-	case vs.leaving.Load():
+	case vs.Leaving():
 		return nil
 	case len(voters) == 2 && len(ready) == 0:
 		for _, v := range voters {
@@ -487,6 +486,9 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.member.Patience())
 	defer cancel()
 	err := vs.Change(ctx, func(ctx context.Context, since uint64) error {
+		if vs.Leaving() && !vs.member.State().Nodes[id].Nonvoter {
+			return errors.New("a switchover has started") // the node may be its target
+		}
 		if err := vs.MajorityOf(member.VotersBut(vs.member.Raft.Configuration(), id)); err != nil {
 			return err
 		}
