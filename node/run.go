@@ -211,7 +211,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.proxies = app.NewProxies(n.app, n.Sync)
 	n.deployer = app.NewDeployer(n.app, n.proxies)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
-	n.shared.ForgetSQL = n.sql.Forget
+	n.shared.ForgetSQL, n.shared.OriginalMode = n.sql.Forget, n.originalMode
 	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)
 	n.follower = replication.NewFollower(n.roles, func(ctx context.Context, name string) (*restore.Point, error) {
 		return n.archives().FindSeed(ctx, name)
@@ -320,6 +320,7 @@ func (n *Node) registerHandlers() error {
 	n.handleDeletions()
 	n.handleShutdowns()
 	n.cluster.Server.Handle(methodWritable, member.Method(n.handleWritable))
+	n.cluster.Server.Handle(methodFileMode, member.Method(n.handleFileMode))
 	ends := &quorum.Responder{Shared: n.shared, Ends: n.heartbeats.Ends, OnHeartbeat: n.heartbeats.Receive,
 		Inventory: n.others.Inventory}
 	ends.Handle(n.cluster.Server)

@@ -96,8 +96,8 @@ type Config struct {
 	Expect int
 	Timing string // lease and election timing: adaptive ("auto") or fixed ("lan", "wan"); default auto
 	// FileMode holds the permission bits of replicas and their -wal and -shm files. The default, 0644, applies
-	// only to newly created replicas. Any other value is also applied to existing database files, including the
-	// primary's.
+	// only to newly created replicas, less the permissions that the primary's file lacks. Any other value is also
+	// applied to existing database files, including the primary's.
 	FileMode os.FileMode
 	// FileGroup is the group, by name or number, that is set on database files. By default an existing file
 	// keeps its group, and a new replica gets the process's group.

@@ -36,6 +36,10 @@ func (d *Database) RebuildFromOlder(ctx context.Context, authority walstream.Epo
 	if at, _ := d.TXLog.Floor(d.Name, txn.Post); at != txn.Post {
 		return fmt.Errorf("rebuild %s: the local log does not continue from the other replica's position %s", d.Path, txn.Post)
 	}
+	options, err := d.CreateOptions(ctx)
+	if err != nil {
+		return err
+	}
 	release, err := d.Gate.Enter(authority)
 	if err != nil {
 		return err
@@ -45,7 +49,7 @@ func (d *Database) RebuildFromOlder(ctx context.Context, authority walstream.Epo
 		defer d.removeSpools()
 		return d.repairWithLog(ctx, have, txn)
 	}
-	if err := d.buildReplica(ctx, txn, spool); err != nil {
+	if err := d.buildReplica(ctx, txn, spool, options); err != nil {
 		return err
 	}
 	d.removeSpools()

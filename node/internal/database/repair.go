@@ -259,7 +259,11 @@ func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch,
 		return err
 	}
 	defer spool.Close()
-	if err := d.createFrom(ctx, authority, txn, spool); err != nil {
+	options, err := d.CreateOptions(ctx)
+	if err != nil {
+		return err
+	}
+	if err := d.createFrom(ctx, authority, txn, spool, options); err != nil {
 		return err
 	}
 	return spool.Remove()
@@ -269,6 +273,10 @@ func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch,
 // and must reopen the path.
 func (d *Database) replaceReplica(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
 	spool *pull.Spool) error {
+	options, err := d.CreateOptions(ctx)
+	if err != nil {
+		return err
+	}
 	if err := d.Replica().Retire(); err != nil {
 		return err
 	}
@@ -280,18 +288,18 @@ func (d *Database) replaceReplica(ctx context.Context, authority walstream.Epoch
 			return err
 		}
 	}
-	return d.createFrom(ctx, authority, txn, spool)
+	return d.createFrom(ctx, authority, txn, spool, options)
 }
 
 func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
-	spool *pull.Spool) error {
+	spool *pull.Spool, options apply.CreateOptions) error {
 	release, err := d.Gate.Enter(authority)
 	if err != nil {
 		return err
 	}
 	defer release()
 	d.Progress.Expect(txn.Post)
-	if err := d.buildReplica(ctx, txn, spool); err != nil {
+	if err := d.buildReplica(ctx, txn, spool, options); err != nil {
 		return err
 	}
 	if err := d.restartLog(ctx, txn, 0); err != nil {
@@ -303,7 +311,8 @@ func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, tx
 // buildReplica turns a complete download of the database into a replica, including its page checksums and other
 // bookkeeping files. If possible, the downloaded file itself becomes the replica, which avoids a copy.
 // buildReplica closes the download.
-func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *pull.Spool) (err error) {
+func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *pull.Spool,
+	options apply.CreateOptions) (err error) {
 	if err := d.prepareForReplica(); err != nil {
 		return err
 	}
@@ -312,7 +321,6 @@ func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *
 		return err
 	}
 	defer func() { err = errors.Join(err, table.Close()) }()
-	options := d.Create
 	options.Table, options.StatePath, options.From = table, d.AppliedPath(), spool.File()
 	err = apply.CreateWith(ctx, d.Target(), options, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
 		spool.SumsInto(table, txn.PageCount)

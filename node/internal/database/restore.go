@@ -69,7 +69,10 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		release = func() {}
 	)
 	defer func() { release() }()
-	options := d.Create
+	options, err := d.CreateOptions(ctx)
+	if err != nil {
+		return err
+	}
 	options.StatePath = d.AppliedPath()
 	err = apply.CreateWith(ctx, d.Target(), options, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
 		h, sums, err := p.Write(ctx, w, sqlitefile.MarkFenced, d.ReportRestore)

@@ -72,6 +72,8 @@ type Shared struct {
 	// FirstTXID returns the TXID with which a new database starts. It is above 1 if a deleted database had the
 	// name. It may be nil.
 	FirstTXID func(name string) walstream.TXID
+	// OriginalMode returns the permissions of a database's file on another node, or 0 if they are unknown. It may be nil.
+	OriginalMode func(ctx context.Context, name string) (os.FileMode, error)
 	// ForgetSQL makes the SQL worker close its pooled connections to the file at path. It may be nil.
 	ForgetSQL func(ctx context.Context, path string) error
 	Nominees  Nominees
