@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -33,6 +34,37 @@ func TestRunSuggestsChown(t *testing.T) {
 	n1.stop()
 	child := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^TestRunSuggestsChown$")
 	child.Env, child.Dir = append(os.Environ(), env+"="+filepath.Join(dir, "n1")), dir
+	child.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+	if out, err := child.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
+// A user who cannot open the database creates no cluster, so the right user can start afresh.
+func TestRunFailsWithoutAccessToDatabase(t *testing.T) {
+	const env = "TEST_DIR_OF_PRIVATE_DATABASE"
+	if dir := os.Getenv(env); dir != "" { // true in the child process that this test starts as another user
+		ctx, cancel := context.WithTimeout(t.Context(), dbtest.Soon)
+		defer cancel()
+		data := filepath.Join(dir, "home", "data")
+		err := Run(ctx, Config{Name: "n1", DataDir: data, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0",
+			Databases: []Database{{Path: filepath.Join(dir, "app.db")}}})
+		if cluster, _ := ClusterOf(data); err == nil || !strings.Contains(err.Error(), "access is denied") || cluster != "" {
+			t.Fatalf("run: %v; cluster %q", err, cluster)
+		}
+		return
+	}
+	if os.Geteuid() != 0 {
+		testenv.Missing(t, testenv.Root, "changing the user needs root")
+	}
+	t.Parallel()
+	dir := testenv.PublicDir(t)
+	dbtest.Must(t, os.Chmod("/proc/self/exe", 0o755)) // The linker applies the umask.
+	dbtest.CreateTable(t, filepath.Join(dir, "app.db"))
+	dbtest.Must(t, os.Mkdir(filepath.Join(dir, "home"), 0o700))
+	dbtest.Must(t, os.Chown(filepath.Join(dir, "home"), 65534, 65534))
+	child := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^TestRunFailsWithoutAccessToDatabase$")
+	child.Env, child.Dir = append(os.Environ(), env+"="+dir), dir
 	child.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	if out, err := child.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)

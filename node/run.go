@@ -250,7 +250,7 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 		return err
 	}
 	if n.cluster.Fresh() {
-		if err := n.http.checkPortsFree(); err != nil {
+		if err := errors.Join(n.http.checkPortsFree(), n.checkAccess(ctx)); err != nil {
 			return err
 		}
 		if len(n.cfg.Peers) > 0 {
@@ -293,6 +293,7 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	n.recordPaths()
 	if n.cfg.NATS != "" {
 		if err := n.stream.OpenSealer(); err != nil {
 			return err

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,9 +28,8 @@ func (n *Node) logStartup() {
 	}
 }
 
-// logWhenReady waits until the node is the primary, or a follower or witness that is ready. It then logs the
-// URL of the status page. If the node is the only member and is not embedded, it also logs the command with
-// which another host can join.
+// logWhenReady waits until the node is ready, and then logs the URL of the status page. If the node is the only member
+// and is not embedded, it also logs the command with which another host can join.
 func (n *Node) logWhenReady(ctx context.Context) error {
 	for retry := new(backoff.Backoff); !n.settled(); {
 		if !retry.Wait(ctx) {
@@ -81,12 +81,14 @@ func (n *Node) logReplicaPaths(ctx context.Context) {
 	}
 }
 
-// settled reports whether this node is the primary, or a follower or witness that is ready. A primary
-// counts even if the application has not created its databases yet.
+// settled reports whether this node is ready. A primary counts even if the application has not created its databases
+// yet.
 func (n *Node) settled() bool {
 	switch n.roles.Reported() {
 	case api.Role(cluster.RolePrimary):
-		return true
+		err := n.Ready()
+		unready, ok := errors.AsType[*api.Error](err)
+		return err == nil || ok && len(unready.Unmade) > 0
 	case api.Role(cluster.RoleFollower), api.RoleWitness:
 		return n.Ready() == nil
 	}

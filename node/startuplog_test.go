@@ -3,10 +3,12 @@ package node
 import (
 	"bytes"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
@@ -60,4 +62,22 @@ func testFirstStartExplainsItself(t *testing.T) {
 	if got := log.String(); strings.Count(got, "waiting for the application") != 1 {
 		t.Errorf("it says again and again that it waits:\n%s", got)
 	}
+}
+
+func TestPrimaryIsNotReadyWhileDatabaseIsRefused(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		var log syncBuffer
+		dir := t.TempDir()
+		path := filepath.Join(dir, "app.db")
+		dbtest.Must(t, os.WriteFile(path, []byte(strings.Repeat("no database", 100)), 0o600))
+		r := startWith(t, Config{Name: "n1", DataDir: filepath.Join(dir, "data"), Databases: []Database{{Path: path}},
+			Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		r.waitFor("the refusal", func() bool { return r.state("app") == api.StateRefused })
+		if time.Sleep(10 * time.Second); strings.Contains(log.String(), "msg=ready") {
+			t.Fatalf("the node claims to be ready:\n%s", &log)
+		}
+		dbtest.Must(t, os.Remove(path))
+		dbtest.CreateTable(t, path)
+		r.waitFor("readiness", func() bool { return strings.Contains(log.String(), "msg=ready") })
+	})
 }

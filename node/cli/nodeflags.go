@@ -170,6 +170,9 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		}
 		cfg.Databases = append(cfg.Databases, db)
 	}
+	if f.DataDir == "" {
+		return cfg, a.checkNoOtherNode(cfg)
+	}
 	return cfg, nil
 }
 
