@@ -18,6 +18,7 @@
 #   --env FILE           a .env file with variables for lsnode and the application
 #   --token TOKEN        the token of a lost cluster, to recover it from --archive on empty hosts
 #   --adopt-archive      recover from --archive although the token is lost too
+#   --replace            rename a new host's file that is not a replica; applies to this run only
 #   --SETTING VALUE      any other flag of "lsnode setup", such as --timing wan
 #
 # All hosts are checked before any is changed. Settings that you omit stay unchanged, and a new or
@@ -65,7 +66,7 @@ on() { $ssh "$1" "sh -c $(quote "[ \$(id -u) = 0 ] || exec sudo -n sh -c $(quote
 store() { eval "host$1=\$host address$1=\$address role$1=\$role file$1=\$file staged$1=\$staged"; }
 load() { eval "host=\$host$1 address=\$address$1 role=\$role$1 file=\$file$1 staged=\$staged$1"; }
 
-settings='' env='' token='' port=7400 deploying='' per_host='' all='' count=0
+settings='' env='' token='' port=7400 deploying='' per_host='' once='' all='' count=0
 while [ $# -gt 0 ]; do
 	case $1 in
 	-h | --help) sed -n '2,/^set -eu/s/^# \{0,1\}//p' "$0" && exit ;;
@@ -101,6 +102,7 @@ while [ $# -gt 0 ]; do
 		continue
 		;;
 	--token) token=$value && continue ;;
+	--replace | --adopt-archive) once="$once $(quote "$flag=$value")" ;;
 	--listen) port=${value##*:} ;;
 	--name | --advertise) per_host=$flag ;;
 	--exec | --exec-primary | --exec-dir | --exec-health | --exec-env-file) deploying=yes ;;
@@ -264,9 +266,23 @@ The new release is still running on:$deployed. Fix the error and run the same co
 	fail "${host#*@}: ${output#lsnode: }"
 }
 
-# await [FLAG] waits until the lsnode service on $host is ready, and stores a summary in $output.
+# await [FLAGS] waits until the lsnode service on $host is ready, and stores a summary in $output.
+# After a failure it shows the last error of the other hosts too, because the cause may be there.
 await() {
-	output=$(on "$host" "lsnode setup --await ${1:-} 2>&1" </dev/null) || fail "${host#*@}: ${output#lsnode: }"
+	output=$(on "$host" "lsnode setup --await ${1:-} 2>&1" </dev/null) && return
+	failed=$host
+	for n in $all; do
+		load "$n"
+		[ "$host" = "$failed" ] || report "$host" "$(last_error)" >&2
+	done
+	fail "${failed#*@}: ${output#lsnode: }"
+}
+
+# last_error prints the health of $host and, unless it is ready, the last warning or error in its log.
+last_error() {
+	on "$host" 'lsnode health --data-dir /var/lib/lsnode 2>&1 ||
+		journalctl --unit=lsnode --lines=500 --output=cat --no-pager | grep -E "^lsnode: |\"level\":\"(WARN|ERROR)\"" | tail -n 1' \
+		</dev/null 2>&1 | sed 's/^lsnode: //'
 }
 
 # with_role ROLE prints the numbers of the hosts whose role is ROLE.
@@ -349,7 +365,7 @@ fi
 
 for i in $all; do # check every host again: only the primary checks the archive, and the primary may have changed
 	load "$i"
-	await
+	await "$once" # also removes the settings that are meant for one run
 	report "$host" "$output"
 done
 on "$host" 'lsnode status --data-dir /var/lib/lsnode' </dev/null

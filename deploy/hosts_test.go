@@ -371,3 +371,40 @@ func TestHostsCorrectsToken(t *testing.T) {
 		t.Errorf("the node was stopped %d times:\n%s", h.stops(names[0]), output)
 	}
 }
+
+// Only the last wait on each host removes --replace from its settings, and a failure shows the other hosts' errors.
+func TestHostsAwait(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "runs hosts.sh several times")
+	h := newHosts(t)
+	argv := []string{"--user", "root", "--db", "/opt/app/app.db", "--replace", names[0], names[1]}
+	h.writeFile("bin/lsnode", "#!/bin/sh\ncase \"$*\" in *--await*) echo \"$*\" >>/etc/waits ;; esac\n"+stubCommands["lsnode"]+"\n", 0o755)
+	h.mustRun(argv...)
+	if got := read(t, filepath.Join(h.dir, names[1], "etc/waits")); got != "setup --await\nsetup --await --replace=true\n" {
+		t.Errorf("the waits are:\n%s", got)
+	}
+
+	h.writeFile("bin/lsnode", "#!/bin/sh\ncase \"$*\" in health* | *--await*) echo lsnode: not ready; exit 1 ;; esac\nexec /mnt/program \"$@\"\n", 0o755)
+	h.writeFile("bin/journalctl", "#!/bin/sh\ncat /etc/journal\n", 0o755)
+	h.writeFile(names[1]+"/etc/journal", `{"level":"WARN","msg":"old"}`+"\n"+`{"level":"WARN","msg":"the cause"}`+"\n"+`{"level":"INFO"}`+"\n", 0o644)
+	output, err := h.run("", argv...)
+	if want := names[1] + ": not ready\n" + `{"level":"WARN","msg":"the cause"}` + "\nhosts.sh: " + names[0] + ": not ready\n"; err == nil ||
+		!strings.HasSuffix(output, want) {
+		t.Errorf("%v:\n%s", err, output)
+	}
+}
+
+// "lsnode setup --await --replace" removes the setting once a real node is ready.
+func TestAwaitRemovesReplace(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "runs hosts.sh and a node")
+	h := newHosts(t)
+	h.writeFile("bin/lsnode", "#!/bin/sh\ncase \"$*\" in health*) exit 1 ;; status* | *--await*) exit ;; esac\nexec /mnt/program \"$@\"\n", 0o755)
+	h.mustRun("--user", "root", "--db", "/opt/app/app.db", "--replace", names[0])
+	before := h.files(names[0])["lsnode/lsnode.yml"]
+	runTool(t, ".", "", "env", "HOSTS="+h.dir, "testdata/ssh", names[0], `/mnt/program join --config /etc/lsnode/lsnode.yml &
+		/mnt/program setup --await --replace; status=$?; kill $!; wait; exit $status`)
+	if after := h.files(names[0])["lsnode/lsnode.yml"]; after == before || after != strings.Replace(before, "replace: true\n", "", 1) {
+		t.Errorf("before:\n%s\nafter:\n%s", before, after)
+	}
+}

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -286,7 +287,47 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 			all = append(all, one)
 		}
 	}
-	return all, nil
+	return s.withoutNeedlessReplace(all), nil
+}
+
+// withoutNeedlessReplace omits the "replace" setting on a running node that refuses no file and gets no new
+// database. That node would restart for nothing.
+func (s *service) withoutNeedlessReplace(changed []systemd.Setting) []systemd.Setting {
+	i := slices.IndexFunc(changed, func(one systemd.Setting) bool {
+		return one.Key == "replace" && slices.Equal(one.Values, []string{"true"})
+	})
+	if i < 0 || slices.ContainsFunc(changed, func(one systemd.Setting) bool { return strings.HasPrefix(one.Key, "db") }) {
+		return changed
+	}
+	ctx, cancel := context.WithTimeout(s.app.ctx, peerProbeTimeout)
+	defer cancel()
+	client, err := api.LocalClient(s.value("data-dir"))
+	if err != nil {
+		return changed
+	}
+	st, err := client.Status(ctx)
+	if err != nil || slices.ContainsFunc(st.Databases, func(db api.Database) bool { return db.State == api.StateRefused }) {
+		return changed
+	}
+	return slices.Delete(changed, i, i+1)
+}
+
+// unset removes the marked keys from the configuration file, without restarting the node.
+func (s *service) unset(keys map[string]bool) error {
+	var remove []systemd.Setting
+	for key, marked := range keys {
+		if marked && s.value(key) != "" {
+			remove = append(remove, systemd.Setting{Key: key, Remove: true})
+		}
+	}
+	if len(remove) == 0 {
+		return nil
+	}
+	text, err := systemd.Edit(s.text, remove)
+	if err != nil {
+		return err
+	}
+	return systemd.File{Path: serviceConfig, Text: text, Mode: 0o644}.Write()
 }
 
 // replicatedDatabases returns the databases that the configuration file lists.

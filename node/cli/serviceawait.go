@@ -11,11 +11,15 @@ import (
 	"net"
 	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/replication/initial"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
 // Limits of "lsnode setup --await".
@@ -27,8 +31,8 @@ const (
 )
 
 // await waits up to serviceTimeout for the lsnode service to pass checkService, and prints that check's
-// summary. It fails early if the service has stopped, or if the node or the application keeps exiting. If
-// nodeOnly is set, it does not wait for the application.
+// summary. It fails early if the service has stopped, if the node or the application keeps exiting, or if a
+// database is refused permanently. If nodeOnly is set, it does not wait for the application.
 func (s *service) await(nodeOnly bool) error {
 	checked, err := s.app.checkFile(serviceConfig, s.environment.Variables())
 	if err != nil {
@@ -53,7 +57,9 @@ func (s *service) await(nodeOnly bool) error {
 		if cause == nil || ctx.Err() == nil {
 			cause = err
 		}
-		switch {
+		switch refusal := finalRefusal(ctx, cfg); {
+		case refusal != nil:
+			return refusal
 		case errors.Is(err, errApplicationFailing):
 			return withJournal(err)
 		case !systemd.Active():
@@ -69,6 +75,27 @@ func (s *service) await(nodeOnly bool) error {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// finalReasons are the reasons for refusing a database that only the operator can remove.
+var finalReasons = []string{dbfile.ErrUnrecognised.Error(), initial.Conflict, string(sqlitedb.NoAccess),
+	string(sqlitedb.NotDatabase), string(sqlitedb.Encrypted), string(sqlitedb.NotRegular), string(sqlitedb.TooNew)}
+
+// finalRefusal returns an error if the running node refuses a configured database for one of the finalReasons.
+func finalRefusal(ctx context.Context, cfg node.Config) error {
+	client, err := api.LocalClient(cfg.DataDir)
+	if err != nil {
+		return nil
+	}
+	st, _ := client.Status(ctx) // a node that does not respond has refused nothing
+	for _, db := range st.Databases {
+		configured := slices.ContainsFunc(cfg.Databases, func(d node.Database) bool { return d.Name == db.Name })
+		final := slices.ContainsFunc(finalReasons, func(reason string) bool { return strings.Contains(db.Error, reason) })
+		if db.State == api.StateRefused && configured && final {
+			return fmt.Errorf("the node refuses database %s: %s", db.Name, printable(db.Error))
+		}
+	}
+	return nil
 }
 
 // errApplicationFailing means that the application or the job worker has failed several times in a row.

@@ -20,9 +20,11 @@ import (
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/replication"
 )
 
 // Time limits for the checks that use the network.
@@ -101,6 +103,19 @@ func (s *service) checkPorts(cfg node.Config) error {
 		}
 	}
 	return nil
+}
+
+// checkExistingFiles returns an error if this host is about to join a cluster that would refuse its database files.
+func (s *service) checkExistingFiles(cfg node.Config) error {
+	token, err := secure.ParseToken(s.token)
+	if err != nil || s.member || cfg.Replace || cfg.Witness {
+		return err
+	}
+	var errs []error
+	for _, db := range cfg.Databases {
+		errs = append(errs, replication.CheckFileBeforeJoin(s.app.ctx, token, cfg.Peers, db))
+	}
+	return errors.Join(errs...)
 }
 
 // checkApplication finds mistakes that would prevent the application from starting.

@@ -25,7 +25,7 @@ type setupCmd struct {
 	Env      string   `help:"Add the variables in this .env file, such as archive credentials, to the service's environment. LSNODE_TOKEN in the file sets the cluster token. Use - for standard input." placeholder:"FILE" group:"Service:"`
 	Writable []string `help:"Let the application write to this directory, which is created if necessary. Repeatable; replaces the previous list. Database directories, /srv and /mnt are always allowed." placeholder:"DIR" sep:"none" group:"Service:"`
 	Check    bool     `help:"Check the settings, the peers and the archive credentials, and change nothing." group:"Service:"`
-	Await    bool     `help:"Wait until the node, the archive and the application are ready, and change nothing." group:"Service:"`
+	Await    bool     `help:"Wait until the node, the archive and the application are ready. With --replace or --adopt-archive, then remove that setting." group:"Service:"`
 
 	// The remaining flags are internal and do not appear in --help. They are for deploy/hosts.sh and for
 	// subprocesses of "lsnode setup".
@@ -58,7 +58,9 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 	case c.Export:
 		err = s.export()
 	case c.Await:
-		err = s.await(c.NodeOnly)
+		if err = s.await(c.NodeOnly); err == nil {
+			err = s.unset(map[string]bool{"replace": c.Replace, "adopt-archive": c.AdoptArchive})
+		}
 	default:
 		err = c.configure(s, k)
 	}
@@ -122,7 +124,9 @@ func (c *setupCmd) configure(s *service, k *kong.Context) error {
 	}
 	summary := "checks passed"
 	if c.Check {
-		err = checkPeers(s.app.ctx, plan.config.Advertise, c.peers())
+		if err = checkPeers(s.app.ctx, plan.config.Advertise, c.peers()); err == nil {
+			err = s.checkExistingFiles(plan.config)
+		}
 	} else {
 		summary, err = s.apply(plan, c.NodeOnly)
 	}

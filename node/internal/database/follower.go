@@ -201,6 +201,8 @@ func (f *Follower) runOnce(ctx context.Context) error {
 		if _, err = f.Database.Settle(ctx, f.Upstream.timeline()); err == nil {
 			repair, err = true, f.Database.Replica().Forget(ctx)
 		}
+	} else if errors.Is(err, dbfile.ErrForeign) && f.lookedUp {
+		err = fmt.Errorf("%w (%w)", err, dbfile.ErrUnrecognised)
 	}
 	release()
 	if repair {

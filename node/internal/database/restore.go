@@ -190,9 +190,15 @@ func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
 // FileChecksum returns the checksum of the file at the database's path, which it does not change. The database must be
 // closed.
 func (d *Database) FileChecksum(ctx context.Context) (walstream.Checksum, error) {
+	return ChecksumOf(ctx, d.Path, d.Embedded)
+}
+
+// ChecksumOf returns the checksum of a database file, and blocks its writers meanwhile. Set shared if the application
+// runs in this process.
+func ChecksumOf(ctx context.Context, path string, shared bool) (walstream.Checksum, error) {
 	locking, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	f, err := sqlitedb.Freeze(locking, d.Path, d.Embedded)
+	f, err := sqlitedb.Freeze(locking, path, shared)
 	if err != nil {
 		return 0, err
 	}

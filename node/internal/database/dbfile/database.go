@@ -42,6 +42,8 @@ var (
 	// of the database.
 	ErrForeign = errors.New("the file already exists and is not a known replica of this cluster; " +
 		"move it away, or start with --replace, which renames it")
+	// ErrUnrecognised accompanies ErrForeign once a comparison has shown that the file cannot become the replica.
+	ErrUnrecognised = errors.New("its content matches no state in the primary's log")
 	// ErrDeposed indicates that this node may not act as primary in the given epoch, for example because its
 	// lease has expired or its term has ended.
 	ErrDeposed = errors.New("the lease has ended")

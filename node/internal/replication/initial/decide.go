@@ -9,6 +9,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
 
+// Conflict starts the error of a database whose initial content the operator must choose.
+const Conflict = "the hosts have different files"
+
 // host describes one member's existing SQLite file, if any. When a database is added to the cluster, the
 // primary builds a host for each member that stores databases. It then selects one of their files as the
 // initial content.
@@ -64,7 +67,7 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 		}
 	}
 	if slices.ContainsFunc(files, func(h host) bool { return h.File.Checksum != files[0].File.Checksum }) {
-		return verdict{conflict: true, wait: "the hosts have different files, and none accepts writes until you " +
+		return verdict{conflict: true, wait: Conflict + ", and none accepts writes until you " +
 			"choose one: " + describe(files) + "; the other files are then renamed to *.replaced-TIME"}
 	}
 	if why := incomplete(hosts, pending); why != "" && !chosen {

@@ -1,0 +1,155 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/host/pathowner"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
+)
+
+// runningNode is a single node that serves the database app, which has rows.
+type runningNode struct {
+	data, db string
+	client   *api.Client
+	stop     func()
+}
+
+func startRunningNode(t *testing.T) runningNode {
+	dir := t.TempDir()
+	n := runningNode{data: filepath.Join(dir, "data"), db: filepath.Join(dir, "app.db")}
+	mustSQL(t, n.db, "PRAGMA journal_mode=wal; CREATE TABLE t(x); INSERT INTO t VALUES('original')")
+	cmd, _ := startProgram(t, "run", "--data-dir", n.data, "--db", n.db, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	await(t, "become ready", func(ctx context.Context) (err error) {
+		if n.client, err = api.LocalClient(n.data); err != nil {
+			return err
+		}
+		return n.client.Ready(ctx)
+	})
+	n.stop = func() {
+		if err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return n
+}
+
+func (n runningNode) address(t *testing.T) string {
+	st, err := n.client.Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return st.Nodes[0].Address
+}
+
+func mustSQL(t *testing.T, path, sql string) {
+	t.Helper()
+	if out, err := sqlite(t, path, sql); err != nil {
+		t.Fatal(out, err)
+	}
+}
+
+func TestDefaultDataDirRefusesDatabaseOfAnotherNode(t *testing.T) {
+	t.Parallel()
+	first := startRunningNode(t)
+	first.stop()
+	check := func(a *app, args string, refused bool) {
+		t.Helper()
+		_, parsed, err := a.parse(strings.Fields(args))
+		if err == nil {
+			_, err = parsed.node(a)
+		}
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "--data-dir "+first.data) {
+			t.Errorf("%s: %v", args, err)
+		}
+	}
+	otherUser := func() *app { return hostApp(t, filepath.Join(t.TempDir(), "lsnode"), t.TempDir()) }
+
+	// The system's data directory is found by its own state, which earlier versions have too.
+	if found := hostApp(t, first.data, "").dataDirsThatRecord(node.Database{Name: "app", Path: first.db}); len(found) != 1 {
+		t.Errorf("the file is recorded in %q", found)
+	}
+	another := filepath.Join(t.TempDir(), "app.db")
+	mustSQL(t, another, "CREATE TABLE t(x)")
+	if found := hostApp(t, first.data, "").dataDirsThatRecord(node.Database{Name: "app", Path: another}); found != nil {
+		t.Errorf("another file is recorded in %q", found)
+	}
+
+	if err := unix.Setxattr(filepath.Dir(first.db), "user.probe", nil, 0); err != nil {
+		t.Skipf("the file system has no extended attributes: %v", err)
+	}
+	check(otherUser(), "run --db "+first.db, true)
+	check(otherUser(), "join --peers a --db other="+first.db, true)
+	check(otherUser(), "run --db "+another, false)
+	check(otherUser(), "run --db "+first.db+" --data-dir "+t.TempDir(), false)
+	check(hostApp(t, first.data, t.TempDir()), "run --db "+first.db, false)
+	tenants := t.TempDir()
+	pathowner.Set(pathowner.AllOf(tenants), first.data)
+	check(otherUser(), "run --db-dir "+tenants, true)
+	if err := os.RemoveAll(first.data); err != nil {
+		t.Fatal(err)
+	}
+	check(otherUser(), "run --db "+first.db, false)
+}
+
+// The check of setup predicts whether a joining node refuses a file, and the wait ends when the node does.
+func TestSetupFindsRefusedFile(t *testing.T) {
+	t.Parallel()
+	first := startRunningNode(t)
+	token, peer := filepath.Join(first.data, secure.TokenFile), first.address(t)
+	s := &service{app: &app{ctx: t.Context()}, token: strings.TrimSpace(readFile(t, token))}
+	dir := t.TempDir()
+	foreign, rowless, copied := filepath.Join(dir, "foreign.db"), filepath.Join(dir, "rowless.db"), filepath.Join(dir, "copy.db")
+	mustSQL(t, foreign, "CREATE TABLE t(x); INSERT INTO t VALUES('default settings')")
+	mustSQL(t, rowless, "CREATE TABLE t(x)")
+	writeFile(t, copied, readFile(t, first.db))
+	content := []byte(readFile(t, foreign))
+	joining := func(name, path string) node.Config {
+		return node.Config{DataDir: filepath.Join(dir, "data"), Peers: []string{peer}, Databases: []node.Database{{Name: name, Path: path}}}
+	}
+	replacing := joining("app", foreign)
+	replacing.Replace = true
+	for _, cfg := range []node.Config{joining("app", rowless), joining("app", copied), joining("app", foreign+".missing"),
+		joining("new", foreign), replacing} {
+		if err := s.checkExistingFiles(cfg); err != nil {
+			t.Errorf("%v: %v", cfg.Databases, err)
+		}
+	}
+	cfg := joining("app", foreign)
+	if err := s.checkExistingFiles(cfg); err == nil || !strings.Contains(err.Error(), foreign) {
+		t.Errorf("the check of a foreign file: %v", err)
+	}
+	if !bytes.Equal(content, []byte(readFile(t, foreign))) {
+		t.Error("the check has changed the file")
+	}
+
+	startProgram(t, "join", "--name", "n2", "--data-dir", cfg.DataDir, "--db", "app="+foreign, "--peers", peer, "--token-file", token,
+		"--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	await(t, "the refusal", func(ctx context.Context) error {
+		if err := finalRefusal(ctx, cfg); err == nil || !strings.Contains(err.Error(), foreign) {
+			return errors.Join(errors.New("no final refusal"), err)
+		}
+		return nil
+	})
+
+	// Only the node that refuses a file restarts for --replace.
+	for dataDir, want := range map[string]int{first.data: 0, cfg.DataDir: 1} {
+		s.values = map[string]fileValue{"data-dir": {values: []string{dataDir}}}
+		if got, err := s.changedSettings([]systemd.Setting{{Key: "replace", Values: []string{"true"}}}); len(got) != want || err != nil {
+			t.Errorf("--replace changes %v in %s: %v", got, dataDir, err)
+		}
+	}
+}
