@@ -5,6 +5,15 @@
 #   kubectl apply -f deploy/kubernetes.yaml
 #   kubectl exec lsnode-0 -c lsnode -- /usr/local/bin/lsnode status
 #
+# The pods become ready only once the database exists. Without an application, create it in the
+# pod that the status names as primary:
+#
+#   kubectl debug PRIMARY -i --image=busybox --target=lsnode -- touch /proc/1/root/srv/app/app.db
+#   kubectl exec PRIMARY -c lsnode -- /usr/local/bin/lsnode sql app "CREATE TABLE notes (note)"
+#
+# Before each later apply, run "kubectl wait --for=condition=Ready" on the three pods, because a
+# rollout deletes a voter even while another is unready.
+#
 # All pods are identical, and bootstrap one cluster once three are running. The volumes must be
 # block storage, because SQLite's WAL does not work on network file systems.
 #
