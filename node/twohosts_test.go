@@ -66,11 +66,14 @@ func TestTwoHostsSwitchOver(t *testing.T) {
 func TestTwoHostsKeepVoteFromDeadHost(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		l, first, second := newPair(t, time.Millisecond)
+		l.readOnly = true // an idle host still counts as caught up after its death
+		l.pass(2 * time.Second)
 		term := l.term
 		second.crash(true)
-		if err := l.switchOver(first, "n2"); err == nil || errors.Is(err, api.ErrNoPrimary) {
+		if err := l.switchOver(first, ""); err == nil || errors.Is(err, api.ErrNoPrimary) {
 			l.fail("switch over: %v", err)
 		}
+		l.readOnly = false
 		if l.awaitWriteOn(first); l.term != term {
 			l.fail("the term has ended")
 		}
