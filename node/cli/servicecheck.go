@@ -20,7 +20,6 @@ import (
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
-	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
@@ -107,13 +106,12 @@ func (s *service) checkPorts(cfg node.Config) error {
 
 // checkExistingFiles returns an error if this host is about to join a cluster that would refuse its database files.
 func (s *service) checkExistingFiles(cfg node.Config) error {
-	token, err := secure.ParseToken(s.token)
-	if err != nil || s.member || cfg.Replace || cfg.Witness {
-		return err
+	if s.member || cfg.Replace || cfg.Witness {
+		return nil
 	}
 	var errs []error
 	for _, db := range cfg.Databases {
-		errs = append(errs, replication.CheckFileBeforeJoin(s.app.ctx, token, cfg.Peers, db))
+		errs = append(errs, replication.CheckFileBeforeJoin(s.app.ctx, s.token, cfg.Peers, db))
 	}
 	return errors.Join(errs...)
 }

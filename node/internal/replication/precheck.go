@@ -25,14 +25,18 @@ const precheckTimeout = 5 * time.Second
 // CheckFileBeforeJoin returns an error if a node that joins the given peers would refuse the file at a database's path:
 // the file has rows, the cluster has the database, and no peer's log has a state with the file's content. It returns
 // nil if it cannot tell, because the node decides again after it has joined. It needs no running node.
-func CheckFileBeforeJoin(ctx context.Context, token secure.Token, peers []string, db config.Database) error {
+func CheckFileBeforeJoin(ctx context.Context, token string, peers []string, db config.Database) error {
 	if info, err := os.Stat(db.Path); err != nil || info.Size() == 0 {
 		return nil
 	}
 	if _, released := release.Recorded(db.Path); released { // the node first undoes the release's change of the header
 		return nil
 	}
-	credentials, err := secure.NewCredentials(token, identity.NewID())
+	parsed, err := secure.ParseToken(token)
+	if err != nil {
+		return err
+	}
+	credentials, err := secure.NewCredentials(parsed, identity.NewID())
 	if err != nil {
 		return err
 	}
