@@ -62,14 +62,15 @@ func TestTwoHostsSwitchOver(t *testing.T) {
 	})
 }
 
-// A host that has just died must not get the vote, because the primary would then lose its majority.
+// A host that has just fallen silent must not get the vote, because the primary would then lose its majority.
 func TestTwoHostsKeepVoteFromDeadHost(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		l, first, second := newPair(t, time.Millisecond)
-		l.readOnly = true // an idle host still counts as caught up after its death
+		l.readOnly = true // an idle host still counts as caught up for a moment
 		l.pass(2 * time.Second)
 		term := l.term
-		second.crash(true)
+		l.net.Cut(first.ip, second.ip)
+		l.net.Cut(second.ip, first.ip)
 		if err := l.switchOver(first, ""); err == nil || errors.Is(err, api.ErrNoPrimary) {
 			l.fail("switch over: %v", err)
 		}
