@@ -7,14 +7,8 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/capability"
 )
-
-// encrypting is implemented by stores that encrypt their objects.
-type encrypting interface {
-	// Current reports whether the folder with the given manifest key is encrypted for exactly the recipients
-	// (public keys) that are configured now.
-	Current(ctx context.Context, manifest string) (bool, error)
-}
 
 // snapshotForNewRecipients requests a snapshot if a restore would need outdated encryption keys. Recipients are
 // the public keys for which the archive is encrypted. With the new snapshot, restoring the newest state no
@@ -22,7 +16,7 @@ type encrypting interface {
 //
 // The request is made only once per database, unless the archiver is reset.
 func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
-	e, ok := s.(encrypting)
+	e, ok := capability.Find[capability.Recipients](s)
 	if !ok || d.rekeyRequested {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/capability"
 )
 
 // withRepair runs the given function. If the function fails on a missing or damaged object, withRepair
@@ -69,7 +70,7 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 	if segment.Min <= 1 || !own && !hole.Gone() || segment.Max > end.TXID || !a.logConfirms(d, end.TXID, end.Checksum) {
 		return compose.ErrGap
 	}
-	if e, ok := s.(encrypting); ok {
+	if e, ok := capability.Find[capability.Recipients](s); ok {
 		if current, err := e.Current(ctx, folder.Manifest()); err != nil {
 			return err
 		} else if !current {

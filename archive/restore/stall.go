@@ -20,6 +20,9 @@ type stallGuard struct {
 	limit time.Duration
 }
 
+// Unwrap returns the wrapped store.
+func (g stallGuard) Unwrap() store.Store { return g.Store }
+
 // Get implements [store.Store].
 func (g stallGuard) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
 	ctx, cancel := context.WithCancelCause(ctx)

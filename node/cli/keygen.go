@@ -7,6 +7,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sealed"
+	"github.com/lsnode/lsnode/internal/capability"
 )
 
 type archiveKeygenCmd struct {
@@ -38,7 +39,7 @@ type identityFlag struct {
 // archived without encryption. Such data may be forged, because anyone with write access to the store can
 // create it without a key.
 func (a *app) warnIfUnencrypted(st store.Store, plan *restore.Plan) error {
-	s, ok := withoutVote(st).(*sealed.Store)
+	s, ok := capability.Find[capability.Decryption](st)
 	if !ok {
 		return nil
 	}

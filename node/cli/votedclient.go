@@ -26,5 +26,3 @@ func (voted) Holds(context.Context, store.Store, string) (bool, error) { return 
 
 // Open returns st unchanged.
 func (voted) Open(_ context.Context, st store.Store, _ string) (store.Store, error) { return st, nil }
-
-func withoutVote(st store.Store) store.Store { return st }

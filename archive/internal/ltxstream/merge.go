@@ -102,6 +102,9 @@ const SmallObject = 256 << 10
 // a connection or a file open for each.
 type Buffered struct{ store.Store }
 
+// Unwrap returns the wrapped store.
+func (s Buffered) Unwrap() store.Store { return s.Store }
+
 // Get implements [store.Store].
 func (s Buffered) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
 	r, o, err := s.Store.Get(ctx, key, offset, length)

@@ -35,6 +35,9 @@ func Emulate(s store.Store) store.Store { return emulated{s} }
 
 type emulated struct{ store.Store }
 
+// Unwrap returns the wrapped store.
+func (s emulated) Unwrap() store.Store { return s.Store }
+
 // current returns the attributes of an object, or the zero value if it does not exist. Stat would need a second request
 // on S3 to tell a missing object from a missing bucket.
 func (s emulated) current(ctx context.Context, key string) (store.Object, error) {

@@ -29,6 +29,9 @@ type paced struct {
 	free time.Time // Earliest time at which the rate limit allows more reading; guarded by mu.
 }
 
+// Unwrap returns the wrapped store.
+func (p *paced) Unwrap() store.Store { return p.Store }
+
 // Get implements [store.Store].
 func (p *paced) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
 	r, o, err := p.Store.Get(ctx, key, offset, length)

@@ -19,6 +19,9 @@ type guarded struct{ store.Store }
 // This works only for reads that include the object's first 22 bytes. Other reads return ciphertext.
 func Guard(st store.Store) store.Store { return guarded{st} }
 
+// Unwrap returns the wrapped store.
+func (g guarded) Unwrap() store.Store { return g.Store }
+
 // Get implements [store.Store].
 func (g guarded) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
 	r, o, err := g.Store.Get(ctx, key, offset, length)

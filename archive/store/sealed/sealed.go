@@ -34,6 +34,9 @@ func New(st store.Store, keys *Keys) *Store {
 	return &Store{Store: st, keys: keys, folders: map[string]*folder{}, objects: map[string]*object{}}
 }
 
+// Unwrap returns the wrapped store.
+func (s *Store) Unwrap() store.Store { return s.Store }
+
 // Put implements [store.Store]. Encryption enlarges the metadata, so Put accepts less than the usual 2 KiB
 // of it.
 func (s *Store) Put(ctx context.Context, key string, content store.Body, meta store.Meta) error {

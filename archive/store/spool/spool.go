@@ -45,6 +45,9 @@ func Open(s store.Store, dir string) (*Store, error) {
 	return &Store{Store: s, dir: dir}, nil
 }
 
+// Unwrap returns the wrapped store.
+func (s *Store) Unwrap() store.Store { return s.Store }
+
 // Remove deletes the cache directory. No reads may be in progress.
 func (s *Store) Remove() error {
 	if err := os.RemoveAll(s.dir); err != nil {

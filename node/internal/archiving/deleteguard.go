@@ -24,6 +24,9 @@ func (s *destination) guardDeletes(st store.Store) store.Store {
 	return st
 }
 
+// Unwrap returns the wrapped store.
+func (g guardedStore) Unwrap() store.Store { return g.Store }
+
 // Delete implements [store.Store].
 func (g guardedStore) Delete(ctx context.Context, keys ...string) error {
 	o, err := owner.Read(ctx, g.Store)

@@ -17,6 +17,9 @@ type watchedStore struct {
 	waiting sync.Map // set of *time.Time, the start of each call that is waiting
 }
 
+// Unwrap returns the wrapped store.
+func (s *watchedStore) Unwrap() store.Store { return s.Store }
+
 // begin records the start of a call, and returns the function that records its end.
 func (s *watchedStore) begin() (end func()) {
 	began := time.Now()

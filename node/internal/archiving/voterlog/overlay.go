@@ -37,6 +37,9 @@ type segment struct {
 	file *ltxfile.File // the content, in temporary storage that lives as long as the Overlay
 }
 
+// Unwrap returns the wrapped store.
+func (s *Overlay) Unwrap() store.Store { return s.Store }
+
 // addTail reads the archive voter's commits from the source argument, starting after the archive's end. It
 // writes them to temporary files in the archive's segment format. A nil end means that the archive lacks
 // the database, so the first segment is a snapshot.

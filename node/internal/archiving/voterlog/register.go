@@ -18,6 +18,9 @@ var _ archivevoter.Store = Register{}
 // maxRegister is the maximum size in bytes of an object that is read and replaced through a [Register].
 const maxRegister = 1 << 20
 
+// Unwrap returns the wrapped store.
+func (r Register) Unwrap() store.Store { return r.Store }
+
 // Read implements [archivevoter.Store].
 func (r Register) Read(ctx context.Context, key string) ([]byte, string, error) {
 	body, object, err := r.Get(ctx, key, 0, -1)
