@@ -77,6 +77,9 @@ func listObjects(ctx context.Context, s store.Store, db string, folders []*epoch
 	return nil
 }
 
+// empty reports whether the folder has no segment and no snapshot.
+func (f *epochFolder) empty() bool { return len(f.keys(layout.Folder{}, Range{Folder: true})) == 0 }
+
 // newest returns when the folder was created or last received an object. It is zero for an empty folder.
 func (f *epochFolder) newest() time.Time {
 	newest := f.Created
@@ -125,7 +128,7 @@ func listFolders(ctx context.Context, s store.Store, db string) (folders []*epoc
 		return nil, "", err
 	}
 	if i := slices.IndexFunc(folders, func(f *epochFolder) bool {
-		return current.Shares(f.Epoch.Epoch) && len(f.keys(layout.Folder{}, Range{Folder: true})) == 0
+		return current.Shares(f.Epoch.Epoch) && f.empty()
 	}); i >= 0 {
 		folders, corrupt = folders[:i], ""
 	}
@@ -139,15 +142,19 @@ func listFolders(ctx context.Context, s store.Store, db string) (folders []*epoc
 // setChainLimits sets each epoch folder's limit field to the last TXID that the current timeline uses from that
 // folder. For example, if the newest epoch continues from TXID 7 of epoch 1, then epoch 1 gets 7.
 //
-// The newest folder gets the maximum TXID. A folder outside the timeline keeps 0. If the timeline leads to an
-// unreadable folder, that folder and all older ones are marked uncertain.
+// The newest folder gets the maximum TXID. If it has neither a parent nor data, so does the one before it, because
+// restores still read that one. A folder outside the timeline keeps 0. If the timeline leads to an unreadable
+// folder, that folder and all older ones are marked uncertain.
 func setChainLimits(folders []*epochFolder) {
 	want, limit, lost := walstream.Epoch(0), ^walstream.TXID(0), false
-	for i, f := range slices.Backward(folders) {
-		onTimeline := i == len(folders)-1 || f.Epoch.Epoch == want
+	head := true
+	for _, f := range slices.Backward(folders) {
+		onTimeline := head || f.Epoch.Epoch == want
 		lost = lost || onTimeline && f.unreadable
 		if f.uncertain = lost || f.unreadable; onTimeline && !lost {
 			f.limit = limit
+		}
+		if head = head && !lost && f.Parent == 0 && f.empty(); onTimeline && !lost && !head {
 			want, limit = f.Parent, min(limit, f.Branch)
 		}
 	}
@@ -161,19 +168,22 @@ func setChainLimits(folders []*epochFolder) {
 //     precede it expire.
 //   - A segment that was merged into a larger one expires sooner; see Policy.Detail.
 //   - A folder that is not on the database's current timeline expires once all its objects are older than the
-//     retention period.
+//     retention period, and no restore from a younger folder needs it.
 //   - So does a folder that cannot be read, such as one that is encrypted to a removed key, but only if a newer,
 //     readable snapshot is older than the retention period too.
 //   - Nothing expires in the epochs before hold. While such a folder exists, newer folders keep their manifests,
 //     through which a restore finds it.
 func sweepable(p Policy, hold walstream.Epoch, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
 	w := &sweep{policy: p, now: now, keepManifests: len(folders) > 0 && folders[0].Epoch.Epoch < hold}
-	based := false
+	based, needed := false, map[walstream.Epoch]bool{}
 	for _, f := range slices.Backward(folders) {
 		switch {
 		case f.Epoch.Epoch < hold, f.uncertain && !based:
+		case f.limit == 0 && (needed[f.Epoch.Epoch] || !w.old(f.newest(), p.Retention)):
+			snapshots := f.levels[layout.LevelSnapshot]
+			needed[f.Parent] = needed[f.Parent] || len(snapshots) == 0 || !w.old(snapshots[0].Written, p.Retention)
 		case f.limit == 0 || based:
-			w.folder(f, based && f.limit != 0)
+			w.folder(f)
 		default:
 			based = w.base(f)
 			w.merged(f)
@@ -278,14 +288,8 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 	return layout.Segment{}, false
 }
 
-// This method marks all of archive folder f as expired if everything in it is older than the retention period.
-//
-// If the boolean argument is true, f expires regardless of its age. Pass true if newer folders alone cover the
-// whole retention period.
-func (w *sweep) folder(f *epochFolder, based bool) {
-	if !based && !w.old(f.newest(), w.policy.Retention) {
-		return
-	}
+// folder marks all of f as expired.
+func (w *sweep) folder(f *epochFolder) {
 	if !w.keepManifests {
 		w.ranges = append(w.ranges, Range{Epoch: f.Epoch.Epoch, Folder: true, At: w.now})
 		return

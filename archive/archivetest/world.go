@@ -83,7 +83,8 @@ func Build(t testing.TB, st store.Store, database, script string) *World {
 //
 // An "epoch" line starts an epoch. Here, epoch 2 continues from transaction 3 of epoch 1. A "snapshot" line
 // writes a snapshot at the given TXID. A "raw" line writes one segment for each TXID range. For compacted
-// segments, replace "raw" with the compaction level: 30s, 5m or 1h.
+// segments, replace "raw" with the compaction level: 30s, 5m or 1h. With "after" instead of "parent", the manifest
+// names no parent.
 func New(t testing.TB, st store.Store, database string, o Options, script string) *World {
 	t.Helper()
 	if o.PageSize == 0 {
@@ -144,12 +145,15 @@ func (w *World) begin(words []string) {
 		Version: layout.Version, Cluster: "test", Database: w.database, Epoch: r.epoch, Node: "node",
 		Created: Origin, PageSize: w.options.PageSize, Branch: r.branch,
 	}
-	if parent := walstream.Epoch(numbers["parent"]); parent != 0 {
+	if parent := walstream.Epoch(numbers["parent"] + numbers["after"]); parent != 0 {
 		if r.parent = w.terms[parent]; r.parent == nil {
 			w.t.Fatalf("script: epoch %d has no parent %d", r.epoch, parent)
 		}
 		m.Parent, m.BranchChecksum = parent, w.Checksum(parent, r.branch)
 		m.Start = w.Position(parent, r.branch)
+	}
+	if numbers["after"] != 0 {
+		m.Parent, m.Branch, m.BranchChecksum = 0, 0, 0
 	}
 	b, err := m.Encode()
 	if err != nil {

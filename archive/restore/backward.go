@@ -30,7 +30,12 @@ type datedPoint struct {
 // miss the right point there, so scanByTime reads every time. It returns the last restore point that is dated at
 // or before t, or 0 if there is none, and the reason if that point is in doubt.
 func (s *Source) scanByTime(ctx context.Context, chain Chain, t time.Time) (txid walstream.TXID, doubt string, err error) {
-	for chain.last().Manifest.Parent != 0 {
+	for {
+		if linked, err := s.bridge(ctx, chain); err != nil {
+			return 0, "", err
+		} else if !linked {
+			break
+		}
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) || errors.Is(err, store.ErrSealed) {
 			break // Planning reports the older folder's problem if the restore needs that folder.

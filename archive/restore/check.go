@@ -237,7 +237,7 @@ func (c *checker) compare(chain Chain, steps []checkStep) {
 	}
 	for _, f := range chain {
 		m := f.Manifest
-		if before, ok := c.posts[m.Branch]; ok && m.Parent != 0 && post(before) != m.BranchChecksum {
+		if before, ok := c.posts[m.Branch]; ok && m.BranchChecksum != 0 && post(before) != m.BranchChecksum {
 			c.addProblems(false, fmt.Errorf("%w: %s branches from checksum %s, but %s ends with %s", ErrDamaged,
 				f.Folder.Manifest(),
 				m.BranchChecksum, before.Key(), post(before)))

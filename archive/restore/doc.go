@@ -17,7 +17,8 @@
 // The objects are stored in one folder per epoch. Each folder's manifest names its parent epoch and the branch
 // point, the last transaction to read from the parent's folder. A restore starts at the newest folder and
 // follows this chain of parents back to the newest suitable snapshot. It ignores a parent's objects that end
-// after the branch point, such as late uploads by a deposed primary.
+// after the branch point, such as late uploads by a deposed primary. A folder without a parent hides nothing: it is
+// skipped until it has data, and earlier targets are looked up in the folders that precede it.
 //
 // Only the newest version of each page is needed, so the objects are read from newest to oldest. Every page is
 // written once, at its offset, and its older versions are skipped. One goroutine selects the pages. Parallel

@@ -51,6 +51,9 @@ type Folder struct {
 	Strays   []string     // the first few keys that do not fit the archive layout
 
 	scope scope // Objects omits the objects outside it
+	// newestEpoch is the highest epoch that had a folder when this one was chosen as the start of a chain. The folders
+	// in between had no data.
+	newestEpoch walstream.Epoch
 }
 
 // maxStrays limits how many keys that do not fit the archive layout are recorded per folder.

@@ -192,8 +192,8 @@ func (s *Source) replica(ctx context.Context) (*Folder, error) {
 }
 
 // Source.chain returns a [Chain] that holds just one epoch's archive folder. The caller adds earlier epochs'
-// folders if a restore needs them. Epoch 0 selects the newest folder that is not empty. A Litestream replica is
-// read as one folder.
+// folders if a restore needs them. Epoch 0 selects the newest folder that has data or a parent, or else the newest
+// one with a manifest. A Litestream replica is read as one folder.
 func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error) {
 	if s.database == "" {
 		f, err := s.replica(ctx)
@@ -213,12 +213,21 @@ func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error
 	if epoch != 0 && len(epochs) > 0 {
 		epochs, read = []walstream.Epoch{epoch}, s.Folder
 	}
+	var unfinished Chain // folders whose first snapshot has not arrived
 	for _, epoch := range slices.Backward(epochs) {
-		if f, err := read(ctx, epoch); err != nil {
+		switch f, err := read(ctx, epoch); {
+		case err != nil:
 			return nil, s.scope.explain(err)
-		} else if f != nil {
+		case f == nil:
+		case len(f.Objects) == 0 && f.Manifest.Parent == 0:
+			unfinished = append(unfinished, f)
+		default:
+			f.newestEpoch = epochs[len(epochs)-1]
 			return Chain{f}, nil
 		}
+	}
+	if len(unfinished) > 0 {
+		return unfinished[:1], nil
 	}
 	return nil, s.scope.explain(fmt.Errorf("%w: %s at %s", ErrNoDatabase, s.database, s.store.URL()))
 }
@@ -230,6 +239,23 @@ func (s *Source) extend(ctx context.Context, c Chain) (Chain, error) {
 		return nil, fmt.Errorf("follow %s: %w", c.last().Folder.Manifest(), err)
 	}
 	return append(c, f), nil
+}
+
+// extendTo appends older folders to c until it suffices for a restore to target.
+func (s *Source) extendTo(ctx context.Context, c Chain, target walstream.TXID) (_ Chain, err error) {
+	for {
+		if c.newest(target) == 0 && c.newest(math.MaxUint64) != 0 { // the target precedes every object
+			if _, err := s.bridge(ctx, c); err != nil {
+				return nil, err
+			}
+		}
+		if c.suffices(target) {
+			return c, nil
+		}
+		if c, err = s.extend(ctx, c); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // Plan returns a plan to restore the database to a target. Errors wrap one of this package's errors or come
@@ -262,10 +288,8 @@ func (s *Source) planFrom(ctx context.Context, chain Chain, t Target) (_ *Plan, 
 			return nil, fmt.Errorf("plan restore: %w", err)
 		}
 	}
-	for !chain.suffices(target) {
-		if chain, err = s.extend(ctx, chain); err != nil {
-			return nil, fmt.Errorf("plan restore: %w", err)
-		}
+	if chain, err = s.extendTo(ctx, chain, target); err != nil {
+		return nil, fmt.Errorf("plan restore: %w", err)
 	}
 	if !t.Before {
 		if err := cmp.Or(s.checkNotPastEnd(ctx, chain, t), s.checkExact(ctx, chain, t, target)); err != nil {

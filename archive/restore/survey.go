@@ -75,7 +75,10 @@ func (s *Source) survey(ctx context.Context) (*survey, error) {
 // folder to the survey. It stops at the first epoch of the timeline, or at a manifest that is missing, damaged
 // or cannot be decrypted.
 func (s *Source) followParents(ctx context.Context, all *survey) error {
-	for all.chain.last().Manifest.Parent != 0 {
+	for {
+		if linked, err := s.bridge(ctx, all.chain); !linked {
+			return err
+		}
 		longer, err := s.extend(ctx, all.chain)
 		if err == nil {
 			all.chain = longer
@@ -93,7 +96,6 @@ func (s *Source) followParents(ctx context.Context, all *survey) error {
 		}
 		return nil
 	}
-	return nil
 }
 
 // A survey first reads the newest epoch's archive folder, then the folder of the epoch that it continues, and

@@ -68,7 +68,9 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (_ wa
 		if err != nil || boundary != 0 {
 			return boundary, doubt, chain, err
 		}
-		if chain.last().Manifest.Parent == 0 {
+		if linked, err := s.bridge(ctx, chain); err != nil {
+			return 0, "", nil, err
+		} else if !linked {
 			return 0, "", nil, s.timeTooEarly(ctx, chain, t)
 		}
 		// Continue the search in the preceding epoch's folder. Retention deletes old folders once a later

@@ -229,7 +229,9 @@ func (s *Source) hasNewSnapshotOrEpoch(ctx context.Context, t *tip, end walstrea
 			return true, nil
 		}
 		folder, name, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
-		if epoch, err := walstream.ParseEpoch(folder); name != "" && err == nil && epoch > t.folder.Manifest.Epoch {
+		epoch, err := walstream.ParseEpoch(folder)
+		skipped := epoch <= t.folder.newestEpoch && o.Key == layout.EpochFolder(s.database, epoch, false).Manifest()
+		if name != "" && err == nil && epoch > t.folder.Manifest.Epoch && !skipped {
 			return true, nil
 		}
 	}

@@ -127,17 +127,17 @@ func (r *bootstrapRestore) fileName(ctx context.Context, name string, epoch wals
 
 // hasOnlyManifest reports whether the archive has only metadata for a database, because its first upload never
 // finished. The result is false if a destination cannot be read.
-func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epoch walstream.Epoch) bool {
+func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string) bool {
 	for _, p := range r.sources {
 		st, err := p.Open(ctx)
 		if err != nil {
 			return false
 		}
-		source := restore.NewSource(st, name)
-		if epochs, err := source.Epochs(ctx); err == nil && len(epochs) == 0 {
+		l, err := restore.NewSource(st, name).List(ctx)
+		if errors.Is(err, restore.ErrNoDatabase) {
 			continue
 		}
-		if f, err := source.Folder(ctx, epoch); err != nil || f.Manifest.Parent != 0 || len(f.Objects) > 0 {
+		if err != nil || l.Objects > 0 || slices.ContainsFunc(l.Epochs, func(e restore.ListedEpoch) bool { return e.Parent != 0 }) {
 			return false
 		}
 	}
@@ -178,7 +178,7 @@ func (r *bootstrapRestore) findPoint(ctx context.Context, name string, in archiv
 	case !in.deleted.IsZero() && onlyAbsent(err):
 		log.Warn("the name of a deleted database was used again, but the new database is not in the archive")
 	// A primary may have stopped after it wrote the database's manifest but before it uploaded any content.
-	case errors.Is(err, restore.ErrMissing) && r.hasOnlyManifest(ctx, name, in.epoch):
+	case errors.Is(err, restore.ErrMissing) && r.hasOnlyManifest(ctx, name):
 		log.Warn("the archive has a manifest but no content for a database", "epoch", in.epoch)
 	// This database was never archived in full. At most a few recent commits exist, in the separate log of the
 	// archive voter, a two-host cluster's tiebreaker. They are not enough for a restore.

@@ -51,7 +51,7 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, end *restore.Poin
 	if end != nil {
 		at = end.Position
 	}
-	manifest, err := s.manifest(ctx, source, at, dir)
+	manifest, err := s.manifest(ctx, source, end, dir)
 	// The manifest of the epoch in which a name was reused may have the page size of the deleted database.
 	if err == nil && end != nil && manifest.Epoch == end.Plan.Incarnation().After.Epoch {
 		manifest.PageSize, err = s.pageSize(ctx, end.Plan.Steps[0].Key())
@@ -141,32 +141,11 @@ func (s *Overlay) put(o store.Object, f *ltxfile.File) {
 	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
 }
 
-// The manifest method chooses the archive directory to which the [Overlay] adds its segments, and returns that
-// directory's metadata. Normally it chooses the directory of the database's newest epoch.
-//
-// The "at" argument is the last archived position. If it is zero, the archive lacks the database, and the
-// method simulates a directory if there is none.
-func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Position,
-	dir string) (m layout.Epoch, err error) {
-	if !at.IsZero() {
-		database := restore.NewSource(s.Store, source.Database)
-		epochs, err := database.Epochs(ctx)
-		if err != nil {
-			return m, err
-		}
-		for _, epoch := range slices.Backward(epochs) {
-			folder, err := database.Folder(ctx, epoch)
-			// Skip a directory without a manifest, as a restore does. Some stores keep listing a directory
-			// after its files are deleted.
-			if errors.Is(err, restore.ErrMissing) {
-				continue
-			}
-			if err != nil {
-				return m, err
-			}
-			return folder.Manifest, nil
-		}
-		return m, fmt.Errorf("%w: no epoch directory of %s has a manifest", restore.ErrMissing, source.Database)
+// manifest returns the manifest of the folder to which the [Overlay] adds its segments: the one that a restore of end
+// starts from. If end is nil, the archive lacks the database, and manifest simulates a folder if there is none.
+func (s *Overlay) manifest(ctx context.Context, source *Source, end *restore.Point, dir string) (m layout.Epoch, err error) {
+	if end != nil {
+		return end.Plan.Manifest(), nil
 	}
 	m = layout.Epoch{Version: layout.Version, Database: source.Database, Epoch: firstPosition(source.Tail).Epoch}
 	for r, err := range source.records(ctx) {
