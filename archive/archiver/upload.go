@@ -151,7 +151,8 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, log compos
 	maxBytes := space.Segment(a.cfg.Dir, policy.SegmentBytes) // a segment is staged on disk
 	return compose.Collect(ctx, c, log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
-			return d.retryEnd == 0 && (c.Bytes() >= maxBytes || !t.Time.Before(full))
+			// An uncounted transaction may replace the whole database, so the state before it becomes a restore point.
+			return d.retryEnd == 0 && (c.Bytes() >= maxBytes || !t.Time.Before(full) || t.Uncounted)
 		}
 		full = t.Time.Add(policy.Span(end.Time.Sub(t.Time), slow))
 		// This segment is planned to cover the period from t.Time to the time in the variable full. If the
