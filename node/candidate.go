@@ -117,6 +117,10 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	goal := target.Position
 	haveTarget := n.shared.TXLog.Last(d.Name) == goal
 	soleVoter := n.cluster.SoleVoter()
+	if soleVoter && haveTarget && d.Missing() && n.archives().MayHold(d.Name) {
+		d.ReserveForRestore()
+		return nil
+	}
 	if soleVoter && haveTarget && line.Newest() >= n.cluster.State().Recovered {
 		// This node is the only voter, so no other node can have been primary. Whatever the application wrote
 		// while lsnode was down is therefore valid, and the file can stay writable.

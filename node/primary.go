@@ -81,6 +81,9 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		Abandoned: n.abandoned, Withdraw: n.withdraw,
 		HandOver: func(ctx context.Context) error { return n.others.HandOverTo(ctx, "") },
 		Fetch:    func(ctx context.Context, d *database.Database) error { return n.others.FetchMissing(ctx, d, r) },
+		Restore: func(ctx context.Context, d *database.Database) error {
+			return n.archives().RestoreMissing(ctx, walstream.Epoch(r.Epoch), d)
+		},
 	}}
 	ask, await := n.vote.BeginTerm(current)
 	current.Barrier = quorum.NewBarrier(current.Epoch, n.cluster.Self(), r.Voters, ask)

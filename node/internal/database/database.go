@@ -28,9 +28,10 @@ type Database struct {
 	// Retry makes a primary that waits for the application to create the database check again. It has capacity 1.
 	Retry chan struct{}
 	// When the progress of a seed, repair or restore was last logged, or nil.
-	reported atomic.Pointer[time.Time]
-	failures atomic.Int64 // the running follower's failed attempts since it last caught up
-	lost     atomic.Bool  // see [Database.Lost]
+	reported      atomic.Pointer[time.Time]
+	failures      atomic.Int64 // the running follower's failed attempts since it last caught up
+	lost          atomic.Bool  // see [Database.Lost]
+	awaitsRestore atomic.Bool  // see [Database.AwaitsRestore]
 	// The primary's current or last run of its capture, or nil.
 	captureRun atomic.Pointer[captureRun]
 }

@@ -80,7 +80,10 @@ type Session struct {
 	//
 	// The error wraps [ErrNoSource] if no reachable node has any data. After any other error, the caller should
 	// retry later.
-	Fetch    func(ctx context.Context, d *Database) error
+	Fetch func(ctx context.Context, d *Database) error
+	// Restore recreates a missing file from the archive, after [Database.ReserveForRestore]. It does nothing if the
+	// archive is known to lack the database.
+	Restore  func(ctx context.Context, d *Database) error
 	Archiver *fanout.Archiver // nil if there is no archive, or if the archiver failed to start
 
 	queued    atomic.Int64 // databases that wait for their turn to be opened
@@ -367,6 +370,10 @@ func unrecoverable(err error) bool {
 // commits that applications made while lsnode was not watching.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
+	if err := r.restoreReserved(ctx); err != nil {
+		return nil, err
+	}
+	defer d.awaitsRestore.Store(false)
 	if err := r.openOrFetch(ctx); err != nil {
 		return nil, err
 	}

@@ -37,14 +37,14 @@ func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.E
 	if space.Check(d.Dir, cacheRoom*p.Plan.Bytes()) == nil {
 		from.Store = spooled
 	}
-	err = d.restoreOnce(ctx, authority, &from)
+	err = d.restoreOnce(ctx, authority, &from, nil)
 	// A crash may have corrupted the downloaded objects, or the replica may need their space. Delete them and read the
 	// archive directly.
 	if errors.Is(err, restore.ErrDamaged) || space.Full(err) {
 		if rerr := spooled.Remove(); rerr != nil {
 			return errors.Join(err, rerr)
 		}
-		err = d.restoreOnce(ctx, authority, p)
+		err = d.restoreOnce(ctx, authority, p, nil)
 	}
 	if err != nil {
 		return err
@@ -59,7 +59,9 @@ const cacheRoom = 8
 // archiveSpoolPath returns the path at which archive objects are stored until the replica is complete.
 func (d *Database) archiveSpoolPath() string { return filepath.Join(d.Dir, "archive") }
 
-func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p *restore.Point) (err error) {
+// restoreOnce creates the replica from p. If rest is nil, it starts a new log there. Otherwise it adds rest, which leads
+// from p to the end of the log.
+func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p *restore.Point, rest *walstream.Txn) (err error) {
 	if err := d.prepareForReplica(); err != nil {
 		return err
 	}
@@ -82,7 +84,11 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		if table, err = pagesum.Open(d.TablePath(), h.PageSize); err != nil {
 			return nil, nil, err
 		}
-		sums.Into(table)
+		if sums.Into(table); rest != nil {
+			if err := advanceFile(w, h, table, rest); err != nil {
+				return nil, nil, err
+			}
+		}
 		made = *h
 		d.Progress.Expect(h.Post)
 		// Once this node has reported its position to an election candidate, it must accept no more data from
@@ -100,8 +106,10 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 	if err != nil {
 		return err
 	}
-	if err := d.restartLog(ctx, &walstream.Txn{Header: made}, 0); err != nil {
-		return err
+	if rest == nil {
+		if err := d.restartLog(ctx, &walstream.Txn{Header: made}, 0); err != nil {
+			return err
+		}
 	}
 	return d.Fence(ctx)
 }

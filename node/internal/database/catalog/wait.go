@@ -120,6 +120,21 @@ func (s *Set) Await(ctx context.Context, holds func() bool) bool {
 // are not expected to become writable, such as one whose file lsnode cannot replicate.
 func (s *Set) Writable() bool { return s.pending.done(s.Names, s.isPending) }
 
+// AwaitsRestore reports whether the application must not start yet, because the primary is restoring a missing file from
+// the archive. A tenant does not delay the application, unless there is no other database.
+func (s *Set) AwaitsRestore() bool {
+	all, waiting := s.All(), 0
+	for _, d := range all {
+		if !d.AwaitsRestore() {
+			continue
+		}
+		if waiting++; s.Config.DBDir == "" || s.Registry.Explicit(d.Name) {
+			return true
+		}
+	}
+	return waiting > 0 && waiting == len(all)
+}
+
 // pendingScan finds a database that is not writable yet. Every waiting request needs the result, so a scan continues
 // where the previous scan stopped. It is safe for concurrent use.
 type pendingScan struct {

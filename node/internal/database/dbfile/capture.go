@@ -185,7 +185,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	// After an error the location stays as it is, and all pages are compared below.
 	last.Place, _ = d.currentPlace(ctx, last)
 	sink := savingSink{Sink: w.Sink, primary: w.Sink, d: d}
-	if w.Sole {
+	if d.loadReplaced(); w.Sole {
 		sink.Sink = soleSink{Sink: w.Sink, d: d, last: last}
 	}
 	c, err := capture.New(capture.Config{

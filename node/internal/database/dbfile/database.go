@@ -182,6 +182,8 @@ type Parts struct {
 	replica *apply.Replica // applies transactions and makes the file read-only or writable
 	// wasIntact is true if the last run shut down cleanly and had no reason to suspect the file.
 	wasIntact bool
+	// recreated is set if the file is newer than its state record was when the database was opened.
+	recreated bool
 
 	walLink     string // temporary name from [Database.linkWAL], which Close removes
 	walRetained bool   // the WAL has a permanent second name, because quarantining failed
@@ -250,6 +252,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	if err != nil {
 		return errors.Join(err, file.Close())
 	}
+	recreated := d.createdAfterRecord()
 	replica, err := apply.Open(apply.Config{
 		DB: file, Table: table, SyncLog: d.TXLog.Sync, Logger: d.Logger,
 		StatePath: d.AppliedPath(), FileMode: d.FileMode, FileGroup: d.FileGroup, Checkpointed: d.Progress.Checkpointed,
@@ -261,7 +264,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	if err != nil {
 		return errors.Join(err, table.Close(), file.Close())
 	}
-	d.Parts = Parts{File: file, Table: table, replica: replica,
+	d.Parts = Parts{File: file, Table: table, replica: replica, recreated: recreated,
 		wasIntact: replica.Start() == apply.StartClean || replica.Start() == apply.StartTouched && replica.Record().Ended}
 	d.state.setHandle(reconcile.Open)
 	d.startCheckpointer()

@@ -30,6 +30,7 @@ type Progress struct {
 	// content of this database.
 	undecided     *Undecided
 	warning       string             // Warning shown in the status.
+	warnUntil     time.Time          // when the warning ends
 	checkpointErr string             // error of the last checkpoint, if it failed
 	visible       walstream.Position // position that local readers see
 	applying      walstream.Position // position being applied, which readers may already see
@@ -267,11 +268,11 @@ func (p *Progress) SetDamaged(pages int) {
 	p.damaged = pages
 }
 
-// SetWarning sets the warning in the database's status, or clears it if text is empty.
-func (p *Progress) SetWarning(text string) {
+// SetWarning sets the warning in the database's status until the given time, or clears it if text is empty.
+func (p *Progress) SetWarning(text string, until time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.warning = text
+	p.warning, p.warnUntil = text, until
 }
 
 // SetCopied records the progress of a download, repair or restore of the replica.
@@ -305,8 +306,11 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := api.Database{
-		Name: name, Path: path, State: p.state, Error: cmp.Or(p.err, p.checkpointErr), Warning: p.warning,
+		Name: name, Path: path, State: p.state, Error: cmp.Or(p.err, p.checkpointErr),
 		Epoch: uint64(p.visible.Epoch), WALBytes: p.wal, Quarantined: p.quarantined, DamagedPages: p.damaged,
+	}
+	if now.Before(p.warnUntil) {
+		d.Warning = p.warning
 	}
 	if copied := p.copied; copied.Total > 0 && (p.state == api.StateSeeding || p.state == api.StateRepairing) {
 		d.Progress = &copied

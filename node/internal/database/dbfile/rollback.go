@@ -63,7 +63,7 @@ func (d *Database) RollBack(ctx context.Context, to Content, onLocked func(walst
 	}
 	if _, err = w.Commit(to.Sums.PageCount(), true); err == nil {
 		d.Progress.SetDamaged(0)
-		d.Progress.SetWarning("")
+		d.clearReplaced()
 	}
 	return written, err
 }

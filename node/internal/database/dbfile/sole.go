@@ -153,10 +153,7 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 		return err
 	}
 	if what != "" {
-		warning := fmt.Sprintf("%s, and its content is now the database; if there is an archive, "+
-			"\"lsnode rollback %s --txid %d\" restores the state before that", what, d.Name, uint64(s.last.Post.TXID))
-		d.Progress.SetWarning(warning)
-		d.Logger.Warn("commits may have been dropped", "database", d.Name, "path", d.Path, "reason", warning)
+		d.noteReplaced(what, s.last.Post.TXID)
 	}
 	return nil
 }
@@ -174,7 +171,7 @@ func (s soleSink) describe(sum walstream.Checksum) string {
 	switch {
 	case d.replica.Record().Odd:
 		return "the file was overwritten"
-	case place != (walstream.Place{}) && place.Inode != d.File.Identity().Inode:
+	case place != (walstream.Place{}) && place.Inode != d.File.Identity().Inode, d.recreated:
 		return "the file was replaced"
 	case d.state.get().Finding == reconcile.LostWAL:
 		return "the file lost its WAL"

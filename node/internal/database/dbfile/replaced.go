@@ -1,0 +1,67 @@
+package dbfile
+
+import (
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
+)
+
+// replacedFor is how long the status warns after the only voter has accepted a file that may lack commits.
+const replacedFor = 24 * time.Hour
+
+// replacedNote is that warning. It is stored, because a restart does not bring the commits back.
+type replacedNote struct {
+	Version int       `json:"version"`
+	Text    string    `json:"text"`
+	Until   time.Time `json:"until"`
+}
+
+const replacedNoteVersion = 1
+
+func (d *Database) replacedNotePath() string { return filepath.Join(d.Dir, "replaced.json") }
+
+// noteReplaced warns that the file no longer continues from transaction last. what describes the evidence.
+func (d *Database) noteReplaced(what string, last walstream.TXID) {
+	n := replacedNote{Version: replacedNoteVersion, Until: time.Now().Add(replacedFor),
+		Text: fmt.Sprintf("%s, and its content is now the database; if there is an archive, "+
+			"\"lsnode rollback %s --txid %d\" restores the state before that", what, d.Name, uint64(last))}
+	d.Progress.SetWarning(n.Text, n.Until)
+	d.Logger.Warn("commits may have been dropped", "database", d.Name, "path", d.Path, "reason", n.Text)
+	d.logNoteError(durable.WriteJSON(d.replacedNotePath(), n, 0o600))
+}
+
+// loadReplaced shows the warning of an earlier run again.
+func (d *Database) loadReplaced() {
+	var n replacedNote
+	if d.logNoteError(durable.ReadJSON(d.replacedNotePath(), replacedNoteVersion, &n)); n.Text != "" {
+		d.Progress.SetWarning(n.Text, n.Until)
+	}
+}
+
+// clearReplaced withdraws the warning.
+func (d *Database) clearReplaced() {
+	d.Progress.SetWarning("", time.Time{})
+	d.logNoteError(durable.Remove(d.replacedNotePath()))
+}
+
+func (d *Database) logNoteError(err error) {
+	if err != nil {
+		d.Logger.Warn("cannot access the stored warning about a replaced file", "database", d.Name, "error", err)
+	}
+}
+
+// createdAfterRecord reports whether the file was created after its state record was last written. The inode number
+// does not show that, because a new file often gets that of the deleted one. The result is false if it is unknown.
+func (d *Database) createdAfterRecord() bool {
+	var file, record unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, d.Path, 0, unix.STATX_BTIME, &file) != nil || file.Mask&unix.STATX_BTIME == 0 ||
+		unix.Statx(unix.AT_FDCWD, d.AppliedPath(), 0, unix.STATX_MTIME, &record) != nil {
+		return false
+	}
+	return time.Unix(file.Btime.Sec, int64(file.Btime.Nsec)).After(time.Unix(record.Mtime.Sec, int64(record.Mtime.Nsec)))
+}

@@ -1,0 +1,94 @@
+package database
+
+// The only voter has no other replica from which to fetch a file that is missing when its term starts. If the application
+// created a new one, that would become the database and the newest backup. So the file is restored from the archive.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// ReserveForRestore keeps applications from creating the missing file, and makes the next [Primary] restore it.
+func (d *Database) ReserveForRestore() {
+	d.awaitsRestore.Store(true)
+	d.Progress.SetState(api.StateRefused, errors.New("the file is missing, and is being restored from the archive"))
+	if err := errors.Join(d.clearStrayWAL(), d.CreatePlaceholder()); err != nil {
+		d.Logger.Warn("cannot reserve the path of a missing database", "database", d.Name, "path", d.Path, "error", err)
+	}
+}
+
+// AwaitsRestore reports whether the primary has yet to open a database after [Database.ReserveForRestore].
+func (d *Database) AwaitsRestore() bool { return d.awaitsRestore.Load() }
+
+// restoreReserved restores a database after [Database.ReserveForRestore], unless the operator has supplied a file since.
+func (r *Primary) restoreReserved(ctx context.Context) error {
+	d := r.Database
+	if !d.AwaitsRestore() || !d.Missing() {
+		return nil
+	}
+	done, err := d.FetchLimiter.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	if err := r.Session.Restore(ctx, d); err != nil {
+		return fmt.Errorf("the file is missing and cannot be restored from the archive: %w; to supply it yourself, run "+
+			"\"lsnode restore %s -o %s --force\"; to start with an empty database, remove that file and run \"sqlite3 %[3]s VACUUM\"",
+			err, d.Name, d.Path)
+	}
+	return nil
+}
+
+// RebuildFromArchive recreates the missing file at the end of the log, from a restore point and the logged commits that
+// follow it. Unlike [Database.RestoreFromArchive], it keeps the log. The file appears complete or not at all.
+func (d *Database) RebuildFromArchive(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
+	at, _ := d.TXLog.At(d.Name, p.Position.TXID)
+	if at.TXID != p.Position.TXID || at.Checksum != p.Position.Checksum {
+		return fmt.Errorf("the archive ends with transaction %d, from which this node's log does not lead to its last transaction, %d",
+			uint64(p.Position.TXID), uint64(d.TXLog.Last(d.Name).TXID))
+	}
+	rest, err := apply.Coalesce(d.TXLog.Since(d.Name, at), 0)
+	if err != nil {
+		return err
+	}
+	if rest == nil {
+		rest = &walstream.Txn{Header: walstream.Header{Post: at}}
+	}
+	d.Logger.Warn("the database file is missing; restoring it from the archive", "database", d.Name, "path", d.Path,
+		"position", rest.Post, "bytes", p.Plan.Bytes())
+	if err := d.Close(ctx); err != nil {
+		return err
+	}
+	return d.restoreOnce(ctx, authority, p, rest)
+}
+
+// advanceFile applies txn to a file that is being built, and to its header and page checksums.
+func advanceFile(w io.WriterAt, h *walstream.Header, table *pagesum.Table, txn *walstream.Txn) error {
+	if h.Post = txn.Post; txn.Kind != walstream.KindPages {
+		return nil
+	}
+	if txn.PageSize != h.PageSize {
+		return fmt.Errorf("the page size has changed from %d to %d bytes since the last backup", h.PageSize, txn.PageSize)
+	}
+	h.PageCount = txn.PageCount
+	table.Resize(txn.PageCount)
+	for page, err := range txn.Pages {
+		if err != nil {
+			return err
+		}
+		if _, err := w.WriteAt(page.Data, int64(page.No-1)*int64(h.PageSize)); err != nil {
+			return err
+		}
+		table.Set(page.No, pagesum.Page(page.No, page.Data))
+	}
+	return sqlitefile.WriteMark(w, sqlitefile.MarkFenced)
+}
