@@ -178,7 +178,8 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 			d := a.Databases.Known(name)
 			return d != nil && d.Lost()
 		})
-		if len(missing) == 0 && !a.awaitsComparison() && (a.Config.DBDir == "" || len(a.Databases.Names()) > 0) {
+		if len(missing) == 0 && !a.awaitsComparison() && !a.Databases.AwaitsRestore() &&
+			(a.Config.DBDir == "" || len(a.Databases.Names()) > 0) {
 			break
 		}
 		if !logged {
@@ -198,7 +199,8 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 // Hosts that bootstrap together (--bootstrap-expect) first compare their existing database files, to choose the
 // initial content. In that case, the primary must also have finished the comparison and enabled writes.
 func (a *Supervisor) mayCreate() bool {
-	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened())
+	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened()) &&
+		!a.Databases.AwaitsRestore()
 }
 
 // awaitsComparison reports whether the cluster may still be choosing its initial data. Hosts that bootstrap
@@ -243,7 +245,7 @@ func (a *Supervisor) Primary(ctx context.Context) {
 			return
 		}
 	}
-	if !a.Databases.Await(ctx, a.Databases.Writable) || ctx.Err() != nil {
+	if !a.Databases.Await(ctx, func() bool { return a.Databases.Writable() && !a.Databases.AwaitsRestore() }) || ctx.Err() != nil {
 		return
 	}
 	if a.perTerm() {
