@@ -53,6 +53,7 @@ func Problems(st api.Status, situation health.Situation, now time.Time) []api.Fi
 	f.databases(st.Databases, health.KindDamage, false, "run lsnode verify --deep", func(db api.Database) string {
 		return when(db.DamagedPages > 0, "has damaged pages: %d", db.DamagedPages)
 	})
+	f.replaced(st)
 	for _, d := range st.Disks {
 		if d.Error != "" {
 			f.add(health.KindDisk, false, "repair the disk", "%s cannot write to the disk of %s: %s", st.Node, d.Path, d.Error)
