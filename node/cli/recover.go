@@ -34,8 +34,11 @@ func (c *recoverCmd) Run(a *app) error {
 		if c.JSON {
 			out = a.err // Print the members' positions to standard error, so that standard output holds only JSON.
 		}
-		if err := showSurvey(a, out, s); err != nil || c.Yes {
+		if err := showSurvey(a, out, s); err != nil {
 			return err
+		}
+		if all.Archives = a.compareArchives(c.DataDir, survivor); c.Yes {
+			return a.ctx.Err() // the operator may have interrupted the comparison
 		}
 		return a.confirm(fmt.Sprintf("Continue with %s as the only member?", survivor.Name))
 	})
@@ -51,10 +54,11 @@ func (c *recoverCmd) Run(a *app) error {
 // recoverResult is the output of "recover --json": the surviving node, and each member's positions at the
 // time of the recovery.
 type recoverResult struct {
-	Cluster string            `json:"cluster"`
-	Node    string            `json:"node"`
-	Ahead   []string          `json:"ahead"` // members that were ahead of the surviving node in some database
-	Members []recoveredMember `json:"members"`
+	Cluster  string            `json:"cluster"`
+	Node     string            `json:"node"`
+	Ahead    []string          `json:"ahead"` // members that were ahead of the surviving node in some database
+	Members  []recoveredMember `json:"members"`
+	Archives []comparedArchive `json:"archives,omitempty"`
 }
 
 type recoveredMember struct {

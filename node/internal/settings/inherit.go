@@ -35,6 +35,16 @@ func (e *Exchange) load() {
 	e.declared, e.stored = stored.Nodes, stored.Nodes
 }
 
+// StoredURLs returns the archive destinations that any node has declared, as a stopped node last knew them.
+func StoredURLs(dataDir string) (urls []string, err error) {
+	var stored storedDeclarations
+	err = durable.ReadJSON(filepath.Join(dataDir, declarationsFile), declarationsVersion, &stored)
+	for _, d := range stored.Nodes {
+		urls = append(urls, d.URLs...)
+	}
+	return urls, err
+}
+
 // learn merges another node's declarations, which may be nil, renews this node's, and stores the result.
 func (e *Exchange) learn(others Declarations) {
 	e.storing.Lock()

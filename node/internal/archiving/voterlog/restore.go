@@ -134,6 +134,23 @@ func Databases(ctx context.Context, places []restore.Place) (names []string, err
 	return slices.Compact(names), nil
 }
 
+// Ends returns the last commit of each database that an archive voter in st holds, without its checksum.
+func Ends(ctx context.Context, st store.Store) (map[string]walstream.Position, error) {
+	ends := map[string]walstream.Position{}
+	return ends, eachVoter(ctx, st, func(_ string, tails map[string][]byte) error {
+		for db, text := range tails {
+			var held restoreTail
+			if err := json.Unmarshal(text, &held); err != nil {
+				return err
+			}
+			if held.TXID != 0 && held.end().Compare(ends[db]) > 0 {
+				ends[db] = held.end()
+			}
+		}
+		return nil
+	})
+}
+
 // newestTail returns the list of db's recent commits that a primary uploaded to st, or nil if there is none.
 //
 // Over time, st may have served as a voter under several IDs, each with its own list. newestTail picks the list

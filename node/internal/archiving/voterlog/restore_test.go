@@ -246,6 +246,17 @@ func TestEmptyNewestDirectory(t *testing.T) {
 	l.checkRestore(5, restore.Target{})
 }
 
+// An epoch whose first snapshot has not arrived must not receive the most recent commits, which would lack their base.
+func TestNewestEpochWithoutData(t *testing.T) {
+	l := newLonePrimary(t, nil)
+	l.commit(5)
+	l.world.Run("epoch 2 after 1 branch 3")
+	l.checkRestore(5, restore.Target{})
+	if ends, err := Ends(t.Context(), l.plain); err != nil || ends["app"] != (walstream.Position{Epoch: 1, TXID: 5}) {
+		t.Errorf("the voter ends at %v: %v", ends, err)
+	}
+}
+
 // mark records changes of the database's registration at the given TXID in the archive.
 func (l *lonePrimary) mark(at walstream.TXID, kinds ...layout.MarkKind) {
 	l.t.Helper()
