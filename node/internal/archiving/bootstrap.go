@@ -83,7 +83,13 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	r := &bootstrapRestore{bootstrap: b}
 	if err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Place) error {
 		r.sources, r.planned, r.unregistered, r.deleted = sources, nil, nil, map[string]state.Position{}
-		return r.plan(ctx)
+		if err := r.plan(ctx); err != nil || b.Config.Adopt || ownership.Cluster == "" {
+			return err
+		}
+		for _, at := range sources {
+			r.warnOfNestedCopy(ctx, at, ownership.Cluster)
+		}
+		return r.checkEpochsRecorded(ownership.Owned)
 	}); err != nil {
 		return cluster.Origin{}, err
 	}
