@@ -63,6 +63,7 @@ type life struct {
 	primary  *lifeHost     // nil while no node has a lease
 	term     *role.Session // of the latest primary
 	voters   []string      // as the latest primary knew them
+	points   restorePoints
 	schedule []string
 	log      lifeLog
 }

@@ -266,7 +266,7 @@ func (l *life) auditLost(d *lifeDatabase) {
 // checkArchive restores d and returns its commit, or nil if the archive has none. No failover may lose that commit.
 func (l *life) checkArchive(d *lifeDatabase) *lifeCommit {
 	point, err := restore.Find(l.t.Context(), l.archive, d.name, restore.Target{})
-	if err != nil {
+	if l.checkRestorable(d.name, point, err); err != nil {
 		return nil
 	}
 	file, err := os.Create(filepath.Join(l.dir, "restored.db"))
