@@ -11,19 +11,16 @@ import (
 )
 
 // Register adapts a [store.Store] to the compare-and-swap interface [archivevoter.Store].
-type Register struct{ store.Store }
+type Register struct{ Store store.Store }
 
 var _ archivevoter.Store = Register{}
 
 // maxRegister is the maximum size in bytes of an object that is read and replaced through a [Register].
 const maxRegister = 1 << 20
 
-// Unwrap returns the wrapped store.
-func (r Register) Unwrap() store.Store { return r.Store }
-
 // Read implements [archivevoter.Store].
 func (r Register) Read(ctx context.Context, key string) ([]byte, string, error) {
-	body, object, err := r.Get(ctx, key, 0, -1)
+	body, object, err := r.Store.Get(ctx, key, 0, -1)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, "", fmt.Errorf("%w: %w", archivevoter.ErrAbsent, err)
 	}
@@ -45,4 +42,9 @@ func (r Register) Replace(ctx context.Context, key, version string, content []by
 		err = &archivevoter.BusyError{After: busy.After, Err: err}
 	}
 	return version, err
+}
+
+// Delete implements [archivevoter.Store].
+func (r Register) Delete(ctx context.Context, keys ...string) error {
+	return r.Store.Delete(ctx, keys...)
 }

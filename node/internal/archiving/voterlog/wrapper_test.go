@@ -9,5 +9,4 @@ import (
 
 func TestWrappersKeepCapabilities(t *testing.T) {
 	storetest.Wrapper[*Overlay](t, func(s store.Store) *Overlay { return &Overlay{Store: s} })
-	storetest.Wrapper[Register](t, func(s store.Store) Register { return Register{s} })
 }
