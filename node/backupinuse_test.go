@@ -84,8 +84,14 @@ func TestApplicationWaitsForMissingDatabaseButNotForTenant(t *testing.T) {
 			if waits := h.node().databases.AwaitsRestore(); waits != (d == app) || !apply.IsPlaceholder(h.path(d.name)) {
 				t.Errorf("without %s, the application waits: %v; or the path is not reserved", d.name, waits)
 			}
+			h.terminate()
+			if h.awaitExit(); apply.IsPlaceholder(h.path(d.name)) {
+				t.Error("the placeholder outlasts the attempts to restore")
+			}
+			h.start()
+			l.pass(3 * time.Second)
 			l.archive.Inject()
-			l.await("the restored file", func() bool { return d.seen[h] == d.last() && !h.node().databases.AwaitsRestore() })
+			l.await("the restored file", func() bool { return h.node() != nil && d.seen[h] == d.last() && !h.node().databases.AwaitsRestore() })
 		}
 	})
 }

@@ -42,10 +42,19 @@ func (r *Primary) restoreReserved(ctx context.Context) error {
 	defer done()
 	if err := r.Session.Restore(ctx, d); err != nil {
 		return fmt.Errorf("the file is missing and cannot be restored from the archive: %w; to supply it yourself, run "+
-			"\"lsnode restore %s -o %s --force\"; to start with an empty database, remove that file and run \"sqlite3 %[3]s VACUUM\"",
-			err, d.Name, d.Path)
+			`"lsnode restore %s -o PATH --force"; to start with an empty database, run "rm -f PATH; sqlite3 PATH VACUUM"`, err, d.Name)
 	}
 	return nil
+}
+
+// releaseReserved frees the path of a database that was not restored, for example because it was unregistered meanwhile.
+func (d *Database) releaseReserved() {
+	if !d.AwaitsRestore() {
+		return
+	}
+	if err := apply.RemovePlaceholder(d.Target()); err != nil {
+		d.Logger.Warn("cannot free the path of a missing database", "database", d.Name, "error", err)
+	}
 }
 
 // RebuildFromArchive recreates the missing file at the end of the log, from a restore point and the logged commits that

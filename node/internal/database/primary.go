@@ -153,6 +153,7 @@ func NewPrimary(d *Database, term *Session) *Primary { return &Primary{Database:
 // transient errors. A returned error means that this node can no longer be primary.
 func (r *Primary) Run(ctx context.Context) error {
 	defer r.passTurn()
+	defer r.Database.releaseReserved()
 	if r.after != nil {
 		backoff.Until(ctx, r.after)
 	}

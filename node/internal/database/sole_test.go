@@ -61,6 +61,8 @@ func TestSoleVoterWarnsOfAnotherFile(t *testing.T) {
 	for name, c := range map[string]struct{ script, warning, rows string }{
 		"older state": {`rm $1-wal $1-shm`, "went back to transaction 1", ""},
 		"replaced":    {`rm $1-wal $1-shm; sqlite3 $2 'INSERT INTO t VALUES(77)'; mv $2 $1`, "was replaced", "77"},
+		// Some file systems give the new file the inode number of the deleted one.
+		"recreated": {`rm $1-wal $1-shm; sqlite3 $2 'INSERT INTO t VALUES(77)'; sleep 0.05; rm $1; cp $2 $1`, "was replaced", "77"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

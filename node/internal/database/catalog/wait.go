@@ -125,7 +125,7 @@ func (s *Set) Writable() bool { return s.pending.done(s.Names, s.isPending) }
 func (s *Set) AwaitsRestore() bool {
 	all, waiting := s.All(), 0
 	for _, d := range all {
-		if !d.AwaitsRestore() {
+		if !d.AwaitsRestore() || !s.Cluster.SoleVoter() {
 			continue
 		}
 		if waiting++; s.Config.DBDir == "" || s.Registry.Explicit(d.Name) {
