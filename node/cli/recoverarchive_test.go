@@ -42,7 +42,7 @@ func TestRecoverComparesWithTheArchive(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dataDir, "archive-settings.json"), []byte(declared), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		a := &app{ctx: t.Context(), err: out}
+		a := &app{ctx: t.Context(), err: out, settings: &settings{}}
 		a.compareArchives(dataDir, node.Surveyed{Name: "n3", Databases: map[string]node.Standing{"app": {Epoch: 1, TXID: tt.last}}})
 		if !strings.Contains(out.String(), tt.want) {
 			t.Errorf("got %q, want %q", out, tt.want)
