@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -44,4 +45,28 @@ func TestRetentionKeepsHistoryBeforeEpochWithoutParent(t *testing.T) {
 			t.Errorf("%s: epochs %v expire, want %v", name, expired, tt.expired)
 		}
 	}
+}
+
+// The rollback that undoes a replaced file needs the state just before it, even if both are archived together.
+func TestStateBeforeUncountedTransactionIsARestorePoint(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.newTerm(testPolicy())
+		w.run(4*time.Second, 2*time.Second)
+		w.stop()
+		w.archiver = nil
+		w.commit()
+		w.commit()
+		pre := w.pos
+		w.set(1)
+		w.pos.TXID, w.pos.Checksum = pre.TXID+1, w.sum()
+		w.append(&walstream.Txn{
+			Header: walstream.Header{Database: testDB, Kind: walstream.KindPages, PageSize: testPageSize, PageCount: w.count,
+				Time: now(), Pre: pre, Post: w.pos, Uncounted: true},
+			Pages: func(yield func(walstream.Page, error) bool) { yield(walstream.Page{No: 1, Data: w.pages[1]}, nil) },
+		})
+		w.remember()
+		w.newTerm(testPolicy())
+		w.run(time.Minute, time.Second)
+		w.wantRestored(restore.Target{TXID: pre.TXID}, pre.TXID)
+	})
 }

@@ -2,9 +2,13 @@ package database
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
@@ -61,8 +65,6 @@ func TestSoleVoterWarnsOfAnotherFile(t *testing.T) {
 	for name, c := range map[string]struct{ script, warning, rows string }{
 		"older state": {`rm $1-wal $1-shm`, "went back to transaction 1", ""},
 		"replaced":    {`rm $1-wal $1-shm; sqlite3 $2 'INSERT INTO t VALUES(77)'; mv $2 $1`, "was replaced", "77"},
-		// Some file systems give the new file the inode number of the deleted one.
-		"recreated": {`rm $1-wal $1-shm; sqlite3 $2 'INSERT INTO t VALUES(77)'; sleep 0.05; rm $1; cp $2 $1`, "was replaced", "77"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -77,6 +79,26 @@ func TestSoleVoterWarnsOfAnotherFile(t *testing.T) {
 			}
 			dbtest.WantRows(t, s.path, c.rows)
 		})
+	}
+}
+
+// A new file often gets the inode number of the deleted one. No test can force that, so this one keeps the inode and
+// makes the state record older than the file.
+func TestSoleVoterWarnsOfRecreatedFileWithTheSameInode(t *testing.T) {
+	t.Parallel()
+	s, _, stop := soleWithWAL(t)
+	var st unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, s.path, 0, unix.STATX_BTIME, &st) != nil || st.Mask&unix.STATX_BTIME == 0 {
+		t.Skip("the file system records no creation times")
+	}
+	stop()
+	s.close()
+	s.spoil(`rm $1-wal $1-shm; sqlite3 $2 'INSERT INTO t VALUES(77)'; cp $2 $1`)
+	dbtest.Must(t, os.Chtimes(s.d.AppliedPath(), time.Time{}, time.Now().Add(-time.Hour)))
+	s.open()
+	s.lead(2)
+	if got := s.status().Warning; !strings.Contains(got, "was replaced") {
+		t.Errorf("the warning is %q", got)
 	}
 }
 
