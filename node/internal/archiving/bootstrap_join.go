@@ -14,7 +14,6 @@ import (
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/api"
@@ -52,7 +51,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 		if err != nil {
 			return err
 		} else if len(alive) > 0 {
-			return &ClusterAliveError{Archive: p.URL, Cluster: p.Owner.Cluster, Members: alive, noPrimary: b.lackPrimary(ctx, token, alive)}
+			return &ClusterAliveError{Archive: p.URL, Cluster: p.Owner.Cluster, Members: alive, noPrimary: lackPrimary(ctx, token, alive)}
 		}
 		if owners[p.URL] = p.Owner; hidden {
 			limit = longWatch + min(b.archives.Policy().Segment, time.Minute)
@@ -85,14 +84,11 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 }
 
 // lackPrimary reports whether the nodes at all the given addresses respond that they reach no primary.
-func (b *Bootstrap) lackPrimary(ctx context.Context, token secure.Token, addresses []string) bool {
-	credentials, err := secure.NewCredentials(token, b.Cluster.Self())
+func lackPrimary(ctx context.Context, token secure.Token, addresses []string) bool {
+	client, err := replication.NewVisitor(token)
 	if err != nil {
 		return false
 	}
-	client := rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
-		return network.DialTLS(ctx, credentials.ClientConfig(rpc.Protocol), address)
-	})
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, memberProbeTimeout)
 	defer cancel()

@@ -22,6 +22,17 @@ import (
 // precheckTimeout limits each request of [CheckFileBeforeJoin].
 const precheckTimeout = 5 * time.Second
 
+// NewVisitor returns an RPC client for a process that has the cluster's token, but is not a member.
+func NewVisitor(token secure.Token) (*rpc.Client, error) {
+	credentials, err := secure.NewCredentials(token, identity.NewID())
+	if err != nil {
+		return nil, err
+	}
+	return rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
+		return network.DialTLS(ctx, credentials.ClientConfig(rpc.Protocol), address)
+	}), nil
+}
+
 // CheckFileBeforeJoin returns an error if a node that joins the given peers would refuse the file at a database's path:
 // the file has rows, the cluster has the database, and no peer's log has a state with the file's content. It returns
 // nil if it cannot tell, because the node decides again after it has joined. It needs no running node.
@@ -36,13 +47,10 @@ func CheckFileBeforeJoin(ctx context.Context, token string, peers []string, db c
 	if err != nil {
 		return err
 	}
-	credentials, err := secure.NewCredentials(parsed, identity.NewID())
+	client, err := NewVisitor(parsed)
 	if err != nil {
 		return err
 	}
-	client := rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
-		return network.DialTLS(ctx, credentials.ClientConfig(rpc.Protocol), address)
-	})
 	defer client.Close()
 	lookup := func(peer string, sum walstream.Checksum) (known bool, _ error) {
 		ctx, cancel := context.WithTimeout(ctx, precheckTimeout)
