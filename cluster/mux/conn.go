@@ -54,12 +54,21 @@ func (c *Conn) Close() error {
 	return c.closeErr
 }
 
+// simulatedConn is a connection of the virtual network, which has methods in place of socket options.
+type simulatedConn interface {
+	SetUserTimeout(time.Duration)
+	SetLinearTimeouts()
+}
+
 // SetPeerTimeout makes the kernel drop the connection when written data stays unacknowledged for d
 // (TCP_USER_TIMEOUT), which means that the peer's host or the route to it is down. The timeout also runs
 // while the peer's receive buffer is full, so it is unsuitable for streams that rely on backpressure.
+//
+// It also tunes the connection for heartbeats and other small messages, which then resume soon after packet loss ends.
 func (c *Conn) SetPeerTimeout(d time.Duration) error {
-	if simulated, ok := c.tcp.(interface{ SetUserTimeout(time.Duration) }); ok {
+	if simulated, ok := c.tcp.(simulatedConn); ok {
 		simulated.SetUserTimeout(d)
+		simulated.SetLinearTimeouts()
 		return nil
 	}
 	raw, err := c.tcp.(syscall.Conn).SyscallConn()
@@ -68,6 +77,7 @@ func (c *Conn) SetPeerTimeout(d time.Duration) error {
 	}
 	var opt error
 	err = raw.Control(func(fd uintptr) {
+		retransmitLinearly(int(fd))
 		opt = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
 	})
 	if err == nil {

@@ -16,6 +16,8 @@ const (
 	firstRetransmit  = 200 * time.Millisecond
 	retransmitLimit  = 15 * time.Minute  // how long data may stay unacknowledged
 	defaultKeepAlive = 150 * time.Second // how long an idle connection survives a partition with Go's settings
+	linearRetries    = 6                 // retransmissions without backoff, with TCP_THIN_LINEAR_TIMEOUTS
+	thinPackets      = 4                 // unacknowledged packets from which that option has no effect
 )
 
 // conn is one end of a TCP connection. During a partition it behaves as TCP does: it retransmits with exponential
@@ -25,6 +27,7 @@ type conn struct {
 	socket
 	peer                   *conn
 	keepAlive, userTimeout time.Duration
+	linear                 bool // see SetLinearTimeouts
 
 	err     error       // why this end has failed or was closed
 	ended   time.Time   // when the peer learns of err
@@ -60,16 +63,25 @@ func (c *conn) linkChanged() {
 		c.giveUp.Stop()
 		resend := time.Now().Add(firstRetransmit) // a failed end responds to the peer's next packet with a reset
 		if c.err == nil && len(c.lost) > 0 {
-			resend = c.unacked
-			for pause := firstRetransmit + n.roundTrip[c.link()]; passed(resend); pause *= 2 {
-				resend = resend.Add(pause)
-			}
+			resend = c.nextRetransmit()
 		}
 		for _, data := range c.lost {
 			c.deliver(data, resend)
 		}
 		c.giveUp, c.lost, c.unacked = nil, nil, time.Time{}
 	}
+}
+
+// nextRetransmit returns when the lost packets are next sent.
+func (c *conn) nextRetransmit() time.Time {
+	at, pause := c.unacked, firstRetransmit+c.process.net.roundTrip[c.link()]
+	for retries := 1; passed(at); retries++ {
+		at = at.Add(pause)
+		if !c.linear || retries > linearRetries || len(c.lost) >= thinPackets {
+			pause *= 2
+		}
+	}
+	return at
 }
 
 func (c *conn) send(data []byte) {
@@ -162,6 +174,13 @@ func (c *conn) SetUserTimeout(d time.Duration) {
 	c.cond.L.Lock()
 	defer c.cond.L.Unlock()
 	c.userTimeout = d
+}
+
+// SetLinearTimeouts stands in for the socket option TCP_THIN_LINEAR_TIMEOUTS.
+func (c *conn) SetLinearTimeouts() {
+	c.cond.L.Lock()
+	defer c.cond.L.Unlock()
+	c.linear = true
 }
 
 func (c *conn) Close() error         { return c.closeOnce(func() { c.fail(net.ErrClosed) }) }

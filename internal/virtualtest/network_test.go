@@ -59,6 +59,36 @@ func TestOneWayPartition(t *testing.T) {
 	})
 }
 
+// With a round trip of 100 ms, the first retransmission follows after 300 ms.
+func TestRetransmissionBacksOff(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		linear       bool
+		packets      int
+		loss, resent time.Duration
+	}{
+		"exponential":            {false, 1, 1000 * ms, 2100 * ms},
+		"linear":                 {true, 1, 1000 * ms, 1200 * ms},
+		"too many packets":       {true, 4, 1000 * ms, 2100 * ms},
+		"after the linear phase": {true, 1, 2800 * ms, 3900 * ms},
+	} {
+		RunSub(t, name, func(t *testing.T) {
+			a, b := connect(t)
+			if c.linear {
+				a.SetLinearTimeouts()
+			}
+			NetworkOf(t).Cut(hostA, hostB)
+			for range c.packets {
+				_, _ = a.Write([]byte{1})
+			}
+			time.Sleep(c.loss)
+			NetworkOf(t).Heal()
+			wantError(t, readWithin(b, c.resent-c.loss), os.ErrDeadlineExceeded)
+			wantError(t, readWithin(b, 60*ms), nil)
+		})
+	}
+}
+
 func TestWriteBlocksUntilPeerReads(t *testing.T) {
 	Run(t, func(t *testing.T) {
 		a, b := connect(t)
