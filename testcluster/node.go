@@ -22,7 +22,7 @@ type NodeConfig struct {
 	Name    string
 	Binary  string // path of the lsnode binary
 	DataDir string // created if missing
-	Listen  string // HOST:PORT for node-to-node traffic
+	Listen  string // HOST:PORT for node-to-node traffic; empty for the defaults
 	HTTP    string // HOST:PORT of the HTTP API
 	// Databases holds the values of the --db flag, each [NAME=]PATH. If it is empty, replicas go in the data
 	// directory by default.
@@ -83,8 +83,10 @@ func (n *Node) args() []string {
 			args = append(args, "--peers", p)
 		}
 	}
-	args = append(args, "--name", n.Name, "--data-dir", n.DataDir, "--listen", n.Listen, "--advertise", n.Listen, "--http",
-		n.HTTP)
+	args = append(args, "--name", n.Name, "--data-dir", n.DataDir, "--http", n.HTTP)
+	if n.Listen != "" {
+		args = append(args, "--listen", n.Listen, "--advertise", n.Listen)
+	}
 	for _, db := range n.Databases {
 		args = append(args, "--db", db)
 	}
