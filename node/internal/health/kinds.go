@@ -4,6 +4,7 @@ package health
 const (
 	KindPrimary     = "primary"
 	KindNode        = "node"
+	KindNetwork     = "network"
 	KindArchive     = "archive"
 	KindDatabase    = "database"
 	KindQuarantine  = "quarantine"
@@ -17,5 +18,5 @@ const (
 )
 
 // Kinds lists all kinds, in the order in which problems are reported.
-var Kinds = []string{KindPrimary, KindNode, KindArchive, KindDatabase, KindQuarantine, KindDamage, KindDisk, KindSink,
-	KindApplication, KindPause, KindCluster, KindUnknown}
+var Kinds = []string{KindPrimary, KindNode, KindNetwork, KindArchive, KindDatabase, KindQuarantine, KindDamage, KindDisk,
+	KindSink, KindApplication, KindPause, KindCluster, KindUnknown}
