@@ -25,8 +25,8 @@ type Config struct {
 	// Listen is the TCP and UDP address for node-to-node traffic. Port 0 picks a free port. Default
 	// "0.0.0.0:7400".
 	Listen string
-	// Advertise is the address at which other nodes reach this node. It defaults to the listen address, with
-	// the host's name or IP address in place of an unspecified address.
+	// Advertise is the address at which other nodes reach this node. It defaults to the listen address. A node
+	// that listens on all interfaces chooses an address that its peers can connect to.
 	Advertise string
 	// HTTPAddr is the address of the node's HTTP endpoint, which other nodes display. Optional.
 	HTTPAddr string
@@ -47,7 +47,7 @@ type Config struct {
 	// Peers lists nodes through which a restarted node can find the other members, in the formats of package
 	// discover. Optional.
 	Peers []string
-	// Resolver resolves the names in peer lists. Default [net.DefaultResolver].
+	// Resolver resolves the names in peer lists, and this node's own name. Default [net.DefaultResolver].
 	Resolver discover.Resolver
 	// Timing sets the failover timing. The default, [TimingAuto], adapts; other values are fixed.
 	Timing Timing

@@ -1,9 +1,14 @@
 package cluster_test
 
 import (
+	"context"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/discover"
 	"github.com/lsnode/lsnode/cluster/gossip"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -31,4 +36,38 @@ func testMemberWithoutGossipIsAlive(t *testing.T) {
 	})
 	second.kill()
 	testenv.Eventually(t, "the member is dead", func() bool { return !first.c.Alive(second.id) && !first.c.GossipBlocked(second.id) })
+}
+
+// changingResolver resolves every name to one address.
+type changingResolver struct {
+	discover.Resolver
+	address atomic.Value
+}
+
+func (r *changingResolver) LookupHost(context.Context, string) ([]string, error) {
+	return []string{r.address.Load().(string)}, nil
+}
+
+// Gossip fails while a node's name has the address of its predecessor, and recovers as soon as the name is correct.
+func TestGossipFollowsOwnName(t *testing.T) {
+	_, _ = net.LookupHost("localhost") // package net must create its global channels outside virtual time
+	virtualtest.Run(t, testGossipFollowsOwnName)
+}
+
+func testGossipFollowsOwnName(t *testing.T) {
+	w, first := startOne(t)
+	names := new(changingResolver)
+	names.address.Store("127.0.0.1")
+	w.net.Cut(first.host, "127.0.0.1")
+	second := w.add("n2", func(c *cluster.Config) { c.Advertise, c.Resolver = "localhost:0", names })
+	second.start(first.c.Address())
+	testenv.Eventually(t, "gossip fails", func() bool { return first.c.GossipBlocked(second.id) })
+	names.address.Store(second.host)
+	time.Sleep(10 * time.Second)
+	for range 30 {
+		if gossiped, _ := first.c.Gossip(second.id); !gossiped.Alive || first.c.GossipBlocked(second.id) {
+			t.Fatalf("gossip still fails: %+v", gossiped)
+		}
+		time.Sleep(time.Second)
+	}
 }

@@ -25,7 +25,8 @@ type Config struct {
 	Accept [][]byte
 	// Cluster is the cluster ID. Gossip with a different ID is ignored. Default "".
 	Cluster string
-	// Advertise is the "host:port" at which other nodes reach this one. A host name is resolved once, by Open.
+	// Advertise is the "host:port" at which other nodes reach this one. Open resolves a host name; see
+	// [Gossip.AnnounceAddress] for later changes.
 	Advertise string
 	// Host is the IP address to advertise if the host name in Advertise cannot be resolved. If Host is unset,
 	// Open fails in that case.

@@ -4,16 +4,15 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 
 	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/cluster/internal/advertise"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/internal/vtime"
 )
@@ -55,8 +54,10 @@ func Open(ctx context.Context, config Config) (*Gossip, error) {
 	if err := self.check(); err != nil {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
-	advertise, err := resolve(ctx, config.Advertise, config.Host)
-	if err != nil {
+	ip, err := advertise.Resolve(ctx, nil, config.Advertise, netip.AddrPort{})
+	if err != nil && ip.Port() != 0 && config.Host.IsValid() {
+		ip = netip.AddrPortFrom(config.Host, ip.Port())
+	} else if err != nil {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
 	g := &Gossip{
@@ -68,14 +69,14 @@ func Open(ctx context.Context, config Config) (*Gossip, error) {
 	if g.keys, err = memberlist.NewKeyring(config.Accept, config.Key); err != nil {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
-	g.transport = newTransport(config.Mux, advertise)
+	g.transport = newTransport(config.Mux, ip, g.members.locate)
 	name := incarnationName(config.Mux.NodeID(), time.Now().UnixNano())
 	g.members.recordSelf(name)
 	loops, cancel := context.WithCancel(context.Background())
 	g.cancel = cancel
 	g.wg.Go(func() {
 		if g.startOnContact(loops, name) {
-			g.announceLoop(loops)
+			g.announceLoop(loops, name)
 		}
 	})
 	g.wg.Go(func() { g.rejoinLoop(loops) })
@@ -137,6 +138,17 @@ func (g *Gossip) AnnounceApplication(state string) {
 	}
 }
 
+// AnnounceAddress replaces [Config.Advertise] and the IP address that it resolves to. It does not block. Nodes of older
+// versions continue to send packets to the IP address that this node started with.
+func (g *Gossip) AnnounceAddress(address string, ip netip.AddrPort) {
+	if ip == g.transport.advertise {
+		ip = netip.AddrPort{}
+	}
+	if g.members.setAddress(address, ip) {
+		g.wakeAnnouncer()
+	}
+}
+
 func (g *Gossip) wakeAnnouncer() {
 	select {
 	case g.announce <- struct{}{}:
@@ -187,13 +199,13 @@ func (g *Gossip) startOnContact(ctx context.Context, name string) bool {
 	}
 }
 
-func (g *Gossip) announceLoop(ctx context.Context) {
+func (g *Gossip) announceLoop(ctx context.Context, name string) {
 	for ctx.Err() == nil {
 		select {
 		case <-g.announce:
 			// UpdateNode queues the broadcast of this node's new metadata, and then waits for it. The broadcast
 			// continues after a timeout, whereas a long wait would delay Close.
-			g.members.publish(func() { _ = g.list.UpdateNode(time.Millisecond) })
+			g.members.publish(name, func() { _ = g.list.UpdateNode(time.Millisecond) })
 		case <-ctx.Done():
 			return
 		}
@@ -263,31 +275,4 @@ func (g *Gossip) Close() error {
 		return fmt.Errorf("close gossip: %w", err)
 	}
 	return nil
-}
-
-// lookupTimeout limits a DNS lookup.
-const lookupTimeout = 2 * time.Second
-
-// resolve looks up hostport. It prefers an IPv4 address, because most clusters use IPv4 even if a name also
-// has an IPv6 address. If the lookup fails and fallback is valid, resolve uses fallback as the host.
-func resolve(ctx context.Context, hostport string, fallback netip.Addr) (netip.AddrPort, error) {
-	host, portText, err := net.SplitHostPort(hostport)
-	if err != nil {
-		return netip.AddrPort{}, err
-	}
-	port, err := strconv.ParseUint(portText, 10, 16)
-	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("port of %q: %w", hostport, err)
-	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	if err != nil && fallback.IsValid() {
-		return netip.AddrPortFrom(fallback, uint16(port)), nil
-	}
-	if err != nil {
-		return netip.AddrPort{}, err
-	}
-	best := max(0, slices.IndexFunc(addresses, func(a netip.Addr) bool { return a.Unmap().Is4() }))
-	return netip.AddrPortFrom(addresses[best].Unmap(), uint16(port)), nil
 }

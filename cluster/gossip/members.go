@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,6 +46,8 @@ type meta struct {
 	DiskFull    bool   `json:"f,omitempty"`
 	Problem     string `json:"p,omitempty"`
 	Application string `json:"x,omitempty"`
+	// Moved replaces the IP address that the process started with, which memberlist cannot change.
+	Moved netip.AddrPort `json:"m,omitzero"`
 }
 
 // members records memberlist's events and supplies this node's metadata. memberlist calls the event callbacks
@@ -69,6 +72,7 @@ type incarnation struct {
 	// current one.
 	at     int64
 	member Member
+	meta   meta
 }
 
 var (
@@ -106,7 +110,7 @@ func parseIncarnation(node *memberlist.Node) (incarnation, bool) {
 		m.Address, m.DiskFull, m.Problem = cmp.Or(metadata.Address, m.Address), metadata.DiskFull, metadata.Problem
 		m.Application = metadata.Application
 	}
-	return incarnation{at: at, member: m}, true
+	return incarnation{at: at, member: m, meta: metadata}, true
 }
 
 // NotifyJoin implements [memberlist.EventDelegate].
@@ -228,16 +232,38 @@ func (m *members) setApplication(state string) (changed bool) {
 	return changed
 }
 
-// publish calls the update function until memberlist reflects this node's current metadata, at most five times.
-// Retries are needed because memberlist can drop an update while it is refuting a false report of this node's
-// death.
-func (m *members) publish(update func()) {
+// setAddress records this node's addresses, unless they do not fit, and reports whether they have changed.
+func (m *members) setAddress(address string, moved netip.AddrPort) (changed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	next := m.self
+	next.Address, next.Moved = address, moved
+	if err := next.check(); err != nil {
+		m.logger.Warn("cannot gossip this node's new address; restart the node", "address", address, "error", err)
+		return false
+	}
+	changed, m.self = next != m.self, next
+	return changed
+}
+
+// locate returns the current "IP:port" of a memberlist member.
+func (m *members) locate(a memberlist.Address) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if moved := m.alive[a.Name].meta.Moved; moved.IsValid() {
+		return moved.String()
+	}
+	return a.Addr
+}
+
+// publish calls the update function until memberlist reflects the current metadata of this process, which has the
+// given name, at most five times. Retries are needed because memberlist can drop an update while it is refuting a
+// false report of this node's death.
+func (m *members) publish(name string, update func()) {
 	for range 5 {
 		update()
 		m.mu.Lock()
-		known := m.last[m.nodeID]
-		done := known.Role == m.self.Role && known.Epoch == m.self.Epoch && known.DiskFull == m.self.DiskFull &&
-			known.Problem == m.self.Problem && known.Application == m.self.Application
+		done := m.alive[name].meta == m.self
 		m.mu.Unlock()
 		if done {
 			return

@@ -66,7 +66,7 @@ func TestDroppedUpdateIsRepeated(t *testing.T) {
 	m := newMembers("self", meta{Name: "n"}, slog.New(slog.DiscardHandler))
 	m.setRole("primary", 7)
 	updates := 0
-	m.publish(func() {
+	m.publish(incarnationName("self", 1), func() {
 		if updates++; updates == 2 {
 			m.NotifyUpdate(memberlistNode(incarnationName("self", 1), string(m.NodeMeta(memberlist.MetaMaxSize)), 1))
 		}

@@ -20,6 +20,7 @@ type transport struct {
 	mux       *mux.Mux
 	udp       net.PacketConn
 	advertise netip.AddrPort
+	locate    func(memberlist.Address) string // returns where a member is now
 	listener  *mux.Listener
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
@@ -31,11 +32,12 @@ type transport struct {
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
-func newTransport(m *mux.Mux, advertise netip.AddrPort) *transport {
+func newTransport(m *mux.Mux, advertise netip.AddrPort, locate func(memberlist.Address) string) *transport {
 	t := &transport{
 		mux:       m,
 		udp:       m.PacketConn(),
 		advertise: advertise,
+		locate:    locate,
 		listener:  m.Listener(Protocol),
 		packets:   make(chan *memberlist.Packet),
 		streams:   make(chan net.Conn),
@@ -114,7 +116,7 @@ func (t *transport) WriteTo(b []byte, address string) (time.Time, error) {
 
 // WriteToAddress implements [memberlist.NodeAwareTransport].
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	return t.WriteTo(b, a.Addr)
+	return t.WriteTo(b, t.locate(a))
 }
 
 // PacketCh implements [memberlist.Transport].
@@ -131,7 +133,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
 	id, _, _ := strings.Cut(a.Name, ".")
-	conn, err := t.mux.Dial(ctx, mux.At(id, a.Addr), Protocol)
+	conn, err := t.mux.Dial(ctx, mux.At(id, t.locate(a)), Protocol)
 	if err != nil {
 		return nil, err
 	}

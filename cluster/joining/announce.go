@@ -17,8 +17,8 @@ import (
 // cannot be reached directly, Run asks the known peers to forward the announcement. Forwarding is needed after
 // this node's address changes: the leader cannot contact this node, so this node does not know who leads.
 //
-// Run announces again whenever this node has had no leader for a while. From the response, a node that missed
-// its own removal learns of it. Run returns when ctx is done or this node is no longer a member.
+// Run announces again whenever the address changes or this node has had no leader for a while. From the response, a
+// node that missed its own removal learns of it. Run returns when ctx is done or this node is no longer a member.
 func (j *Joining) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -33,14 +33,14 @@ func (j *Joining) Run(ctx context.Context) {
 		failed time.Time
 	)
 	for ctx.Err() == nil {
-		changed := j.member.Raft.Changed()
+		changed, address := j.member.Raft.Changed(), j.member.Address()
 		err := j.announce(ctx)
 		switch {
 		case err == nil:
 			p.Reset()
 			failed = time.Time{}
 			j.refused.Store(false)
-			j.awaitLeaderless(ctx)
+			j.awaitOutdated(ctx, address)
 			continue
 		case errors.Is(err, member.ErrRemoved):
 			j.member.SetRemoved(member.ErrRemoved)
@@ -90,29 +90,35 @@ const unreachableWarnAfter = 5 * time.Second
 // leader.
 const announceWarnInterval = time.Minute
 
-// awaitLeaderless blocks until this node has had no leader for longer than an election takes, or until ctx is
-// done. It also returns if an ephemeral replica finds that the cluster has not recorded it as such.
-func (j *Joining) awaitLeaderless(ctx context.Context) {
+// awaitOutdated blocks until this node has had no leader for longer than an election takes, has moved from the
+// announced address, or ctx is done. It also returns if an ephemeral replica finds that the cluster has not recorded it
+// as such.
+func (j *Joining) awaitOutdated(ctx context.Context, announced string) {
 	limit := 5*j.member.Timing().Raft + time.Second
 	var recheck <-chan time.Time
 	if j.config.Node.Ephemeral {
 		recheck = time.Tick(reannounceInterval)
 	}
+	var timeout <-chan time.Time // nil while there is a leader
 	for ctx.Err() == nil {
-		changed := j.member.Raft.Changed()
-		// Time out only while there is no leader. Otherwise the channel stays nil and never fires.
-		var timeout <-chan time.Time
-		if j.member.Raft.Leader() == "" {
+		changed, moved := j.member.Raft.Changed(), j.member.Changed()
+		if j.member.Address() != announced {
+			return
+		}
+		if j.member.Raft.Leader() != "" {
+			timeout = nil
+		} else if timeout == nil {
 			timeout = time.After(limit)
 		}
 		select {
 		case <-timeout:
 			return
 		case <-recheck:
-			if j.unrecorded() || timeout != nil { // the tick must not restart the timeout again and again
+			if j.unrecorded() || timeout != nil {
 				return
 			}
 		case <-changed:
+		case <-moved:
 		case <-ctx.Done():
 		}
 	}

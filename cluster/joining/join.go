@@ -81,6 +81,8 @@ func (j *Joining) requestJoin(ctx context.Context, peers []string, self state.No
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", member.ErrUnreachable, err)
 	}
+	j.member.ChooseAddress(ctx, peers)
+	self.Address = j.member.Address()
 	var errs []error
 	refused, method := 0, methodJoin
 	if self.Witness {

@@ -30,7 +30,7 @@ func (m *Member) resolve(id string) string {
 // because gossip and the replicated state are empty right after a start.
 func (m *Member) HostPort(id string) string {
 	if id == m.Self() {
-		return m.advertise
+		return m.address.Initial
 	}
 	if address := m.resolve(id); address != "" {
 		return address
@@ -63,6 +63,28 @@ func (m *Member) Acquaintances() []string {
 		}
 	}
 	return append(out, nonvoters...)
+}
+
+// ChooseAddress lets the nodes at the given addresses determine [Member.Address], unless it is configured.
+// Call it before joining through them. Once gossip runs, the member maintains the choice itself.
+func (m *Member) ChooseAddress(ctx context.Context, peers []string) {
+	m.address.Choose(ctx, peers, nil)
+}
+
+// addressPeers returns the other members that must reach this node: the hosts that vote or may come to vote, and the
+// read replicas. Replicas do not connect to each other, and ephemeral ones change too often to count.
+func (m *Member) addressPeers() (voters, replicas []string) {
+	nodes := m.State().Nodes
+	for _, other := range m.Raft.Configuration() {
+		switch n, address := nodes[other.ID], mux.At(other.ID, m.HostPort(other.ID)); {
+		case other.ID == m.Self(), archivevoter.Is(other.ID), n.Ephemeral:
+		case !n.Nonvoter:
+			voters = append(voters, address)
+		case !nodes[m.Self()].Nonvoter:
+			replicas = append(replicas, address)
+		}
+	}
+	return voters, replicas
 }
 
 // expandTimeout limits the DNS lookups for peers.

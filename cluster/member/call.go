@@ -150,12 +150,18 @@ type PingAnswer struct {
 // pingResponse is the complete response to [MethodPing].
 type pingResponse struct {
 	PingAnswer
-	NoGossip bool `json:"noGossip,omitempty"` // the node has not started gossip, for example because it is joining
+	NoGossip bool   `json:"noGossip,omitempty"` // the node has not started gossip, for example because it is joining
+	GossipIP string `json:"gossipIP,omitempty"` // where the node expects gossip's packets
 }
 
 func (m *Member) registerPing() {
 	m.Server.Handle(MethodPing, Method(func(context.Context, string, Empty) (pingResponse, error) {
-		return pingResponse{PingAnswer{Life: m.Life}, !m.InGossip()}, nil
+		response := pingResponse{PingAnswer: PingAnswer{Life: m.Life}, NoGossip: true}
+		if g := m.gossiping.Load(); g != nil {
+			response.NoGossip = false
+			response.GossipIP, _ = g.ip.Load().(string)
+		}
+		return response, nil
 	}))
 }
 

@@ -2,34 +2,33 @@ package member
 
 import (
 	"context"
+	"net/netip"
 	"sync"
+	"sync/atomic"
 
 	"github.com/lsnode/lsnode/cluster/gossip"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// gossipRunner owns the gossip instance, which starts once the cluster ID is known, and forwards its
-// changes to [Member.Changed].
+// gossipRunner owns the gossip instance, which starts once the cluster ID is known, forwards its
+// changes to [Member.Changed], and keeps this node's address up to date.
 type gossipRunner struct {
 	gossip *gossip.Gossip
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // waits for forwardChanges
+	wg     sync.WaitGroup // waits for the goroutines that OpenGossip starts
+	ip     atomic.Value   // the announced "IP:port", a string
 }
 
 // OpenGossip starts gossip.
 func (m *Member) OpenGossip(ctx context.Context) error {
-	own, err := hostIP()
-	if err != nil {
-		return err
-	}
 	g, err := gossip.Open(ctx, gossip.Config{
-		Host:      own,
+		Host:      m.address.Host,
 		Mux:       m.Mux,
 		Key:       m.Token().GossipKey(),
 		Accept:    gossipKeys(m.Tokens()[1:]),
 		Cluster:   m.ID(),
-		Advertise: m.advertise,
+		Advertise: m.Address(),
 		Name:      m.config.Name,
 		HTTP:      m.config.HTTPAddr,
 		Version:   m.config.Version,
@@ -42,6 +41,8 @@ func (m *Member) OpenGossip(ctx context.Context) error {
 	passing, cancel := context.WithCancel(context.Background())
 	w := &gossipRunner{gossip: g, cancel: cancel}
 	w.wg.Go(func() { w.forwardChanges(passing, &m.changed) })
+	w.wg.Go(func() { m.address.Maintain(passing, m.addressPeers) })
+	w.wg.Go(func() { m.address.Follow(passing, w.announceAddress) })
 	m.gossiping.Store(w)
 	return nil
 }
@@ -56,6 +57,11 @@ func (g *gossipRunner) forwardChanges(ctx context.Context, to *notify.Notifier) 
 			return
 		}
 	}
+}
+
+func (g *gossipRunner) announceAddress(address string, ip netip.AddrPort) {
+	g.gossip.AnnounceAddress(address, ip)
+	g.ip.Store(ip.String())
 }
 
 // Close stops gossip without notifying the other nodes.

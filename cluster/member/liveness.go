@@ -21,7 +21,7 @@ const (
 
 // misses describes the recent misses of one process. A failed ping resets it.
 type misses struct {
-	life  string // the ID of the process
+	life  string // the ID of the process and its IP address, because misses at a stale address say nothing about UDP
 	count int
 	last  time.Time
 }
@@ -87,7 +87,7 @@ func (m *Member) pingLoop(ctx context.Context, id string) {
 		gossiped, _ := m.Gossip(id)
 		old, next := m.missesOf(id), misses{}
 		if err == nil && !answer.NoGossip {
-			next = old.after(answer.Life, gossiped.Alive, time.Now())
+			next = old.after(answer.Life+answer.GossipIP, gossiped.Alive, time.Now())
 		}
 		m.misses.Store(id, next)
 		if (old.count >= missesAlive) != (next.count >= missesAlive) {

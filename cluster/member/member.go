@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/discover"
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/identity"
+	"github.com/lsnode/lsnode/cluster/internal/advertise"
 	"github.com/lsnode/lsnode/cluster/internal/foreign"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/rpc"
@@ -28,8 +29,8 @@ type Config struct {
 	DataDir string
 	Name    string
 	Listen  string
-	// Advertise is the address at which other nodes reach this node. It defaults to the listen address, or to
-	// the host's name or IP address if the node listens on all interfaces.
+	// Advertise is the address at which other nodes reach this node. It defaults to the listen address. A node
+	// that listens on all interfaces chooses an address that its peers can connect to.
 	Advertise string
 	HTTPAddr  string
 	Version   string
@@ -66,15 +67,15 @@ type Member struct {
 	misses   sync.Map // the misses of the members that gossip declares dead, by ID
 	features features // the members' feature levels
 
-	// The Start method sets keys, advertise, Mux, Server, Client and Raft. The Serve method sets stop. These
+	// The Start method sets keys, address, Mux, Server, Client and Raft. The Serve method sets stop. These
 	// fields do not change afterwards.
-	keys      *secure.Keyring
-	advertise string
-	Mux       *mux.Mux
-	Server    *rpc.Server
-	Client    *rpc.Client
-	Raft      *consensus.Consensus
-	stop      context.CancelFunc // stops the RPC server
+	keys    *secure.Keyring
+	address *advertise.Address
+	Mux     *mux.Mux
+	Server  *rpc.Server
+	Client  *rpc.Client
+	Raft    *consensus.Consensus
+	stop    context.CancelFunc // stops the RPC server
 
 	mu sync.Mutex
 	// The confirmed field holds the epochs that this node's copy of the Raft state must reach to count as up to
@@ -105,7 +106,9 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 	if err != nil {
 		return err
 	}
-	if m.advertise, err = advertised(ctx, m.config.Advertise, m.Mux.Addr()); err != nil {
+	m.address, err = advertise.Open(ctx, advertise.Config{Mux: m.Mux, Given: m.config.Advertise, Life: m.Life,
+		Path: filepath.Join(m.config.DataDir, "address.json"), Resolver: m.config.Resolver, Changed: &m.changed, Logger: m.logger})
+	if err != nil {
 		return err
 	}
 	m.Client = rpc.NewMuxClient(m.Mux)
@@ -117,7 +120,7 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 	m.Raft, err = consensus.Open(consensus.Config{
 		Dir:       filepath.Join(m.config.DataDir, "raft"),
 		Mux:       m.Mux,
-		Advertise: m.advertise,
+		Advertise: m.address.Initial,
 		Resolve:   m.resolve,
 		Refuse:    m.rejectsRaft,
 		Witness:   func(id string) bool { return m.State().IsWitness(id) },
@@ -174,8 +177,14 @@ func (m *Member) Self() string { return m.self }
 // Name returns this node's name.
 func (m *Member) Name() string { return m.config.Name }
 
-// Address returns the address at which other nodes reach this node.
-func (m *Member) Address() string { return m.advertise }
+// Address returns the address at which other nodes reach this node, or "" before Start. Unless it is configured, it
+// can change, which signals [Member.Changed].
+func (m *Member) Address() string {
+	if m.address == nil {
+		return ""
+	}
+	return m.address.Current()
+}
 
 // State returns this node's current view of the replicated state. The returned value is immutable.
 func (m *Member) State() *state.State { return m.Machine.State() }

@@ -28,6 +28,7 @@ type addressCache struct {
 	mu       sync.Mutex
 	outbound map[string]string // by node ID: the IP:port last dialed successfully; guarded by mu
 	inbound  map[string]string // by node ID: the IP from which the node last connected; guarded by mu
+	failed   map[string]bool   // by node ID: the last dial failed at all addresses; not saved; guarded by mu
 }
 
 // addressFileVersion is the version of the cache file's format.
@@ -43,7 +44,7 @@ type addressFile struct {
 // loadAddressCache reads the cache file. The file only holds hints, so an unreadable one is treated as
 // empty.
 func loadAddressCache(path string) *addressCache {
-	w := &addressCache{path: path, outbound: map[string]string{}, inbound: map[string]string{}}
+	w := &addressCache{path: path, outbound: map[string]string{}, inbound: map[string]string{}, failed: map[string]bool{}}
 	var f addressFile
 	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &f) == nil && f.Version == addressFileVersion {
 		maps.Copy(w.outbound, f.Calls)
@@ -77,6 +78,20 @@ func (w *addressCache) record(c *Conn) {
 		known[c.peer] = at
 		w.saveLocked()
 	}
+}
+
+// recordDial records the outcome of dialing a node.
+func (w *addressCache) recordDial(id string, failed bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.failed[id] = failed
+}
+
+// DialFailed reports whether the latest [Mux.Dial] of a node, for any protocol, failed or was canceled.
+func (m *Mux) DialFailed(nodeID string) bool {
+	m.addresses.mu.Lock()
+	defer m.addresses.mu.Unlock()
+	return m.addresses.failed[nodeID]
 }
 
 // alternatives returns the cached addresses of a node, other than hostport.
@@ -173,6 +188,7 @@ func (m *Mux) Forget(former func(nodeID string) bool) {
 	w := m.addresses
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	maps.DeleteFunc(w.failed, func(id string, _ bool) bool { return former(id) })
 	before := len(w.outbound) + len(w.inbound)
 	for _, known := range []map[string]string{w.outbound, w.inbound} {
 		maps.DeleteFunc(known, func(id, _ string) bool { return former(id) })

@@ -258,6 +258,7 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 		}
 	} else {
 		conn, err = m.dialWithFallback(ctx, nodeID, hostport, alpn)
+		m.addresses.recordDial(nodeID, err != nil && !isNoProtocolAlert(err))
 	}
 	if isNoProtocolAlert(err) {
 		return nil,

@@ -1,4 +1,4 @@
-package member
+package advertise
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,13 +16,13 @@ import (
 // lookupTimeout limits the DNS lookup of this host's name.
 const lookupTimeout = 2 * time.Second
 
-// advertised returns the address at which other nodes reach this node. If an address is configured, it returns
+// initial returns the address to advertise before any peer is asked. If an address is configured, it returns
 // that address, with the bound port in place of port 0. Otherwise it returns the address that the listener is
 // bound to.
 //
 // If the listener is bound to all interfaces (0.0.0.0), the host name replaces the IP address. If the name does
 // not resolve, or resolves to a loopback address as on a default Debian, the host's IP address is used instead.
-func advertised(ctx context.Context, given string, bound *net.TCPAddr) (string, error) {
+func initial(ctx context.Context, given string, bound *net.TCPAddr, ip netip.Addr) (string, error) {
 	port := strconv.Itoa(bound.Port)
 	if given != "" {
 		host, at, err := net.SplitHostPort(given)
@@ -40,10 +41,6 @@ func advertised(ctx context.Context, given string, bound *net.TCPAddr) (string, 
 	if err == nil && resolvesToNonLoopback(ctx, host) {
 		return net.JoinHostPort(host, port), nil
 	}
-	ip, err := hostIP()
-	if err != nil {
-		return "", fmt.Errorf("find an address to advertise: %w; specify one with --advertise HOST:PORT", err)
-	}
 	return net.JoinHostPort(ip.String(), port), nil
 }
 
@@ -53,6 +50,15 @@ func resolvesToNonLoopback(ctx context.Context, name string) bool {
 	defer cancel()
 	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
 	return err == nil && len(found) > 0 && !found[0].Unmap().IsLoopback()
+}
+
+// isLocal reports whether an interface of this host has the address.
+func isLocal(ip netip.Addr) bool {
+	all, _ := net.InterfaceAddrs() // after an error, no address is known to be local
+	return slices.ContainsFunc(all, func(a net.Addr) bool {
+		prefix, err := netip.ParsePrefix(a.String())
+		return err == nil && prefix.Addr() == ip
+	})
 }
 
 // hostIP returns the source address of this host's outgoing connections. Without a route it returns an

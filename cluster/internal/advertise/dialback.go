@@ -1,0 +1,128 @@
+package advertise
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/internal/dialing"
+	"github.com/lsnode/lsnode/cluster/mux"
+)
+
+// protocol is the ALPN of a connection that carries one request and its response, as JSON. Unlike an RPC, it is always
+// a new connection, so it shows what the network permits now.
+const protocol = "lsnode-address/1"
+
+const (
+	connectTimeout  = 1500 * time.Millisecond // for a TCP handshake; allows for one lost packet
+	dialBackTimeout = 4 * time.Second         // for a peer to try the addresses
+	maxMessage      = 4 << 10                 // bytes of a request or response
+	maxAsked        = 7                       // voters that are asked, and likewise read replicas
+)
+
+// request asks a peer to connect back. Without addresses, it only asks for the peer's process ID.
+type request struct {
+	Life      string   `json:"life,omitempty"`      // the ID of the sender's process
+	Port      uint16   `json:"port,omitempty"`      // the port that it listens on
+	Addresses []string `json:"addresses,omitempty"` // the addresses to try
+	Dialed    string   `json:"dialed,omitempty"`    // the address at which it reached the peer
+}
+
+type response struct {
+	Life    string   `json:"life"`              // the ID of the peer's process
+	Source  string   `json:"source,omitempty"`  // the request's source address, with the sender's port
+	Reached []string `json:"reached,omitempty"` // the addresses that led to the sender's process
+	weight  int      // how much the peer counts in the choice
+}
+
+// askAll sends a request to the peers concurrently. A peer that fails leaves an empty response.
+func (a *Address) askAll(ctx context.Context, voters, replicas, addresses []string) []response {
+	ctx, cancel := context.WithTimeout(ctx, 2*dialBackTimeout)
+	defer cancel()
+	voters, replicas = voters[:min(len(voters), maxAsked)], replicas[:min(len(replicas), maxAsked)]
+	q := request{Life: a.config.Life, Port: uint16(a.config.Mux.Addr().Port), Addresses: addresses}
+	responses := make([]response, len(voters)+len(replicas))
+	var wg sync.WaitGroup
+	for i, peer := range slices.Concat(voters, replicas) {
+		wg.Go(func() {
+			r, err := a.ask(ctx, peer, q)
+			if err != nil || r.Life == q.Life { // a list of peers may include this node
+				a.config.Logger.Debug("ask a peer for this node's address", "peer", peer, "error", err)
+				return
+			}
+			if r.weight = 1; i < len(voters) {
+				r.weight = maxAsked + 1
+			}
+			responses[i] = r
+		})
+	}
+	wg.Wait()
+	return responses
+}
+
+// ask sends one request to the node at an address.
+func (a *Address) ask(ctx context.Context, address string, q request) (r response, err error) {
+	conn, err := a.config.Mux.Dial(dialing.WithConnectTimeout(ctx, connectTimeout), address, protocol)
+	if err != nil {
+		return r, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	remote := conn.RemoteAddr().(*net.TCPAddr).AddrPort()
+	q.Dialed = routable(remote.Addr(), remote.Port())
+	if err := json.NewEncoder(conn).Encode(q); err != nil {
+		return r, err
+	}
+	err = json.NewDecoder(io.LimitReader(conn, maxMessage)).Decode(&r)
+	return r, err
+}
+
+// serve handles one request.
+func (a *Address) serve(conn *mux.Conn) {
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(2 * dialBackTimeout)) // fails only if the connection is closed
+	var q request
+	if json.NewDecoder(io.LimitReader(conn, maxMessage)).Decode(&q) != nil {
+		return
+	}
+	r := response{Life: a.config.Life}
+	if len(q.Addresses) > 0 && q.Life != r.Life {
+		a.mu.Lock()
+		a.dialed = q.Dialed
+		a.mu.Unlock()
+		r.Source = routable(conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(), q.Port)
+		r.Reached = a.dialBack(q.Life, append(q.Addresses, r.Source))
+	}
+	_ = json.NewEncoder(conn).Encode(r) // the sender retries
+}
+
+// dialBack returns the addresses that lead to the process with the given ID. A node ID would not suffice, because the
+// copy of a data directory has it too.
+func (a *Address) dialBack(life string, addresses []string) []string {
+	ctx, cancel := context.WithTimeout(context.Background(), dialBackTimeout)
+	defer cancel()
+	addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
+	var wg sync.WaitGroup
+	for i, address := range addresses {
+		wg.Go(func() {
+			if r, err := a.ask(ctx, address, request{}); err != nil || r.Life != life {
+				addresses[i] = ""
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(addresses, func(address string) bool { return address == "" })
+}
+
+// routable returns "host:port", or "" for an IP address that means something else on another host.
+func routable(ip netip.Addr, port uint16) string {
+	if ip = ip.Unmap(); ip.IsLoopback() || ip.Zone() != "" {
+		return ""
+	}
+	return netip.AddrPortFrom(ip, port).String()
+}
