@@ -1,0 +1,47 @@
+package status
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/links"
+)
+
+func TestBrokenLinksLowerMayFail(t *testing.T) {
+	for _, c := range []struct {
+		voters, dead, noPromote, broken string // nodes are letters, and links are pairs of letters
+		archiveVotes                    bool
+		mayFail, problems               int
+	}{
+		{voters: "abc", mayFail: 1},
+		{voters: "abc", broken: "bc", problems: 1},
+		{voters: "abc", broken: "bc cb", problems: 2},
+		{voters: "abc", broken: "bx xb", mayFail: 1},
+		{voters: "ab", archiveVotes: true, broken: "ab", problems: 1},
+		{voters: "abcde", broken: "ab ba", mayFail: 1, problems: 2},
+		{voters: "abcde", broken: "ba ca da", mayFail: 1, problems: 3},
+		{voters: "abcde", broken: "ab cd", problems: 2},
+		{voters: "abcde", dead: "b", broken: "ab", mayFail: 1},
+		{voters: "abcde", noPromote: "cde", broken: "ac", mayFail: 1, problems: 1},
+		{voters: "abcde", noPromote: "cde", broken: "ac ad", problems: 2},
+	} {
+		var st api.Status
+		for id := range strings.SplitSeq(c.voters, "") {
+			st.Nodes = append(st.Nodes, api.Node{ID: id, Name: id, Voter: true, Alive: !strings.Contains(c.dead, id),
+				NoPromote: strings.Contains(c.noPromote, id)})
+		}
+		if c.archiveVotes {
+			st.Archive.Vote = &api.ArchiveVote{State: api.VoteReady, MayFail: 1}
+		}
+		st.Voters = api.CountVoters(st.Nodes, st.Archive.Vote)
+		var broken []links.Link
+		for pair := range strings.FieldsSeq(c.broken) {
+			broken = append(broken, links.Link{From: pair[:1], To: pair[1:]})
+		}
+		AddBrokenLinks(&st, broken)
+		if st.Voters.MayFail != c.mayFail || len(st.Problems) != c.problems || c.archiveVotes && st.Archive.Vote.MayFail != c.mayFail {
+			t.Errorf("%+v: got %+v with the problems %+v", c, st.Voters, st.Problems)
+		}
+	}
+}
