@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/disk"
 	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/links"
 	"github.com/lsnode/lsnode/node/internal/metrics"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/initial"
@@ -82,6 +83,7 @@ type Node struct {
 	dirty     *status.DirtySet
 	feeds     *cdc.Feeds
 	overviews *status.Overviews
+	links     *links.Checker
 
 	verifier *verify.Verifier
 	settings *settings.Exchange

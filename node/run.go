@@ -31,6 +31,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/clock"
 	"github.com/lsnode/lsnode/node/internal/host/ownership"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/links"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/initial"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
@@ -218,6 +219,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	}, n.stream)
 	n.verifier = verify.New(n.roles, n.follower)
 	n.overviews = status.NewOverviews(n.roles, n.archive, n.Status)
+	n.links = links.NewChecker(n.cluster.Member)
 	n.heartbeats = replication.NewHeartbeats(n.roles, n.stream, n.follower)
 	n.confirmer = replication.NewSyncer(n.roles, n.heartbeats, n.follower)
 	n.feeds = cdc.New(n.roles, n.confirmer)
@@ -387,6 +389,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	group.Go(func() error { return n.sql.Run(runCtx) })
 	group.Go(func() error { return n.reloadLoop(runCtx) })
 	group.Go(func() error { return n.newWatcher().Run(runCtx) })
+	group.Go(func() error { return n.links.Run(runCtx) })
 	group.Go(func() error { return n.logWhenReady(runCtx) })
 	n.disks.Announce = n.cluster.AnnounceDiskFull
 	group.Go(func() error { return n.disks.Run(runCtx) })
