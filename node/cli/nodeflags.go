@@ -34,7 +34,7 @@ type nodeFlags struct {
 	DBDirNested             bool            `name:"db-dir-nested" help:"Include subdirectories of --db-dir. TENANT/app.db is named TENANT--app and has the same path on every node with this flag." group:"Databases:"`
 	Take                    []string        `help:"On a read replica, replicate only databases that match, such as 'eu--*'; repeatable." placeholder:"PATTERN" sep:"none" group:"Cluster membership and failover:"`
 	Listen                  string          `help:"Address for traffic between nodes, TCP and UDP." placeholder:"HOST:PORT" default:"0.0.0.0:7400"`
-	Advertise               string          `help:"Address at which other nodes reach this node. Default: --listen, or this host's address." placeholder:"HOST:PORT" group:"Cluster membership and failover:"`
+	Advertise               string          `help:"Address at which other nodes reach this node. Default: --listen, or one that its peers reach." placeholder:"HOST:PORT" group:"Cluster membership and failover:"`
 	HTTP                    string          `name:"http" help:"Address for the HTTP API, status page, health checks and metrics." placeholder:"HOST:PORT" default:"127.0.0.1:7480"`
 	HTTPAdminTokenFile      string          `name:"http-admin-token-file" help:"File of admin tokens, one per line. Reloaded on SIGHUP." placeholder:"FILE" group:"HTTP security:"`
 	HTTPReadTokenFile       string          `name:"http-read-token-file" help:"File of read-only tokens, one per line, reloaded on SIGHUP. If set, reads require a token, except /primary, /replica, /readyz and /livez." placeholder:"FILE" group:"HTTP security:"`

@@ -52,8 +52,8 @@ type Config struct {
 	// nothing is watched, and replicas go to DataDir/db.
 	DBDir  string
 	Listen string // HOST:PORT for node-to-node TCP and UDP; default 0.0.0.0:7400
-	// Advertise is the HOST:PORT at which other nodes reach this node. It defaults to the Listen address, with
-	// this host's name or IP address in place of a wildcard such as 0.0.0.0.
+	// Advertise is the HOST:PORT at which other nodes reach this node. It defaults to the Listen address. With a
+	// wildcard such as 0.0.0.0, the node chooses an address that its peers can connect to.
 	Advertise string
 	HTTP      string // HOST:PORT of the HTTP API and status page; default 127.0.0.1:7480
 	// HTTPCert is the certificate file for serving HTTPS. It is reloaded when it changes. The default is plain
