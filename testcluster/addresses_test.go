@@ -176,13 +176,17 @@ func TestUpgradeKeepsOnlyWorkingAddresses(t *testing.T) {
 				n.Binary = older
 			}
 			w.must(w.Start(w.ctx))
-			for _, n := range slices.Backward(w.Nodes) {
-				w.must(n.Terminate(time.Minute))
-				n.Binary = w.Binary
-				w.must(w.StartNode(n))
-				w.must(w.WaitSettled(w.ctx))
+			install := func(binary string) {
+				for _, n := range slices.Backward(w.Nodes) {
+					w.must(n.Terminate(time.Minute))
+					n.Binary = binary
+					w.must(w.StartNode(n))
+					w.must(w.WaitSettled(w.ctx))
+				}
 			}
+			install(w.Binary)
 			w.loseHosts(after, w.Nodes)
+			install(older)
 		})
 	}
 }
