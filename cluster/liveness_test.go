@@ -61,11 +61,13 @@ func testGossipFollowsOwnName(t *testing.T) {
 	w.net.Cut(first.host, "127.0.0.1")
 	second := w.add("n2", func(c *cluster.Config) { c.Advertise, c.Resolver = "localhost:0", names })
 	second.start(first.c.Address())
+	first.c.Mux.Handle(gossip.Protocol, nil) // makes the second node's probes depend on UDP too
 	testenv.Eventually(t, "gossip fails", func() bool { return first.c.GossipBlocked(second.id) })
+	time.Sleep(30 * time.Second)
 	names.address.Store(second.host)
 	time.Sleep(10 * time.Second)
 	for range 30 {
-		if gossiped, _ := first.c.Gossip(second.id); !gossiped.Alive || first.c.GossipBlocked(second.id) {
+		if gossiped, _ := first.c.Gossip(second.id); !gossiped.Alive || first.c.GossipBlocked(second.id) || second.c.GossipBlocked(first.id) {
 			t.Fatalf("gossip still fails: %+v", gossiped)
 		}
 		time.Sleep(time.Second)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"slices"
@@ -84,12 +85,18 @@ func newLayoutWorld(t *testing.T, l networkLayout) *world {
 // awaitReport waits until the complete status of a node satisfies a condition.
 func (w *world) awaitReport(n *testcluster.Node, what string, ok func(api.Status) bool) {
 	w.t.Helper()
-	var out string
+	client := http.Client{Transport: &http.Transport{DialContext: n.Dial}, Timeout: time.Minute}
+	defer client.CloseIdleConnections()
+	var st api.Status
 	w.eventually(what, func() bool {
-		var st api.Status
-		out, _ = n.Run(w.ctx, "status", "--json")
-		return json.Unmarshal([]byte(out), &st) == nil && ok(st)
-	}, &out)
+		response, err := client.Get("http://" + n.HTTP + "/v1/status")
+		if err != nil {
+			return false
+		}
+		defer response.Body.Close()
+		st = api.Status{}
+		return json.NewDecoder(response.Body).Decode(&st) == nil && ok(st)
+	}, &st)
 }
 
 // awaitAddresses waits until all nodes know each other by the layout's addresses, and one of them may fail.

@@ -90,6 +90,10 @@ func (j *Joining) updateRaftAddress(ctx context.Context, to state.Node) error {
 	for _, m := range members {
 		if m.ID == to.ID {
 			if err := move(m, to.Address); err != nil {
+				// The first node moves just as the nodes that have joined it become voters.
+				if ctx.Err() == nil && !slices.Equal(members, j.member.Raft.Configuration()) {
+					return j.updateRaftAddress(ctx, to)
+				}
 				return err
 			}
 			j.config.Logger.Info("member address changed", "node", to.Name, "address", to.Address)

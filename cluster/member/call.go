@@ -156,12 +156,7 @@ type pingResponse struct {
 
 func (m *Member) registerPing() {
 	m.Server.Handle(MethodPing, Method(func(context.Context, string, Empty) (pingResponse, error) {
-		response := pingResponse{PingAnswer: PingAnswer{Life: m.Life}, NoGossip: true}
-		if g := m.gossiping.Load(); g != nil {
-			response.NoGossip = false
-			response.GossipIP, _ = g.ip.Load().(string)
-		}
-		return response, nil
+		return pingResponse{PingAnswer{Life: m.Life}, !m.InGossip(), m.gossipIP()}, nil
 	}))
 }
 

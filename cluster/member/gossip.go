@@ -64,6 +64,14 @@ func (g *gossipRunner) announceAddress(address string, ip netip.AddrPort) {
 	g.ip.Store(ip.String())
 }
 
+// gossipIP returns the "IP:port" at which this node expects gossip's packets, or "" if it is unknown.
+func (m *Member) gossipIP() (ip string) {
+	if g := m.gossiping.Load(); g != nil {
+		ip, _ = g.ip.Load().(string)
+	}
+	return ip
+}
+
 // Close stops gossip without notifying the other nodes.
 func (g *gossipRunner) Close() error {
 	g.cancel()

@@ -21,7 +21,8 @@ const (
 
 // misses describes the recent misses of one process. A failed ping resets it.
 type misses struct {
-	life  string // the ID of the process and its IP address, because misses at a stale address say nothing about UDP
+	// life is the ID of the process and the IP addresses of both nodes. Misses at a stale address say nothing about UDP.
+	life  string
 	count int
 	last  time.Time
 }
@@ -87,7 +88,7 @@ func (m *Member) pingLoop(ctx context.Context, id string) {
 		gossiped, _ := m.Gossip(id)
 		old, next := m.missesOf(id), misses{}
 		if err == nil && !answer.NoGossip {
-			next = old.after(answer.Life+answer.GossipIP, gossiped.Alive, time.Now())
+			next = old.after(answer.Life+answer.GossipIP+m.gossipIP(), gossiped.Alive, time.Now())
 		}
 		m.misses.Store(id, next)
 		if (old.count >= missesAlive) != (next.count >= missesAlive) {
