@@ -61,7 +61,7 @@ func testGossipFollowsOwnName(t *testing.T) {
 	w.net.Cut(first.host, "127.0.0.1")
 	second := w.add("n2", func(c *cluster.Config) { c.Advertise, c.Resolver = "localhost:0", names })
 	second.start(first.c.Address())
-	first.c.Mux.Handle(gossip.Protocol, nil) // makes the second node's probes depend on UDP too
+	w.net.SetRoundTrip(first.host, second.host, 200*time.Millisecond) // too slow for gossip's probes over TCP
 	testenv.Eventually(t, "gossip fails", func() bool { return first.c.GossipBlocked(second.id) })
 	time.Sleep(30 * time.Second)
 	names.address.Store(second.host)
