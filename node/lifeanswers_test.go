@@ -318,6 +318,8 @@ func (e *examiner) explained(p api.Finding) bool {
 	switch p.Kind {
 	case health.KindUnknown:
 		return e.recently("a link is cut", "a host is not ready")
+	case health.KindNetwork:
+		return e.recently(p.Node + " is cut off")
 	case health.KindNode:
 		return e.recently(p.Node+" is down", p.Node+" is cut off")
 	case health.KindPrimary:
