@@ -57,12 +57,12 @@ groups:
           description: "Both may accept writes. Run lsnode status on that node to see the other cluster's address and the remedy."
 
       - alert: LsnodeOneMoreFailureStopsWriting
-        expr: lsnode_hosts_may_fail == 0 and on (instance) lsnode_nodes{voter="true",alive="false"} > 0
+        expr: lsnode_hosts_may_fail == 0 and on (instance) (lsnode_nodes{voter="true",alive="false"} > 0 or lsnode_problems{kind="network"} > 0)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} reports that one more voter failure will stop all writes"
-          description: "Restart the failed node. If it is permanently lost, run lsnode remove NAME while there is still a majority, and add a new node."
+          description: "A voter is down, or cannot connect to another. Run lsnode status on that node for the remedy."
 
       - alert: LsnodeFailoverPaused
         expr: max by (cluster) (lsnode_problems{kind="pause"} * on (instance) group_left (cluster) lsnode_info) > 0
