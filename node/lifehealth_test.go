@@ -49,12 +49,16 @@ func (l *life) awaitProblems(kinds ...string) {
 	})
 }
 
-// checkHealthPasses checks that a settled cluster has no problems, except for commits that are really in quarantine.
+// checkHealthPasses checks that a settled cluster has no problems, except for commits that are really in quarantine
+// or lost.
 func (l *life) checkHealthPasses() {
 	l.await("the health check passes", func() bool {
 		found := l.problems(l.primary)
 		fmt.Fprintf(&l.log, "==== problems: %+v\n", found)
 		return !slices.ContainsFunc(found, func(f api.Finding) bool {
+			if l.reportsPowerFailure(f) {
+				return false
+			}
 			return f.Kind != health.KindQuarantine || !slices.ContainsFunc(l.hosts, func(h *lifeHost) bool {
 				if h.cfg.Name != f.Node || h.node() == nil {
 					return false
@@ -63,6 +67,13 @@ func (l *life) checkHealthPasses() {
 				return len(entries) > 0
 			})
 		})
+	})
+}
+
+// reportsPowerFailure reports whether a problem is about commits that a sole voter has really lost in a power failure.
+func (l *life) reportsPowerFailure(f api.Finding) bool {
+	return strings.Contains(f.Message, "may have lost commits") && slices.ContainsFunc(l.databases, func(d *lifeDatabase) bool {
+		return slices.ContainsFunc(d.commits, func(c *lifeCommit) bool { return c.destroyed && c.host.cfg.Name == f.Node })
 	})
 }
 
