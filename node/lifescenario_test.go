@@ -281,3 +281,22 @@ func TestEmbeddedNodeClosesDeletedDatabase(t *testing.T) {
 		l.audit()
 	})
 }
+
+// A restarted primary serves its log before it is primary again, and before the log has its file's last commits.
+func TestFormerPrimaryMakesNoReplicaCurrent(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := startArchiving(t, true, Config{NoPromote: true})
+		first, follower := l.hosts[0], l.hosts[1]
+		first.crash(false)
+		l.pass(10 * time.Second)
+		first.start()
+		l.catch(l.patience(), func() bool {
+			lag := follower.node().Status(t.Context()).Databases[0].Unconfirmed
+			promoted := first.node() != nil && first.node().roles.Session() != nil
+			if !promoted && lag < 10*time.Second {
+				l.fail("the follower's lag is %v, although there has been no primary for longer", lag)
+			}
+			return promoted
+		})
+	})
+}

@@ -77,9 +77,7 @@ func (n *Node) settledRole(ctx context.Context, id string) (api.Role, error) {
 	_ = n.cluster.Call(brief, id, methodWritable, member.Empty{}, nil) // only avoids polling; older versions lack the method
 	ctx, cancel = context.WithTimeout(ctx, n.cluster.Patience())
 	defer cancel()
-	var response api.NodeOverview
-	err := n.cluster.Call(ctx, id, replication.MethodOverview, replication.OverviewRequest{Brief: true}, &response)
-	return response.Role, err
+	return replication.RoleOf(ctx, n.cluster, id)
 }
 
 func (n *Node) handleWritable(ctx context.Context, _ string, none member.Empty) (member.Empty, error) {

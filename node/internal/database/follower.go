@@ -58,7 +58,7 @@ type Upstream struct {
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
 	// Last is an optional callback that returns the primary's newest position for a database and the time at
-	// which it was requested, or false if the position is unknown.
+	// which it was requested, or false if the position is unknown. The time is zero if the node may no longer be primary.
 	//
 	// The primary may commit again right after responding. The follower does not miss those commits, because it
 	// subscribes to new commits before it calls Last.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 )
@@ -16,6 +17,13 @@ const MethodOverview = "node.overview"
 type OverviewRequest struct {
 	Problems bool `json:"problems,omitempty"` // include the node's problems
 	Brief    bool `json:"brief,omitempty"`    // omit its databases and its lag
+}
+
+// RoleOf returns the role that another member reports for itself now.
+func RoleOf(ctx context.Context, c *cluster.Cluster, id string) (api.Role, error) {
+	var response api.NodeOverview
+	err := c.Call(ctx, id, MethodOverview, OverviewRequest{Brief: true}, &response)
+	return response.Role, err
 }
 
 // fileNamesTimeout limits the request for the primary's file names.

@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
@@ -88,6 +89,10 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 		l.upstream.Archived = func(name string) bool { return isArchived(r.Cluster.State(), name) }
 	}
 	l.heads.client = pull.NewClient(pull.ClientConfig{Dial: r.PullDialer(t.Primary), Logger: r.Shared.Logger})
+	l.heads.writable = func(ctx context.Context) bool {
+		role, _ := RoleOf(ctx, r.Cluster, t.Primary)
+		return role == api.RolePrimary
+	}
 	l.upstream.Last, l.exchange = l.heads.get, newExchange(time.Now())
 	l.upstream.Live.OnChange = l.reselect.Notify
 	l.upstream.Live.SetDown(true)

@@ -14,6 +14,9 @@ import (
 // cache, each would need its own connection to find that out.
 type headCache struct {
 	client *pull.Client
+	// writable reports whether the node accepts writes. A former primary also reports its positions, but they prove
+	// nothing about this node's lag.
+	writable func(context.Context) bool
 
 	mu vtime.Mutex
 	// The fetched flag means that filling the cache has been attempted, successfully or not. Guarded by mu.
@@ -21,7 +24,7 @@ type headCache struct {
 	// last maps each database to the last position in the primary's transaction log. It is nil if the latest
 	// request for these positions failed. It is guarded by mu.
 	last    map[string]walstream.Position
-	askedAt time.Time // when last was requested; guarded by mu
+	askedAt time.Time // when last was requested, or zero if the node was not writable; guarded by mu
 }
 
 // headsTimeout limits the request that fills a headCache. It can be short, because the cache is only an
@@ -52,7 +55,12 @@ func (h *headCache) fetchLocked(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, headsTimeout)
 	defer cancel()
 	h.askedAt = time.Now()
+	writable := make(chan bool, 1)
+	go func() { writable <- h.writable(ctx) }()
 	all, err := h.client.Heads(ctx)
+	if !<-writable {
+		h.askedAt = time.Time{}
+	}
 	h.fetched, h.last = true, nil
 	if err != nil {
 		return
