@@ -65,7 +65,29 @@ func TestSingleServerRestoresMissingFile(t *testing.T) {
 	}
 }
 
-func TestApplicationWaitsForMissingDatabaseButNotForTenant(t *testing.T) {
+// An application that fails on a tenant's placeholder would stop the node before the restore ends, at every start.
+// A migration would skip the tenant.
+func TestApplicationAndMigrationsWaitForTenantRestore(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h, _ := singleServer(t)
+		tenant := l.createDatabase(h, "tenant")
+		l.await("the tenant is adopted", tenant.live)
+		l.audit()
+		h.terminate()
+		l.loseFiles(h, tenant)
+		l.archive.Inject(store.Fault{Kind: store.KindGet, Delay: time.Second})
+		h.start()
+		l.await("the primary", func() bool { return h.node() != nil && h.node().roles.Opened() })
+		migrates := func() bool { _, _, ok := onceHost{h.node()}.Term(); return ok }
+		if !h.node().databases.AwaitsRestore() || migrates() {
+			t.Error("the application or a migration may start during the restore")
+		}
+		l.await("the restored file", func() bool { return tenant.seen[h] == tenant.last() && migrates() })
+		l.archive.Inject()
+	})
+}
+
+func TestFailedRestoreDelaysApplicationExceptForTenant(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		l, h, app := singleServer(t)
 		tenant := l.createDatabase(h, "tenant")

@@ -88,10 +88,10 @@ func (h onceHost) Names() (self, primary string) {
 }
 
 // Term returns this node's epoch as primary and a channel that is closed when the term ends. ok is false
-// unless this node is primary and has opened its databases for writes.
+// unless this node is primary, has opened its databases for writes, and awaits no restore of a missing file.
 func (h onceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	r := h.roles.Session()
-	if r == nil || h.roles.Current() != cluster.RolePrimary || !h.roles.Opened() {
+	if r == nil || h.roles.Current() != cluster.RolePrimary || !h.roles.Opened() || h.databases.AwaitsRestore() {
 		return 0, nil, false
 	}
 	return uint64(r.Epoch), r.Ctx.Done(), true

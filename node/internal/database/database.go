@@ -32,6 +32,7 @@ type Database struct {
 	failures      atomic.Int64 // the running follower's failed attempts since it last caught up
 	lost          atomic.Bool  // see [Database.Lost]
 	awaitsRestore atomic.Bool  // see [Database.AwaitsRestore]
+	restoreFailed atomic.Bool  // see [Database.RestoreFailed]
 	// The primary's current or last run of its capture, or nil.
 	captureRun atomic.Pointer[captureRun]
 }

@@ -29,6 +29,9 @@ func (d *Database) ReserveForRestore() {
 // AwaitsRestore reports whether the primary has yet to open a database after [Database.ReserveForRestore].
 func (d *Database) AwaitsRestore() bool { return d.awaitsRestore.Load() }
 
+// RestoreFailed reports whether an attempt to restore the missing file has failed.
+func (d *Database) RestoreFailed() bool { return d.restoreFailed.Load() }
+
 // restoreReserved restores a database after [Database.ReserveForRestore], unless the operator has supplied a file since.
 func (r *Primary) restoreReserved(ctx context.Context) error {
 	d := r.Database
@@ -41,6 +44,7 @@ func (r *Primary) restoreReserved(ctx context.Context) error {
 	}
 	defer done()
 	if err := r.Session.Restore(ctx, d); err != nil {
+		d.restoreFailed.Store(true)
 		return fmt.Errorf("the file is missing and cannot be restored from the archive: %w; to supply it yourself, run "+
 			`"lsnode restore %s -o PATH --force"; to start with an empty database, run "rm -f PATH; sqlite3 PATH VACUUM"`, err, d.Name)
 	}

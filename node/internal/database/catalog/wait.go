@@ -120,10 +120,10 @@ func (s *Set) Await(ctx context.Context, holds func() bool) bool {
 // are not expected to become writable, such as one whose file lsnode cannot replicate.
 func (s *Set) Writable() bool { return s.pending.done(s.Names, s.isPending) }
 
-// AwaitsRestore reports whether the application must not start yet, because the primary is restoring a missing file from
-// the archive. A tenant does not delay the application, unless there is no other database.
+// AwaitsRestore reports whether the application and migrations must not start yet, because the primary is restoring a
+// missing file from the archive. Once a tenant's restore has failed, tenants delay them only if there is no other database.
 func (s *Set) AwaitsRestore() bool {
-	all, waiting := s.All(), 0
+	all, waiting, failed := s.All(), 0, false
 	for _, d := range all {
 		if !d.AwaitsRestore() || !s.Cluster.SoleVoter() {
 			continue
@@ -131,8 +131,9 @@ func (s *Set) AwaitsRestore() bool {
 		if waiting++; s.Config.DBDir == "" || s.Registry.Explicit(d.Name) {
 			return true
 		}
+		failed = failed || d.RestoreFailed()
 	}
-	return waiting > 0 && waiting == len(all)
+	return waiting > 0 && (!failed || waiting == len(all))
 }
 
 // pendingScan finds a database that is not writable yet. Every waiting request needs the result, so a scan continues
