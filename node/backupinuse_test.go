@@ -153,7 +153,15 @@ func TestReplacedFileIsAProblemUntilRollback(t *testing.T) {
 		if found := l.problems(h)[0].Message; !strings.Contains(found, fmt.Sprintf("lsnode rollback app --txid %d", uint64(last))) {
 			t.Errorf("problem: %s", found)
 		}
-		var err error
+		h.terminate()
+		l.loseFiles(h, app)
+		l.createDatabase(h, "app")
+		db := l.connect(h.path("app"), "rw")
+		_, err := db.Exec("CREATE TABLE second(x)")
+		dbtest.Must(t, errors.Join(err, db.Close()))
+		l.databases = nil
+		h.start()
+		l.await("the advice for both replacements", func() bool { return strings.Contains(warning(0), fmt.Sprint("and --txid ", uint64(last))) })
 		l.await("the rollback", l.background(func(ctx context.Context) { _, err = h.node().Rollback(ctx, "app", api.Point{TXID: last}, false) }))
 		if dbtest.Must(t, err); l.readIntact(app, h.path("app")) != app.last() {
 			t.Error("the rollback has restored another state")

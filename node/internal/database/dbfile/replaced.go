@@ -19,6 +19,8 @@ type replacedNote struct {
 	Version int       `json:"version"`
 	Text    string    `json:"text"`
 	Until   time.Time `json:"until"`
+	// First is the last transaction before the first of the replacements that the warning covers.
+	First walstream.TXID `json:"first"`
 }
 
 const replacedNoteVersion = 1
@@ -27,9 +29,13 @@ func (d *Database) replacedNotePath() string { return filepath.Join(d.Dir, "repl
 
 // noteReplaced warns that the file no longer continues from transaction last. what describes the evidence.
 func (d *Database) noteReplaced(what string, last walstream.TXID) {
-	n := replacedNote{Version: replacedNoteVersion, Until: time.Now().Add(replacedFor),
+	n := replacedNote{Version: replacedNoteVersion, Until: time.Now().Add(replacedFor), First: last,
 		Text: fmt.Sprintf("%s, and its content is now the database; if there is an archive, "+
 			"\"lsnode rollback %s --txid %d\" restores the state before that", what, d.Name, uint64(last))}
+	if earlier := d.readReplaced(); time.Now().Before(earlier.Until) && earlier.First != last {
+		n.First = earlier.First
+		n.Text += fmt.Sprintf(", and --txid %d the state before an earlier such change", uint64(n.First))
+	}
 	d.Progress.SetWarning(n.Text, n.Until)
 	d.Logger.Warn("commits may have been dropped", "database", d.Name, "path", d.Path, "reason", n.Text)
 	d.logNoteError(durable.WriteJSON(d.replacedNotePath(), n, 0o600))
@@ -37,10 +43,15 @@ func (d *Database) noteReplaced(what string, last walstream.TXID) {
 
 // loadReplaced shows the warning of an earlier run again.
 func (d *Database) loadReplaced() {
-	var n replacedNote
-	if d.logNoteError(durable.ReadJSON(d.replacedNotePath(), replacedNoteVersion, &n)); n.Text != "" {
+	if n := d.readReplaced(); n.Text != "" {
 		d.Progress.SetWarning(n.Text, n.Until)
 	}
+}
+
+// readReplaced returns the stored warning, or the zero value.
+func (d *Database) readReplaced() (n replacedNote) {
+	d.logNoteError(durable.ReadJSON(d.replacedNotePath(), replacedNoteVersion, &n))
+	return n
 }
 
 // clearReplaced withdraws the warning.
