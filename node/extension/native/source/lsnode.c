@@ -188,10 +188,22 @@ static void hook(struct connection *c) {
 	if ((uintptr_t)was > INT_MAX) sqlite3_log(SQLITE_WARNING, "lsnode: another sqlite3_wal_hook of this connection was replaced and is no longer called");
 }
 
+/* mark calls reopen_mark for the connection's databases. It runs after a statement rather than when the extension is
+** loaded, because an application that replaces the trace callback keeps the connection from recovering. */
+static void mark(struct connection *c) {
+	const char *schema;
+	int rc;
+	for (int i = 0; (schema = schema_name(c->db, i)) != NULL; i++) {
+		struct node *n = node_of(c, schema, &rc);
+		if (n && !n->marked) n->marked = reopen_mark(c->db, schema);
+	}
+}
+
 /* ends is called when a statement finishes or is reset early. A write statement that is reset early commits
 ** now, but SQLite calls the WAL hook only at the end of a later statement, so the time is recorded here. */
 static void ends(struct connection *c, sqlite3_stmt *statement) {
 	c->ended = now();
+	mark(c);
 	if (c->left || !sqlite3_stmt_busy(statement) || !sqlite3_get_autocommit(c->db)) return;
 	if (sqlite3_libversion_number() < HAS_TXN_STATE || sqlite3_txn_state(c->db, NULL) != SQLITE_TXN_WRITE) return;
 	c->left = c->ended;

@@ -51,9 +51,7 @@ int mode_is_wal(sqlite3 *db, const char *schema) {
 	return f && f->methods && f->methods->read(f, &version, 1, READ_VERSION) == SQLITE_OK && version == WAL;
 }
 
-/* ordinary reports whether the database uses the unix VFS without encryption, so that a second connection
-** sees the same content. */
-static int ordinary(sqlite3 *db, const char *schema) {
+int mode_is_ordinary(sqlite3 *db, const char *schema) {
 	char *vfs = NULL;
 	sqlite3_file_control(db, schema, SQLITE_FCNTL_VFSNAME, &vfs);
 	int is = vfs && strcmp(vfs, "unix") == 0 && !sqlite3_compileoption_used("HAS_CODEC");
@@ -64,7 +62,7 @@ static int ordinary(sqlite3 *db, const char *schema) {
 void mode_set_wal(sqlite3 *db, const char *schema) {
 	char size[16], vacuum[16], sql[160];
 	sqlite3 *other = NULL;
-	if (!ordinary(db, schema)) return;
+	if (!mode_is_ordinary(db, schema)) return;
 	if (!ask(db, schema, "page_size", size)[0] || !ask(db, schema, "auto_vacuum", vacuum)[0]) return; /* an authorizer may deny pragmas */
 	snprintf(sql, sizeof sql, "PRAGMA busy_timeout = 1000; PRAGMA page_size = %s; PRAGMA auto_vacuum = %s; PRAGMA journal_mode = WAL", size, vacuum);
 	if (sqlite3_open_v2(sqlite3_db_filename(db, schema), &other, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE, "unix") == SQLITE_OK) {

@@ -18,7 +18,10 @@
 ** schema is therefore reset first. The statement then detects a schema change before it does anything, and
 ** sqlite3_step prepares it again as usual.
 */
+#define _GNU_SOURCE
 #include "reopen.h"
+#include "mode.h"
+#include <fcntl.h>
 #include <stddef.h>
 #include <string.h>
 
@@ -58,6 +61,31 @@ static int shared(sqlite3 *db, const char *schema) {
 	sqlite3_db_status(db, SQLITE_DBSTATUS_CACHE_USED, &all, &peak, 0);
 	sqlite3_db_status(db, SQLITE_DBSTATUS_CACHE_USED_SHARED, &own, &peak, 0);
 	return all != own;
+}
+
+/* MARK_OFFSET is the byte of the -wal file that reopen_mark locks. It must match extensionMark in package
+** connections. SQLite itself never locks that file. */
+enum { MARK_OFFSET = 1819504238 };
+
+/* struct unix_file mirrors the start of SQLite's unixFile, which is the same in all supported versions. */
+struct unix_file {
+	const void *methods, *vfs, *inode;
+	int fd;
+};
+
+/* The mark is a lock on the connection's own descriptor of the -wal file. It therefore needs no other descriptor,
+** follows the connection through a fork, and ends with it. A connection that finds its cache shared removes the mark
+** of the connection that it shares the descriptor with. */
+int reopen_mark(sqlite3 *db, const char *schema) {
+	struct unix_file *wal = NULL;
+	if (sqlite3_libversion_number() < HAS_SCHEMA_RESET) return 1;
+	sqlite3_file_control(db, schema, SQLITE_FCNTL_JOURNAL_POINTER, &wal);
+	if (!wal || !wal->methods) return 0;
+	if (!mode_is_ordinary(db, schema)) return 1;
+	if (!mode_is_wal(db, schema)) return 0; /* the file is a rollback journal */
+	struct flock mark = {.l_type = shared(db, schema) ? F_UNLCK : F_RDLCK, .l_start = MARK_OFFSET, .l_len = 1};
+	fcntl(wal->fd, F_OFD_SETLK, &mark); /* without the mark, the node restarts the application */
+	return 1;
 }
 
 /* look_anew clears SQLite's cached read-only flag for one database, by running a backup of zero pages. The

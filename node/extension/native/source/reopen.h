@@ -13,6 +13,10 @@
 */
 int reopen(sqlite3 *db, sqlite3_stmt *running);
 
+/* reopen_mark shows the node that this connection to the named database needs no restart after a promotion, if
+** that is so. It returns 0 if it must be called again later, because the connection has not opened the WAL yet. */
+int reopen_mark(sqlite3 *db, const char *schema);
+
 /* idle reports whether the connection has no transaction in progress and runs no statement besides the current
 ** one. The current statement is the second argument; if that is NULL, any one statement may be running. Before
 ** SQLite 3.34, which lacks sqlite3_txn_state, idle always returns 0. */

@@ -36,6 +36,7 @@ typedef int sqlite_trace(unsigned, void *, void *, void *);
 #define SQLITE_OPEN_PRIVATECACHE 0x40000
 #define SQLITE_FCNTL_FILE_POINTER 7
 #define SQLITE_FCNTL_VFSNAME 12
+#define SQLITE_FCNTL_JOURNAL_POINTER 28
 #define SQLITE_TRACE_STMT 1
 #define SQLITE_TRACE_PROFILE 2
 #define SQLITE_TXN_NONE 0
