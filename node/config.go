@@ -29,6 +29,7 @@ const (
 	ExecPrimary    = config.ExecPrimary
 	RestartNever   = config.RestartNever
 	RestartPromote = config.RestartPromote
+	RestartAuto    = config.RestartAuto
 	HookIgnore     = config.HookIgnore
 	HookStepDown   = config.HookStepDown
 )

@@ -210,7 +210,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.app = app.NewSupervisor(n.roles, execEnv)
 	n.app.OnSettings = n.publishSettings
 	n.proxies = app.NewProxies(n.app, n.Sync)
-	n.deployer = app.NewDeployer(n.app, n.proxies)
+	n.deployer = app.NewDeployer(n.app)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
 	n.shared.ForgetSQL, n.shared.OriginalMode = n.sql.Forget, n.originalMode
 	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)

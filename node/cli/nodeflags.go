@@ -84,7 +84,7 @@ type nodeFlags struct {
 	ChangesKeep             time.Duration   `help:"Retention of each change log. A consumer that falls further behind receives all rows again." default:"7d" group:"Change data capture:"`
 	ChangesBytes            int64           `help:"Disk limit for each change log." type:"size" placeholder:"SIZE" default:"1GB" group:"Change data capture:"`
 	ChangesTo               []string        `help:"Send changes to a webhook, NAME=https://HOST/PATH#secret=FILE, or a NATS stream, NAME=nats://HOST:PORT/SUBJECT; repeatable and reloaded on SIGHUP. Use the same sinks on every node." placeholder:"NAME=URL" sep:"none" group:"Change data capture:"`
-	ExecRestart             *enumValue      `name:"exec-restart" help:"Whether to restart the application after promotion. Connections opened on a follower stay read-only unless they load lsnode.so. Default: promote with --exec and --proxy, otherwise never." enum:"never,promote" placeholder:"never|promote" group:"Running the application:"`
+	ExecRestart             *enumValue      `name:"exec-restart" help:"Whether to restart the application after promotion. Connections used on a follower stay read-only unless they load lsnode.so; auto restarts only if one may be open. Default: auto with --exec and --proxy, otherwise never." enum:"never,promote,auto" placeholder:"never|promote|auto" group:"Running the application:"`
 	ExecOn                  enumValue       `name:"exec-on" help:"Run the application always, or only while this node is the writable primary: ${enum}." enum:"always,primary" default:"always" group:"Running the application:"`
 	OnPromote               string          `help:"Shell command to run once this node is the writable primary. Hooks run one at a time in the background, with LSNODE_EVENT, LSNODE_NODE, LSNODE_ROLE, LSNODE_EPOCH, LSNODE_PRIMARY, LSNODE_PRIMARY_ADDRESS and LSNODE_PRIMARY_HTTP set." placeholder:"CMD" group:"Hooks:"`
 	OnDemote                string          `help:"Shell command to run once this node is demoted and read-only. After a crash, it runs at the next start." placeholder:"CMD" group:"Hooks:"`
@@ -96,7 +96,7 @@ type nodeFlags struct {
 	ProxyPassthrough        []string        `help:"Serve all requests for these paths locally, without waiting for replication." placeholder:"PATTERN" group:"Application proxy:"`
 	ProxyDB                 []string        `name:"proxy-db" help:"Databases that the proxied applications use. Default: all." placeholder:"NAME" group:"Application proxy:"`
 	ProxyWait               time.Duration   `help:"How long a read waits for the local replica before going to the primary." default:"250ms" group:"Application proxy:"`
-	ProxyHold               time.Duration   `help:"How long a request waits while there is no primary." default:"10s" group:"Application proxy:"`
+	ProxyHold               *time.Duration  `help:"How long a request waits while no application can take it. Default: 10s, or up to 30s while lsnode restarts the application." placeholder:"DURATION" group:"Application proxy:"`
 	ProxySync               bool            `help:"Respond to a write only when a majority has its commits on disk, so that it survives failover." group:"Application proxy:"`
 	ProxyTrusted            []string        `help:"Accept X-Forwarded-Host and Forwarded headers only from these networks. Default: loopback and private addresses." placeholder:"CIDR" group:"Application proxy:"`
 	FileMode                fileMode        `help:"Permissions of replicas and their -wal and -shm files. The default is restricted to the primary's permissions. Readers need write access to the -shm file." placeholder:"MODE" default:"0644" group:"Databases:"`
@@ -200,8 +200,7 @@ func (f *nodeFlags) configureProxies(cfg *node.Config) error {
 		cfg.Proxies = append(cfg.Proxies, route)
 	}
 	cfg.ProxyDatabases = f.ProxyDB
-	cfg.ProxyRules = proxy.Rules{AlwaysPrimary: f.ProxyAlwaysPrimary, Passthrough: f.ProxyPassthrough, Wait: f.ProxyWait,
-		Hold: f.ProxyHold, Sync: f.ProxySync}
+	cfg.ProxyRules = proxy.Rules{AlwaysPrimary: f.ProxyAlwaysPrimary, Passthrough: f.ProxyPassthrough, Sync: f.ProxySync}
 	for _, s := range f.ProxyTrusted {
 		network, err := netip.ParsePrefix(s)
 		if err != nil {
@@ -209,10 +208,10 @@ func (f *nodeFlags) configureProxies(cfg *node.Config) error {
 		}
 		cfg.ProxyRules.Trusted = append(cfg.ProxyRules.Trusted, network)
 	}
-	for _, d := range []*time.Duration{&cfg.ProxyRules.Wait, &cfg.ProxyRules.Hold} {
-		if *d <= 0 {
-			*d = -1 // In the configuration, -1 means "do not wait"; zero would select the default duration.
-		}
+	// In the configuration, -1 means "do not wait"; zero would select the default duration.
+	cfg.ProxyRules.Wait = cmp.Or(max(f.ProxyWait, 0), -1)
+	if f.ProxyHold != nil {
+		cfg.ProxyRules.Hold = cmp.Or(max(*f.ProxyHold, 0), -1)
 	}
 	return nil
 }
@@ -245,7 +244,7 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	if cfg.ExecRestart == "" && named.ExecRestart == node.RestartNever && cfg.Exec != "" && named.ExecOn == node.ExecAlways &&
 		!cfg.Extension {
 		cfg.Logger.Warn("a connection that the application opens on a follower stays read-only after a failover; " +
-			"pass --exec-restart promote, or --exec-restart never if the application reconnects")
+			"pass --exec-restart auto, or --exec-restart never if the application reconnects")
 	}
 	if cfg.HasApplication() && systemd.ProcessDeniesJIT() {
 		cfg.Logger.Warn(jitAdvice)

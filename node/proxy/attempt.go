@@ -22,7 +22,9 @@ const (
 	// headerNumber is set on a request that is forwarded to the primary. A node can run several proxies, one
 	// per application, and the value (a Config.Number) selects which of them handles the request.
 	headerNumber = "Lsnode-Proxy"
-	headerFailed = "Lsnode-Failed" // returned to the forwarding proxy: the kind and cause of a failure on the primary
+	// headerRestarting accompanies a refusal if the application is expected to serve soon.
+	headerRestarting = "Lsnode-Restarting"
+	headerFailed     = "Lsnode-Failed" // returned to the forwarding proxy: the kind and cause of a failure on the primary
 	// headerVia is a request header that lists the proxies that have passed the request to an application. A
 	// proxy that finds itself in the list has detected a loop.
 	headerVia  = "Lsnode-Via"
@@ -60,6 +62,8 @@ type attempt struct {
 	// once is true if the request must not be resent after the server may have received it.
 	once   bool
 	cancel context.CancelCauseFunc
+	// drained is closed by the first drain after the attempt's start.
+	drained <-chan struct{}
 }
 
 // endWrite removes the attempt from the requests that [Proxy.Settle] waits for.
@@ -82,15 +86,23 @@ type attemptKey struct{}
 
 func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*attempt) }
 
-// attempt sends the request through a reverse proxy to the given node, or to the local application if node
+// attempt sends the request to the given node, or to the local application if node
 // is empty. It returns nil if a response was passed to the client. The attempt is cancelled if the request
 // has not been sent by sendBy.
-func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.ReverseProxy, node string) error {
-	if node == "" && !t.p.requests.tryEnter() {
-		return errDrained
+func (t *delivery) attempt(sendBy time.Time, r *http.Request, node string) error {
+	a := &attempt{delivery: t, onHeader: func() {}, once: t.class.mayWrite() || !safe(r.Method)}
+	through := t.p.remote
+	if node == "" {
+		through, a.drained = t.p.local, t.p.drainBegun.Next()
+		if a.counted = t.p.requests.tryEnter(); !a.counted {
+			return errDrained
+		}
+		defer a.uncount()
+		// A restart may have begun and finished its drain during the wait for the replica.
+		if t.p.supervisor.Phase(t.p.cfg.Number) != t.phase {
+			return errDrained
+		}
 	}
-	a := &attempt{delivery: t, onHeader: func() {}, counted: node == "", once: t.class.mayWrite() || !safe(r.Method)}
-	defer a.uncount()
 	if t.class.mayWrite() && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		a.writing = true
@@ -135,17 +147,17 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 
 // watchPrimary cancels a forwarded request if the primary changes, because a connection to a dead host can hang
 // for a long time. A write is canceled only if the old primary also seems dead, because a live node may still
-// complete the write. Likewise, a read that the primary has sent to a follower is canceled if that node seems dead.
+// complete the write. Likewise, a read that was sent to a standby is canceled if that node seems dead.
 //
 // Watching stops when the response header arrives or the returned function is called.
 func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
 	responded := make(chan struct{})
-	whileAlive := t.class.mayWrite() || t.standby != nil
+	standby := t.standby != nil
 	// Start watching only after watchDelay. Most responses arrive sooner, and then need no goroutine.
 	watcher := time.AfterFunc(watchDelay, func() {
 		for {
 			view := t.p.cfg.Cluster.View()
-			if view.hasReplaced(node) && (!whileAlive || !t.p.cfg.Cluster.Alive(node)) {
+			if (standby || view.hasReplaced(node)) && (!standby && !t.class.mayWrite() || !t.p.cfg.Cluster.Alive(node)) {
 				if a.settled.CompareAndSwap(false, true) {
 					cancel(errPrimaryChanged)
 				}
@@ -196,6 +208,12 @@ func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httpu
 					return body.reader(), nil
 				}
 			}
+			// Only the node that received a forwarded request saw the client, so keep its X-Forwarded-* headers.
+			if attemptOf(r.In.Context()).delivery.fromPeer {
+				copyForwarded(r)
+			} else {
+				p.setForwarded(r)
+			}
 			rewrite(r)
 		},
 		ModifyResponse: func(resp *http.Response) error {
@@ -210,9 +228,6 @@ func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httpu
 // respond prepares resp to be passed on. If it returns an error, the response is discarded.
 func (a *attempt) respond(resp *http.Response) error {
 	t, isEndless := a.delivery, endless(resp)
-	if isEndless {
-		a.uncount()
-	}
 	syncAtEnd := t.syncsBody(resp)
 	if syncAtEnd && !isEndless && resp.ContentLength > 0 && resp.ContentLength <= maxBufferedBody {
 		if err := bufferBody(resp); err != nil {
@@ -261,15 +276,9 @@ var copyBufferPool = sync.Pool{New: func() any { return new(copyBuffer) }}
 func (copyBuffers) Get() []byte  { return copyBufferPool.Get().(*copyBuffer)[:] }
 func (copyBuffers) Put(b []byte) { copyBufferPool.Put((*copyBuffer)(b)) }
 
-// toApplication rewrites a request for the local application.
-func (p *Proxy) toApplication(r *httputil.ProxyRequest) {
-	p.setForwarded(r)
-	p.lastHop(r)
-}
-
-// lastHop prepares a request for its connection to the application. It removes internal headers and adds this
+// toApplication rewrites a request for the local application. It removes internal headers and adds this
 // proxy to Lsnode-Via, so that the proxy detects a loop if the request comes back.
-func (p *Proxy) lastHop(r *httputil.ProxyRequest) {
+func (p *Proxy) toApplication(r *httputil.ProxyRequest) {
 	// Some servers send a body after a response to HEAD. On a reused connection, that body would be read as the
 	// response to another client's request.
 	r.Out.Close = r.In.Method == http.MethodHead
@@ -283,9 +292,8 @@ func (p *Proxy) viaID() string {
 	return id + "/" + strconv.Itoa(p.cfg.Number)
 }
 
-// toPrimary rewrites a request for forwarding to the primary or a standby, where [Peers] serves it.
-func (p *Proxy) toPrimary(r *httputil.ProxyRequest) {
-	p.setForwarded(r)
+// toPeer rewrites a request for forwarding to the primary or a standby, where [Peers] serves it.
+func (p *Proxy) toPeer(r *httputil.ProxyRequest) {
 	stripInternalHeaders(r.Out.Header)
 	r.Out.Header[headerVia] = r.In.Header.Values(headerVia)
 	r.Out.Header.Set(headerNumber, strconv.Itoa(p.cfg.Number))

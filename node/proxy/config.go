@@ -72,8 +72,8 @@ type Rules struct {
 	// commits that the client has already seen. After that, the read is forwarded to the primary. Default
 	// 250ms; negative disables waiting.
 	Wait time.Duration
-	// Hold is how long a request is held and retried while no application can handle it. Default 10s; negative
-	// disables holding.
+	// Hold is how long a request is held and retried while no application can handle it. Default 10s, or up to
+	// 30s while the node restarts the application; negative disables holding.
 	Hold time.Duration
 	// Sync delays the response to a write until its commits are durable on a quorum. Default false.
 	Sync bool

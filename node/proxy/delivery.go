@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,14 +11,16 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
 var (
 	errNoPrimary     = errors.New("the cluster has no writable primary")
-	errBehind        = errors.New("this node's replica is behind the client's bookmark, and no primary is reachable")
-	errNoApplication = errors.New("the application on this node is not running, and no primary is reachable")
+	errBehind        = errors.New("this node's replica is behind the client's bookmark")
+	errNoApplication = errors.New("the application on this node is not running")
 	errTooMany       = errors.New("too many requests are waiting")
 	errUnconfirmed   = errors.New("a majority has not confirmed the commits")
+	errSkipped       = errors.New("the route does not apply to the request")
 )
 
 // A request that cannot be delivered yet is retried with exponential backoff between these intervals, or
@@ -39,10 +42,11 @@ const (
 // delivery is the state of one request across all attempts to deliver it to an application. Only the request's
 // handler goroutine modifies it, except for the body and the atomic fields, which are safe for concurrent use.
 type delivery struct {
-	p        *Proxy
-	w        http.ResponseWriter
-	class    class
-	fromPeer bool // true if another node's proxy forwarded the request; that proxy sets the client's cookies
+	p         *Proxy
+	w         http.ResponseWriter
+	class     class
+	fromPeer  bool // true if another node's proxy forwarded the request; that proxy sets the client's cookies
+	asStandby bool // that proxy has asked this node to serve a read although it is not the primary
 	// The marks field identifies, for each database, the newest commit that the client has read or written. It
 	// comes from the request's Lsnode-Bookmark header and cookies.
 	marks Marks
@@ -57,12 +61,12 @@ type delivery struct {
 	// A client's cookies and headers name the commits that it has already seen. marksLost is true if one of
 	// those commits was lost in a failover or belongs to an unknown database. The response then replaces the
 	// cookies.
-	marksLost bool
-	// appDown is true if the proxy has just tried to serve a read from this follower's own application server,
-	// and that attempt failed. The next attempt then goes to the primary, if there is one.
-	appDown    bool
-	sent       bool // an application may have received the request
-	deliveries int  // number of attempts that may have reached an application
+	marksLost     bool
+	phase         lifecycle.Phase // of the local application, at the start of the current round of attempts
+	appDown       bool            // the local application cannot take the request in the current round
+	standbyFailed bool            // a standby has responded with a server error
+	sent          bool            // an application may have received the request
+	deliveries    int             // number of attempts that may have reached an application
 	// This field holds the epoch in which this node was primary when the request went to the local application.
 	// It is 0 if the node was not accepting writes. The proxy uses it to detect a change of primary during the
 	// request.
@@ -73,41 +77,46 @@ type delivery struct {
 	before Marks
 	// syncChanges replaces that comparison if the cluster is a [ChangeTracker].
 	syncChanges func(context.Context) error
-	// standby is the value of headerStandby while the primary forwards the request to a follower.
+	// standby is the value of headerStandby while this node forwards the request to a follower.
 	standby []string
 }
 
 // run delivers the request to an application, retrying for a limited time. It never resends a write that may
 // have arrived, and gives up if too many requests are already waiting.
 func (t *delivery) run(r *http.Request) (Outcome, error) {
-	holdUntil, sendBy := t.p.deadlines(t.began)
-	release := func() {}
-	defer func() { release() }()
+	h := hold{p: t.p, size: bufferedSize(r)}
+	defer h.release()
+	h.start(t.began)
 	for interval := time.Duration(0); ; {
 		view, deliveries := t.p.cfg.Cluster.View(), t.deliveries
-		outcome, err := t.try(sendBy, r, view)
+		outcome, err := t.try(h.sendBy(), r, view)
 		if err == nil && interval > 0 {
 			t.p.delivered.Notify()
 		}
-		if err == nil || t.isPermanent(err) {
+		if err == nil || t.isPermanent(err) || t.fromPeer && !t.waitsForPeer(r, view) {
 			return outcome, err
 		}
 		if t.deliveries > deliveries { // the time that a read spent at an application does not count as held
-			holdUntil, sendBy = t.p.deadlines(time.Now())
+			h.start(time.Now())
 		}
-		if interval == 0 {
-			if t.p.held.Add(1) > int64(t.p.cfg.MaxHeld) {
-				t.p.held.Add(-1)
-				return Failed, fmt.Errorf("%w: %w", errTooMany, err)
-			}
-			release = func() { t.p.held.Add(-1) }
+		if !h.admit() {
+			return Failed, fmt.Errorf("%w: %w", errTooMany, err)
+		}
+		if errors.Is(err, errRestarting) {
+			h.extend()
 		}
 		interval = backoff.Double(interval, minRetryInterval, maxRetryInterval)
-		t.p.awaitRetry(r.Context(), view, interval, holdUntil)
-		if r.Context().Err() != nil || !time.Now().Before(holdUntil) {
+		t.p.awaitRetry(r.Context(), view, interval, h.until)
+		if r.Context().Err() != nil || !time.Now().Before(h.until) {
 			return Failed, err
 		}
 	}
+}
+
+// waitsForPeer reports whether the primary holds a forwarded request itself. Normally it refuses the request, and the
+// sender retries. But the sender cannot resend a large body, and does not know that a read has failed on a standby.
+func (t *delivery) waitsForPeer(r *http.Request, view View) bool {
+	return t.p.isPrimary(view) && (r.ContentLength < 0 || r.ContentLength > maxReplay || t.standbyFailed)
 }
 
 // awaitRetry blocks until a held request, whose last attempt used view, should be retried.
@@ -127,12 +136,6 @@ func (p *Proxy) awaitRetry(ctx context.Context, view View, interval time.Duratio
 	}
 }
 
-// deadlines returns until when a request is held, and by when it must have been sent, if it has been waiting
-// since the given time.
-func (p *Proxy) deadlines(since time.Time) (holdUntil, sendBy time.Time) {
-	return since.Add(p.cfg.Rules.Hold), since.Add(max(p.cfg.Rules.Hold, dialTimeout))
-}
-
 // maxDeliveries limits how many times an unanswered request is sent to an application, because the request
 // itself may be causing crashes.
 const maxDeliveries = 3
@@ -141,41 +144,80 @@ const maxDeliveries = 3
 func (t *delivery) isPermanent(err error) bool {
 	return errors.Is(err, ErrDeposed) || errors.Is(err, errUnconfirmed) ||
 		t.sent && t.class.mayWrite() || t.deliveries >= maxDeliveries || !t.body.replayable() ||
-		t.class == passthrough && !errors.Is(err, errDrained)
+		t.class == passthrough && !errors.Is(err, errDrained) && !errors.Is(err, errRestarting)
 }
 
-// try makes one attempt to deliver the request to an application, or returns an error if no node can handle it
-// now. The time argument is the deadline for sending the request.
-func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, error) {
-	self, _ := t.p.cfg.Cluster.Self()
-	remotePrimary := view.Primary != "" && view.Primary != self
-	drained := t.p.requests.isClosed()
-	switch {
-	case t.class == passthrough, view.Writable != 0:
-		t.writable, t.before = view.Writable, t.p.syncBaseline()
-		if err := t.attempt(sendBy, r, t.p.local, ""); err != nil {
-			return t.tryStandby(sendBy, r, err)
-		}
-		return Local, nil
-	case t.class == read && view.Readable && !t.appDown && !drained && t.waitForReplica(r.Context(), sendBy, remotePrimary):
-		t.writable = 0
-		err := t.attempt(sendBy, r, t.p.local, "")
-		// If the local application is down, or has stopped while handling the request, try the primary next.
-		t.appDown = err != nil
-		return Local, err
-	case remotePrimary:
-		t.appDown = false
-		return Forwarded, t.attempt(sendBy, r, t.p.remote, view.Primary)
-	case drained && view.Primary == self:
-		return Failed, errDrained
-	case t.appDown, drained:
-		t.appDown = false
-		return Failed, errNoApplication
-	case t.class == read && view.Readable:
-		return Failed, errBehind
+// try offers the request to the local application, the primary and a standby in turn, and returns an error if none can
+// handle it now. The time argument is the deadline for sending the request.
+func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (_ Outcome, failures error) {
+	type route struct {
+		outcome Outcome
+		try     func(*delivery, time.Time, *http.Request, View) error
 	}
-	return Failed, errNoPrimary
+	local, primary, standby := route{Local, (*delivery).tryLocal}, route{Forwarded, (*delivery).tryPrimary},
+		route{Forwarded, (*delivery).tryStandby}
+	routes := [...]route{local, primary, standby}
+	t.phase = t.p.supervisor.Phase(t.p.cfg.Number)
+	if t.appDown = t.phase == lifecycle.Failing; t.appDown {
+		routes = [...]route{primary, standby, local}
+	}
+	for _, route := range routes {
+		switch err := route.try(t, sendBy, r, view); {
+		case err == nil:
+			return route.outcome, nil
+		case err == errSkipped:
+		case t.isPermanent(err) || r.Context().Err() != nil:
+			return Failed, err
+		case failures == nil:
+			failures = err
+		default:
+			failures = fmt.Errorf("%w; %w", failures, err)
+		}
+	}
+	return Failed, cmp.Or(failures, errNoPrimary)
 }
+
+// tryLocal passes the request to the local application, if this node may serve it.
+func (t *delivery) tryLocal(sendBy time.Time, r *http.Request, view View) error {
+	current := t.class == passthrough || view.Writable != 0 // the request needs no wait for the replica
+	mayRead := t.class == read && view.Readable && (!t.fromPeer || t.asStandby)
+	if !current && !mayRead && !t.p.isPrimary(view) {
+		return errSkipped
+	}
+	var err error
+	switch {
+	case t.phase.Awaited():
+		err = errRestarting
+	case !t.phase.Accepts(), t.asStandby && t.phase == lifecycle.Failing:
+		err = errNoApplication
+	case t.p.requests.isClosed():
+		err = errDrained
+	case !current && (t.class != read || !view.Readable):
+		return errNoPrimary
+	case !current && !t.waitForReplica(r.Context(), sendBy, t.asStandby || t.p.hasRemotePrimary(view)):
+		return errBehind
+	default:
+		t.writable, t.before = view.Writable, t.p.syncBaseline()
+		err = t.attempt(sendBy, r, "")
+	}
+	t.appDown = err != nil
+	return err
+}
+
+// tryPrimary forwards a client's request to the primary, if that is another node.
+func (t *delivery) tryPrimary(sendBy time.Time, r *http.Request, view View) error {
+	if t.fromPeer || t.class == passthrough || !t.p.hasRemotePrimary(view) {
+		return errSkipped
+	}
+	return t.attempt(sendBy, r, view.Primary)
+}
+
+func (p *Proxy) isPrimary(view View) bool {
+	self, _ := p.cfg.Cluster.Self()
+	return view.Primary == self
+}
+
+func (p *Proxy) hasRemotePrimary(view View) bool { return view.Primary != "" && !p.isPrimary(view) }
 
 // waitForReplica waits briefly for this node to catch up with the commits that the client has seen, and reports
 // whether it did.

@@ -18,8 +18,9 @@
 //
 //   - A write is delivered to an application at most once. If a request may have been delivered but got no
 //     response, the client receives 502.
-//   - A request from another node's proxy is handled locally or refused, never forwarded again. A request that
-//     already carries this proxy's Lsnode-Via value is a loop and receives 508.
+//   - A request from another node's proxy is handled locally or refused. Only the primary forwards it again, to a
+//     standby, if it is a read that the primary's application cannot take. A request that already
+//     carries this proxy's Lsnode-Via value is a loop and receives 508.
 //   - If a node stops being primary before it has read a write's commits from the WAL, the client receives 502
 //     instead of the application's response. The application's own 5xx responses are still passed on.
 //   - With Rules.Sync, the proxy waits for a quorum before a write's response starts, and again before its body
@@ -28,8 +29,9 @@
 //
 // While there is no primary, or the application is not up yet, requests that have not been delivered are held
 // for a limited time instead of failing. Reads are also retried if the connection to the application breaks.
-// Request bodies are buffered for retries up to a limit; a larger body is sent only once. [Proxy.Drain] uses
-// the same mechanism to hold requests while the application restarts.
+// Request bodies are buffered for retries up to a limit; a larger body is sent only once. An application
+// that is starting or being drained gets no requests. Its reads go to the primary, or to a standby: another follower
+// that has caught up with this node.
 //
 // Commits that an application makes after it has started to respond are not in that response's bookmark. A
 // WebSocket starts as a GET and is therefore routed as a read; one that is used for writes needs a path that

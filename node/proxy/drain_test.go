@@ -2,12 +2,15 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -80,7 +83,7 @@ func TestDrainedPrimaryHoldsRequests(t *testing.T) {
 	}
 }
 
-func TestDrainWaitsForRequestsButNotStreams(t *testing.T) {
+func TestDrainWaitsForRequestsAndClosesStreams(t *testing.T) {
 	entered, finish := make(chan struct{}), make(chan struct{})
 	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -95,7 +98,7 @@ func TestDrainWaitsForRequestsButNotStreams(t *testing.T) {
 		}
 	})
 	n := w.node("n2")
-	stream, err := http.Get(n.front.URL + "/events")
+	stream, err := (&http.Client{Timeout: time.Minute}).Get(n.front.URL + "/events")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,6 +117,81 @@ func TestDrainWaitsForRequestsButNotStreams(t *testing.T) {
 		t.Error("Drain waited for an event stream")
 	}
 	(<-slow).want(t, 200, "")
+	if _, err := io.ReadAll(stream.Body); err == nil || errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("the event stream was not aborted: %v", err)
+	}
+}
+
+func TestDrainClosesStreamOfWriteAtItsDeadline(t *testing.T) {
+	closed := make(chan struct{})
+	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "text/event-stream")
+			_ = http.NewResponseController(w).Flush()
+			<-r.Context().Done()
+			close(closed)
+		}
+	})
+	stream, err := http.Post(w.node("n2").front.URL, "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Body.Close()
+	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if w.node("n1").proxy.Drain(short); short.Err() == nil {
+		t.Error("Drain did not wait for the stream")
+	}
+	select {
+	case <-closed:
+	case <-time.After(time.Minute):
+		t.Error("the stream stays open")
+	}
+}
+
+func TestStartingApplicationGetsNoRequests(t *testing.T) {
+	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
+	w.standby = "n3"
+	primary, follower, standby := w.node("n1"), w.node("n2"), w.node("n3")
+	primary.enter(lifecycle.Starting)
+	follower.enter(lifecycle.Starting)
+	primary.set(5)
+	follower.set(5)
+	read, write := w.client().async("n2", "GET", "/", ""), w.client().async("n2", "POST", "/", "")
+	follower.awaitHeld(t, 2) // The standby is behind.
+	standby.set(5)
+	(<-read).want(t, 200, "n3 reads 5")
+	// Only the primary knows which positions cover what this client has seen.
+	unknown, _ := http.NewRequest("GET", standby.front.URL, nil)
+	unknown.Header.Set(HeaderBookmark, unknownText)
+	w.client().send(unknown).want(t, 200, "n3 reads 5")
+	if primary.requests()+follower.requests() != 0 {
+		t.Error("a starting application received a request")
+	}
+	primary.enter(lifecycle.Serving)
+	(<-write).want(t, 200, "n1 wrote 6")
+}
+
+func TestStandbyServesReadsWithoutPrimary(t *testing.T) {
+	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
+	w.standby = "n3"
+	w.elect("")
+	w.node("n2").enter(lifecycle.Retrying)
+	w.node("n2").set(5)
+	read := w.client().async("n2", "GET", "/", "")
+	w.node("n2").awaitHeld(t, 1) // The standby has older data than this node has served.
+	w.node("n3").set(5)
+	(<-read).want(t, 200, "n3 reads 5")
+}
+
+func TestFailingApplicationIsTheLastResort(t *testing.T) {
+	w := newFakeCluster(t, Rules{}, counter)
+	w.standby = "n2"
+	w.node("n1").enter(lifecycle.Failing)
+	w.client().do("n1", "GET", "/", "").want(t, 200, "n2 reads")
+	w.node("n2").enter(lifecycle.Failing)
+	w.client().do("n1", "GET", "/", "").want(t, 200, "n1 reads")
+	w.client().do("n2", "POST", "/", "").want(t, 200, "n1 wrote")
 }
 
 func TestPrimaryWithoutApplicationForwardsReads(t *testing.T) {

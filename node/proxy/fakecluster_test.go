@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -71,9 +72,10 @@ type fakeNode struct {
 	peers *Peers
 	// txid is the ID of the last transaction that this node has. It is guarded by w.mu.
 	txid  walstream.TXID
-	moved chan struct{} // closed and replaced when txid is set; guarded by w.mu
-	got   []string      // requests that the application received; guarded by w.mu
-	syncs int           // number of calls to Sync; guarded by w.mu
+	moved chan struct{}   // closed and replaced when txid is set; guarded by w.mu
+	got   []string        // requests that the application received; guarded by w.mu
+	phase lifecycle.Phase // guarded by w.mu
+	syncs int             // number of calls to Sync; guarded by w.mu
 }
 
 func newFakeCluster(t *testing.T, rules Rules, app func(n *fakeNode) http.HandlerFunc) *fakeCluster {
@@ -186,8 +188,25 @@ func (n *fakeNode) View() View {
 func (n *fakeNode) Standby() string {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
+	if n.w.standby == n.name {
+		return ""
+	}
 	return n.w.standby
 }
+
+func (n *fakeNode) Phase(int) lifecycle.Phase {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	return n.phase
+}
+
+func (n *fakeNode) enter(phase lifecycle.Phase) {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	n.phase = phase
+}
+
+func (n *fakeNode) Epoch() uint64 { return n.View().Writable }
 
 func (n *fakeNode) Sample(_ int, r *http.Request) {
 	n.w.mu.Lock()

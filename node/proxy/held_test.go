@@ -1,14 +1,18 @@
 package proxy
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
 // countedViews counts attempts, each of which starts with a view.
@@ -53,4 +57,43 @@ func TestManyHeldRequestsWaitForNotification(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A follower holds a write for longer while the primary reports that it is restarting its application.
+func TestRestartExtendsTheHold(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		hold, failsAfter, want time.Duration
+		buffered               int64 // by other requests
+	}{
+		"long restart":        {failsAfter: time.Minute, want: 30 * s},
+		"explicit hold":       {hold: 10 * s, failsAfter: time.Minute, want: 10 * s},
+		"failing application": {failsAfter: 15 * s, want: 15*s + restartRecheck},
+		"early failure":       {failsAfter: s, want: 10 * s},
+		"no memory":           {failsAfter: time.Minute, buffered: maxExtendedBytes, want: 10 * s},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w, logger := &fakeCluster{t: t, primary: "n1", epoch: 1}, slog.New(slog.DiscardHandler)
+			primary := &fakeNode{w: w, name: "n1", phase: lifecycle.Starting}
+			primary.peers = NewPeers([]*Proxy{New(Config{Cluster: primary, Logger: logger})}, logger)
+			w.nodes = []*fakeNode{primary}
+			ctx, stop := context.WithCancel(t.Context())
+			var server sync.WaitGroup
+			server.Go(func() { _ = primary.peers.Run(ctx) })
+			defer server.Wait()
+			defer stop()
+			p := New(Config{Cluster: &fakeNode{w: w, name: "n2"}, Rules: Rules{Hold: c.hold}, Logger: logger})
+			defer p.CloseIdle()
+			p.extendedBytes.Store(c.buffered)
+			defer time.AfterFunc(c.failsAfter, func() { primary.enter(lifecycle.Retrying) }).Stop()
+			response, began := httptest.NewRecorder(), time.Now()
+			p.ServeHTTP(response, httptest.NewRequest("POST", "/", strings.NewReader("body")))
+			if held := time.Since(began); response.Code != http.StatusServiceUnavailable || (held-c.want).Abs() > maxRetryInterval {
+				t.Errorf("%s: status %d after %v, want 503 after %v", name, response.Code, held, c.want)
+			}
+			if p.extendedBytes.Load() != c.buffered || p.held.Load() != 0 {
+				t.Errorf("%s: the request still counts", name)
+			}
+		})
+	}
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httputil"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -16,11 +15,10 @@ import (
 )
 
 // Peers serves requests forwarded by other nodes' proxies. It passes them to the local applications while
-// this node is primary, or if they are reads that the primary cannot serve. It never forwards them again.
-// It is safe for concurrent use.
+// this node is primary, or if they are reads that it serves as a standby. Only the primary forwards a request
+// again: a read that its own application cannot take. It is safe for concurrent use.
 type Peers struct {
 	proxies     []*Proxy
-	toApp       []*httputil.ReverseProxy // toApp[i] sends requests to the application behind proxies[i]
 	logger      *slog.Logger
 	lastRequest atomic.Pointer[time.Time] // time of the latest request
 	conns       *listener.Inbox
@@ -30,16 +28,7 @@ type Peers struct {
 // NewPeers returns a Peers for the applications behind proxies. Each proxy's index must equal its
 // Config.Number.
 func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
-	s := &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: listener.NewInbox()}
-	for _, p := range proxies {
-		s.toApp = append(s.toApp, p.newReverseProxy(p.appTransport, func(r *httputil.ProxyRequest) {
-			// Keep the X-Forwarded-* headers as the forwarding node set them, because only that node saw the
-			// client. ReverseProxy drops these headers unless they are copied.
-			copyForwarded(r)
-			p.lastHop(r)
-		}))
-	}
-	return s
+	return &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: listener.NewInbox()}
 }
 
 // Offer accepts a connection from another node's proxy.
@@ -83,16 +72,19 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer p.conns.Release()
-	p.holdLargeBody(r)
-	view := p.cfg.Cluster.View()
-	t := &delivery{p: p, w: w, class: p.classifyRouted(r), fromPeer: true, writable: view.Writable, arrived: now}
-	if view.Writable == 0 && !t.admitStandby(r, view) {
-		failPeer(w, failedRefused, errNoPrimary)
+	t := &delivery{p: p, w: w, class: p.classifyRouted(r), fromPeer: true, asStandby: r.Header[headerStandby] != nil,
+		arrived: now, began: now}
+	t.body.src = r.Body
+	if t.asStandby {
+		t.marks, err = ParseMarks(r.Header.Get(headerStandby), "")
+	} else if t.class == read { // a new primary serves reads before its databases are writable
+		t.marks, err = requestMarks(r, p.soleDatabase)
+	}
+	if err != nil {
+		failPeer(w, failedRefused, err)
 		return
 	}
-	t.before = p.syncBaseline()
-	t.body.src = r.Body
-	switch err := t.attempt(time.Now().Add(dialTimeout), r, s.toApp[number], ""); {
+	switch _, err := t.run(r); {
 	case err == nil:
 	case errors.Is(err, ErrDeposed), errors.Is(err, errUnconfirmed):
 		failPeer(w, failedUncertain, err)
@@ -106,6 +98,9 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // failPeer reports a failure of the given kind to the forwarding proxy.
 func failPeer(w http.ResponseWriter, kind string, err error) {
 	w.Header().Set(headerFailed, kind+": "+oneLine(err))
+	if errors.Is(err, errRestarting) {
+		w.Header().Set(headerRestarting, "1")
+	}
 	w.WriteHeader(http.StatusServiceUnavailable)
 }
 

@@ -35,13 +35,18 @@ type Proxy struct {
 	peerTransport *upstream // connects to other nodes to forward requests; the host in its URLs is a node ID
 	local         *httputil.ReverseProxy
 	remote        *httputil.ReverseProxy
+	supervisor    supervisor
+	extendsHold   bool            // Rules.Hold has its default, which a restart of the application extends
+	extendedBytes atomic.Int64    // buffered bytes of the requests whose hold is extended
 	held          atomic.Int64    // number of requests being held for a retry
 	waiting       atomic.Int64    // number of held requests that are between attempts
 	delivered     notify.Notifier // notified when a held request has been delivered
 	writes        inFlight        // writes in flight at the local application
-	// requests counts the requests in flight at the local application, except open WebSockets and event
-	// streams. Drain uses it to block new requests and to wait for the current ones.
+	// requests counts the requests in flight at the local application, except open WebSockets and
+	// subscriptions to events. Drain uses it to block new requests and to wait for the current ones.
 	requests inFlight
+	// drainBegun and drainExpired tell the local application's streams to close; see [Proxy.Drain].
+	drainBegun, drainExpired notify.Notifier
 	// conns limits the clients' connections, together with the requests that other nodes forward.
 	conns *listener.Limit
 	// sampled holds the Unix times of the last samples; see [Proxy.sample].
@@ -50,7 +55,10 @@ type Proxy struct {
 
 // New returns a proxy. It acquires no resources until [Proxy.Run] or [Proxy.ServeHTTP] is called.
 func New(cfg Config) *Proxy {
-	p := &Proxy{cfg: cfg.withDefaults()}
+	p := &Proxy{cfg: cfg.withDefaults(), supervisor: unsupervised{}, extendsHold: cfg.Rules.Hold == 0}
+	if s, ok := cfg.Cluster.(supervisor); ok {
+		p.supervisor = s
+	}
 	p.conns = listener.NewLimit(p.cfg.MaxConns)
 	p.appTransport = newUpstream(appIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
 		conn, err := network.From(ctx).Dial(ctx, net.Dialer{Timeout: dialTimeout}, p.cfg.Route.Target)
@@ -62,7 +70,7 @@ func New(cfg Config) *Proxy {
 	p.peerTransport = newUpstream(peerIdleTimeout, func(ctx context.Context, node string) (net.Conn, error) {
 		return p.cfg.Cluster.Dial(ctx, node)
 	})
-	p.local, p.remote = p.newReverseProxy(p.appTransport, p.toApplication), p.newReverseProxy(p.peerTransport, p.toPrimary)
+	p.local, p.remote = p.newReverseProxy(p.appTransport, p.toApplication), p.newReverseProxy(p.peerTransport, p.toPeer)
 	return p
 }
 

@@ -51,8 +51,8 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		if err != nil {
 			return err
 		}
-		// The request may write, which only the primary's application can do.
 		if t.standby != nil && resp.StatusCode >= http.StatusInternalServerError {
+			t.standbyFailed = true
 			return fmt.Errorf("a follower's application responded with status %d", resp.StatusCode)
 		}
 		if marks, err = ParseMarks(resp.Header.Get(HeaderBookmark), ""); err != nil {
@@ -171,6 +171,9 @@ func peerError(h http.Header) error {
 	case "":
 		return nil
 	case failedRefused:
+		if h[headerRestarting] != nil {
+			return fmt.Errorf("%w: %w", errRefused, errRestarting)
+		}
 		return fmt.Errorf("%w: %s", errRefused, why)
 	case failedUncertain:
 		return fmt.Errorf("%w: %s", errUnconfirmed, why)

@@ -2,55 +2,61 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
+
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
-// headerStandby marks a read that the primary forwards to a follower. Its value is the bookmark to wait for.
+// headerStandby marks a read that is forwarded to a follower. Its value is the bookmark to wait for.
 const headerStandby = "Lsnode-Standby"
 
-// standbyFinder is implemented by a [Cluster] that knows the state of the other nodes' applications.
-type standbyFinder interface {
-	// Standby returns the ID of another node whose application is running, or "". Successive calls vary the choice.
+// supervisor is implemented by a [Cluster] whose nodes run the applications themselves.
+type supervisor interface {
+	// Phase returns the phase of the local application behind the given proxy.
+	Phase(proxy int) lifecycle.Phase
+	// Standby returns the ID of another follower whose application is running, or "". Successive calls vary the choice.
 	Standby() string
+	// Epoch returns the epoch in which this node is primary, even if it accepts no writes now, or 0.
+	Epoch() uint64
 }
 
-// tryStandby forwards a read to a follower, because the primary's own application has not accepted it. Clients
-// expect current data from the primary's host even without a bookmark, so the follower waits for all commits so far.
-// WebSockets stay held, because they would remain on the follower. After a server error there, the request is held for
-// the primary too.
-func (t *delivery) tryStandby(sendBy time.Time, r *http.Request, localErr error) (Outcome, error) {
-	finder, ok := t.p.cfg.Cluster.(standbyFinder)
-	if !ok || t.class != read || t.sent || r.ContentLength != 0 || r.Header["Upgrade"] != nil {
-		return Local, localErr
+// unsupervised is the [supervisor] of a cluster that knows nothing about its applications.
+type unsupervised struct{}
+
+func (unsupervised) Phase(int) lifecycle.Phase { return lifecycle.Stopped }
+func (unsupervised) Standby() string           { return "" }
+func (unsupervised) Epoch() uint64             { return 0 }
+
+// tryStandby forwards a read to a follower, because the local application cannot take it. WebSockets stay held,
+// because they would remain on the follower. After a server error there, the request is held too: it may write,
+// which only the primary's application can do.
+func (t *delivery) tryStandby(sendBy time.Time, r *http.Request, view View) error {
+	if !t.appDown || t.class != read || t.standbyFailed || r.ContentLength != 0 || r.Header["Upgrade"] != nil ||
+		t.fromPeer && (t.asStandby || t.sent || !t.p.isPrimary(view)) {
+		return errSkipped
 	}
-	node := finder.Standby()
+	node := t.p.supervisor.Standby()
 	if node == "" {
-		return Local, localErr
+		return errSkipped
 	}
 	// One unreachable follower must not use up the time for which the request can be held.
 	sendBy = time.Now().Add(min(time.Until(sendBy), dialTimeout))
 	ctx, cancel := context.WithDeadline(r.Context(), sendBy)
-	marks, err := t.p.cfg.Cluster.Committed(ctx, t.writable)
+	marks, err := t.standbyMarks(ctx)
 	if cancel(); err != nil || marks.Unknown {
-		return Local, localErr
+		return errSkipped
 	}
 	t.standby = []string{marks.String()}
 	defer func() { t.standby = nil }()
-	if err := t.attempt(sendBy, r, t.p.remote, node); err != nil {
-		return Forwarded, errors.Join(localErr, err)
-	}
-	return Forwarded, nil
+	return t.attempt(sendBy, r, node)
 }
 
-// admitStandby reports whether a follower may serve a forwarded request: a read from [delivery.tryStandby], once
-// the local replicas have reached its bookmark.
-func (t *delivery) admitStandby(r *http.Request, view View) bool {
-	if r.Header[headerStandby] == nil || t.class != read || !view.Readable {
-		return false
+// standbyMarks returns the positions that a follower must reach before it serves the read in place of this node.
+// Even a client without a bookmark must not get older data than this node would have returned.
+func (t *delivery) standbyMarks(ctx context.Context) (Marks, error) {
+	if epoch := t.p.supervisor.Epoch(); epoch != 0 {
+		return t.p.cfg.Cluster.Committed(ctx, epoch)
 	}
-	var err error
-	t.marks, err = ParseMarks(r.Header.Get(headerStandby), "")
-	return err == nil && t.waitForReplica(r.Context(), time.Now().Add(dialTimeout), true)
+	return t.p.cfg.Cluster.Seen().merge(t.marks), nil
 }

@@ -18,13 +18,16 @@ func endless(resp *http.Response) bool {
 }
 
 // startStream is called when an endless response starts. It arranges to close the stream once it is connected
-// to the wrong node, so that the client reconnects.
+// to the wrong node or to an application that is being drained, so that the client reconnects.
 func (a *attempt) startStream(resp *http.Response) {
 	t, node := a.delivery, resp.Request.URL.Host
 	t.endless.Store(true)
 	// A switchover waits for the events that respond to a POST, which usually end, but not for a subscription.
 	if t.class == primaryRead || resp.StatusCode == http.StatusSwitchingProtocols {
 		a.endWrite()
+	}
+	if node == applicationHost {
+		a.closeOnDrain(resp)
 	}
 	cluster, mayWrite, epoch := t.p.cfg.Cluster, t.class.mayWrite(), t.writable
 	switch {
@@ -40,6 +43,23 @@ func (a *attempt) startStream(resp *http.Response) {
 			return v.Primary != self || v.Writable != 0 && v.Writable != epoch
 		})
 	}
+}
+
+// closeOnDrain lets [Proxy.Drain] close a stream of the local application.
+func (a *attempt) closeOnDrain(resp *http.Response) {
+	drained := a.drained
+	if safe(resp.Request.Method) || resp.StatusCode == http.StatusSwitchingProtocols {
+		a.uncount()
+	} else {
+		drained = a.delivery.p.drainExpired.Next()
+	}
+	go func() {
+		select {
+		case <-drained:
+			a.cancel(nil)
+		case <-resp.Request.Context().Done():
+		}
+	}()
 }
 
 // cancelWhen cancels the attempt as soon as obsolete returns true for the cluster's state. It returns then, or

@@ -26,15 +26,14 @@ const (
 // Deployer connects rolling application restarts (package rollout) to the cluster. It sends the requests of a
 // restart that this node coordinates, and serves the requests of other coordinators.
 type Deployer struct {
-	app     *Supervisor
-	proxies *Proxies
-	lock    rollout.Lock // allows one rolling restart at a time in the cluster; used while this node is primary
+	app  *Supervisor
+	lock rollout.Lock // allows one rolling restart at a time in the cluster; used while this node is primary
 }
 
 var _ rollout.Cluster = (*Deployer)(nil)
 
-// NewDeployer returns the Deployer of the node that a and p belong to.
-func NewDeployer(a *Supervisor, p *Proxies) *Deployer { return &Deployer{app: a, proxies: p} }
+// NewDeployer returns the Deployer of the node that a belongs to.
+func NewDeployer(a *Supervisor) *Deployer { return &Deployer{app: a} }
 
 // The reply type is the response format of two RPCs that "lsnode restart-app" uses. One RPC takes the
 // cluster-wide restart lock, and the other checks that a node can restart its application.
@@ -71,7 +70,7 @@ func (d *Deployer) Handle() {
 		if err := rpc.Decode(body, &req); err != nil {
 			return nil, err
 		}
-		result := d.app.Restart(req.Timeout, d.proxies.Drain, func() error {
+		result := d.app.Restart(req.Timeout, func() error {
 			if d.app.Cluster.State().Primary.Epoch > req.Epoch {
 				return rollout.ErrPrimaryChanged
 			}

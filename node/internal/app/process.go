@@ -17,9 +17,10 @@ type process struct {
 
 // health is the result of the health checks of one run of a process.
 type health struct {
-	run   uint64    // the run that was checked; see [child.State.Run]
-	since time.Time // when the run became healthy, or zero if it has not
-	err   error     // why the latest health check failed, or nil once the run is healthy
+	run    uint64    // the run that was checked; see [child.State.Run]
+	since  time.Time // when the run became healthy, or zero if it has not
+	err    error     // why the latest health check failed, or nil once the run is healthy
+	status int       // the HTTP status of the latest failed health check, or 0
 	// broken means that a new release has persistently responded with a server error, so that its restart need not
 	// wait for the timeout.
 	broken  bool

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/network"
@@ -23,13 +22,11 @@ const Protocol = "lsnode-http/1"
 type Proxies struct {
 	*role.Roles
 	Sync func(ctx context.Context, database string) (api.Synced, error)
-	// CanWrite reports whether the local application can write while this node is primary in the given epoch.
-	CanWrite func(epoch uint64) bool
 
-	router   *router
-	all      []*proxy.Proxy
-	origins  *origins    // shared with the Supervisor
-	stopping atomic.Bool // Set when the local application is about to stop and must get no more write requests.
+	app     *Supervisor
+	router  *router
+	all     []*proxy.Proxy
+	origins *origins // shared with the Supervisor
 }
 
 // NewProxies returns the HTTP proxies that a node runs in front of its applications, of which a may supervise one.
@@ -37,8 +34,8 @@ type Proxies struct {
 //
 // The sync callback must make a database's commits durable on a quorum.
 func NewProxies(a *Supervisor, sync func(context.Context, string) (api.Synced, error)) *Proxies {
-	p := &Proxies{Roles: a.Roles, Sync: sync, CanWrite: a.CanWrite, origins: &a.origins}
-	p.router = newRouter(p)
+	p := &Proxies{Roles: a.Roles, Sync: sync, app: a, origins: &a.origins}
+	p.router, a.drain = newRouter(p), p.drain
 	return p
 }
 
@@ -98,29 +95,21 @@ func (p *Proxies) Halt(ctx context.Context, timeout time.Duration) (resume func(
 		return func() {}
 	}
 	r.Leaving.Store(true)
-	p.drain(ctx, timeout)
+	p.settle(ctx, timeout)
 	return func() { r.Leaving.Store(false); p.Cluster.Notify() }
 }
 
-// StopWrites permanently stops passing write requests to the local application, and waits up to
-// timeout for those in progress. Call it before stopping the application. The databases stay writable,
+// StopWrites permanently stops passing requests to the local application, waits up to timeout for the
+// writes in progress, and drains the rest. Call it before stopping the application. The databases stay writable,
 // because the application may need to write while it shuts down.
 func (p *Proxies) StopWrites(ctx context.Context, timeout time.Duration) {
-	p.stopping.Store(true)
-	p.drain(ctx, timeout)
+	p.app.intent.stopping.Store(true)
+	p.settle(ctx, timeout)
+	p.app.pause(ctx, stopDrainTimeout)()
 }
 
-// restartDrainTimeout limits how long a restart of the application waits for HTTP requests in flight. New
-// requests may queue in the node's proxy meanwhile. They time out after [proxy.Rules.Hold], by default 10
-// seconds, so the value must stay well below that.
-const restartDrainTimeout = 5 * time.Second
-
-// Drain stops passing requests to the local application until resume is called. It waits up to
-// restartDrainTimeout for the requests in flight, except for WebSockets and event streams. Calling resume more
-// than once has no further effect.
-func (p *Proxies) Drain(ctx context.Context) (resume func()) {
-	ctx, cancel := context.WithTimeout(ctx, restartDrainTimeout)
-	defer cancel()
+// drain calls [proxy.Proxy.Drain] for all proxies concurrently.
+func (p *Proxies) drain(ctx context.Context) (resume func()) {
 	resumes := make([]func(), len(p.all))
 	var drained sync.WaitGroup
 	for i, one := range p.all {
@@ -134,8 +123,8 @@ func (p *Proxies) Drain(ctx context.Context) (resume func()) {
 	}
 }
 
-// drain waits up to timeout until no proxied write request is in progress at the local application.
-func (p *Proxies) drain(ctx context.Context, timeout time.Duration) {
+// settle waits up to timeout until no proxied write request is in progress at the local application.
+func (p *Proxies) settle(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, one := range p.all {

@@ -77,13 +77,12 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 // Restart rereads the configuration, restarts the local application and job worker with it, and waits until they
 // are healthy. If a new process fails, it is retried in the background.
 //
-// Restart calls drain() to pause incoming HTTP traffic. It resumes the traffic once the application is healthy
-// or the restart has failed; see [Supervisor.resumeAfterRestore].
+// The application gets no requests until it is healthy or the restart has failed. If the new release runs but is
+// unhealthy, that lasts for another restorePatience, so that a deploy can restore the previous release first.
 //
 // While waiting, Restart polls interrupted(). It gives up if that function returns an error, or when the
 // timeout expires.
-func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) (resume func()),
-	interrupted func() error) (result rollout.Result) {
+func (a *Supervisor) Restart(timeout time.Duration, interrupted func() error) (result rollout.Result) {
 	if !a.Config.HasApplication() {
 		return rollout.Result{Skipped: "it has no --exec"}
 	}
@@ -96,14 +95,6 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	pause := func() error {
 		switch {
 		case backoff.Sleep(ctx, restartPollInterval):
-			// Do not call interrupted() until the application's previous process has exited. An error from that
-			// callback makes Restart return and resume HTTP traffic, which would then reach the exiting
-			// process.
-			if a.child != nil {
-				if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
-					return nil
-				}
-			}
 			return interrupted()
 		case a.running.Err() != nil:
 			return errStopping
@@ -127,7 +118,7 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	if err != nil {
 		return rollout.Result{Error: err.Error()}
 	}
-	result = a.deploy(ctx, cfg, program, drain, pause)
+	result = a.deploy(ctx, cfg, program, pause)
 	if failure := a.notes.failure.Load(); failure != nil {
 		result.Warning = strings.TrimSuffix(*failure+"; "+result.Warning, "; ")
 	}
@@ -144,8 +135,7 @@ func deployEvent(r rollout.Result) events.Event {
 
 // deploy restarts the application and then starts the job worker, which [Supervisor.Restart] has stopped. It
 // calls pause between its checks, and gives up if that fails.
-func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program child.Program,
-	drain func(context.Context) (resume func()), pause func() error) rollout.Result {
+func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program child.Program, pause func() error) rollout.Result {
 	result := rollout.Result{Skipped: "the application is not running there; its next start uses the new settings"}
 	if a.child != nil {
 		a.recordBaseline(ctx, cfg)
@@ -159,11 +149,14 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 	a.worker.child.Restart(child.Program{Command: cfg.ExecPrimary, Dir: program.Dir, Env: program.Env})
 	began := time.Now()
 	if a.child != nil {
-		resume := drain(ctx)
-		defer a.resumeAfterRestore(resume)
-		if a.child.Restart(program) {
+		resume := a.pause(ctx, restartDrainTimeout)
+		deadline, _ := ctx.Deadline()
+		a.intent.deployUntil.Store(new(deadline.Add(restorePatience)))
+		defer func() { a.intent.deployUntil.Store(new(time.Now().Add(restorePatience))) }()
+		restarting := a.child.Restart(program)
+		if resume(); restarting {
 			a.Shared.Logger.Info("restarting the application on request")
-			if result = a.awaitHealthy("application", began, resume, pause); result.Error != "" {
+			if result = a.awaitHealthy("application", began, pause); result.Error != "" {
 				return result
 			}
 		}
@@ -172,38 +165,16 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 	if s, _ := a.worker.child.State(); !s.Wanted {
 		return result
 	}
-	if worker := a.worker.awaitHealthy("job worker", began, func() {}, pause); worker.Error != "" || result.Skipped != "" {
+	if worker := a.worker.awaitHealthy("job worker", began, pause); worker.Error != "" || result.Skipped != "" {
 		return worker
 	}
 	return result
 }
 
-// resumeAfterRestore ends the drain of a restart. If the new release runs but has not passed its health check, the
-// drain continues in the background until an application is healthy, for at most restorePatience. A deploy that
-// restores the previous release takes the drain over meanwhile, so held requests do not reach the broken one.
-func (a *Supervisor) resumeAfterRestore(resume func()) {
-	if _, h := a.state(); h.err == nil {
-		resume()
-		return
-	}
-	go func() {
-		defer resume()
-		ctx, cancel := context.WithTimeout(a.running, restorePatience)
-		defer cancel()
-		for !a.isHealthy() && backoff.Sleep(ctx, restartPollInterval) {
-		}
-	}()
-}
-
-// awaitHealthy waits until the restarted process has proved healthy, and calls onHealthy as soon as it passes its
-// health check. The result's duration counts from began.
-func (p *process) awaitHealthy(name string, began time.Time, onHealthy func(), pause func() error) rollout.Result {
+// awaitHealthy waits until the restarted process has proved healthy. The result's duration counts from began.
+func (p *process) awaitHealthy(name string, began time.Time, pause func() error) rollout.Result {
 	for {
 		s, h := p.state()
-		healthy := !h.since.IsZero()
-		if healthy {
-			onHealthy()
-		}
 		switch {
 		case s.Failures > 0:
 			return rollout.Result{Output: s.Output(),
@@ -211,7 +182,7 @@ func (p *process) awaitHealthy(name string, began time.Time, onHealthy func(), p
 		case h.broken:
 			return rollout.Result{Output: s.Output(), Error: fmt.Sprintf("the new release responds with a server error: %v; "+
 				"fix the release, or set --exec-health if that page is expected to fail", h.err)}
-		case healthy && !s.Trial:
+		case !h.since.IsZero() && !s.Trial:
 			return rollout.Result{Took: h.since.Sub(began), Warning: h.warning}
 		}
 		if err := pause(); err != nil {

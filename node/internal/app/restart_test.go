@@ -17,7 +17,9 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/app/rollout"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -26,8 +28,7 @@ type restartFixture struct {
 	*Supervisor
 	next    config.Config // returned by Config.Reread
 	status  atomic.Int32  // status code of the health endpoint
-	drained atomic.Bool
-	onDrain func() // called just before a restart stops the application; optional
+	onDrain func()        // called just before a restart stops the application; optional
 }
 
 func newRestartFixture(t *testing.T, changes ...func(*config.Config)) *restartFixture {
@@ -42,6 +43,12 @@ func newRestartFixture(t *testing.T, changes ...func(*config.Config)) *restartFi
 	cfg := f.next
 	cfg.Reread = func() (config.Config, error) { return f.next, nil }
 	f.Supervisor = NewSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}, nil)
+	f.drain = func(context.Context) func() {
+		if f.onDrain != nil {
+			f.onDrain()
+		}
+		return func() {}
+	}
 	on := cfg.ExecOn
 	cfg.ExecOn = config.ExecPrimary // Otherwise Run would ask the cluster when to start the application.
 	end := f.Run(func() {})
@@ -53,13 +60,11 @@ func newRestartFixture(t *testing.T, changes ...func(*config.Config)) *restartFi
 }
 
 func (f *restartFixture) restart(timeout time.Duration, interrupted func() error) rollout.Result {
-	return f.Restart(timeout, func(context.Context) func() {
-		if f.drained.Store(true); f.onDrain != nil {
-			f.onDrain()
-		}
-		return func() { f.drained.Store(false) }
-	}, interrupted)
+	return f.Restart(timeout, interrupted)
 }
+
+// drained reports whether the proxies keep requests from the application.
+func (f *restartFixture) drained() bool { return !f.phase().Accepts() }
 
 func never() error { return nil }
 
@@ -71,8 +76,8 @@ func TestRestartWaitsForHealth(t *testing.T) {
 	f.status.Store(http.StatusInternalServerError)
 	result := f.restart(time.Minute, func() error {
 		if s := f.Status(); strings.Contains(s.Error, "status 500") {
-			if _, err := f.CheckRestart(); !f.drained.Load() || s.State != api.ApplicationRestarting || err == nil {
-				t.Errorf("while unhealthy: drained %t, %+v, second restart: %v", f.drained.Load(), s, err)
+			if _, err := f.CheckRestart(); !f.drained() || s.State != api.ApplicationRestarting || err == nil {
+				t.Errorf("while unhealthy: drained %t, %+v, second restart: %v", f.drained(), s, err)
 			}
 			return errors.New("given up")
 		}
@@ -82,17 +87,17 @@ func TestRestartWaitsForHealth(t *testing.T) {
 		t.Errorf("%+v", result)
 	}
 	f.status.Store(http.StatusOK)
-	testenv.Eventually(t, "requests pass", func() bool { return !f.drained.Load() })
-	if result := f.restart(time.Minute, never); result.Error != "" || f.drained.Load() {
-		t.Errorf("%+v, drained %t", result, f.drained.Load())
+	testenv.Eventually(t, "requests pass", func() bool { return !f.drained() })
+	if result := f.restart(time.Minute, never); result.Error != "" || f.drained() {
+		t.Errorf("%+v, drained %t", result, f.drained())
 	}
 }
 
 func TestRestartReportsFailure(t *testing.T) {
 	f := newRestartFixture(t)
 	f.next.Exec = "echo no such table; exit 3"
-	if r := f.restart(time.Minute, never); !strings.Contains(r.Error, "status 3") || r.Output != "no such table\n" || f.drained.Load() {
-		t.Errorf("%+v, drained %t", r, f.drained.Load())
+	if r := f.restart(time.Minute, never); !strings.Contains(r.Error, "status 3") || r.Output != "no such table\n" || f.phase().Awaited() {
+		t.Errorf("%+v, drained %t", r, f.drained())
 	}
 }
 
@@ -155,8 +160,27 @@ func TestFailedRestartHoldsRequestsBriefly(t *testing.T) {
 	f := newRestartFixture(t)
 	f.status.Store(http.StatusInternalServerError)
 	f.restart(time.Minute, func() error { _, h := f.state(); return h.err })
-	if !f.drained.Load() {
+	if !f.drained() {
 		t.Error("the held requests reach the broken release")
 	}
-	testenv.Eventually(t, "requests pass", func() bool { return !f.drained.Load() })
+	testenv.Eventually(t, "requests pass", func() bool { return !f.drained() })
+}
+
+// A web server that responds with 502 while its application loads gets no requests, even with the default check.
+func TestLoadingApplicationGetsNoRequests(t *testing.T) {
+	f := newRestartFixture(t, func(c *config.Config) {
+		c.Proxies, c.ExecHealth = []proxy.Route{{Target: strings.TrimPrefix(c.ExecHealth, "http://")}}, ""
+	})
+	f.status.Store(http.StatusBadGateway)
+	drains := 0
+	f.onDrain = func() { drains++ }
+	f.promote(t.Context(), 2)
+	testenv.Eventually(t, "the check fails", func() bool { return strings.Contains(f.Status().Error, "status 502") })
+	if phase := f.phase(); phase != lifecycle.Starting || drains != 1 {
+		t.Errorf("phase %d after %d drains", phase, drains)
+	}
+	f.status.Store(http.StatusOK)
+	if started, ok := f.AwaitServing(t.Context(), 2); !started || !ok || f.drained() {
+		t.Errorf("started %t, serving %t, drained %t", started, ok, f.drained())
+	}
 }

@@ -5,24 +5,43 @@ import (
 	"net/http"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
-// Standby tells the primary's proxy where to send reads while its own application is down. It returns a random
-// other node whose application is running, or "". Read replicas may be far away, so they are the last resort.
+// Phase returns the phase of the application behind the given proxy. The health check concerns only the first proxy,
+// and the others may lead to programs that do not depend on it.
+func (r *router) Phase(proxy int) lifecycle.Phase {
+	phase := r.app.phase()
+	if proxy > 0 && phase != lifecycle.Restarting && phase != lifecycle.Stopping {
+		return lifecycle.Stopped
+	}
+	return phase
+}
+
+// Epoch returns the epoch in which this node is primary, even if it accepts no writes now, or 0.
+func (r *router) Epoch() uint64 { return r.app.epoch() }
+
+// Standby tells a proxy where to send reads that neither its own application nor the primary's can take. It returns a
+// random follower whose application is running, or "". Read replicas may be far away, and the previous primary may have
+// failed although it still counts as alive, so they are the last resort.
 func (r *router) Standby() string {
-	var hosts, replicas []string
-	for id, n := range r.Cluster.State().Nodes {
+	var hosts, others []string
+	s, previous := r.Cluster.State(), ""
+	if n := len(s.Failovers); n > 0 {
+		previous = s.Failovers[n-1].Was
+	}
+	for id, n := range s.Nodes {
 		member, _ := r.Cluster.Gossip(id)
 		switch state, _ := parseAnnouncement(member.Application); {
-		case state != api.ApplicationRunning || id == r.Cluster.Self() || !r.Cluster.Alive(id):
-		case n.Nonvoter:
-			replicas = append(replicas, id)
+		case state != api.ApplicationRunning || id == r.Cluster.Self() || id == s.Primary.Node || !r.Cluster.Alive(id):
+		case n.Nonvoter, id == previous:
+			others = append(others, id)
 		default:
 			hosts = append(hosts, id)
 		}
 	}
 	if len(hosts) == 0 {
-		hosts = replicas
+		hosts = others
 	}
 	if len(hosts) == 0 {
 		return ""

@@ -24,7 +24,10 @@ type Supervisor struct {
 
 	process // the application; its child is nil without Config.Exec
 	// worker has a child if the node runs any command, so that "lsnode restart-app" can add a job worker.
-	worker  jobWorker
+	worker jobWorker
+	intent intent
+	// drain is [proxy.Proxy.Drain] for all proxies of the node.
+	drain   func(context.Context) (resume func())
 	started chan struct{} // In ExecAlways mode, closed once the application has been told to start for the first time.
 
 	running context.Context // canceled when the node stops the application for the last time
@@ -55,16 +58,14 @@ type Supervisor struct {
 }
 
 const (
-	// With --exec-restart=promote, the application restarts whenever this node becomes primary. To avoid a
-	// restart right after the first start, that start waits until the node's role is settled. roleTimeout
-	// limits the wait.
+	// roleTimeout limits how long the application's first start waits for the node's role; see [Supervisor.awaitRole].
 	roleTimeout = 10 * time.Second
 )
 
 // NewSupervisor returns a supervisor for the configured application, if any. It does not start the
 // application. env holds the variables that [config.Config.PrepareExec] returns.
 func NewSupervisor(r *role.Roles, env []string) *Supervisor {
-	a := &Supervisor{Roles: r}
+	a := &Supervisor{Roles: r, drain: func(context.Context) func() { return func() {} }}
 	a.running, a.stop = context.WithCancel(context.Background())
 	if !a.Config.HasApplication() {
 		return a
@@ -85,9 +86,13 @@ func NewSupervisor(r *role.Roles, env []string) *Supervisor {
 	return a
 }
 
-// perTerm reports whether the application is started or restarted each time this node becomes primary.
+// perTerm reports whether the application may be started or restarted each time this node becomes primary.
 func (a *Supervisor) perTerm() bool {
-	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.Config.ExecRestart == config.RestartPromote)
+	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.restartsAtPromotion())
+}
+
+func (a *Supervisor) restartsAtPromotion() bool {
+	return a.Config.ExecRestart == config.RestartPromote || a.Config.ExecRestart == config.RestartAuto
 }
 
 // initialLife returns the parameters for the application's first start.
@@ -116,9 +121,10 @@ func lifeForTerm(t *role.Session) child.Life {
 // epoch.
 //
 // An application can be configured to start or restart at each promotion. Such an application is ready only
-// while the process for this epoch is running. Any other application is always ready.
+// while the process for this epoch is running, or if the promotion has found that it needs no restart. Any other
+// application is always ready.
 func (a *Supervisor) CanWrite(epoch uint64) bool {
-	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
+	return !a.perTerm() || epoch != 0 && a.intent.kept.Load() == epoch || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
 
 // Run supervises the application and the job worker in the background, if they are configured. The returned
@@ -161,11 +167,8 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 //
 // A follower first waits for its replicas, or the application would create its own database files. A primary
 // does not wait for files, because the application may have to create them.
-//
-// With --exec-restart=promote, becoming primary restarts the application. To avoid an immediate restart,
-// startWhenReady then also waits briefly for the node's role to settle.
 func (a *Supervisor) startWhenReady(ctx context.Context) {
-	if a.Config.ExecRestart == config.RestartPromote && !a.awaitRole(ctx) {
+	if a.restartsAtPromotion() && !a.awaitRole(ctx) {
 		return
 	}
 	logged := false
@@ -217,8 +220,8 @@ func (a *Supervisor) awaitsComparison() bool {
 // awaitRole waits up to roleTimeout until this node is a follower, or a primary with writable databases. It
 // returns false if ctx ends the wait.
 //
-// With --exec-restart=promote, the application restarts whenever this node becomes primary. Waiting for the
-// role first avoids starting the application only to restart it a moment later.
+// If a promotion can restart the application, waiting for the role first avoids starting the application only to
+// restart it a moment later.
 func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	wait, cancel := context.WithTimeout(ctx, roleTimeout)
 	defer cancel()
@@ -248,10 +251,11 @@ func (a *Supervisor) Primary(ctx context.Context) {
 	if !a.Databases.Await(ctx, func() bool { return a.Databases.Writable() && !a.Databases.AwaitsRestore() }) || ctx.Err() != nil {
 		return
 	}
+	epoch := a.epoch()
 	if a.perTerm() {
-		a.child.Want(lifeForTerm(a.Roles.Session()))
+		a.promote(ctx, epoch)
 	}
-	a.runWorker(ctx, a.epoch())
+	a.runWorker(ctx, epoch)
 }
 
 // Halt stops an application that runs only on the primary (ExecPrimary) and waits for it to exit, so that
@@ -261,6 +265,7 @@ func (a *Supervisor) Halt(ctx context.Context) {
 	if a.child == nil || a.Config.ExecOn != config.ExecPrimary {
 		return
 	}
+	defer a.pause(ctx, stopDrainTimeout)()
 	if err := a.child.Halt(ctx); err != nil {
 		a.Shared.Logger.Warn("cannot hand over before stopping the application", "error", err)
 	}

@@ -28,6 +28,7 @@ func TestWrites(t *testing.T) {
 	}{
 		{config.ExecAlways, config.RestartNever, true},
 		{config.ExecAlways, config.RestartPromote, false},
+		{config.ExecAlways, config.RestartAuto, false},
 		{config.ExecPrimary, config.RestartNever, false},
 	} {
 		a := NewSupervisor(&role.Roles{Config: &config.Config{Exec: "exec sleep 1000", ExecOn: c.on, ExecRestart: c.restart}, Shared: &dbfile.Shared{}}, nil)

@@ -1,0 +1,153 @@
+package app
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/app/connections"
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
+)
+
+const (
+	// startPatience is how long requests are kept from an application that is loading, unless --proxy-hold is longer.
+	startPatience = 30 * time.Second
+	// restartDrainTimeout limits how long a restart waits for the requests in flight. It must stay well below the
+	// time for which new requests are held.
+	restartDrainTimeout = 5 * time.Second
+	// stopDrainTimeout is the same limit before a handover. The writes have finished by then, and the proxy retries
+	// an interrupted read on another node.
+	stopDrainTimeout = 200 * time.Millisecond
+)
+
+// intent holds the [lifecycle.Facts] that the supervisor sets itself.
+type intent struct {
+	stopping    atomic.Bool
+	draining    atomic.Int32              // number of pauses in progress
+	deployUntil atomic.Pointer[time.Time] // until when a deploy keeps requests from an unhealthy release
+	kept        atomic.Uint64             // the epoch in which the application can write without a restart
+}
+
+// phase returns the current phase of the application.
+func (a *Supervisor) phase() lifecycle.Phase {
+	if a.child == nil {
+		return lifecycle.Stopped
+	}
+	s, h := a.state()
+	epoch, deployUntil := a.epoch(), a.intent.deployUntil.Load()
+	return lifecycle.Facts{
+		Stopping: a.intent.stopping.Load(), Draining: a.intent.draining.Load() > 0,
+		Promoted: epoch != 0 && a.Roles.Opened() && !a.CanWrite(epoch),
+		Wanted:   s.Wanted, Running: s.PID != 0 && a.child.Lives().Runs, Overdue: s.PID != 0 && a.overdue(s),
+		Failures: s.Failures, BackingOff: s.BackingOff, Trial: s.Trial,
+		Deploying: deployUntil != nil && time.Now().Before(*deployUntil),
+		Healthy:   !h.since.IsZero(), Status: h.status,
+	}.Phase()
+}
+
+// overdue reports whether the running process that s describes has had enough time to load.
+func (a *Supervisor) overdue(s child.State) bool {
+	return time.Since(s.Since) >= max(startPatience, a.Config.ProxyRules.Hold)
+}
+
+// pause keeps requests from the application until resume is called. It closes the application's streams, and waits
+// up to timeout for its other requests. Every planned stop of the process starts with a pause. The caller may resume
+// as soon as the process has been told to stop, because the phase then holds the requests.
+func (a *Supervisor) pause(ctx context.Context, timeout time.Duration) (resume func()) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	a.intent.draining.Add(1)
+	reopen := a.drain(ctx)
+	return func() { reopen(); a.intent.draining.Add(-1) }
+}
+
+const (
+	// inspectInterval is how often a promotion inspects the application's connections.
+	inspectInterval = 20 * time.Millisecond
+	// readGrace is how long a promotion waits for the running reads before it closes the streams too.
+	readGrace = 100 * time.Millisecond
+	// closeGrace is how long the application may take to close a connection after its request has ended.
+	closeGrace = 200 * time.Millisecond
+	// reopenPause is how long a connection with lsnode.so may take to notice a promotion; see REOPEN_PAUSE in lsnode.c.
+	reopenPause = 100 * time.Millisecond
+)
+
+// promote makes the application able to write in the given epoch, in which the databases have become writable. It
+// starts or restarts the application, unless --exec-restart=auto finds no connection that may stay read-only.
+func (a *Supervisor) promote(ctx context.Context, epoch uint64) {
+	life, began := child.Life{Runs: true, Epoch: epoch}, time.Now()
+	s, _ := a.child.State()
+	switch {
+	case a.child.Lives() == life:
+		return
+	case s.PID == 0 || a.Config.ExecRestart != config.RestartAuto || a.Config.ExecOn == config.ExecPrimary:
+		defer a.pause(ctx, restartDrainTimeout)()
+	default:
+		recovering, err := a.awaitConnections(ctx, s.PID)
+		if err == nil {
+			if recovering > 0 {
+				backoff.Sleep(ctx, reopenPause-time.Since(began))
+			}
+			a.Shared.Logger.Info("the application needs no restart, because it has no connection that stays read-only")
+			a.intent.kept.Store(epoch)
+			a.Cluster.Notify()
+			return
+		}
+		if ctx.Err() == nil {
+			a.Shared.Logger.Warn("restarting the application, because a connection may have stayed read-only; to avoid that, "+
+				"connect for each request or load the current lsnode.so into every connection, "+
+				"or pass --exec-restart never if the application reconnects", "reason", err)
+		}
+	}
+	if ctx.Err() == nil {
+		a.child.Want(life)
+	}
+}
+
+// awaitConnections waits until the application, whose top-level process is pid, has only connections that recover
+// from the fence by themselves, and returns their number. The application gets no new requests meanwhile. If another
+// connection may have outlasted the requests, the error gives the evidence, and the application has been drained.
+func (a *Supervisor) awaitConnections(ctx context.Context, pid int) (recovering int, err error) {
+	var paths []string
+	for _, d := range a.Databases.All() {
+		paths = append(paths, d.Path)
+	}
+	files := connections.FilesOf(paths)
+	ctx, stop := context.WithCancel(ctx)
+	drained := make(chan struct{})
+	go func() {
+		defer close(drained)
+		defer stop()
+		if backoff.Sleep(ctx, readGrace) {
+			defer a.pause(ctx, restartDrainTimeout)()
+			backoff.Sleep(ctx, closeGrace)
+		}
+	}()
+	defer func() { stop(); <-drained }()
+	for {
+		last := ctx.Err() != nil
+		if recovering, err = files.Inspect(pid); err == nil || last {
+			return recovering, err
+		}
+		backoff.Sleep(ctx, inspectInterval)
+	}
+}
+
+// HasHealthURL reports whether a health check shows when the application serves; see [Supervisor.AwaitServing].
+func (a *Supervisor) HasHealthURL() bool {
+	return a.child != nil && a.healthCheckOf(*a.settings.Load()).url != ""
+}
+
+// AwaitServing waits until the application can serve writes in the given epoch, and reports whether it was started
+// for that epoch. The result ok is false if ctx is done first.
+func (a *Supervisor) AwaitServing(ctx context.Context, epoch uint64) (started, ok bool) {
+	for a.phase() != lifecycle.Serving || !a.CanWrite(epoch) {
+		if !backoff.Sleep(ctx, inspectInterval) {
+			return false, false
+		}
+	}
+	return a.child.Lives().Epoch == epoch, true
+}

@@ -1,0 +1,89 @@
+// Package lifecycle is the state machine of the application that a node runs. A deploy, a promotion and a crash
+// all lead through the same phases, which tell the proxies where to send a request and how long to hold it.
+//
+//	Stopped ─▶ Starting ─▶ Serving ─▶ a deploy or a promotion ─▶ Restarting ─▶ Starting …
+//	              │           ├─────▶ a crash ─▶ Starting …
+//	              │           └─────▶ the node's shutdown ─▶ Stopping
+//	              └─▶ Failing ◀─▶ Retrying ─▶ Serving
+//
+// The package is pure. The phase is computed from what the supervisor observes, so no transition can be missed.
+package lifecycle
+
+import "net/http"
+
+// Phase is a state of the application.
+type Phase int
+
+// The phases.
+const (
+	Stopped    Phase = iota // the node runs no application now, but another program may listen at the proxy's target
+	Starting                // the process is loading
+	Serving                 // the process responds
+	Restarting              // the node is draining, inspecting or replacing the process
+	Retrying                // the process is loading after repeated failures
+	Failing                 // the process keeps exiting, responds with server errors, or takes too long to load
+	Stopping                // the node is shutting down
+)
+
+// Accepts reports whether the application may receive requests.
+func (p Phase) Accepts() bool { return p == Stopped || p == Serving || p == Failing }
+
+// Awaited reports whether the application is expected to serve soon, so that it is worth holding a request longer.
+func (p Phase) Awaited() bool { return p == Starting || p == Restarting }
+
+// Facts is what the supervisor observes.
+type Facts struct {
+	Stopping bool // the node is shutting down
+	Draining bool // the node is waiting for the requests in flight, to stop the process
+	Promoted bool // the node has become primary, and the process has yet to be restarted or found able to write
+	Wanted   bool // the process should run
+	Running  bool // the process runs and has not been told to stop
+	Overdue  bool // the process has had enough time to load
+
+	Failures   int  // consecutive exits that the node has not requested
+	BackingOff bool // the process has exited, and its next start is being delayed
+	Trial      bool // the release is new, and has never worked
+	Deploying  bool // a deploy is waiting for the health check, or may still restore the previous release
+
+	Healthy bool // the process has passed its health check
+	Status  int  // the HTTP status of the process's latest health check, or 0 if there was no response
+}
+
+// Loading reports whether an HTTP status, or 0 for no response, is typical of a web server whose application is
+// still loading.
+func Loading(status int) bool {
+	return status == 0 || status >= http.StatusBadGateway && status <= http.StatusGatewayTimeout
+}
+
+// Phase returns the phase that the facts show.
+//
+// Outside a deploy, a failed health check never keeps requests away for long, because the check may be
+// misconfigured or may concern a single page.
+func (f Facts) Phase() Phase {
+	failed := f.Failures > 1 || f.Failures > 0 && f.Trial // one crash of a working release is an ordinary restart
+	switch {
+	case f.Stopping:
+		return Stopping
+	case f.Draining:
+		return Restarting
+	case f.BackingOff && f.Wanted && failed:
+		return Failing
+	case f.BackingOff && f.Wanted:
+		return Starting
+	case f.Promoted, f.Wanted && !f.Running && !failed:
+		return Restarting
+	case !f.Wanted:
+		return Stopped
+	case f.Healthy:
+		return Serving
+	case f.Deploying && !failed:
+		return Restarting
+	case !Loading(f.Status) && f.Status < http.StatusInternalServerError:
+		return Serving
+	case !Loading(f.Status), f.Overdue:
+		return Failing
+	case failed:
+		return Retrying
+	}
+	return Starting
+}
