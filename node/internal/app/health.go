@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
 const (
@@ -72,7 +73,7 @@ func (h healthCheck) accepts(status int) bool {
 // condemns reports whether a status shows that a new release is broken if it persists for errorPatience. Servers
 // respond with 502, 503 and 504 while they start, which may take as long as the restart's timeout allows.
 func (h healthCheck) condemns(status int) bool {
-	return h.implicit && !h.accepts(status) && (status < http.StatusBadGateway || status > http.StatusGatewayTimeout)
+	return h.implicit && !h.accepts(status) && !lifecycle.Loading(status)
 }
 
 // doubt returns a warning if an accepted status is no evidence that the release works, and otherwise "".
@@ -183,11 +184,14 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 	//   - "lsnode restart-app" has deployed a version that is not confirmed yet (s.Trial).
 	//   - --exec-supervise is set.
 	//   - A job worker waits for the result.
-	//   - The user configured check.url.
-	for s.Trial || a.Config.ExecSupervise || a.hasWorker() || check.url != "" && !check.implicit {
+	//   - The user configured check.url, or a proxy holds requests until the application has loaded.
+	for s.Trial || a.Config.ExecSupervise || a.hasWorker() || check.url != "" {
 		status, err := a.probe(ctx, check)
 		if ctx.Err() != nil {
 			return
+		}
+		if err == nil && check.implicit && !check.deploy && lifecycle.Loading(status) && !a.overdue(s) {
+			err = fmt.Errorf("%s: status %d", check.url, status)
 		}
 		if err == nil {
 			a.lastStatus.Store(int32(status))
@@ -204,8 +208,8 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 			errorsSince = time.Now()
 		}
 		broken := !errorsSince.IsZero() && time.Since(errorsSince) >= errorPatience
-		a.health.Store(&health{run: s.Run, err: err, broken: broken})
-		backoff.Sleep(ctx, min(max(time.Since(s.Since)/50, minProbeInterval), maxProbeInterval))
+		a.health.Store(&health{run: s.Run, err: err, status: status, broken: broken})
+		backoff.Sleep(ctx, min(max(time.Since(s.Since)/200, minProbeInterval), maxProbeInterval))
 	}
 	a.health.Store(&health{run: s.Run, since: time.Now(), warning: warning})
 	a.updateWorker(nil)
