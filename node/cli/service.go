@@ -249,10 +249,10 @@ func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
 	}
 	given = append(given, systemd.Setting{Key: "token-file", Values: []string{serviceToken}})
 	setDefault("data-dir", serviceData)
-	if isGiven("exec") && s.value("exec") == "" {
-		// Restart the application after a promotion, because SQLite connections that were opened on a follower
-		// stay read-only.
-		setDefault("exec-restart", node.RestartPromote)
+	if isGiven("exec") && s.value("exec") == "" && !isGiven("proxy") && s.value("proxy") == "" {
+		// SQLite connections that were used on a follower stay read-only after a promotion. With a proxy, this value is
+		// the default, and omitting it keeps the file valid for older versions, which then always restart.
+		setDefault("exec-restart", node.RestartAuto)
 	}
 	if isGiven("exec") || s.value("exec") != "" {
 		setDefault("exec-supervise", "true")
