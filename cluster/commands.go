@@ -50,7 +50,7 @@ func (c *Cluster) SetArchive(ctx context.Context, database string, progress json
 // when it first wrote. A zero time leaves the recorded one unchanged. RecordOpened returns once Raft has
 // committed the change.
 func (c *Cluster) RecordOpened(ctx context.Context, o state.Opened) error {
-	o.Opened, o.Wrote = state.Wall(o.Opened), state.Wall(o.Wrote)
+	o.Opened, o.Wrote, o.Served = state.Wall(o.Opened), state.Wall(o.Wrote), state.Wall(o.Served)
 	return c.Propose(ctx, state.Command{Opened: &o})
 }
 

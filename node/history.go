@@ -13,8 +13,8 @@ import (
 )
 
 // announceTerm waits until this new primary's databases are writable and queues the promote hook. It then adds
-// two times to the cluster's record of this failover: when the databases became writable, and when the first
-// commit occurred.
+// three times to the cluster's record of this failover: when the databases became writable, when the application
+// became ready, and when the first commit occurred.
 //
 // The stopped argument is when writes stopped on the previous primary. If it is not zero, announceTerm also
 // records the length of the outage.
@@ -38,12 +38,31 @@ func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.T
 	if !stopped.IsZero() {
 		o.OutageMS = float64(o.Opened.Sub(stopped).Microseconds()) / 1000
 	}
+	if n.app.HasHealthURL() {
+		o.Application = "awaited"
+	}
 	n.recordOpened(ctx, o)
+	if o.Application != "" {
+		defer func(done <-chan struct{}) { <-done }(inBackground(func() { n.recordServed(ctx, o.Epoch) }))
+	}
 	select {
 	case <-r.First.Captured:
 		n.recordOpened(ctx, state.Opened{Epoch: uint64(r.Epoch), Wrote: r.First.At})
 	case <-ctx.Done():
 	}
+}
+
+// recordServed waits until the application is ready for writes in the given epoch, and records that time.
+func (n *Node) recordServed(ctx context.Context, epoch uint64) {
+	started, ok := n.app.AwaitServing(ctx, epoch)
+	if !ok {
+		return
+	}
+	o := state.Opened{Epoch: epoch, Application: "kept", Served: time.Now()}
+	if started {
+		o.Application = "started"
+	}
+	n.recordOpened(ctx, o)
 }
 
 func (n *Node) recordOpened(ctx context.Context, o state.Opened) {

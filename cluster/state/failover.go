@@ -65,6 +65,10 @@ type Failover struct {
 	// OutageMS is the duration of the write outage, from Stopped to Opened, in milliseconds on a monotonic
 	// clock. It is zero if unknown.
 	OutageMS float64 `json:"outageMS,omitempty"`
+	// Application is "awaited" until the application that the new primary runs is ready for writes, and then
+	// "started" or "kept". It is empty if the node cannot observe an application. Served is when it became ready.
+	Application string    `json:"application,omitempty"`
+	Served      time.Time `json:"served,omitzero"`
 
 	Candidates  []Candidate   `json:"candidates,omitempty"`
 	Quarantined []Quarantined `json:"quarantined,omitempty"`
@@ -102,6 +106,9 @@ type Opened struct {
 	Opened   time.Time `json:"opened,omitzero"`
 	Wrote    time.Time `json:"wrote,omitzero"`
 	OutageMS float64   `json:"outageMS,omitempty"`
+	// Application and Served are as in [Failover]. Older versions ignore them.
+	Application string    `json:"application,omitempty"`
+	Served      time.Time `json:"served,omitzero"`
 }
 
 // NewCandidate summarizes the database positions that one voter reported in an election, for inclusion in a
@@ -155,6 +162,9 @@ func (s *State) recordOpened(c Opened) error {
 	}
 	if !c.Wrote.IsZero() {
 		f.Wrote = c.Wrote
+	}
+	if c.Application != "" {
+		f.Application, f.Served = c.Application, c.Served
 	}
 	s.Failovers = slices.Clone(s.Failovers)
 	s.Failovers[i] = f

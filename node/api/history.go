@@ -33,16 +33,25 @@ type Failover struct {
 	// OutageMS is how long the cluster accepted no writes, in milliseconds. It runs from the last contact with
 	// the old primary, or from when that node blocked writers for a switchover, until the new primary became
 	// writable. It is 0 if unknown, or if the new primary is not writable yet.
-	OutageMS           float64       `json:"outage_ms"`
-	Timeline           []Step        `json:"timeline"`
-	Candidates         []Candidate   `json:"candidates"`
-	QuarantinedCommits uint64        `json:"quarantined_commits"`
-	Quarantined        []Quarantined `json:"quarantined"`
+	OutageMS float64 `json:"outage_ms"`
+	// Application describes the application that the new primary runs with --exec:
+	//   - "awaited": it is not known to have become ready for writes.
+	//   - "started": it was started or restarted for this epoch, and has become ready.
+	//   - "kept": it has become ready without a restart.
+	//
+	// It is empty if the node has no such application, or no health check for it.
+	Application string `json:"application,omitempty"`
+	// ApplicationOutageMS is like OutageMS, but runs until that application was ready. It is 0 if unknown.
+	ApplicationOutageMS float64       `json:"application_outage_ms,omitempty"`
+	Timeline            []Step        `json:"timeline"`
+	Candidates          []Candidate   `json:"candidates"`
+	QuarantinedCommits  uint64        `json:"quarantined_commits"`
+	Quarantined         []Quarantined `json:"quarantined"`
 }
 
 // Step is one entry in a failover's timeline. Its Step field is "contact", "stopped", "fenced", "elected",
-// "candidacy", "answered", "advanced", "promoted", "opened" or "wrote", and its Text field describes what
-// happened.
+// "candidacy", "answered", "advanced", "promoted", "opened", "served" or "wrote", and its Text field describes
+// what happened.
 type Step struct {
 	At   time.Time `json:"at"`
 	Step string    `json:"step"`

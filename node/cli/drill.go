@@ -73,11 +73,16 @@ func (c *drillCmd) Run(a *app) error {
 		return fmt.Errorf("drill: %w", err)
 	}
 	if c.JSON {
-		return a.printJSON(f)
+		err = a.printJSON(f)
+	} else {
+		var b strings.Builder
+		writeFailover(&b, f)
+		_, err = fmt.Fprint(a.out, b.String())
 	}
-	var b strings.Builder
-	writeFailover(&b, f)
-	_, err = fmt.Fprint(a.out, b.String())
+	if err == nil && f.Application == "awaited" {
+		return fmt.Errorf("drill: the application on %s has not become ready; check lsnode status there, or raise --timeout",
+			printable(f.Primary))
+	}
 	return err
 }
 
@@ -126,8 +131,8 @@ func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Statu
 }
 
 // awaitFailover polls the given nodes until a new primary accepts writes in an epoch later than the given one.
-// It returns the history entry of that failover. Before returning, it waits up to firstCommitTimeout for the
-// entry to record the new primary's first commit.
+// It returns the history entry of that failover. Before returning, it waits for the new primary's application, and
+// then up to firstCommitTimeout for the entry to record the first commit.
 func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (api.Failover, error) {
 	var (
 		found  api.Failover
@@ -148,10 +153,11 @@ func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (a
 			}
 			break
 		}
-		if found.Epoch != 0 && opened.IsZero() {
+		ready := found.Epoch != 0 && found.Application != "awaited"
+		if ready && opened.IsZero() {
 			opened = time.Now()
 		}
-		if _, wrote := found.Find("wrote"); wrote || found.Epoch != 0 && time.Since(opened) > firstCommitTimeout {
+		if _, wrote := found.Find("wrote"); ready && (wrote || time.Since(opened) > firstCommitTimeout) {
 			return found, nil
 		}
 		select {

@@ -57,21 +57,25 @@ func writeHistory(b *strings.Builder, p palette, h api.History) {
 		b.WriteString("no change of primary is recorded\n")
 		return
 	}
-	table := newTable(p, "EPOCH", "WHEN", "PRIMARY", "BEFORE", "CAUSE", "OUTAGE", "QUARANTINED")
+	columns := []string{"EPOCH", "WHEN", "PRIMARY", "BEFORE", "CAUSE", "OUTAGE", "QUARANTINED"}
+	if slices.ContainsFunc(h.Failovers, func(f api.Failover) bool { return f.Application != "" }) {
+		columns = append(columns, "APP-OUTAGE")
+	}
+	table := newTable(p, columns...)
 	for _, f := range h.Failovers {
-		table.row(strconv.FormatUint(f.Epoch, 10), f.At.Local().Format("2006-01-02 15:04:05"), f.Primary, cmp.Or(f.Was, "-"),
-			f.Cause,
-			formatOutage(f), formatQuarantined(f))
+		row := []string{strconv.FormatUint(f.Epoch, 10), f.At.Local().Format("2006-01-02 15:04:05"), f.Primary, cmp.Or(f.Was, "-"),
+			f.Cause, formatOutage(f.OutageMS), formatQuarantined(f), formatOutage(f.ApplicationOutageMS)}
+		table.row(row[:len(columns)]...)
 	}
 	_ = table.print(b) // Writing to a strings.Builder never fails.
 	b.WriteByte('\n')
 }
 
-func formatOutage(f api.Failover) string {
-	if f.OutageMS == 0 {
+func formatOutage(ms float64) string {
+	if ms == 0 {
 		return "-"
 	}
-	return formatMillis(time.Duration(f.OutageMS * float64(time.Millisecond)))
+	return formatMillis(time.Duration(ms * float64(time.Millisecond)))
 }
 
 func formatMillis(d time.Duration) string {
@@ -130,8 +134,16 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 		}
 		fmt.Fprintf(b, "  %s had: %s\n", printable(c.Node), printable(cmp.Or(strings.Join(at, ", "), "no replicated commits")))
 	}
-	if f.OutageMS > 0 {
-		fmt.Fprintf(b, "  writes were unavailable for %s\n", formatOutage(f))
+	switch databases, application := formatOutage(f.OutageMS), formatOutage(f.ApplicationOutageMS); {
+	case f.OutageMS == 0:
+	case f.Application == "":
+		fmt.Fprintf(b, "  writes were unavailable for %s\n", databases)
+	case f.Application == "awaited":
+		fmt.Fprintf(b, "  the databases were read-only for %s; the application is not known to have served writes since\n", databases)
+	case f.Application == "kept":
+		fmt.Fprintf(b, "  writes were unavailable for %s (the databases: %s); the application kept running\n", application, databases)
+	default:
+		fmt.Fprintf(b, "  writes were unavailable for %s (the databases: %s), until the application had started\n", application, databases)
 	}
 	for _, q := range f.Quarantined {
 		least := "at least "

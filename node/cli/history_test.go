@@ -121,3 +121,18 @@ func TestHistoryOmitsPositionsBeforeAdoption(t *testing.T) {
 		t.Errorf("the history lists positions:\n%s", &b)
 	}
 }
+
+func TestHistoryReportsTheApplication(t *testing.T) {
+	for state, want := range map[string]string{
+		"started": "writes were unavailable for 13.1s (the databases: 55 ms), until the application had started",
+		"kept":    "the application kept running",
+		"awaited": "the databases were read-only for 55 ms; the application is not known",
+	} {
+		f := api.Failover{Epoch: 2, OutageMS: 55, Application: state, ApplicationOutageMS: 13_100}
+		var b strings.Builder
+		writeHistory(&b, false, api.History{Failovers: []api.Failover{f}})
+		if writeFailover(&b, f); !strings.Contains(b.String(), want) || !strings.Contains(b.String(), "APP-OUTAGE") {
+			t.Errorf("%s:\n%s", state, &b)
+		}
+	}
+}

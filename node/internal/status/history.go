@@ -17,6 +17,9 @@ func Failover(f state.Failover) api.Failover {
 		Epoch: f.Epoch, Primary: f.Name, Was: f.WasName, Cause: string(f.Cause), At: f.Promoted, OutageMS: f.OutageMS,
 		Timeline: []api.Step{}, Candidates: []api.Candidate{}, Quarantined: []api.Quarantined{},
 	}
+	if out.Application = f.Application; f.OutageMS > 0 && !f.Served.IsZero() {
+		out.ApplicationOutageMS = f.OutageMS + float64(max(f.Served.Sub(f.Opened), 0).Microseconds())/1000
+	}
 	old := cmp.Or(f.WasName, "the former primary")
 	fenced := old + " fenced its databases"
 	if f.Cause == state.CauseGuard {
@@ -38,6 +41,7 @@ func Failover(f state.Failover) api.Failover {
 	step(f.Advanced, "advanced", f.Name+" caught up with those voters")
 	step(f.Promoted, "promoted", f.Name+" was promoted")
 	step(f.Opened, "opened", "databases became writable")
+	step(f.Served, "served", "the application became ready for writes")
 	step(f.Wrote, "wrote", "first commit")
 	// Sort the failover's steps by time, because their order varies. For example, one database can get its
 	// first commit before all databases are writable.
