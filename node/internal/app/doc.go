@@ -6,7 +6,8 @@
 //
 // A term is one period during which this node is primary; its epoch identifies it. If the application is
 // configured to start or restart with each term, the proxies send it write requests only after it has been
-// started for the current term.
+// started for the current term, or found to need no restart (package connections). In every start and restart, the
+// application's phase (package lifecycle) tells the proxies whether to deliver, reroute or hold a request.
 //
 // If the application exits on its own, the node normally stops; package child lists the exceptions. With
 // Config.ExecSupervise, the application is instead restarted with back-off, and a primary whose application

@@ -174,7 +174,7 @@ func TestLoadingApplicationGetsNoRequests(t *testing.T) {
 	f.status.Store(http.StatusBadGateway)
 	drains := 0
 	f.onDrain = func() { drains++ }
-	f.promote(t.Context(), 2)
+	f.Supervisor.promote(t.Context(), 2)
 	testenv.Eventually(t, "the check fails", func() bool { return strings.Contains(f.Status().Error, "status 502") })
 	if phase := f.phase(); phase != lifecycle.Starting || drains != 1 {
 		t.Errorf("phase %d after %d drains", phase, drains)
