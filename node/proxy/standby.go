@@ -24,7 +24,7 @@ type supervisor interface {
 // unsupervised is the [supervisor] of a cluster that knows nothing about its applications.
 type unsupervised struct{}
 
-func (unsupervised) Phase(int) lifecycle.Phase { return lifecycle.Stopped }
+func (unsupervised) Phase(int) lifecycle.Phase { return lifecycle.Unknown }
 func (unsupervised) Standby() string           { return "" }
 func (unsupervised) Epoch() uint64             { return 0 }
 

@@ -34,7 +34,7 @@ type intent struct {
 // phase returns the current phase of the application.
 func (a *Supervisor) phase() lifecycle.Phase {
 	if a.child == nil {
-		return lifecycle.Stopped
+		return lifecycle.Unknown
 	}
 	s, h := a.state()
 	epoch, deployUntil := a.epoch(), a.intent.deployUntil.Load()
@@ -144,8 +144,8 @@ func (a *Supervisor) HasHealthURL() bool {
 // AwaitServing waits until the application can serve writes in the given epoch, and reports whether it was started
 // for that epoch. The result ok is false if ctx is done first.
 func (a *Supervisor) AwaitServing(ctx context.Context, epoch uint64) (started, ok bool) {
-	for a.phase() != lifecycle.Serving || !a.CanWrite(epoch) {
-		if !backoff.Sleep(ctx, inspectInterval) {
+	for began := time.Now(); a.phase() != lifecycle.Serving || !a.CanWrite(epoch); {
+		if !backoff.Sleep(ctx, min(max(time.Since(began)/200, minProbeInterval), maxProbeInterval)) {
 			return false, false
 		}
 	}

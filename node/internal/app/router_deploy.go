@@ -13,7 +13,7 @@ import (
 func (r *router) Phase(proxy int) lifecycle.Phase {
 	phase := r.app.phase()
 	if proxy > 0 && phase != lifecycle.Restarting && phase != lifecycle.Stopping {
-		return lifecycle.Stopped
+		return lifecycle.Unknown
 	}
 	return phase
 }

@@ -1,7 +1,7 @@
 // Package lifecycle is the state machine of the application that a node runs. A deploy, a promotion and a crash
 // all lead through the same phases, which tell the proxies where to send a request and how long to hold it.
 //
-//	Stopped ─▶ Starting ─▶ Serving ─▶ a deploy or a promotion ─▶ Restarting ─▶ Starting …
+//	Unknown ─▶ Starting ─▶ Serving ─▶ a deploy or a promotion ─▶ Restarting ─▶ Starting …
 //	              │           ├─────▶ a crash ─▶ Starting …
 //	              │           └─────▶ the node's shutdown ─▶ Stopping
 //	              └─▶ Failing ◀─▶ Retrying ─▶ Serving
@@ -16,17 +16,17 @@ type Phase int
 
 // The phases.
 const (
-	Stopped    Phase = iota // the node runs no application now, but another program may listen at the proxy's target
+	Unknown    Phase = iota // no process runs, or its health check gets no response; only a request shows whether the target works
 	Starting                // the process is loading
 	Serving                 // the process responds
 	Restarting              // the node is draining, inspecting or replacing the process
 	Retrying                // the process is loading after repeated failures
-	Failing                 // the process keeps exiting, responds with server errors, or takes too long to load
+	Failing                 // the process keeps exiting or responding with server errors
 	Stopping                // the node is shutting down
 )
 
 // Accepts reports whether the application may receive requests.
-func (p Phase) Accepts() bool { return p == Stopped || p == Serving || p == Failing }
+func (p Phase) Accepts() bool { return p == Unknown || p == Serving || p == Failing }
 
 // Awaited reports whether the application is expected to serve soon, so that it is worth holding a request longer.
 func (p Phase) Awaited() bool { return p == Starting || p == Restarting }
@@ -73,13 +73,15 @@ func (f Facts) Phase() Phase {
 	case f.Promoted, f.Wanted && !f.Running && !failed:
 		return Restarting
 	case !f.Wanted:
-		return Stopped
+		return Unknown
 	case f.Healthy:
 		return Serving
 	case f.Deploying && !failed:
 		return Restarting
 	case !Loading(f.Status) && f.Status < http.StatusInternalServerError:
 		return Serving
+	case f.Overdue && f.Status == 0:
+		return Unknown
 	case !Loading(f.Status), f.Overdue:
 		return Failing
 	case failed:

@@ -8,10 +8,11 @@ func TestPhase(t *testing.T) {
 		facts Facts
 		want  Phase
 	}{
-		"runs only on the primary":    {Facts{}, Stopped},
+		"runs only on the primary":    {Facts{}, Unknown},
 		"port still closed":           {running(Facts{}), Starting},
 		"web server waits for code":   {running(Facts{Status: 502}), Starting},
 		"never loads":                 {running(Facts{Status: 503, Overdue: true}), Failing},
+		"check has the wrong port":    {running(Facts{Overdue: true}), Unknown},
 		"healthy":                     {running(Facts{Healthy: true, Overdue: true, Failures: 3}), Serving},
 		"rejects the check's host":    {running(Facts{Status: 400, Overdue: true}), Serving},
 		"server error":                {running(Facts{Status: 500}), Failing},
