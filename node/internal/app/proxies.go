@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/network"
@@ -22,6 +23,9 @@ const Protocol = "lsnode-http/1"
 type Proxies struct {
 	*role.Roles
 	Sync func(ctx context.Context, database string) (api.Synced, error)
+
+	// haltedAt is when this node last stopped passing on writes in order to hand over, or nil.
+	haltedAt atomic.Pointer[time.Time]
 
 	app     *Supervisor
 	router  *router
@@ -95,6 +99,9 @@ func (p *Proxies) Halt(ctx context.Context, timeout time.Duration) (resume func(
 		return func() {}
 	}
 	r.Leaving.Store(true)
+	if !p.app.intent.stopping.Load() {
+		p.haltedAt.Store(new(time.Now()))
+	}
 	p.settle(ctx, timeout)
 	return func() { r.Leaving.Store(false); p.Cluster.Notify() }
 }
@@ -103,9 +110,19 @@ func (p *Proxies) Halt(ctx context.Context, timeout time.Duration) (resume func(
 // writes in progress, and drains the rest. Call it before stopping the application. The databases stay writable,
 // because the application may need to write while it shuts down.
 func (p *Proxies) StopWrites(ctx context.Context, timeout time.Duration) {
+	p.haltedAt.Store(new(time.Now()))
 	p.app.intent.stopping.Store(true)
 	p.settle(ctx, timeout)
 	p.app.pause(ctx, stopDrainTimeout)()
+}
+
+// HaltedFor returns for how long the proxies have held writes for the current handover. In a shutdown, that includes
+// the time that the application took to exit.
+func (p *Proxies) HaltedFor() time.Duration {
+	if at := p.haltedAt.Load(); at != nil {
+		return time.Since(*at)
+	}
+	return 0
 }
 
 // drain calls [proxy.Proxy.Drain] for all proxies concurrently.
