@@ -111,7 +111,7 @@ func (n *Node) transferDatabases(ctx context.Context, r *role.Session, h *databa
 	if err := h.Drain(locking, n.databases.All()); err != nil {
 		return writersError{err}
 	}
-	if err := n.syncSuccessor(ctx, target, takeOverRequest{Epoch: uint64(r.Epoch)}); err != nil {
+	if err := n.syncSuccessor(ctx, target, takeOverRequest{Epoch: uint64(r.Epoch), Halted: n.proxies.HaltedFor()}); err != nil {
 		return err
 	}
 	// Soon after a promotion, more databases may have become writable since the locks were taken.
@@ -151,6 +151,8 @@ func (n *Node) transferred(r *role.Session) bool {
 type takeOverRequest struct {
 	// Epoch, unless zero, obliges the node to succeed that epoch's primary even if its shutdown starts meanwhile.
 	Epoch uint64 `json:"epoch,omitempty"`
+	// Halted is for how long that primary's proxies have held writes.
+	Halted time.Duration `json:"halted,omitempty"`
 }
 
 // syncSuccessor waits until the target of a switchover has every logged commit. It fails if that node is shutting down.
@@ -174,6 +176,7 @@ func (n *Node) handleTakeOver(_ context.Context, _ string, r takeOverRequest) (m
 	if n.notice.stopping() || r.Epoch != 0 && !n.notice.promise(r.Epoch, time.Now().Add(n.cluster.Timing().Lease)) {
 		return member.Empty{}, fmt.Errorf("%w: node %s is shutting down", cluster.ErrUnreachable, n.cfg.Name)
 	}
+	n.predecessorHalted.Store(new(time.Now().Add(-r.Halted)))
 	return member.Empty{}, nil
 }
 

@@ -3,6 +3,7 @@ package node
 import (
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -76,6 +77,8 @@ type Node struct {
 	follower *replication.Follower
 	roles    *role.Roles              // the node's current role
 	transfer atomic.Pointer[transfer] // the most recent; may be nil
+	// predecessorHalted is when the last primary that asked this node to take over began to hold writes.
+	predecessorHalted atomic.Pointer[time.Time]
 	// handedOver is true if this node's most recent term as primary ended in a switchover, and a quorum is
 	// known to have all commits of that term.
 	handedOver atomic.Bool
