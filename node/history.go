@@ -43,7 +43,7 @@ func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.T
 	}
 	n.recordOpened(ctx, o)
 	if o.Application != "" {
-		defer func(done <-chan struct{}) { <-done }(inBackground(func() { n.recordServed(ctx, o.Epoch) }))
+		defer func(done <-chan struct{}) { <-done }(inBackground(func() { n.recordServed(ctx, r, stopped) }))
 	}
 	select {
 	case <-r.First.Captured:
@@ -52,8 +52,12 @@ func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.T
 	}
 }
 
-// recordServed waits until the application is ready for writes in the given epoch, and records that time.
-func (n *Node) recordServed(ctx context.Context, epoch uint64) {
+// recordServed waits until the application is ready for writes in the given term, and records that time.
+func (n *Node) recordServed(ctx context.Context, r *role.Session, stopped time.Time) {
+	if held := n.predecessorHalted.Swap(nil); held != nil && r.AfterSwitchover && held.Before(stopped) {
+		stopped = *held
+	}
+	epoch := uint64(r.Epoch)
 	started, ok := n.app.AwaitServing(ctx, epoch)
 	if !ok {
 		return
@@ -61,6 +65,9 @@ func (n *Node) recordServed(ctx context.Context, epoch uint64) {
 	o := state.Opened{Epoch: epoch, Application: "kept", Served: time.Now()}
 	if started {
 		o.Application = "started"
+	}
+	if !stopped.IsZero() {
+		o.ApplicationOutageMS = float64(o.Served.Sub(stopped).Microseconds()) / 1000
 	}
 	n.recordOpened(ctx, o)
 }

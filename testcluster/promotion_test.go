@@ -17,7 +17,7 @@ import (
 
 // promotionApplication connects for each request, but keeps the connection of a request for /pool, and then uses it for
 // writes. Like most servers, it finishes its open requests before it exits.
-const promotionApplication = `import http.server, select, signal, sqlite3, sys, threading
+const promotionApplication = `import http.server, select, signal, sqlite3, sys, threading, time
 pool = []
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
@@ -38,6 +38,7 @@ server.daemon_threads = False
 signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())
 server.serve_forever(0.02)
 server.server_close()
+time.sleep(0.5)
 `
 
 // TestPromotionRestartsOnlyIfNeeded moves the primary to a node whose application has no open connection, and then to
@@ -80,5 +81,20 @@ func TestPromotionRestartsOnlyIfNeeded(t *testing.T) {
 			t.Errorf("a write got status %d: %s", response.StatusCode, text)
 		}
 		stream.Body.Close()
+	}
+	// The outage of a shutdown includes the half second in which the old primary's application exits.
+	open(first, "GET", "/events")
+	w.must(first.Terminate(time.Minute))
+	next, last := w.primary(first), api.Failover{}
+	w.waitUntil("the application serves", func() bool {
+		var h api.History
+		out, _ := next.Run(w.ctx, "history", "--json")
+		if json.Unmarshal([]byte(out), &h) == nil {
+			last = h.Failovers[len(h.Failovers)-1]
+		}
+		return last.Primary == next.Name && last.ApplicationOutageMS > 0
+	})
+	if last.ApplicationOutageMS < 500 {
+		t.Errorf("%+v", last)
 	}
 }

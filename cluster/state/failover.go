@@ -69,6 +69,8 @@ type Failover struct {
 	// "started" or "kept". It is empty if the node cannot observe an application. Served is when it became ready.
 	Application string    `json:"application,omitempty"`
 	Served      time.Time `json:"served,omitzero"`
+	// ApplicationOutageMS runs until Served, from Stopped or from when the old primary's proxies began to hold writes.
+	ApplicationOutageMS float64 `json:"applicationOutageMS,omitempty"`
 
 	Candidates  []Candidate   `json:"candidates,omitempty"`
 	Quarantined []Quarantined `json:"quarantined,omitempty"`
@@ -106,9 +108,10 @@ type Opened struct {
 	Opened   time.Time `json:"opened,omitzero"`
 	Wrote    time.Time `json:"wrote,omitzero"`
 	OutageMS float64   `json:"outageMS,omitempty"`
-	// Application and Served are as in [Failover]. Older versions ignore them.
-	Application string    `json:"application,omitempty"`
-	Served      time.Time `json:"served,omitzero"`
+	// These fields are as in [Failover]. Older versions ignore them.
+	ApplicationOutageMS float64   `json:"applicationOutageMS,omitempty"`
+	Application         string    `json:"application,omitempty"`
+	Served              time.Time `json:"served,omitzero"`
 }
 
 // NewCandidate summarizes the database positions that one voter reported in an election, for inclusion in a
@@ -164,7 +167,7 @@ func (s *State) recordOpened(c Opened) error {
 		f.Wrote = c.Wrote
 	}
 	if c.Application != "" {
-		f.Application, f.Served = c.Application, c.Served
+		f.Application, f.Served, f.ApplicationOutageMS = c.Application, c.Served, c.ApplicationOutageMS
 	}
 	s.Failovers = slices.Clone(s.Failovers)
 	s.Failovers[i] = f

@@ -41,7 +41,8 @@ type Failover struct {
 	//
 	// It is empty if the node has no such application, or no health check for it.
 	Application string `json:"application,omitempty"`
-	// ApplicationOutageMS is like OutageMS, but runs until that application was ready. It is 0 if unknown.
+	// ApplicationOutageMS is like OutageMS, but runs until that application was ready, and includes the time that
+	// the old primary held writes before a handover, such as for its application to exit. It is 0 if unknown.
 	ApplicationOutageMS float64       `json:"application_outage_ms,omitempty"`
 	Timeline            []Step        `json:"timeline"`
 	Candidates          []Candidate   `json:"candidates"`

@@ -15,10 +15,8 @@ import (
 func Failover(f state.Failover) api.Failover {
 	out := api.Failover{
 		Epoch: f.Epoch, Primary: f.Name, Was: f.WasName, Cause: string(f.Cause), At: f.Promoted, OutageMS: f.OutageMS,
+		Application: f.Application, ApplicationOutageMS: f.ApplicationOutageMS,
 		Timeline: []api.Step{}, Candidates: []api.Candidate{}, Quarantined: []api.Quarantined{},
-	}
-	if out.Application = f.Application; f.OutageMS > 0 && !f.Served.IsZero() {
-		out.ApplicationOutageMS = f.OutageMS + float64(max(f.Served.Sub(f.Opened), 0).Microseconds())/1000
 	}
 	old := cmp.Or(f.WasName, "the former primary")
 	fenced := old + " fenced its databases"
