@@ -209,7 +209,11 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 		}
 		broken := !errorsSince.IsZero() && time.Since(errorsSince) >= errorPatience
 		a.health.Store(&health{run: s.Run, err: err, status: status, broken: broken})
-		backoff.Sleep(ctx, min(max(time.Since(s.Since)/200, minProbeInterval), maxProbeInterval))
+		interval := time.Since(s.Since) / 50
+		if lifecycle.Loading(status) { // requests are waiting, and the check costs the application nothing yet
+			interval /= 4
+		}
+		backoff.Sleep(ctx, min(max(interval, minProbeInterval), maxProbeInterval))
 	}
 	a.health.Store(&health{run: s.Run, since: time.Now(), warning: warning})
 	a.updateWorker(nil)
