@@ -21,6 +21,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // extensionMark ends the line in /proc/PID/fdinfo that shows the lock of lsnode.so; see MARK_OFFSET in reopen.c.
@@ -150,7 +152,8 @@ func hasListener(pid int, table string, sockets map[string]bool) bool {
 }
 
 // checkLocks fails if a process outside the application and lsnode has a connection. SQLite locks the -shm file for as
-// long as a process has one, and /proc/locks shows the locks of all users.
+// long as a process has one, and /proc/locks shows the locks of all users. checkLocks also fails if the application has
+// an open transaction, such as an unfinished SELECT, in which lsnode.so cannot make the connection writable.
 func (f Files) checkLocks(all processes, group int) error {
 	text, err := os.ReadFile("/proc/locks")
 	if err != nil {
@@ -158,13 +161,19 @@ func (f Files) checkLocks(all processes, group int) error {
 	}
 	for line := range strings.Lines(string(text)) {
 		fields := strings.Fields(line) // such as "1: POSIX ADVISORY READ 4711 08:01:1234 128 128"
-		if len(fields) < 6 || fields[1] != "POSIX" {
+		if len(fields) < 7 || fields[1] != "POSIX" {
 			continue
 		}
 		pid, _ := strconv.Atoi(fields[4])
 		number, _ := strconv.ParseUint(fields[5][strings.LastIndexByte(fields[5], ':')+1:], 10, 64)
 		own := pid == os.Getpid() || all[pid].parent == os.Getpid() // such as the SQL worker
-		if path := f.shm[number]; path != "" && !own && !all.within(pid, group) {
+		switch path := f.shm[number]; {
+		case path == "":
+		case all.within(pid, group):
+			if fields[6] != strconv.Itoa(sqlitefile.LockDMS) {
+				return fmt.Errorf("process %d (%s): keeps a transaction on %s open", pid, all[pid].name, path)
+			}
+		case !own:
 			return fmt.Errorf("process %d has %s open, and may belong to the application", pid, path)
 		}
 	}
