@@ -13,6 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/feature"
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/batch"
 	"github.com/lsnode/lsnode/node/internal/ledger"
@@ -49,7 +50,22 @@ func newRouter(p *Proxies) *router {
 func (r *router) Self() (id, name string) { return r.Cluster.Self(), r.Config.Name }
 
 // Alive implements [proxy.Cluster].
-func (r *router) Alive(node string) bool { return r.Cluster.Alive(node) }
+func (r *router) Alive(node string) bool {
+	return r.Cluster.Alive(node) && !justLost(r.Cluster.State().Failovers, node, time.Now())
+}
+
+// gossipLag is how long gossip may take to notice that a host has failed.
+const gossipLag = 10 * time.Second
+
+// justLost reports whether the latest failover has just replaced a node because it had stopped responding. Requests
+// that were sent there must not wait for gossip to agree.
+func justLost(failovers []state.Failover, node string, now time.Time) bool {
+	if len(failovers) == 0 {
+		return false
+	}
+	f := &failovers[len(failovers)-1]
+	return f.Was == node && f.Cause == state.CauseLost && now.Sub(f.Promoted).Abs() < gossipLag
+}
 
 // Dial implements [proxy.Cluster].
 func (r *router) Dial(ctx context.Context, node string) (net.Conn, error) {
@@ -89,11 +105,11 @@ func (r *router) proxied(name string) bool {
 
 // names returns the registered databases that the proxied applications use.
 func (r *router) names() []string {
-	state := r.Cluster.State()
+	s := r.Cluster.State()
 	if len(r.Config.ProxyDatabases) == 0 {
-		return state.Databases
+		return s.Databases
 	}
-	return slices.DeleteFunc(slices.Clone(r.Config.ProxyDatabases), func(name string) bool { return !state.IsRegistered(name) })
+	return slices.DeleteFunc(slices.Clone(r.Config.ProxyDatabases), func(name string) bool { return !s.IsRegistered(name) })
 }
 
 // fewDatabases is the largest number of databases that a bookmark lists by name. Three copies of such a bookmark

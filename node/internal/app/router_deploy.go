@@ -22,26 +22,22 @@ func (r *router) Phase(proxy int) lifecycle.Phase {
 func (r *router) Epoch() uint64 { return r.app.epoch() }
 
 // Standby tells a proxy where to send reads that neither its own application nor the primary's can take. It returns a
-// random follower whose application is running, or "". Read replicas may be far away, and the previous primary may have
-// failed although it still counts as alive, so they are the last resort.
+// random follower whose application is running, or "". Read replicas may be far away, so they are the last resort.
 func (r *router) Standby() string {
-	var hosts, others []string
-	s, previous := r.Cluster.State(), ""
-	if n := len(s.Failovers); n > 0 {
-		previous = s.Failovers[n-1].Was
-	}
+	var hosts, replicas []string
+	s := r.Cluster.State()
 	for id, n := range s.Nodes {
 		member, _ := r.Cluster.Gossip(id)
 		switch state, _ := parseAnnouncement(member.Application); {
-		case state != api.ApplicationRunning || id == r.Cluster.Self() || id == s.Primary.Node || !r.Cluster.Alive(id):
-		case n.Nonvoter, id == previous:
-			others = append(others, id)
+		case state != api.ApplicationRunning || id == r.Cluster.Self() || id == s.Primary.Node || !r.Alive(id):
+		case n.Nonvoter:
+			replicas = append(replicas, id)
 		default:
 			hosts = append(hosts, id)
 		}
 	}
 	if len(hosts) == 0 {
-		hosts = others
+		hosts = replicas
 	}
 	if len(hosts) == 0 {
 		return ""
