@@ -163,9 +163,13 @@ func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCa
 				}
 				return
 			}
+			poll := time.Second
+			if view.Primary != node { // the first contact with a new primary is not signaled
+				poll = maxRetryInterval
+			}
 			select {
 			case <-view.Changed:
-			case <-time.After(time.Second):
+			case <-time.After(poll):
 			case <-responded:
 				return
 			}
