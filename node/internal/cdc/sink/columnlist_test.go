@@ -278,7 +278,7 @@ func TestSchemaWithoutItsKeyIsWithheld(t *testing.T) {
 	renamed := changelog.Event{Type: changelog.Schema, Data: []byte(`{"source":{"table":"t"},"tableChanges":[{"type":"ALTER","id":"t",` +
 		`"from":{"id":"t","columns":["id","v"]},"table":{"primaryKeyColumnNames":["key"],"columns":[{"name":"key"},{"name":"v"}]}}]}`)}
 	for options, want := range map[string]string{
-		"column=t.id&column=t.v": "add column=t.key", "exclude-column=t.key": "part of the key", "column=t.key": "<nil>",
+		"column=t.id&column=t.v": "add column=t.key", "exclude-column=*.key": "<nil>", "column=t.key": "<nil>",
 	} {
 		r, err := ParseReceiver("s=nats://h/s#" + options)
 		if err == nil {

@@ -155,7 +155,8 @@ type tableOrigin struct {
 
 // redactSchema removes the excluded columns from the column lists of a schema event, so that they match the
 // rows. The DDL is unchanged, except that a sink with a column list gets none: it shows the other columns' defaults.
-// It fails if the table's key is among the excluded columns.
+// It fails if a column list lacks the table's key. An excluded key pauses delivery only at a row, because a wildcard
+// can match the key of a table that stays empty.
 func (s selection) redactSchema(table string, data []byte) ([]byte, error) {
 	var event map[string]json.RawMessage
 	var changes []tableChange
@@ -196,7 +197,7 @@ func (s selection) redactColumnLists(table string, change tableChange) error {
 			return err
 		}
 		if s.excludes(table, column.Name) {
-			if slices.Contains(key, column.Name) {
+			if len(s.listed) > 0 && slices.Contains(key, column.Name) {
 				return s.keyError(table, column.Name)
 			}
 			continue
