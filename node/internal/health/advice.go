@@ -28,6 +28,7 @@ type Situation struct {
 
 	Witness bool // this node has no databases
 	// Informed is a live voter, if this node has no vote. Only voters take part in elections and use the archive's vote.
+	// For a read replica, it can also be the second of two hosts.
 	Informed string
 }
 

@@ -16,9 +16,14 @@ func Situation(st api.Status, archiveVotes bool, noPrimary time.Duration, unhear
 		Awaits: st.Awaits, MissedRecovery: st.MissedRecovery, Witness: st.Role == api.RoleWitness}
 	s.Down = slices.DeleteFunc(slices.Clone(st.Voters.Dead), func(name string) bool { return slices.Contains(unheard, name) })
 	voters, votes := 0, false
+	replica := slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.Name == st.Node && n.ReadReplica })
 	for _, n := range st.Nodes {
 		s.Primary = s.Primary || n.Name == st.Primary && n.Alive
 		if !n.Voter {
+			// A read replica may lack databases, so it leaves a recovery to a host that could have become a voter.
+			if replica && n.Alive && !n.ReadReplica && s.Informed == "" {
+				s.Informed = n.Name
+			}
 			continue
 		}
 		voters, votes = voters+1, votes || n.Name == st.Node
