@@ -203,6 +203,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
 	n.disks = disk.New(n.databases.Dirs)
 	n.roles = role.New(n.databases, n.disks)
+	n.databases.AskPrimary = n.roles.AskPrimary
 	n.settings = settings.New(n.roles)
 	stores, _ := n.http.Network.(archiving.Stores)
 	n.archive = archiving.NewCurrent(n.roles, seals, n.settings, stores)
@@ -323,6 +324,7 @@ func (n *Node) registerHandlers() error {
 	n.handleDeletions()
 	n.handleShutdowns()
 	n.cluster.Server.Handle(methodWritable, member.Method(n.handleWritable))
+	n.cluster.Server.Handle(role.MethodLatest, member.Method(n.roles.HandleLatest))
 	n.cluster.Server.Handle(methodFileMode, member.Method(n.handleFileMode))
 	ends := &quorum.Responder{Shared: n.shared, Ends: n.heartbeats.Ends, OnHeartbeat: n.heartbeats.Receive,
 		Inventory: n.others.Inventory}

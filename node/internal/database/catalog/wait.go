@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/fate"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -40,9 +40,26 @@ func (forgottenError) Is(target error) bool { return target == api.ErrUnconfirme
 // Wait blocks until local readers see the given position of a database. It fails if the database is unknown, or ctx is
 // done. The error wraps [api.ErrLineLost] if the commit was lost, and [api.ErrUnconfirmed] if it is too old to tell.
 func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) error {
-	d, err := s.awaitKnown(ctx, name, pos)
-	if err != nil {
-		return fmt.Errorf("wait for %s: %w", name, err)
+	d := s.Known(name)
+	switch {
+	case s.Config.Witness:
+		return fmt.Errorf("wait for %s: %w here: %w; use another node", name, api.ErrUnknownDatabase, ErrWitness)
+	case d == nil && !s.Config.Takes(name):
+		return fmt.Errorf("wait for %s: %w on this node", name, api.ErrUnknownDatabase)
+	}
+	waiting := ctx
+	if s.unheardOf(name, pos) {
+		var deny context.CancelCauseFunc
+		waiting, deny = context.WithCancelCause(ctx)
+		defer deny(nil)
+		go func() { // in the background, because the commit may arrive while a former primary does not respond
+			if err := s.awaitDenial(waiting, name, pos); err != nil {
+				deny(err)
+			}
+		}()
+	}
+	if d == nil && !s.Await(waiting, func() bool { d = s.Known(name); return d != nil }) {
+		return fmt.Errorf("wait for %s: %w", name, cmp.Or(ctx.Err(), context.Cause(waiting)))
 	}
 	for {
 		state := s.Cluster.Changed()
@@ -58,30 +75,39 @@ func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) err
 		select {
 		case <-advanced:
 		case <-state:
-		case <-ctx.Done():
-			return fmt.Errorf("wait for %s of %s: the visible position is %s: %w", pos, name, visible, ctx.Err())
+		case <-waiting.Done():
+			return fmt.Errorf("wait for %s of %s: the visible position is %s: %w", pos, name, visible, cmp.Or(ctx.Err(), context.Cause(waiting)))
 		}
 	}
 }
 
-// awaitKnown returns the database of a position. It waits for a database that this node has yet to open, and while
-// the position shows that this node's cluster state is behind.
-func (s *Set) awaitKnown(ctx context.Context, name string, pos walstream.Position) (d *database.Database, _ error) {
-	if s.Config.Witness {
-		return nil, fmt.Errorf("%w here: %w; use another node", api.ErrUnknownDatabase, ErrWitness)
+// Latest is the primary's knowledge of a database, which no other node's can be ahead of.
+type Latest struct {
+	Epoch      walstream.Epoch `json:"epoch"` // the primary's, or zero if its version does not report it
+	Registered bool            `json:"registered"`
+}
+
+// unheardOf reports whether this node lacks the database or the epoch of a position.
+func (s *Set) unheardOf(name string, pos walstream.Position) bool {
+	return s.Known(name) == nil || uint64(pos.Epoch) > s.Cluster.State().Line().Newest()
+}
+
+// awaitDenial returns the reason why a position that this node has not heard of will never arrive. Only the primary can
+// tell, because this node's cluster state may be behind. It returns nil if the node hears of it, or ctx is done.
+func (s *Set) awaitDenial(ctx context.Context, name string, pos walstream.Position) error {
+	for range s.Changes(ctx) {
+		if !s.unheardOf(name, pos) {
+			break
+		}
+		switch latest, err := s.AskPrimary(ctx, name); {
+		case err != nil:
+		case !latest.Registered && s.Known(name) == nil:
+			return api.ErrUnknownDatabase
+		case latest.Epoch != 0 && pos.Epoch > latest.Epoch: // the position is from another cluster
+			return api.ErrLineLost
+		}
 	}
-	settled := func() bool {
-		now := s.Cluster.State()
-		d = s.Known(name)
-		return d != nil || !s.Config.Takes(name) || !now.IsRegistered(name) && uint64(pos.Epoch) <= now.Line().Newest()
-	}
-	if !settled() && !s.Await(ctx, settled) {
-		return nil, fmt.Errorf("this node has not opened the database yet: %w", ctx.Err())
-	}
-	if d == nil {
-		return nil, fmt.Errorf("%w on this node", api.ErrUnknownDatabase)
-	}
-	return d, nil
+	return nil
 }
 
 // Changes yields immediately, and again whenever the cluster, this node's term as primary or the state of a database
