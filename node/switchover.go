@@ -29,6 +29,11 @@ func (n *Node) Switchover(ctx context.Context, to string) error {
 	if err := n.cluster.Switchover(ctx, to); err != nil {
 		return toAPIError(err)
 	}
+	if _, limited := ctx.Deadline(); !limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, writableTimeout)
+		defer cancel()
+	}
 	s := n.cluster.State()
 	target, named := s.Find(to)
 	if !named {
@@ -37,21 +42,21 @@ func (n *Node) Switchover(ctx context.Context, to string) error {
 	if err := n.awaitWritable(ctx, target.ID); err != nil {
 		return fmt.Errorf("switch over to %s: %w; run lsnode status", target.Name, err)
 	}
-	// A script may request this node's status next. The switchover has succeeded even if this node is slow to follow.
-	ctx, cancel := context.WithTimeout(ctx, followTimeout)
-	defer cancel()
-	n.databases.Await(ctx, func() bool { return n.roles.Primary() != "" })
+	// The caller requests this node's status next. It needs that status only if it did not name the new primary.
+	if named {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, followTimeout)
+		defer cancel()
+	}
+	if !n.databases.Await(ctx, func() bool { return n.roles.Primary() != "" }) && !named {
+		return fmt.Errorf("switch over: %s is primary, but this node does not follow it yet: %w", target.Name, ctx.Err())
+	}
 	return nil
 }
 
 // awaitWritable waits until the node that the cluster state names as primary reports that it accepts writes. The
 // state alone proves nothing, because it still names a primary that has died or lost its majority.
 func (n *Node) awaitWritable(ctx context.Context, id string) error {
-	if _, limited := ctx.Deadline(); !limited {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, writableTimeout)
-		defer cancel()
-	}
 	reason := "does not respond"
 	for range n.databases.Changes(ctx) {
 		if now := n.cluster.State().Primary.Node; now != id {

@@ -37,7 +37,8 @@ func (f *findings) add(kind string, transient bool, remedy, format string, value
 func Problems(st api.Status, situation health.Situation, now time.Time) []api.Finding {
 	f := findings{node: st.Node, all: []api.Finding{}}
 	if st.Primary == "" || st.Role == api.RoleCandidate {
-		f.add(health.KindPrimary, true, "run lsnode status there", "%s cannot reach a writable primary", st.Node)
+		f.add(health.KindPrimary, true, "check its network and its log, and see docs/troubleshooting.md",
+			"%s cannot reach a writable primary", st.Node)
 	}
 	// A read replica never writes the archive, and its lag affects only itself.
 	replica := slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.Name == st.Node && n.ReadReplica })
