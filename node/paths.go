@@ -3,12 +3,9 @@ package node
 import (
 	"context"
 	"errors"
-	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/host/pathowner"
-	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
 // recordPaths records this member's data directory at its database paths; see package pathowner.
@@ -32,14 +29,8 @@ func (n *Node) checkAccess(ctx context.Context) error {
 	}
 	var errs []error
 	for _, db := range n.cfg.Databases {
-		if unix.Access(db.Path, unix.R_OK|unix.W_OK) == nil && unix.Access(filepath.Dir(db.Path), unix.W_OK) == nil {
-			return nil
-		}
-		file, err := sqlitedb.Open(ctx, db.Path, sqlitedb.Options{Shared: n.cfg.Embedded})
+		err := dbfile.CheckAccess(ctx, db.Path, n.cfg.Embedded)
 		if err == nil {
-			return file.Close()
-		}
-		if sqlitedb.Refused(err) != sqlitedb.NoAccess {
 			return nil
 		}
 		errs = append(errs, err)

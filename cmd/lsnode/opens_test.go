@@ -27,10 +27,8 @@ var allowedCallers = map[string][]string{
 	"apply.CreateWith":            {"node/internal/database", "archive/livecopy"},
 	"apply.CreatePlaceholder":     {"node/internal/database/dbfile"},
 	"apply.CreatePlaceholderLike": {"node/internal/database/dbfile", "archive/livecopy"},
-	// A node creates empty placeholder files at the paths of its future replicas. Package catalog calls this
-	// function to remove them if the node fails to join a cluster.
-	"apply.RemovePlaceholder": {"node/internal/database/dbfile", "node/internal/database/catalog"},
-	"apply.Release":           {"node/internal/database/dbfile", "node/internal/database/release", "archive/livecopy"},
+	"apply.RemovePlaceholder":     {"node/internal/database/dbfile"},
+	"apply.Release":               {"node/internal/database/dbfile", "node/internal/database/release", "archive/livecopy"},
 }
 
 // forbiddenCalls returns the names of the functions that a Go source file uses in violation of the

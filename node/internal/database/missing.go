@@ -56,7 +56,7 @@ func (d *Database) releaseReserved() {
 	if !d.AwaitsRestore() {
 		return
 	}
-	if err := apply.RemovePlaceholder(d.Target()); err != nil {
+	if err := d.RemovePlaceholder(); err != nil {
 		d.Logger.Warn("cannot free the path of a missing database", "database", d.Name, "error", err)
 	}
 }

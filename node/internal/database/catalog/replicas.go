@@ -65,7 +65,7 @@ func (s *Set) CreatePlaceholders() {
 // when the node fails to start or to join a cluster.
 func (s *Set) RemovePlaceholders() {
 	for _, d := range s.All() {
-		if err := apply.RemovePlaceholder(d.Target()); err != nil {
+		if err := d.RemovePlaceholder(); err != nil {
 			s.Shared.Logger.Warn("cannot remove a placeholder; applications cannot create a database at this path",
 				"database", d.Name, "path", d.Path, "error", err)
 		}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream"
@@ -268,6 +270,25 @@ func (d *Database) CreatePlaceholder() error {
 func (d *Database) Missing() bool {
 	st, err := os.Stat(d.Path)
 	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Target())
+}
+
+// RemovePlaceholder removes the placeholder at the database's path, and leaves any other file alone.
+func (d *Database) RemovePlaceholder() error { return apply.RemovePlaceholder(d.Target()) }
+
+// CheckAccess returns an error if this user lacks the permissions to replicate the database at path. Set shared if the
+// application runs in this process.
+func CheckAccess(ctx context.Context, path string, shared bool) error {
+	if unix.Access(path, unix.R_OK|unix.W_OK) == nil && unix.Access(filepath.Dir(path), unix.W_OK) == nil {
+		return nil
+	}
+	file, err := sqlitedb.Open(ctx, path, sqlitedb.Options{Shared: shared})
+	if err == nil {
+		_ = file.Close() // nothing was written
+	}
+	if sqlitedb.Refused(err) != sqlitedb.NoAccess {
+		return nil
+	}
+	return err
 }
 
 // Unadopted reports whether the database file contains rows but has never been replicated on this node.
