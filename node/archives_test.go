@@ -1,6 +1,7 @@
 package node
 
 import (
+	"log/slog"
 	"os"
 	"strconv"
 	"strings"
@@ -267,4 +268,28 @@ func testDestinationThatMissedTwoRecoveries(t *testing.T, ahead bool) {
 	})
 	n.stop()
 	b.wantArchived("1 2 3 4 5 6")
+}
+
+// A destination that missed a recovery lists the host's old address, at which the recovered node itself now responds.
+func TestRecoveredNodeRecognizesItsOldAddress(t *testing.T) {
+	t.Parallel()
+	a := newTestArchive(t)
+	b, listen := a.newDestination(), freeAddress(t)
+	both := func(cfg Config, row int) {
+		cfg.ArchiveAlso = []string{"file://" + b.dir}
+		cfg.Listen, cfg.HTTP, cfg.Logger = listen, "127.0.0.1:0", slog.New(slog.DiscardHandler)
+		n := startWith(t, cfg)
+		a.archiveRow(n, cfg, row)
+		n.waitFor("the second destination", func() bool {
+			return n.metric(`lsnode_archive_place_backlog_transactions{database="app",place="file://`+b.dir+`"}`) == 0
+		})
+		n.stop()
+	}
+	lost, recovered := a.config(), a.config()
+	dbtest.CreateTable(t, lost.Databases[0].Path)
+	both(lost, 1)
+	a.runOnce(recovered, 2)
+	recovered.Advertise = strings.Replace(listen, "127.0.0.1", "localhost", 1)
+	both(recovered, 3)
+	b.wantArchived("1 2 3")
 }

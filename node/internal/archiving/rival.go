@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
@@ -26,11 +28,11 @@ func (s *destination) refusalPath() string { return s.extraMarkerPath(s.url) + "
 
 // claimant describes this node's cluster in the given state, except for claimant.held and claimant.adopt.
 func (s *destination) claimant(now *state.State) claimant {
-	member := s.archives.Cluster
-	c := claimant{State: now, keys: s.archives.Keys(), address: member.Address(), sole: member.SoleVoter(),
+	local := s.archives.Cluster
+	c := claimant{State: now, keys: s.archives.Keys(), address: local.Address(), sole: local.SoleVoter(),
 		restored: s.restored.Load()}
 	for _, m := range now.Permanent() {
-		if m.ID != member.Self() {
+		if m.ID != local.Self() {
 			c.peers = append(c.peers, m.Address)
 		}
 	}
@@ -145,13 +147,28 @@ func (a *Archives) announce(message, url string, args ...any) {
 	a.Shared.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeBegun, Reason: url + ": " + message})
 }
 
-// checkMembersDown returns an error if a member that o lists responds, unless its address is one of the claimant's.
+// checkMembersDown returns an error if a member that o lists responds, unless it is one of the claimant's.
 func (a *Archives) checkMembersDown(ctx context.Context, c claimant, o owner.Owner) error {
 	alive, _, err := a.probeMembers(ctx, o, a.Cluster.Tokens()[0], append(c.peers, c.address))
-	if err == nil && len(alive) > 0 {
-		err = fmt.Errorf("the cluster that uses it is running at %s; stop that cluster", alive[0])
+	for _, address := range alive {
+		// A host with several addresses may now advertise another one. A copy of a member has its node ID too, so
+		// compare the processes.
+		life := a.lifeAt(ctx, address)
+		if life == "" || life != a.Cluster.Life &&
+			!slices.ContainsFunc(c.peers, func(peer string) bool { return a.lifeAt(ctx, peer) == life }) {
+			return fmt.Errorf("the cluster that uses it is running at %s; stop that cluster", address)
+		}
 	}
 	return err
+}
+
+// lifeAt returns the ID of the process that responds at an address, or "" if it is unknown.
+func (a *Archives) lifeAt(ctx context.Context, address string) string {
+	ctx, cancel := context.WithTimeout(ctx, memberProbeTimeout)
+	defer cancel()
+	var ping member.PingAnswer
+	_ = a.Cluster.CallAddress(ctx, address, member.MethodPing, member.Empty{}, &ping) // a failure leaves the ID empty
+	return ping.Life
 }
 
 // isWriter reports whether o names the current primary as the archive's writer.
