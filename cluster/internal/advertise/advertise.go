@@ -118,12 +118,14 @@ func (a *Address) Choose(ctx context.Context, voters, replicas []string) bool {
 	current, dialed, inUse := a.current, a.dialed, a.inUse
 	a.mu.Unlock()
 	own := []string{current, a.Initial, dialed}
-	responses := a.askAll(ctx, voters, replicas, own)
-	var named netip.AddrPort
+	asked, first := own, netip.AddrPort{} // first is where gossip would expect its packets
 	if !inUse {
-		named, _ = Resolve(ctx, a.config.Resolver, current, netip.AddrPort{}) // a name that does not resolve gets no preference
+		if first, _ = Resolve(ctx, a.config.Resolver, current, first); first.IsValid() { // otherwise the name gets no preference
+			asked = append(asked, first.String())
+		}
 	}
-	best := choose(own, named.String(), inUse, responses)
+	responses := a.askAll(ctx, voters, replicas, asked)
+	best := choose(own, inUse || a.namesSource(ctx, current, first, responses), responses)
 	if best == "" || ctx.Err() != nil {
 		return false
 	}
@@ -143,10 +145,22 @@ func (a *Address) Choose(ctx context.Context, voters, replicas []string) bool {
 	return true
 }
 
+// namesSource reports whether a request's source address is among the addresses of name, and that peer also reaches the
+// first of them. The name is then the better choice, because it survives a renumbering.
+func (a *Address) namesSource(ctx context.Context, name string, first netip.AddrPort, responses []response) bool {
+	return slices.ContainsFunc(responses, func(r response) bool {
+		source, err := netip.ParseAddrPort(r.Source)
+		if err != nil || !slices.Contains(r.Reached, first.String()) {
+			return false
+		}
+		at, _ := Resolve(ctx, a.config.Resolver, name, source) // a failure leaves it invalid
+		return at == source
+	})
+}
+
 // choose returns the address that the most peers reach, or "" if they reach none. The own addresses start with the
-// current one, which resolves to named. It wins a tie if it is in use, or if it names the source address of a request:
-// unlike that address, a name survives a renumbering. Otherwise a source address wins.
-func choose(own []string, named string, inUse bool, responses []response) (best string) {
+// current one, which wins a tie if keep is set. Otherwise the source address of a request wins.
+func choose(own []string, keep bool, responses []response) (best string) {
 	var sources []string
 	score := map[string]int{}
 	for _, r := range responses {
@@ -156,7 +170,7 @@ func choose(own []string, named string, inUse bool, responses []response) (best 
 		}
 	}
 	order := slices.Concat(sources, own)
-	if inUse || slices.Contains(sources, named) {
+	if keep {
 		order = slices.Insert(order, 0, own[0])
 	}
 	for _, address := range order {
