@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"os/user"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/host/pathowner"
 	"github.com/lsnode/lsnode/walstream/apply"
@@ -24,6 +27,14 @@ func (a *app) checkNoOtherNode(cfg node.Config) error {
 	if cluster, err := node.ClusterOf(cfg.DataDir); cluster != "" || err != nil { // the node reports the error
 		return nil
 	}
+	if len(cfg.Databases) == 0 && cfg.DBDir == "" { // the replicas are in the data directory, so only the token is shared
+		for _, dir := range a.defaultDataDirs() {
+			token, err := os.ReadFile(filepath.Join(dir, secure.TokenFile))
+			if cluster, _ := node.ClusterOf(dir); err == nil && cluster != "" && strings.TrimSpace(string(token)) == cfg.Token {
+				return otherNodeError("this cluster's token", dir, cfg)
+			}
+		}
+	}
 	databases := cfg.Databases
 	if cfg.DBDir != "" {
 		databases = append([]node.Database{{Path: pathowner.AllOf(cfg.DBDir)}}, databases...)
@@ -35,12 +46,28 @@ func (a *app) checkNoOtherNode(cfg node.Config) error {
 			}
 			// This user usually cannot read another user's data directory.
 			if cluster, err := node.ClusterOf(dir); cluster != "" || errors.Is(err, fs.ErrPermission) {
-				return fmt.Errorf("%s belongs to this host's node with --data-dir %s, but this user's default is %s; "+
-					"run the command as that node's user, or pass --data-dir to choose", db.Path, printable(dir), cfg.DataDir)
+				return otherNodeError(db.Path, dir, cfg)
 			}
 		}
 	}
 	return nil
+}
+
+func otherNodeError(what, dir string, cfg node.Config) error {
+	return fmt.Errorf("%s belongs to this host's node with --data-dir %s, but this user's default is %s; "+
+		"run the command as that node's user, or pass --data-dir to choose", what, printable(dir), cfg.DataDir)
+}
+
+// defaultDataDirs returns the default data directories of the system, of the user who ran sudo, and of the given users.
+func (a *app) defaultDataDirs(uids ...string) []string {
+	dirs := []string{a.systemDataDir()}
+	sudoer, _ := lookupEnv(a.settings.environ, "SUDO_UID")
+	for _, uid := range append(uids, sudoer) {
+		if u, err := user.LookupId(uid); err == nil {
+			dirs = append(dirs, filepath.Join(u.HomeDir, ".local", "state", "lsnode"))
+		}
+	}
+	return dirs
 }
 
 // dataDirsThatRecord returns the default data directories whose state refers to a database's file. It finds the nodes
@@ -50,14 +77,7 @@ func (a *app) dataDirsThatRecord(db node.Database) (found []string) {
 	if unix.Stat(db.Path, &file) != nil {
 		return nil
 	}
-	dirs := []string{a.systemDataDir()}
-	sudoer, _ := lookupEnv(a.settings.environ, "SUDO_UID")
-	for _, uid := range []string{sudoer, strconv.Itoa(int(file.Uid))} {
-		if u, err := user.LookupId(uid); err == nil {
-			dirs = append(dirs, filepath.Join(u.HomeDir, ".local", "state", "lsnode"))
-		}
-	}
-	for _, dir := range dirs {
+	for _, dir := range a.defaultDataDirs(strconv.Itoa(int(file.Uid))) {
 		state := filepath.Join(node.Config{DataDir: dir}.StateDir(db.Name), "applied")
 		if r, err := apply.Recorded(state, db.Path); err == nil && r.Mine {
 			found = append(found, dir)

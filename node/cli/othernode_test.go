@@ -88,6 +88,16 @@ func TestDefaultDataDirRefusesDatabaseOfAnotherNode(t *testing.T) {
 		t.Errorf("another file is recorded in %q", found)
 	}
 
+	// Without --db, the token identifies the node.
+	elsewhere := node.Config{DataDir: t.TempDir(), Token: secure.NewToken().Reveal()}
+	if err := hostApp(t, first.data, "").checkNoOtherNode(elsewhere); err != nil {
+		t.Errorf("join another cluster: %v", err)
+	}
+	elsewhere.Token = strings.TrimSpace(readFile(t, filepath.Join(first.data, secure.TokenFile)))
+	if err := hostApp(t, first.data, "").checkNoOtherNode(elsewhere); err == nil || !strings.Contains(err.Error(), first.data) {
+		t.Errorf("join the same cluster: %v", err)
+	}
+
 	if err := unix.Setxattr(filepath.Dir(first.db), "user.probe", nil, 0); err != nil {
 		t.Skipf("the file system has no extended attributes: %v", err)
 	}
