@@ -273,6 +273,8 @@ await() {
 	failed=$host
 	for n in $all; do
 		load "$n"
+		# --replace applies to this run only, even if the run fails.
+		case $once in *--replace=true*) on "$host" "sed -i '/^replace: true\$/d' /etc/lsnode/lsnode.yml" </dev/null || true ;; esac
 		[ "$host" = "$failed" ] || report "$host" "$(last_error)" >&2
 	done
 	fail "${failed#*@}: ${output#lsnode: }"

@@ -372,7 +372,8 @@ func TestHostsCorrectsToken(t *testing.T) {
 	}
 }
 
-// Only the last wait on each host removes --replace from its settings, and a failure shows the other hosts' errors.
+// Only the last wait on each host, or a failure, removes --replace from its settings. A failure also shows the other
+// hosts' errors.
 func TestHostsAwait(t *testing.T) {
 	t.Parallel()
 	testenv.Extended(t, "runs hosts.sh several times")
@@ -391,6 +392,11 @@ func TestHostsAwait(t *testing.T) {
 	if want := names[1] + ": not ready\n" + `{"level":"WARN","msg":"the cause"}` + "\nhosts.sh: " + names[0] + ": not ready\n"; err == nil ||
 		!strings.HasSuffix(output, want) {
 		t.Errorf("%v:\n%s", err, output)
+	}
+	for _, name := range names[:2] {
+		if got := read(t, filepath.Join(h.dir, name, "etc/lsnode/lsnode.yml")); strings.Contains(got, "replace: true") {
+			t.Errorf("%s keeps --replace after a failure:\n%s", name, got)
+		}
 	}
 }
 
