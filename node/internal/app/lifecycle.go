@@ -15,11 +15,11 @@ import (
 const (
 	// startPatience is how long requests are kept from an application that is loading, unless --proxy-hold is longer.
 	startPatience = 30 * time.Second
-	// restartDrainTimeout limits how long a restart waits for the requests in flight. It must stay well below the
+	// restartDrainTimeout limits how long a deploy waits for the requests in flight. It must stay well below the
 	// time for which new requests are held.
 	restartDrainTimeout = 5 * time.Second
-	// stopDrainTimeout is the same limit before a handover. The writes have finished by then, and the proxy retries
-	// an interrupted read on another node.
+	// stopDrainTimeout is the same limit before a handover and after a promotion. No writes are in flight then, and the
+	// proxy retries an interrupted read on another node.
 	stopDrainTimeout = 200 * time.Millisecond
 )
 
@@ -69,6 +69,8 @@ const (
 	inspectInterval = 20 * time.Millisecond
 	// readGrace is how long a promotion waits for the running reads before it closes the streams too.
 	readGrace = 100 * time.Millisecond
+	// maxReadPatience limits the result of readPatience.
+	maxReadPatience = 2 * time.Second
 	// closeGrace is how long the application may take to close a connection after its request has ended.
 	closeGrace = 200 * time.Millisecond
 	// reopenPause is how long a connection with lsnode.so may take to notice a promotion; see REOPEN_PAUSE in lsnode.c.
@@ -84,7 +86,7 @@ func (a *Supervisor) promote(ctx context.Context, epoch uint64) {
 	case a.child.Lives() == life:
 		return
 	case s.PID == 0 || a.Config.ExecRestart != config.RestartAuto || a.Config.ExecOn == config.ExecPrimary:
-		defer a.pause(ctx, restartDrainTimeout)()
+		defer a.pause(ctx, stopDrainTimeout)()
 	default:
 		recovering, err := a.awaitConnections(ctx, s.PID)
 		if err == nil {
@@ -107,6 +109,12 @@ func (a *Supervisor) promote(ctx context.Context, epoch uint64) {
 	}
 }
 
+// readPatience returns how long a promotion waits for the running reads, in the hope that their end avoids a restart. A
+// long poll or a download may not end in time, so the wait costs no more than the process took to start.
+func readPatience(s child.State, h health) time.Duration {
+	return min(max(h.since.Sub(s.Since), stopDrainTimeout), maxReadPatience)
+}
+
 // awaitConnections waits until the application, whose top-level process is pid, has only connections that recover
 // from the fence by themselves, and returns their number. The application gets no new requests meanwhile. If another
 // connection may have outlasted the requests, the error gives the evidence, and the application has been drained.
@@ -122,7 +130,7 @@ func (a *Supervisor) awaitConnections(ctx context.Context, pid int) (recovering 
 		defer close(drained)
 		defer stop()
 		if backoff.Sleep(ctx, readGrace) {
-			defer a.pause(ctx, restartDrainTimeout)()
+			defer a.pause(ctx, readPatience(a.state()))()
 			backoff.Sleep(ctx, closeGrace)
 		}
 	}()

@@ -16,6 +16,7 @@ import (
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/app/rollout"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/lifecycle"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
@@ -182,5 +183,25 @@ func TestLoadingApplicationGetsNoRequests(t *testing.T) {
 	f.status.Store(http.StatusOK)
 	if started, ok := f.AwaitServing(t.Context(), 2); !started || !ok || f.drained() {
 		t.Errorf("started %t, serving %t, drained %t", started, ok, f.drained())
+	}
+}
+
+// A read that does not end, such as a long poll, must not delay a promotion as long as it delays a deploy.
+func TestPromotionDoesNotWaitForLongPolls(t *testing.T) {
+	for restart, limit := range map[string]time.Duration{config.RestartPromote: stopDrainTimeout, config.RestartAuto: maxReadPatience} {
+		f := newRestartFixture(t, func(c *config.Config) { c.ExecOn, c.ExecRestart = config.ExecAlways, restart })
+		f.Databases = new(catalog.Set)
+		var deadline time.Time
+		f.drain = func(ctx context.Context) func() {
+			deadline, _ = ctx.Deadline()
+			return func() {}
+		}
+		if f.Supervisor.promote(t.Context(), 2); deadline.IsZero() || time.Until(deadline) > limit {
+			t.Errorf("%s: the drain may last until %v", restart, deadline)
+		}
+	}
+	began := time.Now()
+	if got := readPatience(child.State{Since: began}, health{since: began.Add(time.Second)}); got != time.Second {
+		t.Errorf("waits %v for an application that starts in a second", got)
 	}
 }
