@@ -3,7 +3,9 @@ package app
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -111,13 +113,13 @@ func (h healthCheck) choose(ctx context.Context, all []origin) (best origin, sta
 	return best, status, err
 }
 
-// fetch requests the page. The default check uses HEAD, unless the application does not implement it.
+// fetch requests the page. The default check uses HEAD, unless the application rejects it or hangs up.
 func (h healthCheck) fetch(ctx context.Context) (status int, err error) {
 	if !h.implicit {
 		return h.request(ctx, http.MethodGet)
 	}
 	status, err = h.request(ctx, http.MethodHead)
-	if status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented {
+	if status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented || errors.Is(err, io.EOF) {
 		return h.request(ctx, http.MethodGet)
 	}
 	return status, err
@@ -190,8 +192,15 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 		if ctx.Err() != nil {
 			return
 		}
-		if err == nil && check.implicit && !check.deploy && lifecycle.Loading(status) && !a.overdue(s) {
-			err = fmt.Errorf("%s: status %d", check.url, status)
+		// A page that the previous process never served, as in maintenance mode, does not show that this one is loading.
+		usual := status == http.StatusServiceUnavailable && status == check.previous
+		if err == nil && check.implicit && !check.deploy && lifecycle.Loading(status) && !usual {
+			if a.overdue(s) {
+				a.Shared.Logger.Warn("requests were withheld in vain, because the application seemed to be loading; "+
+					"if this page is expected to fail, set --exec-health to another one", "url", check.url, "status", status)
+			} else {
+				err = fmt.Errorf("%s: status %d", check.url, status)
+			}
 		}
 		if err == nil {
 			a.lastStatus.Store(int32(status))

@@ -51,6 +51,18 @@ func TestDefaultCheckFallsBackToGet(t *testing.T) {
 	}
 }
 
+func TestDefaultCheckUsesGetIfServerHangsUpOnHead(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodHead {
+			panic(http.ErrAbortHandler)
+		}
+	}))
+	defer server.Close()
+	if status, err := (healthCheck{url: server.URL, implicit: true}).probe(t.Context()); status != 200 || err != nil {
+		t.Errorf("status %d, error %v", status, err)
+	}
+}
+
 // A release that only returns 500 fails long before the timeout, and does not become the baseline for the next
 // deploy. An error that a working release returns too is accepted.
 func TestRestartComparesWithThePreviousRelease(t *testing.T) {

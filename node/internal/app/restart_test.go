@@ -186,6 +186,23 @@ func TestLoadingApplicationGetsNoRequests(t *testing.T) {
 	}
 }
 
+// A page that has always returned 503 delays only the first start.
+func TestUsualUnavailablePageWithholdsNoRequests(t *testing.T) {
+	f := newRestartFixture(t, func(c *config.Config) {
+		c.Proxies, c.ExecHealth = []proxy.Route{{Target: strings.TrimPrefix(c.ExecHealth, "http://")}}, ""
+	})
+	f.status.Store(http.StatusServiceUnavailable)
+	f.lastStatus.Store(http.StatusServiceUnavailable)
+	f.Supervisor.promote(t.Context(), 2)
+	testenv.Eventually(t, "the new process is checked", func() bool {
+		s, h := f.state()
+		return s.Run == 2 && h.run == 2
+	})
+	if f.drained() {
+		t.Errorf("requests are withheld: %+v", f.Status())
+	}
+}
+
 // A read that does not end, such as a long poll, must not delay a promotion as long as it delays a deploy.
 func TestPromotionDoesNotWaitForLongPolls(t *testing.T) {
 	for restart, limit := range map[string]time.Duration{config.RestartPromote: stopDrainTimeout, config.RestartAuto: maxReadPatience} {
