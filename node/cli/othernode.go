@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/pathowner"
 	"github.com/lsnode/lsnode/walstream/apply"
 )
@@ -29,7 +29,7 @@ func (a *app) checkNoOtherNode(cfg node.Config) error {
 	}
 	if len(cfg.Databases) == 0 && cfg.DBDir == "" { // the replicas are in the data directory, so only the token is shared
 		for _, dir := range a.defaultDataDirs() {
-			token, err := os.ReadFile(filepath.Join(dir, secure.TokenFile))
+			token, err := os.ReadFile(filepath.Join(dir, api.TokenFile))
 			if cluster, _ := node.ClusterOf(dir); err == nil && cluster != "" && strings.TrimSpace(string(token)) == cfg.Token {
 				return otherNodeError("this cluster's token", dir, cfg)
 			}
