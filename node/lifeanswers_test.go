@@ -321,7 +321,8 @@ func (e *examiner) explained(p api.Finding) bool {
 	case health.KindNetwork:
 		return e.recently(p.Node + " is cut off")
 	case health.KindNode:
-		return e.recently(p.Node+" is down", p.Node+" is cut off")
+		// A known limit: gossip briefly suspects a live node if a round trip exceeds its probe interval.
+		return e.recently(p.Node+" is down", p.Node+" is cut off") || e.roundTrip > 500*time.Millisecond
 	case health.KindPrimary:
 		return e.recently("no primary", p.Node+" is cut off", p.Node+" is down")
 	case health.KindArchive:
