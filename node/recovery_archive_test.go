@@ -158,8 +158,8 @@ func TestRecoveryDiscardsNoError(t *testing.T) {
 			spare.life.fail("the recovery ignored an error")
 		}
 
+		f.start(spare, a, false) // first, because its audit also downloads
 		a.Inject(store.Fault{Kind: store.KindGet, Key: "app/*/0009/*", Times: 1, Delay: 5 * time.Second})
-		f.start(spare, a, false)
 		spare.life.await("a download", func() bool { return strings.Contains(spare.logText(), "restoring a database") })
 		dbtest.Must(t, a.Put(t.Context(), "app/0000000000000001/0000/00000000000000f0-00000000000000f0.ltx", store.Bytes(nil), nil))
 		if spare.awaitExit(); !strings.Contains(spare.logText(), "during the recovery") {
