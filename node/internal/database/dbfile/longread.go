@@ -10,11 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/internal/vtime"
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -120,10 +121,13 @@ func (r *LongRead) continueWithoutTransaction(before int64) (why error) {
 	return o.failure()
 }
 
-// flush ships all commits. Without a capture, as during a shutdown, there are none.
+// flush ships all commits. Without a capture, as during a shutdown, there are none. Unlike [Database.Flush], it does not
+// take the content mutex, which Close holds while it waits for this read's transaction.
 func (r *LongRead) flush() error {
-	if _, err := r.d.Flush(r.ctx); !errors.Is(err, api.ErrNotServed) {
-		return err
+	for c := r.d.running.Load(); c != nil; c = r.d.running.Load() {
+		if _, err := c.Flush(r.ctx); !errors.Is(err, capture.ErrRewritten) || !backoff.Sleep(r.ctx, capturePollInterval) {
+			return ignore(err, capture.ErrNotResumed) // capture was closed concurrently
+		}
 	}
 	return nil
 }
