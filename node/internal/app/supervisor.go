@@ -133,16 +133,16 @@ func (a *Supervisor) CanWrite(epoch uint64) bool {
 // must then stop too.
 func (a *Supervisor) Run(onExit func()) (end func() error) {
 	ctx := a.running
-	var worker sync.WaitGroup
+	var tasks sync.WaitGroup
 	if a.worker.child != nil {
 		go a.worker.watchHealth(ctx, a.checkWorker)
-		worker.Go(func() { _ = a.worker.child.Run(ctx) }) // The only error is the exit status, which Run has logged.
+		tasks.Go(func() { _ = a.worker.child.Run(ctx) }) // The only error is the exit status, which Run has logged.
 	}
-	stop := func() { a.stop(); worker.Wait() }
+	stop := func() { a.stop(); tasks.Wait() }
 	if a.child == nil {
 		return func() error { stop(); return nil }
 	}
-	go a.watchHealth(ctx, a.checkApplication)
+	tasks.Go(func() { a.watchHealth(ctx, a.checkApplication) }) // it writes to the data directory
 	go a.stepDownOnFailure(ctx)
 	if a.Config.ExecOn == config.ExecAlways {
 		go a.startWhenReady(ctx)
