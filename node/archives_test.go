@@ -279,9 +279,13 @@ func TestRecoveredNodeRecognizesItsOldAddress(t *testing.T) {
 		cfg.ArchiveAlso = []string{"file://" + b.dir}
 		cfg.Listen, cfg.HTTP, cfg.Logger = listen, "127.0.0.1:0", slog.New(slog.DiscardHandler)
 		n := startWith(t, cfg)
-		a.archiveRow(n, cfg, row)
-		n.waitFor("the second destination", func() bool {
-			return n.metric(`lsnode_archive_place_backlog_transactions{database="app",place="file://`+b.dir+`"}`) == 0
+		n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+		dbtest.SQLite(t, cfg.Databases[0].Path, "PRAGMA busy_timeout=20000; INSERT INTO t VALUES("+strconv.Itoa(row)+")")
+		synced, err := a.client(n).SyncArchived(t.Context(), "app", dbtest.Soon)
+		dbtest.Must(t, err)
+		n.waitFor("both destinations", func() bool { // an archived sync needs only one
+			s := n.status().Archive
+			return s.State == api.ArchiveOK && s.Places[0].Databases[0].TXID >= synced.TXID && s.Places[1].Databases[0].TXID >= synced.TXID
 		})
 		n.stop()
 	}
