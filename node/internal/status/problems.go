@@ -20,6 +20,9 @@ const (
 	sinkGrace = time.Minute
 )
 
+// unreachableRemedy is the advice for a node that reaches no primary.
+const unreachableRemedy = "check its network and its log, and see docs/troubleshooting.md"
+
 // findings collects the problems of one node.
 type findings struct {
 	node string
@@ -37,8 +40,7 @@ func (f *findings) add(kind string, transient bool, remedy, format string, value
 func Problems(st api.Status, situation health.Situation, now time.Time) []api.Finding {
 	f := findings{node: st.Node, all: []api.Finding{}}
 	if st.Primary == "" || st.Role == api.RoleCandidate {
-		f.add(health.KindPrimary, true, "check its network and its log, and see docs/troubleshooting.md",
-			"%s cannot reach a writable primary", st.Node)
+		f.add(health.KindPrimary, true, unreachableRemedy, "%s cannot reach a writable primary", st.Node)
 	}
 	// A read replica never writes the archive, and its lag affects only itself.
 	replica := slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.Name == st.Node && n.ReadReplica })
@@ -222,6 +224,13 @@ func Combine(st api.Status, responses []api.NodeOverview) []api.Finding {
 				all = append(all, p)
 			}
 		}
+	}
+	// This node may not even know the members, for example after a power failure while it is cut off.
+	if primary.Name == "" && !slices.ContainsFunc(all, func(p api.Finding) bool {
+		return p.Kind == health.KindPrimary || p.Kind == health.KindNode || p.Kind == health.KindUnknown
+	}) {
+		all = append(all, api.Finding{Kind: health.KindPrimary, Node: st.Node, Transient: true,
+			Message: "no primary responds to " + st.Node, Remedy: unreachableRemedy})
 	}
 	slices.SortStableFunc(all, func(a, b api.Finding) int {
 		return cmp.Or(slices.Index(health.Kinds, a.Kind)-slices.Index(health.Kinds, b.Kind), cmp.Compare(a.Node, b.Node))

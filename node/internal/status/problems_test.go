@@ -128,3 +128,10 @@ func TestUnreachableArchiveVoterHasACause(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestNodeThatKnowsNoMembersIsNotHealthy(t *testing.T) {
+	st := api.Status{Node: "n2", Role: api.RoleFenced}
+	if got := Combine(st, []api.NodeOverview{{Name: "n2", Role: st.Role}}); len(got) != 1 || got[0].Kind != health.KindPrimary {
+		t.Errorf("got %+v", got)
+	}
+}
