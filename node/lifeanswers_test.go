@@ -87,7 +87,13 @@ func (e *examiner) observe() {
 		}
 	}
 	record(e.primary == nil || !e.primary.node().roles.Opened(), "no primary")
-	record(e.storeBroken || e.lostRequests.Load() > 0, "store fails")
+	record(e.storeBroken || e.lostRequests.Load() > 0, "archiving fails")
+	e.mu.Lock()
+	if n := len(e.archived); n > 0 { // the archiver backs off, so it can resume well after a fault has ended
+		last := e.archived[n-1].at
+		record(time.Since(last) > 10*time.Second && e.databases[0].last().at.After(last), "archiving fails")
+	}
+	e.mu.Unlock()
 	for _, h := range e.hosts {
 		n, is := h.node(), api.RoleFenced
 		if n != nil {
@@ -96,7 +102,7 @@ func (e *examiner) observe() {
 		record(true, h, " is ", is)
 		record(n == nil || !h.running() || h.leaving, h, " is down")
 		record(!h.removed && (n == nil || !h.running() || h.leaving || n.Ready() != nil), "a host is not ready")
-		record(!e.net.Reaches(h.ip, storeIP) || !e.net.Reaches(storeIP, h.ip) || h.readOnlyKey.Load(), "store fails")
+		record(!e.net.Reaches(h.ip, storeIP) || !e.net.Reaches(storeIP, h.ip) || h.readOnlyKey.Load(), "archiving fails")
 		for _, other := range e.hosts {
 			cut := n != nil && other.node() != nil && !e.net.Reaches(h.ip, other.ip)
 			record(cut, "a link is cut")
@@ -326,7 +332,7 @@ func (e *examiner) explained(p api.Finding) bool {
 	case health.KindPrimary:
 		return e.recently("no primary", p.Node+" is cut off", p.Node+" is down")
 	case health.KindArchive:
-		return e.recently("store fails", "no primary", "a link is cut", "a host is not ready")
+		return e.recently("archiving fails", "no primary", "a link is cut", "a host is not ready")
 	case health.KindDamage: // a power failure can tear a page
 		return e.recently(p.Node + " is down")
 	case health.KindDatabase, health.KindSink:
