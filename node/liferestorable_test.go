@@ -108,8 +108,10 @@ func TestInterruptedRecoveryKeepsRestorePoints(t *testing.T) {
 		first.awaitExit()
 		a.Inject()
 
-		if !f.run(second, a, false) || !f.run(second, a, false) || !a.newest.includes(archived) {
-			t.Error("the second recovery does not continue the archived history")
+		for range 2 {
+			if !f.run(second, a, false) || !a.newest.includes(archived) {
+				t.Error("the second recovery does not continue the archived history")
+			}
 		}
 		if _, err := restore.Find(t.Context(), a, "app", restore.Target{TXID: 2}); err != nil {
 			t.Errorf("restore of the first snapshot: %v", err)
