@@ -79,6 +79,11 @@ func (e *examiner) recently(facts ...string) bool {
 	return slices.ContainsFunc(facts, func(fact string) bool { return time.Since(e.lastTrue[fact]) <= e.delay() })
 }
 
+// reconnected reports whether a host was cut off within the delay, and no longer is.
+func (e *examiner) reconnected(name string) bool {
+	return e.recently(name+" is cut off") && time.Since(e.lastTrue[name+" is cut off"]) > lifeStep
+}
+
 // observe records the facts that are true now.
 func (e *examiner) observe() {
 	record := func(holds bool, fact ...any) {
@@ -289,7 +294,7 @@ func (e *examiner) checkStatus(h *lifeHost, st api.Status) {
 	for _, m := range st.Nodes {
 		// A node counts as primary or follower from the moment at which the cluster assigns that role.
 		starting := m.Role == api.RolePrimary && e.recently(m.Name+" is candidate") ||
-			m.Role == api.RoleFollower && e.recently(m.Name+" is down", "no primary")
+			m.Role == api.RoleFollower && (e.recently(m.Name+" is down", "no primary") || e.reconnected(m.Name))
 		if m.Role != api.RoleUnknown && m.Role != api.RoleWitness && !starting && !e.recently(m.Name+" is "+string(m.Role)) {
 			e.wrong("role", "%s shows %s as %s", h, m.Name, m.Role)
 		}
