@@ -124,9 +124,10 @@ func (r *Roles) WithoutPrimary() time.Duration {
 // gossipTime is how long gossip may take to discover the live members, or to spread a change.
 const gossipTime = 10 * time.Second
 
-// Unheard returns the names of the members of which this node knows nothing yet, because it has only just started.
+// Unheard returns the names of the members of which this node knows nothing yet, because it has only just started or joined.
 func (r *Roles) Unheard() (names []string) {
-	if time.Since(r.started) > gossipTime {
+	joined := r.Cluster.State().Nodes[r.Cluster.Self()].Joined
+	if time.Since(r.started) > gossipTime && time.Since(joined).Abs() > gossipTime {
 		return nil
 	}
 	for _, m := range r.Cluster.State().Members() {
