@@ -381,7 +381,11 @@ func (l *randomLife) join() {
 // remove removes a follower, dead or alive.
 func (l *randomLife) remove() {
 	h := draw(l.rand, l.where(func(h *lifeHost) bool { return h != l.primary && h.id != "" })...)
-	if h != nil && l.hasPrimary() && l.intact() && len(l.members()) > 2 && len(l.where(isLeaving)) == 0 {
+	// A database that no sync has confirmed may exist only on that host, and would stay a problem.
+	unconfirmed := slices.ContainsFunc(l.databases, func(d *lifeDatabase) bool {
+		return !d.live() && !d.doomed && d.commits[0].host == h
+	})
+	if h != nil && !unconfirmed && l.hasPrimary() && l.intact() && len(l.members()) > 2 && len(l.where(isLeaving)) == 0 {
 		l.removeHost(h)
 	}
 }
