@@ -300,3 +300,21 @@ func TestFormerPrimaryMakesNoReplicaCurrent(t *testing.T) {
 		})
 	})
 }
+
+// Once the other host is back, the primary sends the store no request that would clear an earlier failure.
+// The outages end while the last request is canceled.
+func TestPrimaryNoticesThatTheVotingStoreIsBack(t *testing.T) {
+	t.Parallel()
+	for _, outage := range []time.Duration{8800 * time.Millisecond, 9 * time.Second, 9200 * time.Millisecond} {
+		virtualtest.RunSub(t, outage.String(), func(t *testing.T) {
+			l := startArchiving(t, true, Config{NoPromote: true})
+			l.cut(l.hosts[:1], l.hosts[1:])
+			l.pass(4 * time.Second)
+			l.net.Cut(l.hosts[0].ip, storeIP)
+			l.pass(outage)
+			l.repair()
+			l.pass(10 * time.Second)
+			l.awaitProblems()
+		})
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -236,7 +237,7 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
 				checked = id
 			}
-		} else if v != nil && a.member.Leader() != a.member.Self() {
+		} else if v != nil && !a.mayNeedVote() {
 			recheck(ctx, v)
 		}
 		if err := a.persist(); err != nil {
@@ -250,11 +251,18 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	}
 }
 
-// recheckAfter is how long a follower's requests to the store have failed before [recheck] adds its own.
+// mayNeedVote reports whether this node leads while the other host is down. It then uses the store anyway, and a
+// further request could delay it.
+func (a *ArchiveVoter) mayNeedVote() bool {
+	return a.member.Leader() == a.member.Self() &&
+		slices.ContainsFunc(a.member.VotingHosts(), func(id string) bool { return !a.member.Alive(id) })
+}
+
+// recheckAfter is how long this node's requests to the store have failed before [recheck] adds its own.
 const recheckAfter = 5 * time.Second
 
-// recheck reads the record again if the last request has failed or was canceled. A follower sends no further request
-// until the next election, and would report the store as unreachable until then.
+// recheck reads the record again if the last request has failed or was canceled. While both hosts run, neither
+// sends a further request, and each would report the store as unreachable until then.
 func recheck(ctx context.Context, v *archivevoter.Voter) {
 	if s := v.Status(); s.Waits > recheckAfter && s.Err != nil && !errors.Is(s.Err, archivevoter.ErrLost) {
 		ctx, cancel := context.WithTimeout(ctx, v.Timing().Request)
