@@ -16,7 +16,7 @@ const (
 	RoleCandidate Role = "candidate" // about to become primary, but not yet writable
 	RoleFenced    Role = "fenced"    // read-only, and follows no primary
 	RoleWitness   Role = "witness"   // votes but stores no databases
-	// RoleUnknown is the role that a node reports for a member that is down, and for all other members while it knows
+	// RoleUnknown is the role that a node reports for a member that is down or may be fenced, and for all other members while it knows
 	// of no primary.
 	RoleUnknown Role = "unknown"
 )

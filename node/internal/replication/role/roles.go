@@ -155,7 +155,7 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 	// starts (with epoch 0) and when it hands over.
 	announced, _ := r.Cluster.Gossip(id)
 	if announced.Role == string(cluster.RoleFenced) && announced.Epoch != 0 && time.Since(r.Cluster.State().Primary.Since) > gossipTime {
-		return api.RoleFenced
+		return api.RoleUnknown // gossip may also have lost a later announcement
 	}
 	return api.RoleFollower
 }
