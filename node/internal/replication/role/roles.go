@@ -151,10 +151,11 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 	case primary == "" || !r.Cluster.Alive(id): // this node may be the one that is cut off
 		return api.RoleUnknown
 	}
-	// A deposed primary stays fenced if it cannot reach its successor. Every node announces that role briefly, when it
-	// starts (with epoch 0) and when it hands over.
+	// A node stays fenced if it cannot reach the primary. Every node announces that role briefly, when it starts (with
+	// epoch 0 and no problem) and when it hands over.
 	announced, _ := r.Cluster.Gossip(id)
-	if announced.Role == string(cluster.RoleFenced) && announced.Epoch != 0 && time.Since(r.Cluster.State().Primary.Since) > gossipTime {
+	if announced.Role == string(cluster.RoleFenced) && (announced.Epoch != 0 || announced.Problem != "") &&
+		time.Since(r.Cluster.State().Primary.Since) > gossipTime {
 		return api.RoleUnknown // gossip may also have lost a later announcement
 	}
 	return api.RoleFollower
