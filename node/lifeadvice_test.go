@@ -61,8 +61,8 @@ func (l *answerLife) live() {
 	if l.primary == nil { // for the advice to recover
 		l.pass(health.RecoverAfter)
 	}
-	if l.archive != nil && l.chance(25) {
-		l.startRecovery()
+	if l.archive != nil && l.chance(25) && l.startRecovery() {
+		return
 	}
 	if h := draw(l.rand, l.where(func(h *lifeHost) bool { return h.node() != nil })...); !l.believe(h) {
 		return
@@ -185,8 +185,8 @@ func (l *answerLife) switchOver() {
 }
 
 // startRecovery runs a new server on the archive while a member still runs. If the error advises a join, a new host must
-// be able to join.
-func (l *answerLife) startRecovery() {
+// be able to join. It reports whether the server has taken the archive, which may not list the survivors yet.
+func (l *answerLife) startRecovery() (recovered bool) {
 	process := l.net.Start("127.0.1.99")
 	defer process.Kill()
 	cfg := l.base
@@ -197,6 +197,10 @@ func (l *answerLife) startRecovery() {
 	if advised := strings.Contains(fmt.Sprint(err), "lsnode join"); advised != (l.primary != nil) && !l.examiner.recently("a link is cut") {
 		l.examiner.wrong("join", "the primary is %v, and a new server is told: %v", l.primary, err)
 	}
+	if err == nil && l.primary != nil {
+		l.fail("a new server has taken the archive of a cluster that has a primary")
+	}
+	return err == nil
 }
 
 // believe acts on the status of a host. It returns false if the cluster has ended in a recovery.
