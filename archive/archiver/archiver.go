@@ -155,8 +155,8 @@ const (
 // schedules an upload unless the archive is recorded as up to date.
 func (a *Archiver) Database(name string) *Database {
 	var renewal walstream.Header
-	if node, ok := a.cfg.Node.(schemaRenewer); ok {
-		renewal = node.SchemaRenewal(name)
+	if a.cfg.SchemaRenewal != nil {
+		renewal = a.cfg.SchemaRenewal(name)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -2,6 +2,7 @@ package archiver
 
 import (
 	"context"
+	"iter"
 	"log/slog"
 	"time"
 
@@ -36,20 +37,6 @@ type Node interface {
 	// Tell records a database's archive progress in the Raft state. On success the report is durable on a
 	// quorum.
 	Tell(ctx context.Context, db string, r Report) error
-}
-
-// recordKeeper is a [Node] that also keeps the archive's records of its owner and its retention.
-type recordKeeper interface {
-	// ConfirmOwner returns an error unless the archive names this primary as its writer right now.
-	ConfirmOwner(ctx context.Context) error
-	// RetentionSince returns the time since which no primary has shortened the retention. It must not block.
-	RetentionSince() time.Time
-}
-
-// schemaRenewer is a [Node] that changes the schema version of its databases after a failover.
-type schemaRenewer interface {
-	// SchemaRenewal returns the last transaction that did so and nothing else, or the zero value.
-	SchemaRenewal(db string) walstream.Header
 }
 
 // Source is a consistent view of a database at one position. The caller must close it.
@@ -125,4 +112,27 @@ type Config struct {
 	// The callback receives the store's URL and current time. The time is zero if the store has no clock.
 	Agree  func(store string, shows time.Time) error
 	Logger *slog.Logger
+
+	// ConfirmOwner returns an error unless the archive names this primary as its writer right now. By default,
+	// [Archiver.FlushVerified] assumes that it does.
+	ConfirmOwner func(ctx context.Context) error
+	// RetentionSince returns the time since which no primary has shortened the retention. It must not block. By
+	// default, only this archiver's own lifetime counts.
+	RetentionSince func() time.Time
+	// SchemaRenewal returns the last transaction that changed a database's schema version after a failover and
+	// nothing else, or the zero value. Optional.
+	SchemaRenewal func(db string) walstream.Header
+	// OpenWatched, if set, replaces [Node.Open]. Until the source is closed, observe reports whether the source has let
+	// the WAL grow much, and whether a checkpoint waits for the source. After an error from observe, the source must be
+	// closed.
+	OpenWatched func(ctx context.Context, db string) (_ *Source, observe func() (strained, waiting bool, err error), _ error)
+	// ReadCurrent, if set, lets a snapshot use the local database without keeping a read transaction open. It reads
+	// consecutive pages into dst, as far as the database has them, and returns their number. It also returns the pages
+	// that were written after the given position, up to the logged position that it returns last. That range includes
+	// every commit that the read can have seen.
+	ReadCurrent func(ctx context.Context, db string, after walstream.Position, pageSize, first uint32,
+		dst []byte) (count uint32, written []uint32, until walstream.Position, err error)
+	// PeerLogs, if set, yields for each other node the transactions from the given TXID and checksum to the start of
+	// this node's log. They begin with an error if that node's log does not lead from one to the other.
+	PeerLogs func(ctx context.Context, db string, after walstream.Position) iter.Seq[iter.Seq2[*walstream.Txn, error]]
 }

@@ -62,8 +62,8 @@ func (a *Archiver) dueDrops() map[string]*marked {
 // an operator can correct a mistake.
 func (a *Archiver) mayDropLocked() bool {
 	inForce := time.Since(a.shortened)
-	if node, ok := a.cfg.Node.(recordKeeper); ok {
-		inForce = max(inForce, time.Since(node.RetentionSince()))
+	if a.cfg.RetentionSince != nil {
+		inForce = max(inForce, time.Since(a.cfg.RetentionSince()))
 	}
 	return a.cfg.Hold != HoldAll && inForce >= a.cfg.Policy.Grace
 }

@@ -14,13 +14,6 @@ import (
 	"github.com/lsnode/lsnode/internal/space"
 )
 
-// watchedOpener is a [Node] that can tell how an open [Source] affects the application.
-type watchedOpener interface {
-	// OpenWatched is [Node.Open]. Until the source is closed, observe reports whether the source has let the WAL grow much,
-	// and whether a checkpoint waits for the source. After an error from observe, the source must be closed.
-	OpenWatched(ctx context.Context, db string) (_ *Source, observe func() (strained, waiting bool, err error), _ error)
-}
-
 const observeEvery = 50 * time.Millisecond
 
 // relief says what to do about a read transaction that an upload keeps open.
@@ -86,8 +79,8 @@ func (h *heldSource) close(why error) {
 // The pages have no other source, so a large snapshot keeps its read transaction open during the upload.
 func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (_ *snapshotFile, err error) {
 	held, observe := new(heldSource), func() (bool, bool, error) { return false, false, nil }
-	if node, ok := a.cfg.Node.(watchedOpener); ok {
-		held.src, observe, err = node.OpenWatched(ctx, d.name)
+	if a.cfg.OpenWatched != nil {
+		held.src, observe, err = a.cfg.OpenWatched(ctx, d.name)
 	} else {
 		held.src, err = a.cfg.Node.Open(ctx, d.name)
 	}

@@ -15,14 +15,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// pageReader is a [Node] that can read its databases without keeping a read transaction open.
-type pageReader interface {
-	// ReadCurrent reads consecutive pages into dst, as far as the database has them, and returns their number. It also
-	// returns the pages that were written after the given position, up to the logged position that it returns last.
-	// That range includes every commit that the read can have seen.
-	ReadCurrent(ctx context.Context, db string, after walstream.Position, pageSize, first uint32,
-		dst []byte) (count uint32, written []uint32, until walstream.Position, err error)
-}
+// pageReader is the type of [Config.ReadCurrent].
+type pageReader func(ctx context.Context, db string, after walstream.Position, pageSize, first uint32,
+	dst []byte) (count uint32, written []uint32, until walstream.Position, err error)
 
 // localBatch is the number of bytes that a snapshot reads in one read transaction.
 const localBatch = 4 << 20
@@ -48,8 +43,7 @@ func (a *Archiver) fromArchived(ctx context.Context, s store.Store, d *Database,
 			return nil, err
 		}
 	}
-	local, _ := a.cfg.Node.(pageReader)
-	f, err := a.composeSnapshot(ctx, s, d, goal, last, local)
+	f, err := a.composeSnapshot(ctx, s, d, goal, last, a.cfg.ReadCurrent)
 	if !Unusable(err) {
 		return f, err
 	}
@@ -106,7 +100,7 @@ func (a *Archiver) composeSnapshot(ctx context.Context, s store.Store, d *Databa
 			if first == 0 || no >= first+step {
 				if first, count = no, 0; local != nil {
 					// After an error, the archive supplies the whole batch.
-					if n, written, until, err := local.ReadCurrent(ctx, d.name, seen, h.PageSize, no, batch); err == nil {
+					if n, written, until, err := local(ctx, d.name, seen, h.PageSize, no, batch); err == nil {
 						for _, no := range written {
 							changed[no/64] |= 1 << (no % 64)
 						}

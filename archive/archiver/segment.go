@@ -17,13 +17,6 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// peerReader is a [Node] that can read the logs of other nodes.
-type peerReader interface {
-	// PeerLogs yields, for each other node, the transactions from the given TXID and checksum to the start of this
-	// node's log. They begin with an error if that node's log does not lead from one to the other.
-	PeerLogs(ctx context.Context, db string, after walstream.Position) iter.Seq[iter.Seq2[*walstream.Txn, error]]
-}
-
 // largeTxn is the size of its pages above which a transaction gets a segment of its own, which is streamed.
 const largeTxn = 16 << 20
 
@@ -38,12 +31,11 @@ func (a *Archiver) buildSegment(ctx context.Context, d *Database, from walstream
 		}
 		return a.streamTxn(ctx, d, large.Header)
 	}
-	peers, ok := a.cfg.Node.(peerReader)
-	if _, reached := a.cfg.Log.At(d.name, from.TXID); !ok || reached || !errors.Is(err, compose.ErrGap) {
+	if _, reached := a.cfg.Log.At(d.name, from.TXID); a.cfg.PeerLogs == nil || reached || !errors.Is(err, compose.ErrGap) {
 		return f, c, closer, err
 	}
 	room := max(space.Segment(a.cfg.Dir, math.MaxInt64), largeTxn) // such a transaction can be read only once, so it is staged
-	for txns := range peers.PeerLogs(ctx, d.name, from) {
+	for txns := range a.cfg.PeerLogs(ctx, d.name, from) {
 		f, c, closer, peerErr := a.collectSegment(ctx, withoutLarge{peerLog{from, txns}, room}, d, from, until, slow)
 		if peerErr == nil {
 			return f, c, closer, nil

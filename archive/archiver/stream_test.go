@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ReadCurrent implements [pageReader].
+// ReadCurrent is the world's [Config.ReadCurrent].
 func (w *world) ReadCurrent(_ context.Context, db string, after walstream.Position, _, first uint32,
 	dst []byte) (count uint32, written []uint32, until walstream.Position, err error) {
 	w.content.Lock()
@@ -30,7 +30,7 @@ func (w *world) ReadCurrent(_ context.Context, db string, after walstream.Positi
 	return count, written, w.pos, err
 }
 
-// OpenWatched implements [watchedOpener].
+// OpenWatched is the world's [Config.OpenWatched].
 func (w *world) OpenWatched(ctx context.Context, db string) (*Source, func() (bool, bool, error), error) {
 	src, err := w.Open(ctx, db)
 	w.reading.Add(1)

@@ -36,8 +36,8 @@ type checked struct {
 func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	err := a.flushAndVerify(ctx, name)
 	// Uploads still succeed after a takeover, but no restore reads them.
-	if node, ok := a.cfg.Node.(recordKeeper); ok && (err == nil || errors.Is(err, errOvertaken)) {
-		err = cmp.Or(node.ConfirmOwner(ctx), err)
+	if a.cfg.ConfirmOwner != nil && (err == nil || errors.Is(err, errOvertaken)) {
+		err = cmp.Or(a.cfg.ConfirmOwner(ctx), err)
 	}
 	return err
 }

@@ -237,7 +237,7 @@ func (w *world) start(p Policy) {
 		w.termStore = w.wrap(w.termStore)
 	}
 	a := New(Config{
-		Hold: w.hold, Registry: w.registry,
+		Hold: w.hold, Registry: w.registry, SchemaRenewal: w.SchemaRenewal, OpenWatched: w.OpenWatched, ReadCurrent: w.ReadCurrent,
 		Log: w.log, Node: w, Cluster: "c", Self: "n1", Epoch: w.epoch, Start: func(string) walstream.Position { return start },
 		Dir: filepath.Join(w.dir, "spool"), Encrypted: w.sealKeys != nil, Policy: p, Logger: slog.New(slog.DiscardHandler),
 		Agree: func(string, time.Time) error {
@@ -348,7 +348,7 @@ func (w *world) Open(context.Context, string) (*Source, error) {
 	}, nil
 }
 
-// SchemaRenewal implements [schemaRenewer].
+// SchemaRenewal is the world's [Config.SchemaRenewal].
 func (w *world) SchemaRenewal(string) walstream.Header { return w.renewal }
 
 // Report implements [Node].

@@ -57,6 +57,9 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 		Encrypted: len(a.Config.ArchiveRecipients) > 0, Policy: a.Policy(), Observe: a.recordEvent, Logger: log, Agree: a.checkClocks,
 		Hold: archiver.HoldAll, DeleteStore: dest.deletableStore, // MaintainRetention lifts the hold
 		Test: func(ctx context.Context, db string) (restore.Result, error) { return a.testRestore(ctx, dest.url, db) },
+
+		ConfirmOwner: node.ConfirmOwner, RetentionSince: node.RetentionSince, SchemaRenewal: node.SchemaRenewal,
+		OpenWatched: node.OpenWatched, ReadCurrent: node.ReadCurrent, PeerLogs: node.PeerLogs,
 	})
 }
 
