@@ -89,6 +89,9 @@ type Config struct {
 	// returns the newest such run. This node uses it to detect that the cluster has continued without it. It is
 	// called only while Run is active.
 	ArchivedRecovery func(context.Context) (ArchivedRecovery, error)
+	// CannotArchive, if set, returns the IDs of the members that report that they could not continue the archive. The
+	// primary calls it when it chooses a successor.
+	CannotArchive func() []string
 	// Observe, if set, is called in order after each change of this node's role. It must not block.
 	Observe func(RoleChange)
 	// Version is the binary's version, which other nodes display. Optional.

@@ -21,13 +21,6 @@ type successorSearch struct {
 	cannotArchive []string
 }
 
-// archiveData is optionally implemented by a [Data] that has an archive.
-type archiveData interface {
-	// CannotArchive returns, on the primary, the IDs of the members that report that they could not continue the
-	// archive.
-	CannotArchive() []string
-}
-
 func (t *primary) newSearch(leaving bool) *successorSearch {
 	return &successorSearch{term: t, leaving: leaving, full: map[string]bool{}, silent: map[string]bool{},
 		declined: map[string]bool{}}
@@ -38,8 +31,8 @@ func (t *primary) newSearch(leaving bool) *successorSearch {
 // harmless, because the chosen host checks its own disks before it becomes primary and can pass the role on.
 func (s *successorSearch) survey(ctx context.Context, hosts []string) {
 	c := s.term.c
-	if data, ok := s.term.data.(archiveData); ok {
-		s.cannotArchive = data.CannotArchive()
+	if c.config.CannotArchive != nil {
+		s.cannotArchive = c.config.CannotArchive()
 	}
 	var pending []string
 	for _, v := range hosts {

@@ -155,7 +155,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		LeaseTiming: func(epoch uint64, deadline time.Duration, timing lease.Timing) {
 			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
 		}, // openGuard sets up n.shared.Guard before cluster.Run calls this callback.
-		Observe: n.onRoleChange, Rekeyed: n.tokensChanged,
+		Observe: n.onRoleChange, Rekeyed: n.tokensChanged, CannotArchive: n.cannotArchive,
 		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{role.ProtocolNATS},
 	})
 	if err != nil {

@@ -94,3 +94,13 @@ func (n *Node) handleWritable(ctx context.Context, _ string, none member.Empty) 
 	})
 	return none, nil
 }
+
+// cannotArchive returns, on the primary, the IDs of the members that could not continue the archive.
+func (n *Node) cannotArchive() (ids []string) {
+	for _, m := range n.settings.Members() {
+		if m.Current && m.Report != nil && m.Report.CannotArchive {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}

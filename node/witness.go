@@ -25,20 +25,7 @@ func (n *Node) clusterData() cluster.Data {
 	if n.cfg.Witness {
 		return witness{n}
 	}
-	return databaseHost{n}
-}
-
-// databaseHost gives package cluster more than the exported methods of Node.
-type databaseHost struct{ *Node }
-
-// CannotArchive returns, on the primary, the IDs of the members that could not continue the archive.
-func (h databaseHost) CannotArchive() (ids []string) {
-	for _, m := range h.settings.Members() {
-		if m.Current && m.Report != nil && m.Report.CannotArchive {
-			ids = append(ids, m.ID)
-		}
-	}
-	return ids
+	return n
 }
 
 // Positions implements [cluster.Data]. A witness stores no databases, so it reports no positions to a candidate
