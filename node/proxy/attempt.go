@@ -99,7 +99,7 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, node string) error
 		}
 		defer a.uncount()
 		// A restart may have begun and finished its drain during the wait for the replica.
-		if t.p.supervisor.Phase(t.p.cfg.Number) != t.phase {
+		if t.p.cfg.Supervisor.Phase(t.p.cfg.Number) != t.phase {
 			return errDrained
 		}
 	}

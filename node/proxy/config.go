@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/host/listener"
+	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
 // Route is one address to listen on and the application behind it.
@@ -139,10 +140,12 @@ type Config struct {
 	// Observe is an optional callback that receives the status of each response to a client, and the time from
 	// the request's header to the response's header.
 	Observe func(status int, elapsed time.Duration)
+	// Supervisor is set by a node that runs the application itself. Other programs leave it unset.
+	Supervisor lifecycle.Supervisor
 }
 
 func (c Config) withDefaults() Config {
-	c.Rules = c.Rules.withDefaults()
+	c.Rules, c.Supervisor = c.Rules.withDefaults(), c.Supervisor.WithDefaults()
 	c.MaxHeld = cmp.Or(c.MaxHeld, 1024)
 	if c.MaxConns = cmp.Or(c.MaxConns, listener.FileLimitShare(4)); c.MaxConns < 0 {
 		c.MaxConns = math.MaxInt

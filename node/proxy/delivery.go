@@ -157,7 +157,7 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (_ Outcome,
 	local, primary, standby := route{Local, (*delivery).tryLocal}, route{Forwarded, (*delivery).tryPrimary},
 		route{Forwarded, (*delivery).tryStandby}
 	routes := [...]route{local, primary, standby}
-	t.phase = t.p.supervisor.Phase(t.p.cfg.Number)
+	t.phase = t.p.cfg.Supervisor.Phase(t.p.cfg.Number)
 	if t.appDown = t.phase == lifecycle.Failing; t.appDown {
 		routes = [...]route{primary, standby, local}
 	}

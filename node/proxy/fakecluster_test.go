@@ -87,7 +87,7 @@ func newFakeCluster(t *testing.T, rules Rules, app func(n *fakeNode) http.Handle
 		n := &fakeNode{w: w, name: name, txid: 1, moved: make(chan struct{})}
 		n.app = httptest.NewServer(n.recordRequests(app(n)))
 		n.proxy = New(Config{
-			Cluster: n, Rules: rules, Route: Route{Target: strings.TrimPrefix(n.app.URL, "http://")},
+			Cluster: n, Supervisor: n.supervisor(), Rules: rules, Route: Route{Target: strings.TrimPrefix(n.app.URL, "http://")},
 			Logger: slog.New(slog.NewJSONHandler(w, nil)),
 		})
 		n.peers = NewPeers([]*Proxy{n.proxy}, slog.New(slog.DiscardHandler))
@@ -323,4 +323,8 @@ func (a testResponse) want(t *testing.T, code int, text string) {
 	if a.code != code || !strings.Contains(a.text, text) {
 		t.Errorf("got %d %q, want %d %q", a.code, a.text, code, text)
 	}
+}
+
+func (n *fakeNode) supervisor() lifecycle.Supervisor {
+	return lifecycle.Supervisor{Phase: n.Phase, Standby: n.Standby, Epoch: n.Epoch, Sample: n.Sample}
 }

@@ -31,7 +31,7 @@ func TestManyHeldRequestsWaitForNotification(t *testing.T) {
 		const requests, hold = 200, 10 * time.Second
 		w := &fakeCluster{t: t, changed: make(chan struct{})}
 		c := &countedViews{fakeNode: &fakeNode{w: w, name: "n1"}}
-		p := New(Config{Cluster: c, Rules: Rules{Hold: hold}, Logger: slog.New(slog.DiscardHandler)})
+		p := New(Config{Cluster: c, Supervisor: c.supervisor(), Rules: Rules{Hold: hold}, Logger: slog.New(slog.DiscardHandler)})
 		var clients sync.WaitGroup
 		defer clients.Wait()
 		for range requests {
@@ -75,14 +75,15 @@ func TestRestartExtendsTheHold(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w, logger := &fakeCluster{t: t, primary: "n1", epoch: 1}, slog.New(slog.DiscardHandler)
 			primary := &fakeNode{w: w, name: "n1", phase: lifecycle.Starting}
-			primary.peers = NewPeers([]*Proxy{New(Config{Cluster: primary, Logger: logger})}, logger)
+			primary.peers = NewPeers([]*Proxy{New(Config{Cluster: primary, Supervisor: primary.supervisor(), Logger: logger})}, logger)
 			w.nodes = []*fakeNode{primary}
 			ctx, stop := context.WithCancel(t.Context())
 			var server sync.WaitGroup
 			server.Go(func() { _ = primary.peers.Run(ctx) })
 			defer server.Wait()
 			defer stop()
-			p := New(Config{Cluster: &fakeNode{w: w, name: "n2"}, Rules: Rules{Hold: c.hold}, Logger: logger})
+			follower := &fakeNode{w: w, name: "n2"}
+			p := New(Config{Cluster: follower, Supervisor: follower.supervisor(), Rules: Rules{Hold: c.hold}, Logger: logger})
 			defer p.CloseIdle()
 			p.extendedBytes.Store(c.buffered)
 			defer time.AfterFunc(c.failsAfter, func() { primary.enter(lifecycle.Retrying) }).Stop()

@@ -35,7 +35,6 @@ type Proxy struct {
 	peerTransport *upstream // connects to other nodes to forward requests; the host in its URLs is a node ID
 	local         *httputil.ReverseProxy
 	remote        *httputil.ReverseProxy
-	supervisor    supervisor
 	extendsHold   bool            // Rules.Hold has its default, which a restart of the application extends
 	extendedBytes atomic.Int64    // buffered bytes of the requests whose hold is extended
 	held          atomic.Int64    // number of requests being held for a retry
@@ -55,10 +54,7 @@ type Proxy struct {
 
 // New returns a proxy. It acquires no resources until [Proxy.Run] or [Proxy.ServeHTTP] is called.
 func New(cfg Config) *Proxy {
-	p := &Proxy{cfg: cfg.withDefaults(), supervisor: unsupervised{}, extendsHold: cfg.Rules.Hold == 0}
-	if s, ok := cfg.Cluster.(supervisor); ok {
-		p.supervisor = s
-	}
+	p := &Proxy{cfg: cfg.withDefaults(), extendsHold: cfg.Rules.Hold == 0}
 	p.conns = listener.NewLimit(p.cfg.MaxConns)
 	p.appTransport = newUpstream(appIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
 		conn, err := network.From(ctx).Dial(ctx, net.Dialer{Timeout: dialTimeout}, p.cfg.Route.Target)

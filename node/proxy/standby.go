@@ -4,29 +4,10 @@ import (
 	"context"
 	"net/http"
 	"time"
-
-	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
 // headerStandby marks a read that is forwarded to a follower. Its value is the bookmark to wait for.
 const headerStandby = "Lsnode-Standby"
-
-// supervisor is implemented by a [Cluster] whose nodes run the applications themselves.
-type supervisor interface {
-	// Phase returns the phase of the local application behind the given proxy.
-	Phase(proxy int) lifecycle.Phase
-	// Standby returns the ID of another follower whose application is running, or "". Successive calls vary the choice.
-	Standby() string
-	// Epoch returns the epoch in which this node is primary, even if it accepts no writes now, or 0.
-	Epoch() uint64
-}
-
-// unsupervised is the [supervisor] of a cluster that knows nothing about its applications.
-type unsupervised struct{}
-
-func (unsupervised) Phase(int) lifecycle.Phase { return lifecycle.Unknown }
-func (unsupervised) Standby() string           { return "" }
-func (unsupervised) Epoch() uint64             { return 0 }
 
 // tryStandby forwards a read to a follower, because the local application cannot take it. WebSockets stay held,
 // because they would remain on the follower. After a server error there, the request is held too: it may write,
@@ -36,7 +17,7 @@ func (t *delivery) tryStandby(sendBy time.Time, r *http.Request, view View) erro
 		t.fromPeer && (t.asStandby || t.sent || !t.p.isPrimary(view)) {
 		return errSkipped
 	}
-	node := t.p.supervisor.Standby()
+	node := t.p.cfg.Supervisor.Standby()
 	if node == "" {
 		return errSkipped
 	}
@@ -55,7 +36,7 @@ func (t *delivery) tryStandby(sendBy time.Time, r *http.Request, view View) erro
 // standbyMarks returns the positions that a follower must reach before it serves the read in place of this node.
 // Even a client without a bookmark must not get older data than this node would have returned.
 func (t *delivery) standbyMarks(ctx context.Context) (Marks, error) {
-	if epoch := t.p.supervisor.Epoch(); epoch != 0 {
+	if epoch := t.p.cfg.Supervisor.Epoch(); epoch != 0 {
 		return t.p.cfg.Cluster.Committed(ctx, epoch)
 	}
 	return t.p.cfg.Cluster.Seen().merge(t.marks), nil

@@ -64,7 +64,7 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 		listeners = append(listeners, listener)
 		one := proxy.New(proxy.Config{
 			Cluster: router, Route: route, Number: i, Rules: p.Config.ProxyRules, Logger: p.Shared.Logger,
-			Count: count, Observe: p.Databases.Metrics.ProxyResponses.Observe,
+			Count: count, Observe: p.Databases.Metrics.ProxyResponses.Observe, Supervisor: router.supervisor(),
 		})
 		p.all = append(p.all, one)
 		serve = append(serve, func(ctx context.Context) error { return one.Run(ctx, listener) })

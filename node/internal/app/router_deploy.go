@@ -8,6 +8,11 @@ import (
 	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
+// supervisor returns the callbacks through which the proxies observe the application.
+func (r *router) supervisor() lifecycle.Supervisor {
+	return lifecycle.Supervisor{Phase: r.Phase, Standby: r.Standby, Epoch: r.Epoch, Sample: r.Sample}
+}
+
 // Phase returns the phase of the application behind the given proxy. The health check concerns only the first proxy,
 // and the others may lead to programs that do not depend on it.
 func (r *router) Phase(proxy int) lifecycle.Phase {

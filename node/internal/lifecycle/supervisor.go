@@ -1,0 +1,33 @@
+package lifecycle
+
+import "net/http"
+
+// Supervisor connects a proxy to the node that runs its application. Each field is optional.
+type Supervisor struct {
+	// Phase returns the phase of the local application behind the given proxy.
+	Phase func(proxy int) Phase
+	// Standby returns the ID of another follower whose application is running, or "". Successive calls vary the choice.
+	Standby func() string
+	// Epoch returns the epoch in which this node is primary, even if it accepts no writes now, or 0.
+	Epoch func() uint64
+	// Sample receives a request to which the application of the given proxy has responded with a 2xx status, so that
+	// the health check can address the application as its clients do. It must not block or retain the request.
+	Sample func(proxy int, r *http.Request)
+}
+
+// WithDefaults replaces each nil field with a function that knows nothing about the application.
+func (s Supervisor) WithDefaults() Supervisor {
+	if s.Phase == nil {
+		s.Phase = func(int) Phase { return Unknown }
+	}
+	if s.Standby == nil {
+		s.Standby = func() string { return "" }
+	}
+	if s.Epoch == nil {
+		s.Epoch = func() uint64 { return 0 }
+	}
+	if s.Sample == nil {
+		s.Sample = func(int, *http.Request) {}
+	}
+	return s
+}
