@@ -27,6 +27,7 @@ func (n *Node) TestArchive(ctx context.Context, name string) (api.ArchiveTested,
 }
 
 var (
+	_ api.ArchiveSyncer      = (*Node)(nil)
 	_ api.ArchiveTester      = (*Node)(nil)
 	_ api.NewDiskSnapshotter = (*Node)(nil)
 )

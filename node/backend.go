@@ -144,16 +144,13 @@ func (n *Node) conditions() (all []health.Condition, notCreated []string) {
 // isTenant reports whether a database belongs to the watched directory, and is not configured individually.
 func (n *Node) isTenant(name string) bool { return n.cfg.DBDir != "" && !n.registry.Explicit(name) }
 
-// backend gives the HTTP API more than the exported methods of Node.
-type backend struct{ *Node }
-
-// Health returns the conditions for the /replica probe, and their judge.
-func (b backend) Health() ([]health.Condition, *health.Judge) {
-	all, notCreated := b.conditions()
+// replicaHealth returns the conditions for the /replica probe, and their judge.
+func (n *Node) replicaHealth() ([]health.Condition, *health.Judge) {
+	all, notCreated := n.conditions()
 	for _, name := range notCreated {
 		all = append(all, health.Condition{Name: name, Err: fmt.Errorf("%s is not created yet", name)})
 	}
-	return b.withStrayFiles(all), &b.health
+	return n.withStrayFiles(all), &n.health
 }
 
 // withStrayFiles marks the tenants whose paths hold files that are not replicas, and adds the files that deleted
@@ -170,11 +167,6 @@ func (n *Node) withStrayFiles(all []health.Condition) []health.Condition {
 			Err: fmt.Errorf("%s is deleted", name)})
 	}
 	return all
-}
-
-// ClusterStatus returns the status with the problems of all nodes.
-func (b backend) ClusterStatus(ctx context.Context, timeout time.Duration) api.Status {
-	return b.overviews.ClusterStatus(ctx, timeout)
 }
 
 // notCreated reports whether, as far as this node knows, no application has created the database yet. A

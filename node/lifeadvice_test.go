@@ -208,7 +208,7 @@ func (l *answerLife) believe(h *lifeHost) bool {
 	var st api.Status
 	n := h.node()
 	_ = l.request("health --cluster on "+h.cfg.Name, func(ctx context.Context) error {
-		st = backend{n}.ClusterStatus(ctx, 5*time.Second)
+		st = n.overviews.ClusterStatus(ctx, 5*time.Second)
 		return nil
 	})
 	l.examiner.checkStatus(h, st)

@@ -270,7 +270,7 @@ func (e *examiner) peek(d *lifeDatabase, h *lifeHost) *lifeCommit {
 // checkReplica checks that every file is current on a host that passes /replica?max_lag.
 func (e *examiner) checkReplica(h *lifeHost) {
 	maxLag := time.Second + 4*e.roundTrip
-	all, judge := backend{h.node()}.Health()
+	all, judge := h.node().replicaHealth()
 	if h.node().roles.Reported() != api.RoleFollower || len(all) == 0 || judge.Serving(all) != nil || health.Current(all, maxLag) != nil {
 		return
 	}

@@ -25,7 +25,7 @@ import (
 func (l *life) problems(h *lifeHost) (found []api.Finding) {
 	n := h.node()
 	l.await("the problems of "+h.cfg.Name, l.background(func(ctx context.Context) {
-		found = backend{n}.ClusterStatus(ctx, 5*time.Second).Problems
+		found = n.overviews.ClusterStatus(ctx, 5*time.Second).Problems
 	}))
 	return found
 }

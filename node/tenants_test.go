@@ -130,7 +130,7 @@ func testTenantsAreIndependent(t *testing.T) {
 		})
 	}
 	follower.awaitReady()
-	probes := api.New(api.Config{Backend: backend{follower.node.Load()}}).Handler()
+	probes := api.New(api.Config{Backend: follower.node.Load(), Health: follower.node.Load().replicaHealth}).Handler()
 	follower.waitFor("/replica to pass", func() bool {
 		w := httptest.NewRecorder()
 		probes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/replica?max_lag=1m", nil))

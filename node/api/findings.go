@@ -28,13 +28,10 @@ func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	cluster, ok := s.cfg.Backend.(interface {
-		ClusterStatus(context.Context, time.Duration) Status
-	})
-	if timeout == 0 || !ok {
+	if timeout == 0 || s.cfg.ClusterStatus == nil {
 		writeJSON(w, http.StatusOK, s.cfg.Backend.Status(r.Context()).normalised())
 	} else if release, ok := s.acquireWaitSlot(w, "check the cluster"); ok {
 		defer release()
-		writeJSON(w, http.StatusOK, cluster.ClusterStatus(r.Context(), timeout).normalised())
+		writeJSON(w, http.StatusOK, s.cfg.ClusterStatus(r.Context(), timeout).normalised())
 	}
 }

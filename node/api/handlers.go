@@ -84,15 +84,10 @@ func (s *Server) checkReplica(st Status, maxLag time.Duration) error {
 	return health.Current(all, maxLag)
 }
 
-// healthReporter is a [Backend] that can tell tenants from other databases.
-type healthReporter interface {
-	Health() ([]health.Condition, *health.Judge)
-}
-
-// conditions returns the conditions of a follower's databases. Without a healthReporter, each database is required.
+// conditions returns the conditions of a follower's databases. Without [Config.Health], each database is required.
 func (s *Server) conditions(st Status) (all []health.Condition, _ *health.Judge) {
-	if b, ok := s.cfg.Backend.(healthReporter); ok {
-		return b.Health()
+	if s.cfg.Health != nil {
+		return s.cfg.Health()
 	}
 	for _, db := range st.Databases {
 		c := health.Condition{Name: db.Name, LagUnknown: db.LagUnknown,

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/host/listener"
 	"github.com/lsnode/lsnode/walstream/rawio"
 )
@@ -49,6 +50,12 @@ type Config struct {
 	// requests of clients that set [Client.Forward]. It returns [ErrIsPrimary] on the primary. If DialPrimary
 	// is nil, no request is forwarded.
 	DialPrimary func(context.Context) (net.Conn, error)
+	// ClusterStatus serves [Client.ClusterStatus]. By default, the response has only this node's problems.
+	ClusterStatus func(ctx context.Context, timeout time.Duration) Status
+	// CheckSQLSize, if set, rejects an oversized request in one of libSQL's older protocols before it is converted.
+	CheckSQLSize func(body []byte) error
+	// Health is set by a node, so that /replica can tell tenants from other databases. Other programs leave it unset.
+	Health health.Source
 }
 
 func (c Config) withDefaults() Config {

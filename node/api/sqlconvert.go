@@ -34,8 +34,8 @@ type responder func(out *bufio.Writer, in jsonReader) error
 func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, valid, err := s.readSQL(w, r, hrana.FormPipeline)
-		if sizer, ok := s.cfg.SQL.(interface{ CheckSize([]byte) error }); ok && err == nil {
-			err = sizer.CheckSize(q.Pipeline)
+		if err == nil && s.cfg.CheckSQLSize != nil {
+			err = s.cfg.CheckSQLSize(q.Pipeline)
 		}
 		if err != nil {
 			rejectSQL(w, r, err)

@@ -83,3 +83,6 @@ func Current(all []Condition, maxLag time.Duration) (unknown error) {
 	}
 	return unknown
 }
+
+// Source returns the current conditions of a node's databases, and their judge.
+type Source func() ([]Condition, *Judge)
