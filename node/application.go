@@ -9,10 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/app/once"
 )
 
-var (
-	_ api.AppRestarter = (*Node)(nil)
-	_ once.Reclaimer   = execOnceHost{}
-)
+var _ api.AppRestarter = (*Node)(nil)
 
 // RestartApp implements [api.AppRestarter].
 func (n *Node) RestartApp(ctx context.Context, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
@@ -44,6 +41,9 @@ func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	epoch, over, ok = h.onceHost.Term()
 	return epoch, over, ok && h.app.CanWrite(epoch)
 }
+
+// Reclaimer implements [once.Host].
+func (h execOnceHost) Reclaimer() once.Reclaimer { return h }
 
 // Successor implements [once.Reclaimer].
 func (h execOnceHost) Successor() uint64 {

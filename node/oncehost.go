@@ -227,3 +227,6 @@ func (h onceHost) BeginTask(ctx context.Context, t state.Task, again bool) error
 func (h onceHost) EndTask(ctx context.Context, e state.EndTask) error {
 	return h.cluster.EndTask(ctx, e)
 }
+
+// Reclaimer implements [once.Host]. Only the node's own application may request the primary role.
+func (onceHost) Reclaimer() once.Reclaimer { return nil }

@@ -56,6 +56,8 @@ type Host interface {
 	Archive(ctx context.Context, db string) (archived bool, err error)
 	// ArchiveTasks waits until the archive, if there is one, has the current record of the tasks.
 	ArchiveTasks(ctx context.Context) error
+	// Reclaimer returns nil if the caller may not request the primary role.
+	Reclaimer() Reclaimer
 	// Wait blocks until local readers see the position pos or a later one.
 	Wait(ctx context.Context, db string, pos walstream.Position) error
 	// CatchUp blocks until local readers see everything that the primary had at the time of the call. An error

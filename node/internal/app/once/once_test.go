@@ -136,6 +136,8 @@ func (w *fakeCluster) Deployed() *state.State {
 
 func (w *fakeCluster) ArchiveTasks(context.Context) error { return nil }
 
+func (w *fakeCluster) Reclaimer() Reclaimer { return nil }
+
 func (n node) Names() (self, primary string) { return n.name, n.State().Primary.Node }
 
 func (n node) Term() (uint64, <-chan struct{}, bool) {

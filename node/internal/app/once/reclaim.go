@@ -87,8 +87,8 @@ type reclaimWatch struct {
 // If the switchover fails, the method tells the user and the wait continues. It returns an error only if it
 // cannot send a message to the user.
 func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
-	r, ok := h.(Reclaimer)
-	if self, primary := h.Names(); !ok || w.asked || primary == "" || primary == self ||
+	r := h.Reclaimer()
+	if self, primary := h.Names(); r == nil || w.asked || primary == "" || primary == self ||
 		!mayReclaim(h.State(), req, r.Successor(), r.Eligible()) && !mayPromote(h.State(), req, r.Eligible()) {
 		w.since = time.Time{}
 		return nil

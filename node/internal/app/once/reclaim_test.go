@@ -23,8 +23,9 @@ type restarted struct {
 	requests   []time.Time
 }
 
-func (r *restarted) Successor() uint64 { return r.successor }
-func (r *restarted) Eligible() bool    { return !r.ineligible }
+func (r *restarted) Reclaimer() Reclaimer { return r }
+func (r *restarted) Successor() uint64    { return r.successor }
+func (r *restarted) Eligible() bool       { return !r.ineligible }
 
 func (r *restarted) Reclaim(context.Context) error {
 	r.requests, r.successor = append(r.requests, time.Now()), 0
