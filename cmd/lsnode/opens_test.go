@@ -4,10 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"io/fs"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -52,10 +49,6 @@ func forbiddenCalls(dir string, file *ast.File) (wrong []string) {
 
 func TestOnePackageOpensDatabases(t *testing.T) {
 	t.Parallel()
-	root, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		t.Fatal(err)
-	}
 	parse := func(path string, src any) *ast.File {
 		file, err := parser.ParseFile(token.NewFileSet(), path, src, 0)
 		if err != nil {
@@ -67,19 +60,11 @@ func TestOnePackageOpensDatabases(t *testing.T) {
 	if got := forbiddenCalls("node", parse("bad.go", bad)); len(got) != 1 || len(forbiddenCalls("node/internal/database/dbfile", parse("bad.go", bad))) != 0 {
 		t.Errorf("a write past SQLite in package node: %v", got)
 	}
-	for _, part := range []string{"cmd", "node", "cluster", "archive"} {
-		err := filepath.WalkDir(filepath.Join(root, part), func(path string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-				return err
+	for dir, files := range productSources(t) {
+		for _, file := range files {
+			for _, name := range forbiddenCalls(dir, file) {
+				t.Errorf("%s calls %s: have node/internal/database do it", dir, name)
 			}
-			dir, err := filepath.Rel(root, filepath.Dir(path))
-			for _, name := range forbiddenCalls(filepath.ToSlash(dir), parse(path, nil)) {
-				t.Errorf("%s calls %s: have node/internal/database do it", path, name)
-			}
-			return err
-		})
-		if err != nil {
-			t.Fatal(err)
 		}
 	}
 }
