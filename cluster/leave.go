@@ -20,10 +20,12 @@ func (c *Cluster) Remove(ctx context.Context, node string) error {
 	if !ok {
 		return fmt.Errorf("remove node %s: %w", node, member.ErrUnknownNode)
 	}
-	if _, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: n.ID}, c.removeMember); err != nil {
-		return fmt.Errorf("remove node %s: %w", node, err)
+	_, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: n.ID}, c.removeMember)
+	// A new primary completes a removal that a switchover has interrupted, so the retry finds no such member.
+	if _, remains := c.State().Nodes[n.ID]; err == nil || errors.Is(err, member.ErrUnknownNode) && !remains {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("remove node %s: %w", node, err)
 }
 
 // Leave removes this node from the cluster, after a switchover if it is the primary. Run then returns

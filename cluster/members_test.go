@@ -18,6 +18,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/identity"
+	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -191,6 +192,36 @@ func testRemovalThatWasCutOff(t *testing.T) {
 	}
 	half.awaitRemoved()
 	testenv.Eventually(t, "its name is free", func() bool { _, ok := w.nodes[0].c.State().Named("half"); return !ok })
+}
+
+// If the leader knows no such member, a removal succeeds only if the caller has seen the member disappear.
+func TestRemovalOfMemberThatLeaderDoesNotKnow(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w, primary := startOne(t)
+		caller, gone := w.add("caller", nil), w.add("gone", nil)
+		caller.start(primary.c.Address())
+		gone.start(primary.c.Address())
+		listed := func() bool { _, ok := caller.c.State().Named(gone.name); return ok }
+		testenv.Eventually(t, "the caller knows the member", listed)
+		var completes atomic.Bool
+		primary.c.Server.Handle("cluster.remove", member.Method(func(ctx context.Context, _ string, _ member.IDRequest) (member.Empty, error) {
+			if completes.Load() {
+				if err := primary.c.Remove(ctx, gone.name); err != nil {
+					return member.Empty{}, err
+				}
+				testenv.Eventually(t, "the caller has applied the removal", func() bool { return !listed() })
+			}
+			return member.Empty{}, member.ErrUnknownNode
+		}))
+		if err := caller.c.Remove(timeoutCtx(t), gone.name); !errors.Is(err, cluster.ErrUnknownNode) {
+			t.Fatalf("the member remains, but Remove returned %v", err)
+		}
+		completes.Store(true)
+		if err := caller.c.Remove(timeoutCtx(t), gone.name); err != nil {
+			t.Fatalf("the member is removed, but Remove returned %v", err)
+		}
+		gone.awaitRemoved()
+	})
 }
 
 func TestLeave(t *testing.T) { virtualtest.Run(t, testLeave) }
