@@ -309,6 +309,9 @@ func (l *plannedLife) stopAll() {
 	}
 	app := l.databases[0]
 	for _, h := range l.hosts {
+		if h.removed && h.running() { // it may have missed its notice, and no member is left to tell it
+			h.terminate()
+		}
 		h.awaitExit()
 	}
 	want := app.last()
