@@ -197,6 +197,9 @@ func (d *departure) fenceWithoutHandover(ctx context.Context) error {
 	locking, cancelLocking := context.WithTimeout(r.Ctx, max(n.deadline.transferLeft(), time.Second))
 	defer cancelLocking()
 	err := n.blockWritersLocked(locking, r)
+	if r.Blocked.Load() == nil { // the term has ended since the check above
+		return nil
+	}
 	behind, _ := n.replicateTail(r.Ctx, r)
 	d.announce(behind)
 	if err != nil {
