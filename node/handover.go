@@ -50,38 +50,39 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 		return err
 	}
 
-	n.handoverMu.Lock()
-	defer n.handoverMu.Unlock()
-	if r.Held.Load() {
+	r.Phase.Lock()
+	defer r.Phase.Unlock()
+	if r.Phase.Held() {
 		return errNoMajority
 	}
-	h, resumeProxies := r.Blocked.Load(), func() {}
-	if h == nil {
-		h, resumeProxies = database.NewHandover(), n.proxies.Halt(ctx, n.drainTimeout())
+	if err := r.Phase.BeginSwitchover(); err != nil {
+		return err
+	}
+	if !r.Phase.Blocked() {
+		n.proxies.AwaitWrites(ctx, n.drainTimeout())
 	}
 	n.app.Halt(ctx)
-	defer func() {
-		// After a failure this node stays primary, so let writers continue. A stopping node with a backlog keeps its
-		// locks for the next attempt, unless fencing has consumed some of them.
-		if err != nil && (h != r.Blocked.Load() || r.HandingOver.Load()) {
-			undoErr := h.Undo(r.Valid)
-			r.HandingOver.Store(false)
-			n.cluster.Notify()
-			if undoErr != nil {
-				r.End(undoErr)
-			}
-			err = errors.Join(err, undoErr)
-			resumeProxies()
-		}
-	}()
-	return n.transferDatabases(ctx, r, h, target, lockTime)
+	if err := n.transferDatabases(ctx, r, target, lockTime); err != nil {
+		return errors.Join(err, n.undoHandover(r))
+	}
+	return nil
+}
+
+// undoHandover lets this node stay primary after a failed attempt, or ends the term if a database stays read-only.
+func (n *Node) undoHandover(r *role.Session) error {
+	defer n.cluster.Notify()
+	err := r.Phase.Undo(r.Valid)
+	if err != nil {
+		r.End(err)
+	}
+	return errors.Join(err, r.Phase.Resume())
 }
 
 // awaitTransactions waits for the open write transactions without blocking the other databases. It returns how long the
 // handover may then wait for the write locks.
 func (n *Node) awaitTransactions(ctx context.Context, r *role.Session) time.Duration {
 	all := n.databases.All()
-	if len(all) == 1 || r.Blocked.Load() != nil {
+	if len(all) == 1 || r.Phase.Blocked() {
 		return handoverTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout-busyTimeout)
@@ -100,32 +101,33 @@ func (n *Node) outwaitTransactions(ctx context.Context, r *role.Session) {
 	}
 }
 
-// transferDatabases takes the write locks with h, and fences the databases once the target has their commits.
-func (n *Node) transferDatabases(ctx context.Context, r *role.Session, h *database.Handover, target string,
-	lockTime time.Duration) error {
+// transferDatabases takes the write locks, and fences the databases once the target has their commits.
+func (n *Node) transferDatabases(ctx context.Context, r *role.Session, target string, lockTime time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	n.sql.Drain(ctx)
 	locking, cancelLocking := context.WithTimeout(ctx, lockTime)
 	defer cancelLocking()
-	if err := h.Drain(locking, n.databases.All()); err != nil {
+	if err := r.Phase.Drain(locking, n.databases.All()); err != nil {
 		return writersError{err}
 	}
 	if err := n.syncSuccessor(ctx, target, takeOverRequest{Epoch: uint64(r.Epoch), Halted: n.proxies.HaltedFor()}); err != nil {
 		return err
 	}
 	// Soon after a promotion, more databases may have become writable since the locks were taken.
-	locked := h.Len()
-	r.BeginHandover(ctx)
-	if err := h.Drain(ctx, n.databases.All()); err != nil {
+	locked := r.Phase.Locked()
+	if err := r.Phase.BeginFence(ctx); err != nil {
+		return err
+	}
+	if err := r.Phase.Drain(ctx, n.databases.All()); err != nil {
 		return writersError{err}
 	}
-	if h.Len() > locked {
+	if r.Phase.Locked() > locked {
 		if err := n.others.SyncWith(ctx, target); err != nil {
 			return err
 		}
 	}
-	if err := h.Fence(ctx, true); err != nil {
+	if err := r.Phase.Fence(ctx, true); err != nil {
 		return err
 	}
 	n.transfer.Store(&transfer{epoch: uint64(r.Epoch), at: time.Now()})
@@ -188,24 +190,26 @@ func (n *Node) awaitOpened(ctx context.Context) {
 	n.databases.Await(ctx, func() bool { return n.roles.Opened() || n.roles.Session() == nil })
 }
 
-// blockWritersLocked takes the write locks and keeps them in term.Blocked. It waits for open transactions until ctx is
-// done, and keeps the other locks after an error.
-func (n *Node) blockWritersLocked(ctx context.Context, term *role.Session) error {
-	if term.Ctx.Err() != nil || term.HandingOver.Load() {
+// blockWritersLocked performs a transition that blocks the writers, and takes the write locks. It waits for open
+// transactions until ctx is done, and keeps the other locks after an error.
+func (n *Node) blockWritersLocked(ctx context.Context, term *role.Session, transition func() error) error {
+	if term.Ctx.Err() != nil || term.Phase.HandingOver() {
 		return nil
 	}
-	if term.Blocked.CompareAndSwap(nil, database.NewHandover()) {
-		n.proxies.Halt(ctx, n.drainTimeout())
+	first := !term.Phase.Blocked()
+	if err := transition(); err != nil {
+		return err
+	}
+	if first {
+		n.proxies.AwaitWrites(ctx, n.drainTimeout())
 		n.sql.Drain(ctx)
 	}
-	return term.Blocked.Load().Drain(ctx, n.databases.All())
+	return term.Phase.Drain(ctx, n.databases.All())
 }
 
-// unblockWritersLocked releases the locks in term.Blocked that fencing has not consumed.
-func (n *Node) unblockWritersLocked(term *role.Session) {
-	if h := term.Blocked.Swap(nil); h != nil {
-		if err := h.Undo(func() bool { return false }); err != nil {
-			n.log.Debug("release the write locks", "error", err)
-		}
+// logRelease logs a failure to release the write locks.
+func (n *Node) logRelease(err error) {
+	if err != nil {
+		n.log.Debug("release the write locks", "error", err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/internal/app"
 	"github.com/lsnode/lsnode/node/internal/app/hook"
 	"github.com/lsnode/lsnode/node/internal/app/once"
@@ -62,8 +61,6 @@ type Node struct {
 	// archiveTasks has a channel for each past term whose requests to the archive may still be running. The role's
 	// goroutine owns it until the node closes.
 	archiveTasks []<-chan struct{}
-	// handoverMu is held while a handover takes or uses the databases' write locks.
-	handoverMu vtime.Mutex
 
 	// The reclaimed flag keeps this process from asking for the primary role more than once. A former primary
 	// may ask after an upgrade, when its host may be the only one with a new database migration. Migrations run

@@ -108,6 +108,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		}
 		end()
 	}
+	current.Phase.OnInvalid = current.End // logs the error, and the end of the term fences the databases
 	group, ctx := errgroup.WithContext(ctx)
 	current.Ctx = ctx
 	n.handedOver.Store(false)
@@ -125,9 +126,9 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	if err := group.Wait(); err != nil {
 		current.End(err)
 	}
-	n.handoverMu.Lock()
-	n.unblockWritersLocked(current)
-	n.handoverMu.Unlock()
+	current.Phase.Lock()
+	n.logRelease(current.Phase.ReleaseLocks())
+	current.Phase.Unlock()
 	err = n.endTerm()
 	voting := n.vote.EndTerm()
 	n.archiveTasks = append(n.archiveTasks, inBackground(archiving, current.Barrier.Close, voting))

@@ -45,9 +45,9 @@ func (s shutdown) giveUpRole(ctx context.Context) error {
 	if err != nil {
 		return nil // the term has ended
 	}
-	n.handoverMu.Lock()
-	r.Departing.Store(true)
-	n.handoverMu.Unlock()
+	r.Phase.Lock()
+	r.Phase.Depart()
+	r.Phase.Unlock()
 	if n.cluster.SoleVoter() {
 		return n.archives().FlushOnShutdown(n.deadline.transferLeft())
 	}
@@ -84,7 +84,7 @@ func (d *departure) handOverToAny(ctx context.Context) error {
 	c, retry := d.n.cluster, backoff.Backoff{Max: 200 * time.Millisecond}
 	for ; ; retry.Wait(ctx) {
 		err := errPaused
-		if d.term.Held.Load() {
+		if d.term.Phase.Held() {
 			err = errNoMajority
 		} else if c.State().Paused == nil {
 			d.limitBacklog(ctx)
@@ -118,9 +118,9 @@ func (d *departure) limitBacklog(ctx context.Context) {
 func (d *departure) blockWriters(ctx context.Context) {
 	ctx, cancel := d.term.Within(ctx)
 	defer cancel()
-	d.n.handoverMu.Lock()
-	defer d.n.handoverMu.Unlock()
-	if err := d.n.blockWritersLocked(ctx, d.term); err != nil { // each later step tries again
+	d.term.Phase.Lock()
+	defer d.term.Phase.Unlock()
+	if err := d.n.blockWritersLocked(ctx, d.term, d.term.Phase.Block); err != nil { // each later step tries again
 		d.n.log.Warn("cannot block all writers before stopping", "error", err)
 	}
 }
@@ -188,16 +188,15 @@ func (d *departure) fenceWithoutHandover(ctx context.Context) error {
 	defer cancel()
 	n.awaitOpened(ctx)
 	n.outwaitTransactions(ctx, r)
-	n.handoverMu.Lock()
-	defer n.handoverMu.Unlock()
-	if r.HandingOver.Load() || r.Ctx.Err() != nil || !r.Valid() { // the end of the term fences the databases
+	r.Phase.Lock()
+	defer r.Phase.Unlock()
+	if r.Phase.HandingOver() || r.Ctx.Err() != nil || !r.Valid() { // the end of the term fences the databases
 		return nil
 	}
-	r.Held.Store(true)
 	locking, cancelLocking := context.WithTimeout(r.Ctx, max(n.deadline.transferLeft(), time.Second))
 	defer cancelLocking()
-	err := n.blockWritersLocked(locking, r)
-	if r.Blocked.Load() == nil { // the term has ended since the check above
+	err := n.blockWritersLocked(locking, r, r.Phase.Hold)
+	if !r.Phase.Held() { // the term has ended since the check above
 		return nil
 	}
 	behind, _ := n.replicateTail(r.Ctx, r)
@@ -208,10 +207,12 @@ func (d *departure) fenceWithoutHandover(ctx context.Context) error {
 	if len(behind) == 0 {
 		err = n.archives().FlushOnShutdown(min(n.deadline.transferLeft(), stepDownBudget-time.Since(d.began)))
 	}
-	r.HandingOver.Store(true)
+	if err := r.Phase.Close(); err != nil {
+		return err
+	}
 	closing, stop := context.WithTimeout(context.Background(), n.closeTimeout())
 	defer stop()
-	if err := r.Blocked.Load().Fence(closing, len(behind) == 0); err != nil { // the end of the term tries again
+	if err := r.Phase.Fence(closing, len(behind) == 0); err != nil { // the end of the term tries again
 		n.log.Warn("cannot fence the databases before stopping", "error", err)
 	}
 	return err

@@ -104,7 +104,7 @@ func (n *Node) handleExit(ctx context.Context, from string, request exitRequest)
 	flushErr := n.flushWithin(preparing, stepDownBudget)
 	n.outwaitTransactions(preparing, term)
 	if n.notice.stopping() { // the application may write while it exits, so give it the time that the lease would
-		n.databases.Await(brief, func() bool { return term.Blocked.Load() != nil })
+		n.databases.Await(brief, term.Phase.Blocked)
 	}
 	if err := n.holdWriters(ctx, term); err != nil {
 		return none, err
@@ -167,16 +167,19 @@ func (n *Node) voterStays(ctx context.Context, id string) (stays bool) {
 // holdWriters blocks the writers until a quorum is back, and waits for open transactions until ctx is done. It fails if
 // a handover came first.
 func (n *Node) holdWriters(ctx context.Context, term *role.Session) error {
-	n.handoverMu.Lock()
-	defer n.handoverMu.Unlock()
-	if term.Ctx.Err() != nil || term.HandingOver.Load() && !term.Held.Load() {
+	term.Phase.Lock()
+	defer term.Phase.Unlock()
+	if term.Ctx.Err() != nil || term.Phase.HandingOver() && !term.Phase.Held() {
 		return fmt.Errorf("%w: this node has handed over", cluster.ErrNoPrimary)
 	}
-	if !term.Held.Swap(true) {
+	if !term.Phase.Held() {
 		n.log.Info("blocking writers, because the voters that keep running are no majority")
-		n.cluster.Notify()
 	}
-	if err := n.blockWritersLocked(ctx, term); err != nil {
+	hold := func() error {
+		defer n.cluster.Notify() // wakes resumeHeldWriters
+		return term.Phase.Hold()
+	}
+	if err := n.blockWritersLocked(ctx, term, hold); err != nil {
 		n.log.Warn("cannot block all writers before a voter exits", "error", err)
 	}
 	return nil
@@ -185,27 +188,25 @@ func (n *Node) holdWriters(ctx context.Context, term *role.Session) error {
 // resumeHeldWriters lets the writers continue whenever a quorum is back after [Node.holdWriters], until the term ends.
 func (n *Node) resumeHeldWriters(term *role.Session) {
 	for term.Ctx.Err() == nil {
-		if changed := n.cluster.Changed(); !term.Held.Load() || term.Departing.Load() {
+		if changed := n.cluster.Changed(); !term.Phase.Releasable() {
 			backoff.Until(term.Ctx, changed)
 			continue
 		}
 		exits := term.Exits.Load()
 		stays := n.quorumStays(term.Ctx, true)
-		n.handoverMu.Lock()
+		term.Phase.Lock()
 		switch {
-		case term.Departing.Load():
+		case !term.Phase.Releasable(): // the shutdown has begun meanwhile
 		case stays && term.Exits.Load() == exits && term.Valid():
 			n.log.Info("a majority is running again, so writers continue")
-			n.unblockWritersLocked(term)
-			term.Held.Store(false)
-			term.Leaving.Store(false)
+			n.logRelease(term.Phase.Release())
 			n.cluster.Notify()
 		default: // a transaction may have outlasted the voter, or a database may be new
 			ctx, cancel := context.WithTimeout(term.Ctx, busyTimeout)
-			_ = n.blockWritersLocked(ctx, term) // holdWriters has logged the error
+			_ = n.blockWritersLocked(ctx, term, term.Phase.Hold) // holdWriters has logged the error
 			cancel()
 		}
-		n.handoverMu.Unlock()
+		term.Phase.Unlock()
 		backoff.Sleep(term.Ctx, stayPoll)
 	}
 }

@@ -228,7 +228,7 @@ func slowWriteInSwitchover(t *testing.T, w *trio) {
 		_, err := client.Switchover(t.Context(), "", dbtest.Soon)
 		switched <- err
 	}()
-	old.waitFor("the switchover to start", term.Leaving.Load)
+	old.waitFor("the switchover to start", term.Phase.Leaving)
 	time.Sleep(3 * time.Second) // the write's duration, which exceeds the shortest wait of a switchover
 	dbtest.Must(t, upload.Close())
 	if got := <-status; got != "200 OK" {

@@ -29,7 +29,7 @@ import (
 // to such a transaction.
 func (s *Service) writable(open bool) *role.Session {
 	t := s.Session()
-	if t == nil || s.Current() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
+	if t == nil || s.Current() != cluster.RolePrimary || !s.termActive(t) || t.Phase.Leaving() && !open {
 		return nil
 	}
 	return t
@@ -101,7 +101,7 @@ func (s *Service) runInWorker(ctx context.Context, q api.SQLRequest, open bool) 
 		Limits:      worker.Limits{Idle: s.Config.SQLIdle, Time: s.Config.SQLTime, Memory: s.Config.SQLMemory},
 		DataVersion: s.dataVersion(ctx, d, term, q.Pipeline),
 	}
-	allowed := func() bool { return term == nil || s.termActive(term) && (open || !term.Leaving.Load()) }
+	allowed := func() bool { return term == nil || s.termActive(term) && (open || !term.Phase.Leaving()) }
 	answer, err := s.worker.Run(ctx, task, q.Pipeline, allowed)
 	if err != nil {
 		return nil, workerError(err, mayWrite)

@@ -90,20 +90,13 @@ func (p *Proxies) outcomeCounter() func(proxy.Outcome) {
 	return func(o proxy.Outcome) { increment[o]() }
 }
 
-// Halt stops passing write requests to the local application and waits up to timeout for those in
-// progress, so that a switchover does not interrupt them. The returned function lets writes through again.
-// Halt does nothing unless this node is primary.
-func (p *Proxies) Halt(ctx context.Context, timeout time.Duration) (resume func()) {
-	r := p.Roles.Session()
-	if r == nil {
-		return func() {}
-	}
-	r.Leaving.Store(true)
+// AwaitWrites waits up to timeout for the write requests in progress at the local application, so that a switchover
+// does not interrupt them. Call it when the primary's phase has just stopped admitting new ones.
+func (p *Proxies) AwaitWrites(ctx context.Context, timeout time.Duration) {
 	if !p.app.intent.stopping.Load() {
 		p.haltedAt.Store(new(time.Now()))
 	}
 	p.settle(ctx, timeout)
-	return func() { r.Leaving.Store(false); p.Cluster.Notify() }
 }
 
 // StopWrites permanently stops passing requests to the local application, waits up to timeout for the

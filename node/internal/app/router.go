@@ -83,7 +83,7 @@ func (r *router) View() proxy.View {
 	// check the role and the lease a second time.
 	v.Primary = r.Cluster.Self()
 	term := r.opened()
-	if term != nil && !term.Leaving.Load() && !r.app.intent.stopping.Load() && r.app.CanWrite(uint64(term.Epoch)) {
+	if term != nil && !term.Phase.Leaving() && !r.app.intent.stopping.Load() && r.app.CanWrite(uint64(term.Epoch)) {
 		v.Writable = uint64(term.Epoch)
 	}
 	v.Readable = term != nil || r.readable() // no other node has more than the primary

@@ -69,7 +69,7 @@ func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 			default:
 			}
 			<-restored
-			return NewHandover().Drain(ctx, []*Database{s.d})
+			return new(Phase).Drain(ctx, []*Database{s.d})
 		},
 	})
 	defer cancel()

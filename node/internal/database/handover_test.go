@@ -60,16 +60,15 @@ func TestHandoverFails(t *testing.T) {
 		all, apps, terms = append(all, s.d), append(apps, app), append(terms, term)
 	}
 	hand := func() error {
-		h := NewHandover()
+		h := &terms[0].Phase // takes the locks of both databases
 		dbtest.Must(t, h.Drain(t.Context(), all))
 		for _, term := range terms {
-			term.HandingOver.Store(true)
+			dbtest.Must(t, errors.Join(term.Phase.BeginSwitchover(), term.Phase.BeginFence(t.Context())))
 		}
 		err := h.Fence(t.Context(), true)
 		if err != nil {
-			dbtest.Must(t, h.Undo(always))
 			for _, term := range terms {
-				term.HandingOver.Store(false)
+				dbtest.Must(t, errors.Join(term.Phase.Undo(always), term.Phase.Resume()))
 			}
 		}
 		return err
@@ -115,9 +114,10 @@ func TestHandoverCoversOnlyCapturedCommits(t *testing.T) {
 			dbtest.Must(t, os.Rename(s.path+".new", s.path))
 			s.until("notices the new file", func() bool { return s.status().State == api.StateRefused })
 		}
-		h := NewHandover()
+		h := &term.Phase
+		dbtest.Must(t, h.BeginSwitchover())
 		dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
-		term.HandingOver.Store(true)
+		dbtest.Must(t, h.BeginFence(t.Context()))
 		dbtest.Must(t, h.Fence(t.Context(), true))
 		if _, covered := s.d.HandedSince(begun); covered == replace {
 			t.Errorf("file replaced: %t, but the commit counts as handed over: %t", replace, covered)

@@ -35,14 +35,9 @@ type Session struct {
 	// separate process, makes the databases read-only if lsnode hangs. If that has happened in this epoch,
 	// Valid returns false.
 	Valid func() bool
-	// Changed returns a channel that is closed when HandingOver may have been cleared.
+	// Changed returns a channel that is closed when a failed switchover may have been undone.
 	Changed func() <-chan struct{}
-	// HandingOver is set while a switchover or clean shutdown makes the databases read-only. It tells the
-	// goroutines that replicate them not to treat that as a failure.
-	HandingOver atomic.Bool
-	// Blocked holds the write locks that outlast one attempt to hand over, until the databases are fenced or writers
-	// may continue.
-	Blocked atomic.Pointer[Handover]
+	Phase   Phase
 	// Undrained has the names of the databases whose writers the end of the term could not block in time.
 	Undrained sync.Map
 	Register  func(ctx context.Context, db string) error // adds a new database to the cluster state
@@ -86,19 +81,11 @@ type Session struct {
 	Restore  func(ctx context.Context, d *Database) error
 	Archiver *fanout.Archiver // nil if there is no archive, or if the archiver failed to start
 
-	queued    atomic.Int64 // databases that wait for their turn to be opened
-	unfencing atomic.Int64 // databases that may be about to become writable
-}
-
-// BeginHandover sets HandingOver, and waits until no further database can become writable or ctx is done.
-func (t *Session) BeginHandover(ctx context.Context) {
-	t.HandingOver.Store(true)
-	for t.unfencing.Load() > 0 && backoff.Sleep(ctx, time.Millisecond) {
-	}
+	queued atomic.Int64 // databases that wait for their turn to be opened
 }
 
 // mayWrite reports whether applications may currently write on this node.
-func (t *Session) mayWrite() bool { return !t.HandingOver.Load() && t.Valid() }
+func (t *Session) mayWrite() bool { return !t.Phase.HandingOver() && t.Valid() }
 
 // awaitWritable blocks until applications may write again, for example after a late lease renewal or a failed
 // switchover. It returns false if ctx is done.
@@ -210,7 +197,7 @@ func (r *Primary) Run(ctx context.Context) error {
 // It returns true while a switchover is running. It also returns true if the database has since become
 // writable, because a failed switchover restores write access.
 func (r *Primary) fencedBySwitchover() bool {
-	if r.Session.HandingOver.Load() {
+	if r.Session.Phase.HandingOver() {
 		return true
 	}
 	marked, err := r.Database.HasFenceMark()
@@ -331,7 +318,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 // A switchover and a clean shutdown do this work themselves, so drainAndFence does nothing during either. It
 // also does nothing if this node is the only voter.
 func (r *Primary) drainAndFence(c *capture.Capture) {
-	if r.Session.HandingOver.Load() || r.Session.Sole() || r.Database.Disowned.Load() {
+	if r.Session.Phase.HandingOver() || r.Session.Sole() || r.Database.Disowned.Load() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), tailWait)
@@ -340,7 +327,7 @@ func (r *Primary) drainAndFence(c *capture.Capture) {
 	defer func() { r.termEnded.Store(false) }()
 	// Releasing a shutdown's lock first would let a waiting writer commit, possibly too late to be captured.
 	var err error
-	lock := r.Session.Blocked.Load().take(r.Database)
+	lock := r.Session.Phase.take(r.Database)
 	if lock == nil {
 		lock, err = c.Drain(ctx)
 	}
@@ -429,9 +416,9 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 			return nil, err
 		}
 	}
-	r.Session.unfencing.Add(1)
+	r.Session.Phase.unfencing.Add(1)
 	place, lifted, err := d.Unfence(ctx, r.Session.mayWrite)
-	r.Session.unfencing.Add(-1)
+	r.Session.Phase.unfencing.Add(-1)
 	if err != nil {
 		return nil, err
 	}

@@ -29,9 +29,11 @@ func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early s
 			app.Insert(row)
 			last = s.reach(before + 1)
 		}
-		h := NewHandover()
+		h := &term.Phase
+		h.Depart()
+		dbtest.Must(t, h.Hold())
 		dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
-		term.HandingOver.Store(true)
+		dbtest.Must(t, h.Close())
 		dbtest.Must(t, h.Fence(t.Context(), false))
 		stop()
 		s.close()
@@ -176,13 +178,13 @@ func TestEndOfTermTakesOverLockOfShutdown(t *testing.T) {
 	s := newTestNode(t)
 	dbtest.CreateTable(t, s.path)
 	term := &Session{Epoch: 1, Valid: always, AfterSwitchover: true, Sole: func() bool { return false }}
-	stop, h := s.leadAs(term), NewHandover()
-	term.Blocked.Store(h)
+	stop, h := s.leadAs(term), &term.Phase
+	dbtest.Must(t, h.Hold())
 	for range 2 {
 		dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
 	}
 	stop()
-	dbtest.Must(t, h.Undo(always))
+	dbtest.Must(t, h.ReleaseLocks())
 	if marked, err := s.d.HasFenceMark(); !marked || err != nil {
 		t.Errorf("fenced: %v, %v", marked, err)
 	}

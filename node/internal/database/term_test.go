@@ -50,9 +50,9 @@ func TestHandoverAfterLapse(t *testing.T) {
 	t.Parallel()
 	s, before, renew := lapse(t)
 	renew()
-	h := NewHandover()
+	h := new(Phase)
 	dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
-	defer func() { dbtest.Must(t, h.Undo(always)) }()
+	defer func() { dbtest.Must(t, h.ReleaseLocks()) }()
 	if got := s.d.TXLog.Last("app").TXID; got != before+1 {
 		t.Errorf("the log stands at commit %d once all is drained, want %d", got, before+1)
 	}
@@ -67,16 +67,16 @@ func TestHandoverWaitsForCapture(t *testing.T) {
 	s.lead(1)
 	c := s.d.AwaitCapture(t.Context())
 	s.d.SetCapture(nil)
-	h := NewHandover()
+	h := new(Phase)
 	drained := make(chan error, 1)
 	go func() { drained <- h.Drain(t.Context(), []*Database{s.d}) }()
 	time.Sleep(dbtest.Briefly)
 	s.d.SetCapture(c)
 	dbtest.Must(t, <-drained)
-	if len(h.held) != 1 {
+	if h.Locked() != 1 {
 		t.Error("its writers are not kept out")
 	}
-	dbtest.Must(t, h.Undo(always))
+	dbtest.Must(t, h.ReleaseLocks())
 }
 
 // If a node dies after it creates a new database's log but before it adds the database to the cluster state, it

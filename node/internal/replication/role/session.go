@@ -15,15 +15,9 @@ type Session struct {
 	Ctx     context.Context // canceled when the term ends
 	End     func(why error) // ends the term early, so that another node can take over
 	Barrier *quorum.Barrier // tracks which positions are durable on a quorum
-	// Leaving is set while this node hands over the primary role or shuts down. The SQL service and the proxies
-	// then admit no new writes.
-	Leaving atomic.Bool
 	First   *FirstWrite
 	Began   time.Time
-
-	Departing atomic.Bool  // this node's shutdown has begun to give up the role
-	Held      atomic.Bool  // writers are blocked because no quorum or no successor keeps running
-	Exits     atomic.Int64 // counts the voters' announcements of their exit
+	Exits   atomic.Int64 // counts the voters' announcements of their exit
 
 	// opened records that this primary has finished making its databases writable. It stays set for the term.
 	opened atomic.Bool

@@ -1,0 +1,156 @@
+package database
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+)
+
+// Phase tracks how far a primary has stopped its writers, and owns the write locks that block them. The zero value is
+// a primary that serves.
+//
+//	   ┌─ BeginSwitchover ─▶ switching ─ BeginFence ─▶ fencing           a switchover
+//	   │ ┌───── Resume ───────┘     ▲────── Undo ────────┘
+//	   │ ▼
+//	serving ───── Block* ───▶ blocked ── BeginFence ─▶ blockedFencing    a stop that looks for a successor
+//	   │ ▲                       │  ▲────── Undo ────────┘
+//	   │ └──── Release† ──────┐ Hold
+//	   │                      │  ▼
+//	   └─────── Hold ───────▶ held ─────── Close* ───▶ closed            no quorum, or a stop without a successor
+//
+//	* only after Depart    † only before Depart
+//
+// A successful switchover stays in its fencing stage. The term can end in any stage, and does not change it.
+//
+// The methods that report the stage need no lock. The caller of any other method holds the embedded mutex, and in a
+// switchover keeps it until success or Resume.
+type Phase struct {
+	vtime.Mutex
+	// OnInvalid, if not nil, receives the error of an invalid transition, which changes nothing and releases no lock.
+	OnInvalid func(error)
+
+	now       atomic.Int32 // a stage
+	departing atomic.Bool
+	unfencing atomic.Int64 // databases that may be about to become writable
+
+	mu    vtime.Mutex                       // orders transitions with take, whose caller does not hold the other mutex
+	locks map[*Database]*sqlitedb.WriteLock // guarded by mu, except that Fence owns them while HandingOver
+}
+
+type stage int32
+
+const (
+	serving        stage = iota
+	switching            // one attempt to hand over has the locks
+	fencing              // that attempt makes the databases read-only
+	blocked              // the locks outlast failed attempts, so that a successor can catch up
+	blockedFencing       // an attempt makes the databases read-only with those locks
+	held                 // no attempt is allowed, because no quorum or no successor keeps running
+	closed               // the databases are made read-only without a successor
+)
+
+func (s stage) String() string {
+	return [...]string{"serving", "switching", "fencing", "blocked", "blockedFencing", "held", "closed"}[s]
+}
+
+// transitions maps each method of [Phase] to the stages in which it is valid, and those to the next stage.
+var transitions = map[string]map[stage]stage{
+	"BeginSwitchover": {serving: switching, blocked: blocked},
+	"BeginFence":      {switching: fencing, blocked: blockedFencing},
+	"Undo":            {switching: switching, fencing: switching, blocked: blocked, blockedFencing: blocked},
+	"Resume":          {switching: serving, blocked: blocked},
+	"Block":           {serving: blocked, blocked: blocked, held: held},
+	"Hold":            {serving: held, blocked: held, held: held},
+	"Release":         {held: serving},
+	"Close":           {held: closed},
+}
+
+// needsDeparting has the transitions that are valid only after [Phase.Depart], or only before it.
+var needsDeparting = map[string]bool{"Block": true, "Close": true, "Release": false}
+
+// step performs a transition. The effect, if not nil, runs before readers see the next stage, and cannot prevent it.
+func (p *Phase) step(transition string, effect func() error) (err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	from, departing := p.stage(), p.departing.Load()
+	to, valid := transitions[transition][from]
+	if needed, restricted := needsDeparting[transition]; !valid || restricted && departing != needed {
+		err = fmt.Errorf("invalid transition %s of a primary in stage %s (departing: %t); please report this bug",
+			transition, from, departing)
+		if p.OnInvalid != nil {
+			p.OnInvalid(err)
+		}
+		return err
+	}
+	if effect != nil {
+		err = effect()
+	}
+	p.now.Store(int32(to))
+	return err
+}
+
+func (p *Phase) stage() stage { return stage(p.now.Load()) }
+
+// Leaving reports whether the SQL service and the proxies must admit no new writes.
+func (p *Phase) Leaving() bool { return p.stage() != serving }
+
+// HandingOver reports whether the databases are being made read-only on purpose, which is then no failure.
+func (p *Phase) HandingOver() bool {
+	s := p.stage()
+	return s == fencing || s == blockedFencing || s == closed
+}
+
+// Blocked reports whether the locks outlast one attempt to hand over.
+func (p *Phase) Blocked() bool { return p.stage() >= blocked }
+
+// Held reports whether the writers are blocked because no quorum or no successor keeps running.
+func (p *Phase) Held() bool { return p.stage() >= held }
+
+// Releasable reports whether the writers only wait for a quorum to return.
+func (p *Phase) Releasable() bool { return p.stage() == held && !p.departing.Load() }
+
+// Depart records that this node's shutdown has begun to give up the role. It is valid in every stage.
+func (p *Phase) Depart() { p.departing.Store(true) }
+
+// BeginSwitchover starts an attempt to hand over. If the attempt fails, call Undo and then Resume.
+func (p *Phase) BeginSwitchover() error { return p.step("BeginSwitchover", nil) }
+
+// BeginFence keeps further databases from becoming writable. It waits for those that are about to, until ctx is done.
+func (p *Phase) BeginFence(ctx context.Context) error {
+	err := p.step("BeginFence", nil)
+	for err == nil && p.unfencing.Load() > 0 && backoff.Sleep(ctx, time.Millisecond) {
+	}
+	return err
+}
+
+// Undo makes the databases writable again, if valid confirms that this node is still primary. A blocked primary keeps its
+// locks instead, unless fencing has begun. After an error, a database may remain unwritable, so the node must step down.
+func (p *Phase) Undo(valid func() bool) error {
+	if p.stage() == blocked {
+		return p.step("Undo", nil)
+	}
+	return p.step("Undo", func() error { return p.unlock(valid) })
+}
+
+// Resume admits writes again, unless the primary was blocked before the attempt.
+func (p *Phase) Resume() error { return p.step("Resume", nil) }
+
+// Block stops the writes of a departing primary permanently.
+func (p *Phase) Block() error { return p.step("Block", nil) }
+
+// Hold stops writes, and rules out a switchover.
+func (p *Phase) Hold() error { return p.step("Hold", nil) }
+
+// Release releases the locks and admits writes again.
+func (p *Phase) Release() error { return p.step("Release", p.ReleaseLocks) }
+
+// Close lets a departing primary fence its databases without a successor.
+func (p *Phase) Close() error { return p.step("Close", nil) }
+
+// ReleaseLocks releases the locks that fencing has not consumed. Call it only after the term's workers have returned.
+func (p *Phase) ReleaseLocks() error { return p.unlock(func() bool { return false }) }

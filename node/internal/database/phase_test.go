@@ -1,0 +1,140 @@
+package database
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// phaseMethods calls each transition by its name.
+var phaseMethods = map[string]func(*Phase) error{
+	"BeginSwitchover": (*Phase).BeginSwitchover,
+	"BeginFence":      func(p *Phase) error { return p.BeginFence(context.Background()) },
+	"Undo":            func(p *Phase) error { return p.Undo(always) },
+	"Resume":          (*Phase).Resume,
+	"Block":           (*Phase).Block,
+	"Hold":            (*Phase).Hold,
+	"Release":         (*Phase).Release,
+	"Close":           (*Phase).Close,
+}
+
+func phaseAt(s stage, departing bool) *Phase {
+	p := new(Phase)
+	if p.now.Store(int32(s)); departing {
+		p.Depart()
+	}
+	return p
+}
+
+func TestPhaseTransitions(t *testing.T) {
+	// A cell has the next stage, or "-" if the transition is invalid. "a/b" is a before Depart and b after it.
+	const table = `
+		from            BeginSwitchover  BeginFence      Undo       Resume   Block      Hold  Release    Close
+		serving         switching        -               -          -        -/blocked  held  -          -
+		switching       -                fencing         switching  serving  -          -     -          -
+		fencing         -                -               switching  -        -          -     -          -
+		blocked         blocked          blockedFencing  blocked    blocked  -/blocked  held  -          -
+		blockedFencing  -                -               blocked    -        -          -     -          -
+		held            -                -               -          -        -/held     held  serving/-  -/closed
+		closed          -                -               -          -        -          -     -          -`
+	rows := strings.Split(strings.TrimSpace(table), "\n")
+	names := strings.Fields(rows[0])[1:]
+	if len(names) != len(transitions) {
+		t.Fatalf("the table has %d of %d transitions", len(names), len(transitions))
+	}
+	for from := serving; from <= closed; from++ {
+		for i, cell := range strings.Fields(rows[from+1])[1:] {
+			before, after, differs := strings.Cut(cell, "/")
+			if !differs {
+				after = before
+			}
+			for departing, want := range map[bool]string{false: before, true: after} {
+				p := phaseAt(from, departing)
+				var reported error
+				p.OnInvalid = func(err error) { reported = err }
+				err := phaseMethods[names[i]](p)
+				got := p.stage().String()
+				if err != nil && p.stage() == from {
+					got = "-"
+				}
+				if got != want || reported != err || (err != nil) != (want == "-") {
+					t.Errorf("%s in %s, departing %t: got %s, want %s; returned %v, reported %v",
+						names[i], from, departing, got, want, err, reported)
+				}
+			}
+		}
+	}
+}
+
+func TestPhaseReportsItsStage(t *testing.T) {
+	type report struct{ leaving, handingOver, blocked, held, releasable bool }
+	for s, want := range map[stage]report{
+		serving:        {},
+		switching:      {leaving: true},
+		fencing:        {leaving: true, handingOver: true},
+		blocked:        {leaving: true, blocked: true},
+		blockedFencing: {leaving: true, blocked: true, handingOver: true},
+		held:           {leaving: true, blocked: true, held: true, releasable: true},
+		closed:         {leaving: true, blocked: true, held: true, handingOver: true},
+	} {
+		for _, departing := range []bool{false, true} {
+			p := phaseAt(s, departing)
+			want.releasable = want.releasable && !departing
+			if got := (report{p.Leaving(), p.HandingOver(), p.Blocked(), p.Held(), p.Releasable()}); got != want {
+				t.Errorf("%s, departing %t: got %+v, want %+v", s, departing, got, want)
+			}
+		}
+	}
+}
+
+// Only a valid Release, or an Undo that a blocked primary cannot avoid, lets writers continue.
+func TestPhaseKeepsItsLocks(t *testing.T) {
+	t.Parallel()
+	s := newTestNode(t)
+	dbtest.CreateTable(t, s.path)
+	s.lead(1)
+	for _, c := range []struct {
+		from       stage
+		departing  bool
+		transition string
+		kept       bool
+	}{
+		{switching, false, "Undo", false},
+		{blocked, true, "Undo", true},
+		{blockedFencing, true, "Undo", false},
+		{held, false, "Release", false},
+		{held, true, "Release", true},
+		{held, false, "Undo", true},
+		{closed, true, "Undo", true},
+	} {
+		p := phaseAt(c.from, c.departing)
+		dbtest.Must(t, p.Drain(t.Context(), []*Database{s.d}))
+		err := phaseMethods[c.transition](p)
+		if kept := p.Locked() == 1; kept != c.kept {
+			t.Errorf("%s in %s, departing %t: lock kept: %t; error: %v", c.transition, c.from, c.departing, kept, err)
+		}
+		dbtest.Must(t, p.ReleaseLocks())
+	}
+}
+
+// The end of the term must not use a lock that a switchover will release, or that Fence is using.
+func TestEndOfTermTakesOnlySpareLocks(t *testing.T) {
+	t.Parallel()
+	s := newTestNode(t)
+	dbtest.CreateTable(t, s.path)
+	s.lead(1)
+	for from := switching; from <= closed; from++ {
+		p := phaseAt(from, true)
+		dbtest.Must(t, p.Drain(t.Context(), []*Database{s.d}))
+		lock := p.take(s.d)
+		if want := from == blocked || from == held; (lock != nil) != want {
+			t.Errorf("%s: got a lock: %t, want %t", from, lock != nil, want)
+		}
+		if lock != nil {
+			dbtest.Must(t, lock.Release())
+		}
+		dbtest.Must(t, p.ReleaseLocks())
+	}
+}
