@@ -112,10 +112,19 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 	return d.File.Place(header.Salt, header.MaxFrame, header.Cksum), nil
 }
 
+// PrimarySink receives the primary's commits. Its wrappers embed this interface, so none can hide a method.
+type PrimarySink interface {
+	capture.Sink
+	// NeedsPreviousPages reports whether Ship reads the page images that a transaction overwrites.
+	NeedsPreviousPages() bool
+	// Busy reports whether the checkpoints of idle databases should wait.
+	Busy() bool
+}
+
 // CaptureOptions holds the parameters of [Database.Resume] that stay the same while this node is primary.
 type CaptureOptions struct {
 	Epoch walstream.Epoch
-	Sink  capture.Sink
+	Sink  PrimarySink
 	// Sole is true if no other node can become primary. A primary normally steps down when its database file is
 	// changed outside SQLite. With Sole set, it tries to continue with the changed file instead.
 	Sole bool
@@ -184,9 +193,10 @@ func (d *Database) Unexplained() bool { return d.state.get().Finding == reconcil
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	// After an error the location stays as it is, and all pages are compared below.
 	last.Place, _ = d.currentPlace(ctx, last)
-	sink := savingSink{Sink: w.Sink, primary: w.Sink, d: d}
-	if d.loadReplaced(); w.Sole {
-		sink.Sink = soleSink{Sink: w.Sink, d: d, last: last}
+	sink := savingSink{PrimarySink: w.Sink, d: d}
+	d.loadReplaced()
+	if w.Sole {
+		sink.PrimarySink = soleSink{PrimarySink: w.Sink, d: d, last: last}
 	}
 	c, err := capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,

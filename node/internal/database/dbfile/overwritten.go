@@ -11,7 +11,6 @@ import (
 
 	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
@@ -141,25 +140,16 @@ type longReads struct {
 
 // savingSink saves the pages that a transaction overwrites for the database's long reads.
 type savingSink struct {
-	capture.Sink
-	// primary is the sink beneath all wrappers, which hide its optional methods.
-	primary capture.Sink
-	d       *Database
+	PrimarySink
+	d *Database
 }
 
 // KeepsPreviousPages tells capture whether checkpoints must stop at the last shipped commit.
 func (s savingSink) KeepsPreviousPages() bool { return s.d.longReads.open.Load() > 0 }
 
-// NeedsPreviousPages forwards the optional method of the primary's sink.
+// NeedsPreviousPages reports whether a long read or the wrapped sink needs the images that a transaction overwrites.
 func (s savingSink) NeedsPreviousPages() bool {
-	sink, ok := s.primary.(interface{ NeedsPreviousPages() bool })
-	return s.KeepsPreviousPages() || ok && sink.NeedsPreviousPages()
-}
-
-// Busy forwards the optional method of the primary's sink.
-func (s savingSink) Busy() bool {
-	sink, ok := s.primary.(interface{ Busy() bool })
-	return ok && sink.Busy()
+	return s.KeepsPreviousPages() || s.PrimarySink.NeedsPreviousPages()
 }
 
 var errOverwritten = errors.New("a checkpoint overwrote a page before the snapshot had saved it")
@@ -167,7 +157,7 @@ var errOverwritten = errors.New("a checkpoint overwrote a page before the snapsh
 // Ship implements [capture.Sink]. A page that cannot be saved fails the long read, not the transaction.
 func (s savingSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	if !s.KeepsPreviousPages() {
-		return s.Sink.Ship(ctx, txn)
+		return s.PrimarySink.Ship(ctx, txn)
 	}
 	d, frame := s.d, uint32(0) // after a restart of the WAL, the previous images are in the database file
 	if c := d.running.Load(); c != nil && c.Place().Salt == txn.Place.Salt {
@@ -196,5 +186,5 @@ func (s savingSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	for no := d.Table.PageCount(); no > txn.PageCount; no-- {
 		save(no)
 	}
-	return s.Sink.Ship(ctx, txn)
+	return s.PrimarySink.Ship(ctx, txn)
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
@@ -39,17 +38,5 @@ func TestOverwrittenPagesSpillToHalfOfTheFreeSpace(t *testing.T) {
 	save(inMemory+51, inMemory+(9<<20)/size)
 	if err := o.restore(1, got); err == nil || !strings.Contains(err.Error(), "free some space") {
 		t.Errorf("with over half of the disk used: %v", err)
-	}
-}
-
-type busySink struct{ capture.Sink }
-
-func (busySink) Busy() bool { return true }
-
-// Capture finds the method by a type assertion, so a wrapper can hide it without a compile error.
-func TestSavingSinkReportsABusySink(t *testing.T) {
-	var wrapped capture.Sink = savingSink{Sink: soleSink{Sink: busySink{}}, primary: busySink{}}
-	if s, ok := wrapped.(interface{ Busy() bool }); !ok || !s.Busy() {
-		t.Error("capture cannot see that the sink is busy")
 	}
 }

@@ -115,7 +115,7 @@ func (d *Database) AcceptUnrepaired() error {
 // primary of such a cluster cannot step down when its file is changed outside SQLite, so it normally accepts
 // the changes. soleSink runs an integrity check on the database before it passes those changes on.
 type soleSink struct {
-	capture.Sink
+	PrimarySink
 	d *Database
 	// The header of the transaction log's newest record when the soleSink was created.
 	last walstream.Header
@@ -138,7 +138,7 @@ func (e *malformedError) Unwrap() error { return e.error }
 // a transaction. Corruption yields an error that wraps [sqlitedb.ErrMalformed].
 func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	if !txn.Uncounted {
-		return s.Sink.Ship(ctx, txn)
+		return s.PrimarySink.Ship(ctx, txn)
 	}
 	d := s.d
 	if err := d.File.QuickCheck(ctx); errors.Is(err, sqlitedb.ErrMalformed) {
@@ -149,7 +149,7 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 		return err
 	}
 	what := s.describe(txn.Post.Checksum)
-	if err := s.Sink.Ship(ctx, txn); err != nil {
+	if err := s.PrimarySink.Ship(ctx, txn); err != nil {
 		return err
 	}
 	if what != "" {
