@@ -465,9 +465,9 @@ func (d *Database) AsidePath() string {
 	return filepath.Join(filepath.Dir(d.Target()), last)
 }
 
-// MoveAside renames the database file and its WAL, to make room for a replica. It reserves the path with an
+// moveAside renames the database file and its WAL, to make room for a replica. It reserves the path with an
 // empty read-only database, which keeps the old file's owner, group and mode.
-func (d *Database) MoveAside() error { return d.renameAside(d.newAsidePath()) }
+func (d *Database) moveAside() error { return d.renameAside(d.newAsidePath()) }
 
 func (d *Database) renameAside(aside string) error {
 	old, err := os.Stat(d.Path)

@@ -64,7 +64,7 @@ func (d *Database) Recheck(ctx context.Context, found *Report) (left *Report, er
 		}
 		if what := CheckPage(no, s.PageCount, want[0], buf, s.ReadPages); what != "" {
 			left.Add(no, what)
-		} else if no == 1 && fenced && lostMark(d, buf) {
+		} else if no == 1 && fenced && d.lostMark(buf) {
 			left.Add(no, MarkGone)
 		}
 	}
@@ -95,7 +95,7 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 		e.Read++
 		if what := CheckPage(no, s.PageCount, want, buf, ahead.Read); what != "" {
 			e.Add(no, what)
-		} else if no == 1 && fenced && lostMark(d, buf) {
+		} else if no == 1 && fenced && d.lostMark(buf) {
 			e.Add(no, MarkGone)
 		}
 	}
@@ -139,7 +139,7 @@ func (d *Database) mustBeFenced() bool {
 
 // lostMark reports whether page 1 of a database that was fenced before the snapshot lacks the fence mark, and no
 // promotion explains that. A promotion records that it expects writers, clears the mark, and only then releases the lock.
-func lostMark(d *Database, page1 []byte) bool {
+func (d *Database) lostMark(page1 []byte) bool {
 	if sqlitefile.Mark(page1) == sqlitefile.MarkFenced {
 		return false
 	}

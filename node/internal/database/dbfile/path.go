@@ -75,14 +75,14 @@ func (d *Database) checkClosed() error {
 // replacedFenceTimeout limits the wait for a write transaction on a file that was replaced.
 const replacedFenceTimeout = 2 * time.Second
 
-// FenceReplaced handles a database file that another program has removed or replaced while this node had it
-// open. It makes the old file read-only. If the old file has commits that other nodes may lack, FenceReplaced
+// fenceReplaced handles a database file that another program has removed or replaced while this node had it
+// open. It makes the old file read-only. If the old file has commits that other nodes may lack, fenceReplaced
 // also saves a copy in the quarantine directory. This is the last chance to do so, because an unlinked file
 // disappears once it is closed.
 //
 // It does nothing if the database has no transaction log. A failure causes only a warning. Afterwards, the
 // caller must not use the database except to close it.
-func (d *Database) FenceReplaced(ctx context.Context) {
+func (d *Database) fenceReplaced(ctx context.Context) {
 	if !d.logged() {
 		return
 	}
@@ -186,7 +186,7 @@ func (d *Database) closeReplaced(ctx context.Context) error {
 	if err := d.fenceDisplaced(ctx); err != nil {
 		return err
 	}
-	d.FenceReplaced(ctx)
+	d.fenceReplaced(ctx)
 	d.RemoveStaleWAL()
 	// Another program may still be copying a new database file to this path. Wait for the copy to finish before
 	// closing the database. Closing releases any locks that keep SQLite clients out of the incomplete file.

@@ -98,5 +98,5 @@ func (d *Database) MoveUnrepairedAside() error {
 	if d.Missing() || !d.LacksReplica() {
 		return nil
 	}
-	return d.MoveAside()
+	return d.moveAside()
 }

@@ -38,7 +38,7 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 	f, err := d.freeze(ctx, d.Path)
 	if reason := sqlitedb.Refused(err); reason != "" && reason != sqlitedb.Exclusive {
 		// This node cannot open the file as a database, so it cannot make it read-only. Just rename it.
-		return d.MoveAside()
+		return d.moveAside()
 	}
 	if err != nil {
 		return fmt.Errorf("fence the file before renaming it: %w", err)

@@ -159,7 +159,7 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 		header, err := lockout.Header()
 		switch {
 		case errors.Is(err, sqlitefile.ErrNotDatabase):
-			err = d.MoveAside() // a program that is still writing the file continues under the new name
+			err = d.moveAside() // a program that is still writing the file continues under the new name
 		case err == nil && header.ReadVersion == sqlitefile.MarkWAL && d.matchesRecord():
 			err = lockout.Mark()
 		}

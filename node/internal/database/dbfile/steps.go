@@ -81,7 +81,7 @@ func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, er
 		case reconcile.CreatePlaceholder, reconcile.Fetch:
 			return false, errors.Join(fmt.Errorf("open %s: %w", d.Path, ErrAbsent), d.CreatePlaceholder())
 		case reconcile.Repair:
-			reportMismatch(d, &s)
+			d.reportMismatch(&s)
 			repair, err = d.rollForward(ctx, &s)
 		default:
 			err = d.step(ctx, a, &q, &s)
@@ -100,7 +100,7 @@ func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, er
 
 // reportMismatch reports a replica whose pages have changed since a clean shutdown, which the repair would otherwise
 // hide. After a crash or a power failure, differing pages are expected.
-func reportMismatch(d *Database, s *observation) {
+func (d *Database) reportMismatch(s *observation) {
 	if d.wasIntact && !s.abandoned && reconcile.Classify(s.Observation) == reconcile.Damaged {
 		d.Counts.Mismatches.Inc()
 		d.Logger.Warn("repairing a replica that does not match its checksum: it was modified outside SQLite, or the disk is failing",
@@ -337,7 +337,7 @@ func (d *Database) evictUnreadable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(d.MoveAside(), lockout.Close()); err != nil {
+	if err := errors.Join(d.moveAside(), lockout.Close()); err != nil {
 		return err
 	}
 	return d.Guard.Closed(d.Name)
