@@ -10,7 +10,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
@@ -21,13 +20,13 @@ func (a *archiverNode) Open(ctx context.Context, db string) (*archiver.Source, e
 	return src, err
 }
 
-// OpenWatched is Open, and also returns [dbfile.LongRead.Observe].
+// OpenWatched is Open, and also returns the Observe method of the long read.
 func (a *archiverNode) OpenWatched(ctx context.Context, db string) (*archiver.Source, func() (bool, bool, error), error) {
 	d := a.archives.Databases.Known(db)
 	if d == nil {
 		return nil, nil, api.ErrUnknownDatabase
 	}
-	s, err := dbfile.StartLongRead(ctx, d.Database)
+	s, err := d.StartLongRead(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

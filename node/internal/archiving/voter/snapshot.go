@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -28,7 +27,7 @@ func (v *Archive) snapshotTxn(ctx context.Context, r *role.Session,
 			return nil, nil, errNotOpen
 		}
 	}
-	snap, err := dbfile.StartLongRead(ctx, d.Database)
+	snap, err := d.StartLongRead(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile/longread"
 	"github.com/lsnode/lsnode/node/internal/database/guard"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/node/internal/database/release"
@@ -141,8 +142,7 @@ type Database struct {
 	heldBack   atomic.Bool // see HoldBack
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
-	closing   atomic.Bool // Close is waiting for the borrowers
-	longReads longReads
+	longReads longread.Group
 	fsyncs    batch.Group[struct{}]           // batches concurrent SyncFiles calls
 	flushes   batch.Group[walstream.Position] // batches concurrent FlushShared calls
 
@@ -330,9 +330,9 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	<-d.checkpointer.done
 	// Clear any checkpoint error from the status. The next failed checkpoint reports it again.
 	d.Progress.Checkpointed(nil)
-	d.closing.Store(true)
+	d.longReads.SetClosing(true)
 	d.borrowers.Wait()
-	d.closing.Store(false)
+	d.longReads.SetClosing(false)
 	d.updateMetricsLocked()
 	d.reportedStats.replica = apply.Stats{}
 	var err error

@@ -3,228 +3,58 @@ package dbfile
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io/fs"
-	"math"
-	"os"
-	"sync"
-	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/internal/space"
-	"github.com/lsnode/lsnode/internal/symlink"
-	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile/longread"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
-	"github.com/lsnode/lsnode/walstream/pull"
-	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-const (
-	longReadPoll = 50 * time.Millisecond
-	readAhead    = 4 << 20
-	// maxWALGrowth is the growth from which a long read strains the WAL, however large the disk is.
-	maxWALGrowth = 64 << 20
-)
-
-// LongRead is a snapshot for an upload, which can take hours or hang. It is safe for concurrent use.
-//
-// As soon as its read transaction makes the WAL grow or a checkpoint wait, it ends the transaction and continues with
-// the [overwritten] pages. If that has failed the previous read, it keeps the transaction instead. Either way, it fails
-// before the WAL fills its disk. A read with a transaction also fails when the database must close.
-type LongRead struct {
-	Position            walstream.Position
-	Time                time.Time
-	PageSize, PageCount uint32
-
-	d        *Database
-	ctx      context.Context // canceled by Close
-	stop     context.CancelFunc
-	watching sync.WaitGroup
-
-	mu                vtime.Mutex
-	snapshot          *pull.Snapshot // nil once it is closed
-	overwritten       *overwritten   // replaces snapshot, or nil
-	err               error          // why the pages cannot be read anymore
-	strained, waiting bool           // see Observe
-	ahead             []byte         // holds count pages, starting at first
-	first, count      uint32
-}
-
-// StartLongRead starts a snapshot of d. The caller must close it.
-func StartLongRead(ctx context.Context, d *Database) (*LongRead, error) {
+// StartLongRead starts a snapshot for an upload. The caller must close it.
+func (d *Database) StartLongRead(ctx context.Context) (*longread.Read, error) {
 	s, err := d.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	before, err := d.File.WALBytes()
-	if err != nil {
-		return nil, errors.Join(err, s.Close())
-	}
-	r := &LongRead{Position: s.Position, Time: s.Time, PageSize: s.PageSize, PageCount: s.PageCount, d: d, snapshot: s,
-		ahead: make([]byte, min(readAhead/s.PageSize, s.PageCount)*s.PageSize)}
-	r.ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
-	r.watching.Go(func() {
-		err := r.watch(before, !d.longReads.failed.Swap(false))
-		if err == nil {
-			err = r.continueWithoutTransaction(before)
-		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.err = err
-		r.closeSnapshotLocked()
-	})
-	return r, nil
+	return d.longReads.Start(ctx, longread.Source{Name: d.Name, Path: d.Path, Dir: d.Dir,
+		Snapshot: s, File: d.File, Table: d.Table, Flush: d.flushRunning, View: d.View})
 }
 
-func (r *LongRead) closeSnapshotLocked() {
-	if r.snapshot != nil {
-		_ = r.snapshot.Close() // the checksums decide whether the pages were read correctly
-	}
-	r.snapshot, r.strained, r.waiting = nil, false, false
-}
-
-// continueWithoutTransaction replaces the read transaction with the overwritten pages. It returns when the read must
-// end, with the reason.
-func (r *LongRead) continueWithoutTransaction(before int64) (why error) {
-	d, s := r.d, r.snapshot
-	o := &overwritten{sums: s.Sums, pageSize: r.PageSize, dir: d.Dir, slots: map[uint32]uint32{}}
-	defer func() { d.longReads.failed.Store(o.failure() != nil); o.close(why) }()
-	d.longReads.sets.Store(o, nil)
-	defer d.longReads.sets.Delete(o)
-	d.longReads.open.Add(1)
-	defer d.longReads.open.Add(-1)
-	// After this flush, capture limits checkpoints. The transaction supplies the pages of all earlier commits.
-	if err := r.flush(); err != nil {
-		return err
-	}
-	r.mu.Lock()
-	o.forgive()
-	for no := uint32(1); no <= r.PageCount; no++ {
-		if !o.has(no, d.Table.Get(no)) {
-			o.save(no, s.ReadPages)
-		}
-	}
-	r.overwritten = o
-	r.closeSnapshotLocked()
-	r.mu.Unlock()
-	for o.failure() == nil {
-		select {
-		case <-time.After(longReadPoll):
-		case <-r.ctx.Done():
-			return fs.ErrClosed
-		}
-		if _, _, err := r.checkWAL(before); err != nil {
-			return err
-		}
-	}
-	return o.failure()
-}
-
-// flush ships all commits. Without a capture, as during a shutdown, there are none. Unlike [Database.Flush], it does not
-// take the content mutex, which Close holds while it waits for this read's transaction.
-func (r *LongRead) flush() error {
-	for c := r.d.running.Load(); c != nil; c = r.d.running.Load() {
-		if _, err := c.Flush(r.ctx); !errors.Is(err, capture.ErrRewritten) || !backoff.Sleep(r.ctx, capturePollInterval) {
+// flushRunning ships all commits. Without a capture, as during a shutdown, there are none. Unlike [Database.Flush], it
+// does not take the content mutex, which Close holds while it waits for a long read's transaction.
+func (d *Database) flushRunning(ctx context.Context) error {
+	for c := d.running.Load(); c != nil; c = d.running.Load() {
+		if _, err := c.Flush(ctx); !errors.Is(err, capture.ErrRewritten) || !backoff.Sleep(ctx, capturePollInterval) {
 			return ignore(err, capture.ErrNotResumed) // capture was closed concurrently
 		}
 	}
 	return nil
 }
 
-// readLocked reads consecutive pages.
-func (r *LongRead) readLocked(first uint32, buf []byte) error {
-	if r.snapshot != nil {
-		return r.snapshot.ReadPages(first, buf)
-	}
-	view, done, err := r.d.View(r.ctx)
-	if err != nil {
-		return err
-	}
-	if first <= view.PageCount() { // the pages beyond the present end count as overwritten
-		err = view.ReadPages(first, buf[:min(uint32(len(buf))/r.PageSize, view.PageCount()-first+1)*r.PageSize])
-	}
-	// The view may include commits that are not shipped yet.
-	if err = errors.Join(err, done(), r.flush()); err != nil {
-		return err
-	}
-	return r.overwritten.restore(first, buf)
+// savingSink saves the pages that a transaction overwrites for the database's long reads.
+type savingSink struct {
+	PrimarySink
+	d *Database
 }
 
-// watch returns when the read transaction must end. The error is nil if the read can continue without it, which needs
-// mayContinue. before is the size of the WAL at the start of the read.
-func (r *LongRead) watch(before int64, mayContinue bool) error {
-	for d := r.d; ; {
-		select {
-		case <-time.After(longReadPoll):
-		case <-r.ctx.Done():
-			return fs.ErrClosed
-		}
-		if d.closing.Load() {
-			return fmt.Errorf("read %s: %w", d.Name, pull.ErrUnknownDatabase)
-		}
-		size, free, err := r.checkWAL(before)
-		_, copying, copyErr := sqlitefile.Holder(d.File.Shm(), sqlitefile.LockCheckpoint)
-		_, writing, writeErr := sqlitefile.Holder(d.File.Shm(), sqlitefile.LockWrite)
-		if err := errors.Join(err, copyErr, writeErr); err != nil {
-			return err
-		}
-		if mayContinue && (size > before || copying && writing) {
-			return nil
-		}
-		r.mu.Lock()
-		r.strained, r.waiting = size-before > maxWALGrowth || size > before && size > free/4, copying && writing
-		r.mu.Unlock()
-	}
+// KeepsPreviousPages tells capture whether checkpoints must stop at the last shipped commit.
+func (s savingSink) KeepsPreviousPages() bool { return s.d.longReads.Saving() }
+
+// NeedsPreviousPages reports whether a long read or the wrapped sink needs the images that a transaction overwrites.
+func (s savingSink) NeedsPreviousPages() bool {
+	return s.KeepsPreviousPages() || s.PrimarySink.NeedsPreviousPages()
 }
 
-// checkWAL returns the size of the WAL and the free space on its disk. It fails if the WAL has grown beyond before, and
-// uses more space than it leaves free. That applies to the whole WAL, or else each retry would take half of the rest.
-func (r *LongRead) checkWAL(before int64) (size, free int64, err error) {
-	path := symlink.Target(r.d.Path) // the database may be closed, so its descriptors are not available
-	if wal, err := os.Stat(path + "-wal"); err == nil {
-		size = wal.Size()
-	}
-	free, known := space.Free(path)
-	if !known {
-		free = math.MaxInt64
-	}
-	if size > before && size > free {
-		err = fmt.Errorf("the WAL of %s has grown to %d MB during the snapshot, and its disk has only %d MB free; "+
-			"free some space there, or pause heavy writes until the snapshot is archived", r.d.Path, size>>20, free>>20)
-	}
-	return size, free, err
-}
-
-// Observe reports whether the read has let the WAL grow much, whether another process holds the locks of a checkpoint
-// that waits for readers, and whether the read has failed.
-func (r *LongRead) Observe() (strained, waiting bool, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.strained, r.waiting, r.err
-}
-
-// ReadPage copies a page into dst. It reads ahead, so ascending order is fastest.
-func (r *LongRead) ReadPage(no uint32, dst []byte) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.err != nil {
-		return r.err
-	}
-	if no < r.first || no >= r.first+r.count {
-		r.first, r.count = no, min(uint32(len(r.ahead))/r.PageSize, r.PageCount-no+1)
-		if err := r.readLocked(no, r.ahead[:r.count*r.PageSize]); err != nil {
-			r.count = 0
+// Ship implements [capture.Sink].
+func (s savingSink) Ship(ctx context.Context, txn *walstream.Txn) error {
+	if s.KeepsPreviousPages() {
+		d, frame := s.d, uint32(0) // after a restart of the WAL, the previous images are in the database file
+		if c := d.running.Load(); c != nil && c.Place().Salt == txn.Place.Salt {
+			frame = c.Place().Frame
+		}
+		if err := d.longReads.Save(txn, d.Table, d.PagesAt(frame)); err != nil {
 			return err
 		}
 	}
-	copy(dst, r.ahead[(no-r.first)*r.PageSize:])
-	return nil
-}
-
-// Close ends the read.
-func (r *LongRead) Close() error {
-	r.stop()
-	r.watching.Wait()
-	return nil // the checksums decide whether the pages were read correctly
+	return s.PrimarySink.Ship(ctx, txn)
 }

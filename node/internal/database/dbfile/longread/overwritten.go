@@ -1,7 +1,6 @@
-package dbfile
+package longread
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
@@ -118,7 +118,8 @@ func (o *overwritten) forgive() {
 func (o *overwritten) close(why error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.err, o.memory = why, nil; o.file != nil {
+	o.err, o.memory = why, nil
+	if o.file != nil {
 		_ = o.file.Close() // it is a temporary file
 	}
 }
@@ -130,40 +131,26 @@ func (o *overwritten) failure() error {
 	return o.err
 }
 
-// longReads is the state that the long reads of one database share.
-type longReads struct {
+// Group is the state that the reads of one database share. The zero value is ready to use, also concurrently.
+type Group struct {
 	sets sync.Map     // of *overwritten
 	open atomic.Int32 // the number of sets
-	// failed makes the next long read keep its transaction, which may succeed where a set has failed.
-	failed atomic.Bool
+	// failed makes the next read keep its transaction, which may succeed where a set has failed.
+	failed  atomic.Bool
+	closing atomic.Bool
 }
 
-// savingSink saves the pages that a transaction overwrites for the database's long reads.
-type savingSink struct {
-	PrimarySink
-	d *Database
-}
+// SetClosing records whether the database is waiting to close. Meanwhile, reads that hold a transaction fail.
+func (g *Group) SetClosing(closing bool) { g.closing.Store(closing) }
 
-// KeepsPreviousPages tells capture whether checkpoints must stop at the last shipped commit.
-func (s savingSink) KeepsPreviousPages() bool { return s.d.longReads.open.Load() > 0 }
-
-// NeedsPreviousPages reports whether a long read or the wrapped sink needs the images that a transaction overwrites.
-func (s savingSink) NeedsPreviousPages() bool {
-	return s.KeepsPreviousPages() || s.PrimarySink.NeedsPreviousPages()
-}
+// Saving reports whether a read depends on [Group.Save]. Checkpoints must then stop at the last saved commit.
+func (g *Group) Saving() bool { return g.open.Load() > 0 }
 
 var errOverwritten = errors.New("a checkpoint overwrote a page before the snapshot had saved it")
 
-// Ship implements [capture.Sink]. A page that cannot be saved fails the long read, not the transaction.
-func (s savingSink) Ship(ctx context.Context, txn *walstream.Txn) error {
-	if !s.KeepsPreviousPages() {
-		return s.PrimarySink.Ship(ctx, txn)
-	}
-	d, frame := s.d, uint32(0) // after a restart of the WAL, the previous images are in the database file
-	if c := d.running.Load(); c != nil && c.Place().Salt == txn.Place.Salt {
-		frame = c.Place().Frame
-	}
-	previous := d.PagesAt(frame)
+// Save stores the pages that txn overwrites or truncates. table and previous describe the database before txn. A page
+// that previous cannot supply fails the read, not the transaction.
+func (g *Group) Save(txn *walstream.Txn, table *pagesum.Table, previous func(no uint32, dst []byte) bool) error {
 	read := func(no uint32, dst []byte) error {
 		if !previous(no, dst) {
 			return errOverwritten
@@ -171,8 +158,8 @@ func (s savingSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 		return nil
 	}
 	save := func(no uint32) {
-		for set := range d.longReads.sets.Range {
-			if o := set.(*overwritten); o.has(no, d.Table.Get(no)) {
+		for set := range g.sets.Range {
+			if o := set.(*overwritten); o.has(no, table.Get(no)) {
 				o.save(no, read)
 			}
 		}
@@ -183,8 +170,8 @@ func (s savingSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 		}
 		save(p.No)
 	}
-	for no := d.Table.PageCount(); no > txn.PageCount; no-- {
+	for no := table.PageCount(); no > txn.PageCount; no-- {
 		save(no)
 	}
-	return s.PrimarySink.Ship(ctx, txn)
+	return nil
 }
