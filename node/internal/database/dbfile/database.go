@@ -7,8 +7,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,7 +24,6 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/capture"
-	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/filewatch"
 	"github.com/lsnode/lsnode/walstream/notify"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -110,10 +107,8 @@ func (s *Shared) OpenCount() int { return int(s.openCount.Load()) }
 // concurrently.
 type Database struct {
 	*Shared
-	Name, Path string
-	// MayBeLink is set if the operator has named Path, so that lsnode may create files where a link there leads.
-	MayBeLink  bool
-	Dir        string // DATA-DIR/state/NAME
+	Location
+	Name       string
 	Progress   *Progress
 	Counts     *metrics.Database
 	lastPolled walstream.Position // end of the log at the last call of RecentlyActive
@@ -192,7 +187,7 @@ type Parts struct {
 // New returns an unopened database that stores its state in dir. The moved callback runs whenever the position
 // visible to readers changes, and must not block.
 func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func()) *Database {
-	d := &Database{Shared: s, Name: name, Path: path, Dir: dir, Progress: NewProgress(), Counts: counts,
+	d := &Database{Shared: s, Name: name, Location: Location{Path: path, Dir: dir}, Progress: NewProgress(), Counts: counts,
 		flushes: newFlushGroup()}
 	d.Progress.OnStateChange = d.emitStateChange
 	d.Progress.OnAdvance = moved
@@ -362,10 +357,6 @@ func (d *Database) IsOpen() bool {
 // logged reports whether this node has a transaction log of the database.
 func (d *Database) logged() bool { return !d.TXLog.Last(d.Name).IsZero() }
 
-// AppliedPath returns the path of the state record. This node stores the database's applied position there, and
-// whether applications may have written to the database.
-func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied") }
-
 // openReplica opens the database file for use as this node's replica.
 //
 // If the node has neither a transaction log nor a recorded position for the file, the first matching rule
@@ -438,57 +429,11 @@ func unreadable(refused error) bool {
 	return false
 }
 
-func (d *Database) newAsidePath() string {
-	return d.Target() + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
-}
+// moveAside renames the database file and its WAL, to make room for a replica.
+func (d *Database) moveAside() error { return d.renameAside(d.newAsidePath(), d.warnRenamed) }
 
-// AsidePath chooses a new name for a WAL whose database file is missing. The caller appends "-wal" to the
-// result.
-//
-// lsnode sometimes renames a database to clear its path. A process that has the database open still creates its
-// WAL under the old name. To reunite the two files, AsidePath returns the path of the most recently renamed
-// database.
-//
-// AsidePath returns an unused path if no database was renamed, or if that database already has a -wal or -shm
-// file.
-func (d *Database) AsidePath() string {
-	last := ""
-	beside, err := os.ReadDir(filepath.Dir(d.Target())) // ReadDir sorts by name, so a -wal comes after its database file.
-	for _, file := range beside {
-		if strings.HasPrefix(file.Name(), filepath.Base(d.Target())+".replaced-") {
-			last = file.Name()
-		}
-	}
-	if err != nil || last == "" || strings.HasSuffix(last, "-wal") || strings.HasSuffix(last, "-shm") {
-		return d.newAsidePath()
-	}
-	return filepath.Join(filepath.Dir(d.Target()), last)
-}
-
-// moveAside renames the database file and its WAL, to make room for a replica. It reserves the path with an
-// empty read-only database, which keeps the old file's owner, group and mode.
-func (d *Database) moveAside() error { return d.renameAside(d.newAsidePath()) }
-
-func (d *Database) renameAside(aside string) error {
-	old, err := os.Stat(d.Path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("rename the existing file: %w", err)
-	}
-	for _, suffix := range []string{"", "-wal"} {
-		if err := os.Rename(d.Target()+suffix, aside+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("rename the existing file: %w", err)
-		}
-	}
-	if err := durable.Remove(d.Target() + "-shm"); err != nil {
-		return err
-	}
+func (d *Database) warnRenamed(aside string) {
 	d.Logger.Warn("renamed an existing file at the replica's path", "database", d.Name, "path", d.Path, "aside", aside)
-	if old != nil {
-		if err := apply.CreatePlaceholderLike(d.Target(), old); err != nil {
-			return err
-		}
-	}
-	return durable.SyncDir(filepath.Dir(d.Target()))
 }
 
 // SetCapture sets the running capture, or clears it if c is nil.

@@ -35,6 +35,7 @@
 // If a file has data that the cluster lacks, a copy is saved in the quarantine directory before the file is
 // changed. An existing file becomes a new database's initial content only if a primary calls [Database.Adopt].
 //
+// [Location] handles the files by name, and package longread keeps a snapshot readable during an upload.
 // The package also provides [Gate], which rejects an old primary's transactions once an election has begun;
 // [Progress], which tracks a database's position, state and lag; and [Report], which lists damaged pages.
 package dbfile

@@ -15,14 +15,15 @@ func TestMountedAlone(t *testing.T) {
 	for _, p := range []string{path, other} {
 		dbtest.Must(t, os.WriteFile(p, nil, 0o600))
 	}
-	if mountedAlone(path) || mountedAlone(path+"-none") {
+	l, missing := Location{Path: path}, Location{Path: path + "-none"}
+	if l.mountedAlone() || missing.mountedAlone() {
 		t.Error("an ordinary file is taken for one that is mounted")
 	}
 	if err := unix.Mount(other, path, "", unix.MS_BIND, ""); err != nil {
 		testenv.Missing(t, testenv.Root, "mounting needs root: %v", err)
 	}
 	defer func() { dbtest.Must(t, unix.Unmount(path, unix.MNT_DETACH)) }()
-	if !mountedAlone(path) {
+	if !l.mountedAlone() {
 		t.Error("a file that is mounted by itself is taken for an ordinary one")
 	}
 }

@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
@@ -22,16 +20,6 @@ import (
 // errReplaced indicates that the open files can no longer serve as the replica: one was removed, replaced or
 // overwritten, or the WAL or wal-index has become unusable.
 var errReplaced = errors.New("the replica's file, or its -wal or -shm, was removed or replaced while it was open")
-
-// Target returns the path at which to create, rename or remove the database's files. It differs from d.Path if that is
-// a symbolic link. Opening and checking go through d.Path, as applications do, so that a changed link counts as a
-// replaced file.
-func (d *Database) Target() string {
-	if !d.MayBeLink {
-		return d.Path
-	}
-	return symlink.Target(d.Path)
-}
 
 // health reports whether the database's files are usable, and if not, the reason. It has no side effects.
 func (d *Database) health() (reconcile.Health, error) {
@@ -179,6 +167,16 @@ func (d *Database) warnUnusable() {
 		"path", d.Path, "reason", reason)
 }
 
+// warnMounted logs a warning if the database file itself is a bind mount, as with "docker run -v
+// ./app.db:/data/app.db". Applications outside the container then use a different WAL, which lsnode cannot see.
+func (d *Database) warnMounted() {
+	if d.mountedAlone() {
+		d.Logger.Warn("only the database file is mounted, not its directory; commits from outside this container go to a -wal "+
+			"that lsnode cannot see and are neither replicated nor archived; mount the directory", "database", d.Name, "path",
+			d.Path)
+	}
+}
+
 // closeReplaced closes a database whose file was removed or replaced. [Database.Settle] can then open the file
 // that is now at the path and compare it with the log.
 func (d *Database) closeReplaced(ctx context.Context) error {
@@ -264,16 +262,6 @@ func (d *Database) CreatePlaceholder() error {
 	}
 	return apply.CreatePlaceholder(d.Target(), d.Create.DefaultMode)
 }
-
-// Missing reports whether the database does not exist on this node yet. That is the case if its file is
-// missing, is empty, or is only the empty read-only database with which lsnode reserves the path.
-func (d *Database) Missing() bool {
-	st, err := os.Stat(d.Path)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Target())
-}
-
-// RemovePlaceholder removes the placeholder at the database's path, and leaves any other file alone.
-func (d *Database) RemovePlaceholder() error { return apply.RemovePlaceholder(d.Target()) }
 
 // CheckAccess returns an error if this user lacks the permissions to replicate the database at path. Set shared if the
 // application runs in this process.

@@ -51,7 +51,7 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 		return fmt.Errorf("fence the file before renaming it: %w", err)
 	}
 	aside := d.newAsidePath()
-	if err := d.renameAside(aside); err != nil || was > sqlitefile.MarkWAL {
+	if err := d.renameAside(aside, d.warnRenamed); err != nil || was > sqlitefile.MarkWAL {
 		return err
 	}
 	if err := d.unfenceAside(ctx, aside, was); err != nil {

@@ -5,8 +5,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
@@ -64,15 +62,4 @@ func (d *Database) logNoteError(err error) {
 	if err != nil {
 		d.Logger.Warn("cannot access the stored warning about a replaced file", "database", d.Name, "error", err)
 	}
-}
-
-// createdAfterRecord reports whether the file was created after its state record was last written. The inode number
-// does not show that, because a new file often gets that of the deleted one. The result is false if it is unknown.
-func (d *Database) createdAfterRecord() bool {
-	var file, record unix.Statx_t
-	if unix.Statx(unix.AT_FDCWD, d.Path, 0, unix.STATX_BTIME, &file) != nil || file.Mask&unix.STATX_BTIME == 0 ||
-		unix.Statx(unix.AT_FDCWD, d.AppliedPath(), 0, unix.STATX_MTIME, &record) != nil {
-		return false
-	}
-	return time.Unix(file.Btime.Sec, int64(file.Btime.Nsec)).After(time.Unix(record.Mtime.Sec, int64(record.Mtime.Nsec)))
 }

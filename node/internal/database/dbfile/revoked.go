@@ -19,7 +19,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/space"
@@ -127,12 +126,6 @@ func (d *Database) resetUnusable(ctx context.Context) (err error) {
 		}
 	}
 	return d.endLockout(lockout)
-}
-
-// emptied reports whether the path leads to an empty file.
-func (d *Database) emptied() bool {
-	st, err := os.Stat(d.Path)
-	return err == nil && st.Mode().IsRegular() && st.Size() == 0
 }
 
 // awaitRefilled gives a command such as cp time to finish overwriting the database file. Such a command empties

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
@@ -13,9 +12,6 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
-
-// TablePath returns the path of the checksum table.
-func (d *Database) TablePath() string { return filepath.Join(d.Dir, "pages") }
 
 // openTable opens the table of page checksums and updates it to the newest commit in the transaction log. If
 // the table is corrupt or inconsistent with the log, openTable returns an empty table. The checksums are then
