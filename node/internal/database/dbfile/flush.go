@@ -64,6 +64,17 @@ func (d *Database) flush(ctx context.Context) (walstream.Position, *sqlitedb.DB,
 	return pos, file, err
 }
 
+// flushRunning ships all commits. Without a capture, as during a shutdown, there are none. Unlike [Database.Flush], it
+// does not take the content mutex, which Close holds while it waits for a long read's transaction.
+func (d *Database) flushRunning(ctx context.Context) error {
+	for c := d.running.Load(); c != nil; c = d.running.Load() {
+		if _, err := c.Flush(ctx); !errors.Is(err, capture.ErrRewritten) || !backoff.Sleep(ctx, capturePollInterval) {
+			return ignore(err, capture.ErrNotResumed) // capture was closed concurrently
+		}
+	}
+	return nil
+}
+
 // SyncFiles fsyncs the database's files. Concurrent callers share one fsync.
 func (d *Database) SyncFiles(ctx context.Context) error {
 	_, err := d.fsyncs.Do(ctx, func() (struct{}, error) {

@@ -1,6 +1,9 @@
 package dbfile
 
 import (
+	"context"
+
+	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -29,4 +32,32 @@ func (d *Database) PagesAt(frame uint32) func(no uint32, buf []byte) bool {
 		}
 		return matches(d.File.Main().ReadAt(buf, int64(no-1)*int64(size)))
 	}
+}
+
+// savingSink saves the pages that a transaction overwrites for the database's long reads.
+type savingSink struct {
+	PrimarySink
+	d *Database
+}
+
+// KeepsPreviousPages tells capture whether checkpoints must stop at the last shipped commit.
+func (s savingSink) KeepsPreviousPages() bool { return s.d.longReads.Saving() }
+
+// NeedsPreviousPages reports whether a long read or the wrapped sink needs the images that a transaction overwrites.
+func (s savingSink) NeedsPreviousPages() bool {
+	return s.KeepsPreviousPages() || s.PrimarySink.NeedsPreviousPages()
+}
+
+// Ship implements [capture.Sink].
+func (s savingSink) Ship(ctx context.Context, txn *walstream.Txn) error {
+	if s.KeepsPreviousPages() {
+		d, frame := s.d, uint32(0) // after a restart of the WAL, the previous images are in the database file
+		if c := d.running.Load(); c != nil && c.Place().Salt == txn.Place.Salt {
+			frame = c.Place().Frame
+		}
+		if err := d.longReads.Save(txn, d.Table, d.PagesAt(frame)); err != nil {
+			return err
+		}
+	}
+	return s.PrimarySink.Ship(ctx, txn)
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/node/internal/database/dbfile/longread"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -45,6 +46,16 @@ func (d *Database) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 		Position: at, Time: d.Now(), PageSize: s.PageSize(), PageCount: s.PageCount(),
 		Sums: d.Table.Clone(), ReadPages: s.ReadPages, Close: d.pinOpen(s),
 	}, nil
+}
+
+// StartLongRead starts a snapshot for an upload. The caller must close it.
+func (d *Database) StartLongRead(ctx context.Context) (*longread.Read, error) {
+	s, err := d.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return d.longReads.Start(ctx, longread.Source{Name: d.Name, Path: d.Path, Dir: d.Dir,
+		Snapshot: s, File: d.File, Table: d.Table, Flush: d.flushRunning, View: d.View})
 }
 
 // View opens a snapshot of the database without blocking writers or replication. In return, the snapshot may be
