@@ -72,7 +72,8 @@ func (f *Follower) seed(ctx context.Context) error {
 	err := f.seedFromNodes(ctx)
 	release()
 	// The first attempts can fail merely because the primary is still opening a new database.
-	if f.seedAttempts++; err == nil || ctx.Err() != nil || f.seedAttempts < nodeSeedAttempts {
+	f.seedAttempts++
+	if err == nil || ctx.Err() != nil || f.seedAttempts < nodeSeedAttempts {
 		return err
 	}
 	if archiveErr := f.seedFromArchive(ctx, true); archiveErr != nil {

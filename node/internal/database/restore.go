@@ -84,7 +84,8 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		if table, err = pagesum.Open(d.TablePath(), h.PageSize); err != nil {
 			return nil, nil, err
 		}
-		if sums.Into(table); rest != nil {
+		sums.Into(table)
+		if rest != nil {
 			if err := advanceFile(w, h, table, rest); err != nil {
 				return nil, nil, err
 			}

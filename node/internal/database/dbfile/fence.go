@@ -245,7 +245,8 @@ func (d *Database) liftFence(ctx context.Context) (walstream.Place, error) {
 	if err != nil {
 		return place, err
 	}
-	if d.noteUnfenced(); d.Unexplained() {
+	d.noteUnfenced()
+	if d.Unexplained() {
 		err = d.replica.NoteOdd()
 	}
 	return place, err

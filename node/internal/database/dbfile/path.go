@@ -286,9 +286,11 @@ func CheckAccess(ctx context.Context, path string, shared bool) error {
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()
-	if frozen := d.frozenLocked(); d.logged() || d.Missing() {
+	frozen := d.frozenLocked() // also releases a stale lock
+	if d.logged() || d.Missing() {
 		return false
-	} else if frozen {
+	}
+	if frozen {
 		return true
 	}
 	file := d.File

@@ -82,7 +82,8 @@ func (d *Database) renewHold(ctx context.Context) error {
 // The caller must close the old file first, because the node keeps metadata for only one file per database.
 func (d *Database) releasePath() error {
 	r := d.replacement
-	if d.replacement = nil; r == nil || r.lockout == nil {
+	d.replacement = nil
+	if r == nil || r.lockout == nil {
 		return nil
 	}
 	var err error

@@ -36,7 +36,8 @@ func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last 
 			return last, err
 		}
 	}
-	if begun := last; d.replica.Applied() != last.Post {
+	if d.replica.Applied() != last.Post {
+		begun := last
 		begun.Pre = d.replica.Applied()
 		if err := d.ApplyLogged(ctx, &walstream.Txn{Header: begun, Pages: walstream.NoPages}); err != nil {
 			return last, err

@@ -45,7 +45,8 @@ func (s *fileState) isOpen() bool { return s.get().Handle.IsOpen() }
 
 func (s *fileState) setHandle(h reconcile.Handle) {
 	s.change(func() {
-		if s.now.Handle = h; !h.IsOpen() && s.now.Access == reconcile.Demoted {
+		s.now.Handle = h
+		if !h.IsOpen() && s.now.Access == reconcile.Demoted {
 			s.now.Access = reconcile.ReadOnly
 		}
 	})
