@@ -184,7 +184,8 @@ func TestFirstSnapshotEndsItsReadTransactionOnDemand(t *testing.T) {
 				if time.Sleep(time.Second); w.reading.Load() != 0 {
 					t.Error("the transaction is still open")
 				}
-				switch time.Sleep(50*time.Second + time.Second/2); name {
+				time.Sleep(50*time.Second + time.Second/2)
+				switch name {
 				case "checkpoint":
 					w.wantIntact(1)
 				case "close":

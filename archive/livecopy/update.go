@@ -168,7 +168,8 @@ func (f *Follower) download(ctx context.Context, l *live, d *destination, at wal
 	}
 	initial := l.db == nil && f.cfg.Progress != nil
 	got, err = fetch(ctx, d.trail, plan, l.dir, func(p restore.Progress) {
-		if alive(); initial {
+		alive()
+		if initial {
 			f.cfg.Progress(p)
 		}
 	})

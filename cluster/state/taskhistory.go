@@ -50,7 +50,8 @@ func (s *State) recordRollback(r Rollback) error {
 		return fmt.Errorf("record rollback of %.64q from %d to %d: %w", r.Database, r.At, r.To, ErrInvalid)
 	}
 	s.Rollbacks = slices.DeleteFunc(slices.Clone(s.Rollbacks), func(o Rollback) bool { return o.ID == r.ID })
-	if s.ExtendedTasks = true; r.Canceled {
+	s.ExtendedTasks = true
+	if r.Canceled {
 		return nil
 	}
 	s.Rollbacks = append(s.Rollbacks, r)

@@ -69,7 +69,8 @@ func lastingProblems(ctx context.Context, get func() (api.Status, error), waitin
 			slices.ContainsFunc(st.Problems, func(p api.Finding) bool { return !p.Transient }) {
 			return st.Problems
 		}
-		if waiting(st.Problems[0]); !backoff.Sleep(ctx, recheckInterval) {
+		waiting(st.Problems[0])
+		if !backoff.Sleep(ctx, recheckInterval) {
 			return st.Problems
 		}
 	}

@@ -78,10 +78,12 @@ func (r *Replica) clearCleanFlagLocked() error {
 	s := r.record.state.last
 	// Save the current boot ID too. After an unclean exit, it tells the next process whether the host has
 	// rebooted and may have lost writes. The state of an earlier file must not come to describe this one.
-	if s.clean = false; s.isForFile(r.c.DB.Identity()) {
+	s.clean = false
+	if s.isForFile(r.c.DB.Identity()) {
 		s.file = r.c.DB.Identity()
 	}
-	if s.end = (sqlitedb.Written{}); r.apply.doubt == DoubtAll {
+	s.end = sqlitedb.Written{}
+	if r.apply.doubt == DoubtAll {
 		s.end = unverified
 	}
 	if err := r.record.state.record(s); err != nil {

@@ -100,7 +100,8 @@ func (r *Replica) lendWriteLock(ctx context.Context) error {
 	if _, err := r.c.DB.CheckpointForWaiter(before.MaxFrame); err != nil {
 		return err
 	}
-	if time.Sleep(readerStart); r.files.Index.Backfill() != before.MaxFrame || r.readersBlockRestart() {
+	time.Sleep(readerStart)
+	if r.files.Index.Backfill() != before.MaxFrame || r.readersBlockRestart() {
 		return errReaders
 	}
 	err := r.apply.w.Release()

@@ -262,7 +262,8 @@ func (a *Supervisor) probe(ctx context.Context, check healthCheck) (status int, 
 	}
 	begun := a.onceBegun.Load()
 	running := a.onceEnded.Load() != begun
-	if backoff.Sleep(ctx, settleTime); running || a.onceBegun.Load() != begun {
+	backoff.Sleep(ctx, settleTime)
+	if running || a.onceBegun.Load() != begun {
 		return 0, errInOnce
 	}
 	return 0, nil

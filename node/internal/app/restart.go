@@ -154,7 +154,8 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 		a.intent.deployUntil.Store(new(deadline.Add(restorePatience)))
 		defer func() { a.intent.deployUntil.Store(new(time.Now().Add(restorePatience))) }()
 		restarting := a.child.Restart(program)
-		if resume(); restarting {
+		resume()
+		if restarting {
 			a.Shared.Logger.Info("restarting the application on request")
 			if result = a.awaitHealthy("application", began, pause); result.Error != "" {
 				return result

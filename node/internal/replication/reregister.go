@@ -28,7 +28,8 @@ func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walst
 	if err := checkNoNewerData(o.Cluster.State().Nodes, name, own, all); err != nil {
 		return err
 	}
-	if slices.Sort(silent); len(silent) > 0 && own.Epoch != epoch {
+	slices.Sort(silent)
+	if len(silent) > 0 && own.Epoch != epoch {
 		return fmt.Errorf("%w: node %s does not respond and may have a newer replica; start it, "+
 			"or run lsnode remove %s if it is permanently lost",
 			api.ErrRefused, silent[0], silent[0])
