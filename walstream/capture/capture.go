@@ -34,7 +34,7 @@ type Capture struct {
 	synced atomic.Pointer[walPoint]
 
 	// sem is a cancelable mutex, held by the goroutine that is reading the WAL. It guards the fields below, up
-	// to and including forcedSalt. Methods whose names end in Locked require it.
+	// to and including ignored. Methods whose names end in Locked require it.
 	sem     chan struct{}
 	hold    *walHold
 	reader  *reader
@@ -61,8 +61,7 @@ type Capture struct {
 	// [Capture.Rebase].
 	tainted *Rewritten
 	ignored []uint32 // pages changed outside SQLite that the caller chose to tolerate
-	// forcedSalt is the WAL's salt at the last attempt to force a WAL restart.
-	forcedSalt  sqlitefile.Salt
+
 	checkpoints sync.WaitGroup // background checkpoints and writebacks started by Run
 	writingBack atomic.Bool
 	// awaited is the wal-index header from the last time that awaitCopied busy-waited for a checkpoint to

@@ -20,7 +20,7 @@ const (
 	maxPasses   = 3                     // maximum number of consecutive checkpoints in one background run
 	longestHold = 25 * time.Millisecond // how long a pause waits for another process's checkpoint
 	// Forcing a WAL restart blocks writers. holdShare limits that blocking to roughly 1/holdShare of the time.
-	// If a successful restart blocked writers for a duration d, shortenLocked waits at least holdShare*d before
+	// If a successful restart blocked writers for a duration d, capture waits at least holdShare*d before
 	// it forces another, unless the WAL exceeds Config.ForceFrames by a quarter, as in a fast import.
 	holdShare       = 10
 	checkpointRetry = 100 * time.Microsecond
@@ -39,61 +39,42 @@ type checkpointer struct {
 	limit func() uint32
 
 	vtime.Mutex // held while a checkpoint runs
-	last        struct {
-		copied uint32
-		outrun bool // during the last checkpoint, writers added more than half as many frames as it copied
-		stuck  bool // readers prevented the last checkpoint from copying anything
-		salt   sqlitefile.Salt
-		at     time.Time
+	last        passResult
+}
+
+// passResult describes a finished checkpoint.
+type passResult struct {
+	copied uint32
+	outrun bool // during the checkpoint, writers added more than half as many frames as it copied
+	stuck  bool // readers prevented the checkpoint from copying anything
+	salt   sqlitefile.Salt
+	at     time.Time
+}
+
+// current reports whether the WAL has neither restarted nor been checkpointed further since r.
+func (r passResult) current(h sqlitefile.IndexHeader, copied uint32) bool {
+	return r.salt == h.Salt && r.copied == copied
+}
+
+// lastPass returns the result of the last checkpoint, which is zero while one is running.
+func (k *checkpointer) lastPass() (last passResult, running bool) {
+	if !k.TryLock() {
+		return last, true
 	}
+	defer k.Unlock()
+	return k.last, false
 }
 
 // running reports whether a checkpoint is in progress.
 func (k *checkpointer) running() bool {
-	if !k.TryLock() {
-		return true
-	}
-	k.Unlock()
-	return false
+	_, running := k.lastPass()
+	return running
 }
 
 // idleFor reports whether no checkpoint is running and the last one ended more than d ago.
 func (k *checkpointer) idleFor(d time.Duration) bool {
-	if !k.TryLock() {
-		return false
-	}
-	defer k.Unlock()
-	return time.Since(k.last.at) > d
-}
-
-// outrun reports whether the last checkpoint of the WAL was one of capture's, and could not catch up with the writers.
-func (k *checkpointer) outrun(h sqlitefile.IndexHeader, copied uint32) bool {
-	if !k.TryLock() {
-		return false
-	}
-	defer k.Unlock()
-	return k.last.outrun && k.last.salt == h.Salt && k.last.copied == copied
-}
-
-// The due method reports whether a checkpoint should start now. The WAL must have at least threshold frames.
-//
-// If few frames remain to be copied, or readers blocked the previous checkpoint, a new checkpoint would achieve
-// little. In those cases, some time must also have passed since the previous checkpoint.
-func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
-	if !k.TryLock() {
-		return false
-	}
-	defer k.Unlock()
-	if h.MaxFrame < threshold || copied >= h.MaxFrame {
-		return false
-	}
-	// Wait longer if the last checkpoint could not copy anything. A long-running reader is probably in the way,
-	// so an immediate retry would be wasted.
-	pause := nextPass
-	if k.last.stuck && k.last.salt == h.Salt && k.last.copied == copied {
-		pause = retryStuck
-	}
-	return h.MaxFrame-copied >= threshold && pause == nextPass || time.Since(k.last.at) > pause
+	last, running := k.lastPass()
+	return !running && time.Since(last.at) > d
 }
 
 // The passes method runs up to maxPasses checkpoints in a row. It stops once the number of WAL frames left to
@@ -143,30 +124,37 @@ func (k *checkpointer) copyAll(ctx context.Context) error {
 
 // forceSchedule times the next attempt to force a WAL restart. The delay grows exponentially after failures.
 type forceSchedule struct {
+	salt  sqlitefile.Salt // of the WAL at the last attempt
 	next  time.Time
 	pause time.Duration
 }
 
 // ready reports whether an attempt is due. An urgent attempt waits only after a failure.
-func (b *forceSchedule) ready(urgent bool) bool {
-	return urgent && b.pause == 0 || !time.Now().Before(b.next)
+func (b *forceSchedule) ready(now time.Time, urgent bool) bool {
+	return urgent && b.pause == 0 || !now.Before(b.next)
 }
 
-// succeeded resets the backoff after a successful WAL restart. The argument is how long writers were
+// succeeded resets the backoff after a successful WAL restart. The held argument is how long writers were
 // blocked. The next attempt is delayed in proportion to that time, which limits the fraction of time that
 // writers are blocked.
-func (b *forceSchedule) succeeded(held time.Duration) {
-	*b = forceSchedule{next: time.Now().Add(holdShare * held)}
+func (b *forceSchedule) succeeded(now time.Time, held time.Duration) {
+	b.next, b.pause = now.Add(holdShare*held), 0
 }
 
-func (b *forceSchedule) failed() {
+func (b *forceSchedule) failed(now time.Time) {
 	b.pause = backoff.Double(b.pause, minForceBackoff, maxForceBackoff)
-	b.next = time.Now().Add(b.pause)
+	b.next = now.Add(b.pause)
 }
 
-// shortenLocked keeps the WAL that a poll has found from growing too long. If necessary, it pauses transactions so
-// that the WAL can restart, or starts a background checkpoint. It does nothing if Config.NoCheckpoint is set. The
-// result is true if the next poll should come soon.
+// observe forgets failures once the WAL has restarted, because the readers that were in the way are gone.
+func (b *forceSchedule) observe(salt sqlitefile.Salt) {
+	if salt != b.salt && b.pause > 0 {
+		b.next, b.pause = time.Time{}, 0
+	}
+}
+
+// shortenLocked performs the action that [decide] selects after the poll l. It does nothing if Config.NoCheckpoint is
+// set. The result is true if the next poll should come soon.
 func (c *Capture) shortenLocked(ctx context.Context, l pollResult, t *filewatch.Target) (again bool, err error) {
 	if c.cfg.NoCheckpoint {
 		return false, nil
@@ -174,62 +162,35 @@ func (c *Capture) shortenLocked(ctx context.Context, l pollResult, t *filewatch.
 	if !l.idle {
 		c.startWritebackLocked()
 	}
-	if c.restartDueLocked(l) {
+	c.forceBackoff.observe(l.header.Salt)
+	next := decide(c.observeLocked(l, false), c)
+	if next == forceRestart {
 		if again, err = c.forceRestartLocked(ctx); again || err != nil {
 			return again, err
 		}
+		next = decide(c.observeLocked(l, true), c)
 	}
-	now, ok := c.db.Index().Header()
-	if !ok || l.idle || c.limiter.postponedAt > 0 {
-		return false, nil
-	}
-	// An importer's own checkpoints slow it down to the speed of the disk. They would return immediately while a
-	// background checkpoint runs, so if capture has blocked one, the next commit gets another chance.
-	if pointAt(now) == c.blockedAt && c.hold.writerActive() {
-		return false, nil
-	}
-	threshold := c.cfg.CheckpointFrames
-	if now.MaxFrame >= autoCheckpoint && c.sendsDeltas() && !c.hold.locked(sqlitefile.LockCheckpoint) {
-		threshold = min(threshold, autoCheckpoint) // Complete the checkpoint that the limiter has cut short.
-	}
-	if c.ckpt.due(now, c.db.Index().Backfill(), threshold) {
+	if next == startCheckpoint {
 		c.checkpoint(ctx, t)
 	}
 	return false, nil
 }
 
-// restartDueLocked reports whether to force a restart: checkpoints have copied most of a long WAL, but commits continue
-// it. If more is left, a long reader is probably in the way, and readers would wait long for the copying.
-//
-// The exception is a writer that outruns shipping or checkpoints, because only a pause lets them catch up. Even then,
-// at most twice Config.ForceFrames may be left, or the pause would expire without a restart.
-func (c *Capture) restartDueLocked(l pollResult) bool {
-	if l.header.Salt != c.forcedSalt && c.forceBackoff.pause > 0 {
-		c.forceBackoff = forceSchedule{} // The readers that were in the way are gone.
+// observeLocked returns the state of the WAL after the poll l. It makes no system call.
+func (c *Capture) observeLocked(l pollResult, restartTried bool) observation {
+	copied := c.db.Index().Backfill() // before the header, whose salt then reveals a restart in between
+	h, ok := c.db.Index().Header()
+	return observation{
+		checkpointFrames: c.cfg.CheckpointFrames, forceFrames: c.cfg.ForceFrames, restartFrames: c.forceFrames(),
+		now: time.Now(), header: h, captured: c.at.frame, copied: copied, torn: !ok,
+		idle: l.idle, restarted: h.Salt != l.header.Salt, postponed: c.limiter.postponedAt > 0,
+		blocked: pointAt(h) == c.blockedAt, restartTried: restartTried, backoff: c.forceBackoff,
 	}
-	copied := c.db.Index().Backfill()
-	now, _ := c.db.Index().Header()
-	if now.MaxFrame < c.forceFrames() || now.Salt != l.header.Salt || c.hugeTransactionOpen(now) {
-		return false
-	}
-	outrun := now.MaxFrame-c.at.frame >= c.cfg.CheckpointFrames || c.ckpt.outrun(now, copied)
-	if outrun && (now.MaxFrame-copied)/2 <= c.cfg.ForceFrames && c.hold.writerActive() {
-		return c.forceBackoff.ready(true)
-	}
-	if copied < now.MaxFrame-now.MaxFrame/8 || !c.forceBackoff.ready(now.MaxFrame-c.forceFrames() >= c.forceFrames()/4) {
-		return false
-	}
-	if copied < now.MaxFrame {
-		return !l.idle || c.hold.locked(sqlitefile.LockWrite)
-	}
-	// A writer restarts a fully checkpointed WAL with its first frame, unless one of these locks is held at that time.
-	for i := 1; i < sqlitefile.ReadLocks; i++ {
-		if c.hold.locked(sqlitefile.LockRead(i)) {
-			return c.hold.locked(sqlitefile.LockWrite)
-		}
-	}
-	return false
 }
+
+func (c *Capture) locked(lock int64) bool { return c.hold.locked(lock) }
+
+func (c *Capture) lastPass() (passResult, bool) { return c.ckpt.lastPass() }
 
 // hugeTransactionBytes is the size from which a transaction takes too long to ship and copy during a pause.
 const hugeTransactionBytes = 48 << 20
@@ -272,7 +233,7 @@ func (c *Capture) forceRestartLocked(ctx context.Context) (again bool, err error
 		return false, nil
 	}
 	defer c.ckpt.Unlock()
-	c.forcedSalt = c.at.salt
+	c.forceBackoff.salt = c.at.salt
 	start := time.Now()
 	p, again, err := c.hold.pauseAtCommit(ctx, func() bool {
 		h, ok := c.db.Index().Header()
@@ -282,7 +243,7 @@ func (c *Capture) forceRestartLocked(ctx context.Context) (again bool, err error
 		return false, c.duringPauseLocked(ctx, p, func() error { return nil })
 	}
 	if !again {
-		c.forceBackoff.failed()
+		c.forceBackoff.failed(time.Now())
 	}
 	return again, err
 }
@@ -298,9 +259,9 @@ func (c *Capture) duringPauseLocked(ctx context.Context, p *pause, then func() e
 	held := min(time.Since(start), longestPause)
 	c.noteHold(held)
 	if allowed {
-		c.forceBackoff.succeeded(held)
+		c.forceBackoff.succeeded(time.Now(), held)
 	} else {
-		c.forceBackoff.failed()
+		c.forceBackoff.failed(time.Now())
 	}
 	return err
 }

@@ -6,7 +6,7 @@
 //	                    ▲             │  woken by inotify (Watcher) and a 1 s poll
 //	                    │             ├─ walHold        the read lock that pins the WAL
 //	                    │             ├─ reader, batch  frames ─▶ newest pages
-//	                    └─────────────┴─ checkpointer   keeps the WAL short
+//	                    └─────────────┴─ checkpointer   keeps the WAL short, by the rules in decide.go
 //
 //	New ─▶ Resume ─────────────▶ Run … Run ─▶ Close
 //	         └─ discontinuous: Rebase ─┘  ├─ Drain     ships everything, blocks writers

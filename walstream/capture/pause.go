@@ -56,7 +56,7 @@ func (h *walHold) pause(ctx context.Context, wait bool) (*pause, error) {
 			return h.begin(write, alarm), nil
 		}
 		waited := time.Since(start)
-		if err != nil || !wait || ctx.Err() != nil || waited > writerWait || waited > readerWait && !h.writerActive() {
+		if err != nil || !wait || ctx.Err() != nil || waited > writerWait || waited > readerWait && !writerActive(h) {
 			defer alarm.close()
 			return nil, errors.Join(err, h.downgrade(0))
 		}
@@ -95,11 +95,6 @@ func (h *walHold) tryPause() (*sqlitedb.WriteLock, error) {
 		err = errors.Join(err, h.downgrade(1))
 	}
 	return write, err
-}
-
-// writerActive reports whether a write transaction or a checkpoint is in progress.
-func (h *walHold) writerActive() bool {
-	return h.locked(sqlitefile.LockWrite) || h.locked(sqlitefile.LockCheckpoint)
 }
 
 // downgrade releases the read locks from first on, except for the hold's own, which becomes shared.
