@@ -15,17 +15,12 @@ const (
 	burstGap = 10 * time.Millisecond
 )
 
-// A deltaSink can need the previous images of a transaction's pages, which a checkpoint overwrites.
-type deltaSink interface{ NeedsPreviousPages() bool }
-
-// A keepingSink can depend on those images. Checkpoints then never pass the last captured frame.
-type keepingSink interface{ KeepsPreviousPages() bool }
-
 // limiter chooses the mark of capture's read lock, beyond which checkpoints do not copy. There is normally no limit,
 // with two exceptions:
 //
-//   - For a [deltaSink], the first checkpoint of each WAL stops at the last captured frame. Capture completes it. This
-//     starts halfway to the automatic checkpoint, because an explicit checkpoint of a short WAL should not be cut short.
+//   - With Config.NeedsPreviousPages, the first checkpoint of each WAL stops at the last captured frame. Capture
+//     completes it. This starts halfway to the automatic checkpoint, because an explicit checkpoint of a short WAL
+//     should not be cut short.
 //   - If the WAL does not restart after a checkpoint, SQLite runs another after every commit, each with two fsyncs.
 //     During a burst of commits, the limiter then postpones checkpoints for Config.CheckpointFrames at a time.
 type limiter struct {
@@ -72,28 +67,20 @@ func (c *Capture) limitLocked(h sqlitefile.IndexHeader, copied uint32) uint32 {
 	cfg := c.cfg
 	cfg.ForceFrames = c.forceFrames()
 	limit := c.limiter.next(&cfg, h, copied, copied < h.MaxFrame && c.sendsDeltas(), time.Now())
-	if c.hold.strict = c.keepsPages(); c.hold.strict {
+	if c.hold.strict = c.cfg.KeepsPreviousPages(); c.hold.strict {
 		limit = min(limit, h.MaxFrame)
 	}
 	c.limit.Store(limit)
 	return limit
 }
 
-func (c *Capture) keepsPages() bool {
-	s, ok := c.cfg.Sink.(keepingSink)
-	return ok && s.KeepsPreviousPages()
-}
-
-// forceFrames returns the WAL length from which a restart is forced. It is lower for a [keepingSink], which keeps the
-// application's own checkpoints from completing.
+// forceFrames returns the WAL length from which a restart is forced. It is lower with Config.KeepsPreviousPages, which
+// keeps the application's own checkpoints from completing.
 func (c *Capture) forceFrames() uint32 {
-	if c.keepsPages() {
+	if c.cfg.KeepsPreviousPages() {
 		return c.cfg.ForceFrames / 4
 	}
 	return c.cfg.ForceFrames
 }
 
-func (c *Capture) sendsDeltas() bool {
-	s, ok := c.cfg.Sink.(deltaSink)
-	return ok && !c.cfg.NoCheckpoint && s.NeedsPreviousPages()
-}
+func (c *Capture) sendsDeltas() bool { return !c.cfg.NoCheckpoint && c.cfg.NeedsPreviousPages() }

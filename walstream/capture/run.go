@@ -178,9 +178,6 @@ func (c *Capture) pollOnce(ctx context.Context, t *filewatch.Target) (pollResult
 	return l, nil
 }
 
-// A busySink can postpone the checkpoint of an idle database until the next poll.
-type busySink interface{ Busy() bool }
-
 // releaseIdleResources frees the buffers and a file descriptor of an idle database, once all commits are shipped
 // and checkpointed. It may start a checkpoint to get there.
 func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target) error {
@@ -193,7 +190,7 @@ func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target)
 		return nil
 	}
 	if copied := c.db.Index().Backfill(); copied < h.MaxFrame {
-		if s, ok := c.cfg.Sink.(busySink); ok && s.Busy() {
+		if c.cfg.Busy() {
 			c.reader.releaseBuffers()
 		} else if !c.cfg.NoCheckpoint && c.ckpt.idleFor(c.cfg.RestAfter) {
 			c.checkpoint(ctx, t)
