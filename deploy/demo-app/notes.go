@@ -32,7 +32,7 @@ type note struct {
 const schema = `CREATE TABLE IF NOT EXISTS notes (id INTEGER PRIMARY KEY, node TEXT NOT NULL, at TEXT NOT NULL, text TEXT NOT NULL)`
 
 func (n notes) open(mode string) (*sql.DB, error) {
-	u := url.URL{Scheme: "file", Path: n.path, RawQuery: url.Values{"mode": {mode}, "_busy_timeout": {"2000"},
+	u := url.URL{Scheme: "file", Path: n.path, RawQuery: url.Values{"mode": {mode}, "_busy_timeout": {"5000"},
 		"_txlock": {"immediate"}}.Encode()}
 	db, err := sql.Open("sqlite3", u.String())
 	if err != nil {
