@@ -202,6 +202,8 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
 		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
 		OnActivity: func() { d.Nominees.Add(d.Name) },
+
+		KeepsPreviousPages: sink.KeepsPreviousPages, NeedsPreviousPages: sink.NeedsPreviousPages, Busy: sink.Busy,
 	})
 	if err != nil {
 		return nil, err
