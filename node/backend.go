@@ -12,7 +12,6 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/replication"
@@ -236,8 +235,7 @@ func (n *Node) Verify(ctx context.Context, name string, deep bool) (api.Verified
 
 // Rollback implements [api.Backend].
 func (n *Node) Rollback(ctx context.Context, name string, to api.Point, preview bool) (api.RolledBack, error) {
-	r := archiving.NewRollbacks(n.roles, n.archives(), n.Sync)
-	return r.Run(ctx, name, to, preview)
+	return n.archives().RollBack(ctx, name, to, preview, n.Sync)
 }
 
 // Drill implements [api.Backend].

@@ -105,9 +105,9 @@ func tryBootstrap(t *testing.T, cfg Config) error {
 	cfg.Listen, cfg.HTTP, cfg.Logger = "127.0.0.1:0", "127.0.0.1:0", slog.New(slog.NewTextHandler(io.Discard, nil))
 	cfg, err := cfg.WithDefaults()
 	dbtest.Must(t, err)
-	n, err := open(virtualtest.Context(t), cfg)
+	n, err := open(virtualtest.Context(t), cfg, nil)
 	dbtest.Must(t, err)
-	_, err = archiving.NewBootstrap(n.roles, n.archives()).Origin(virtualtest.Context(t))
+	_, err = archiving.NewBootstrap(n.archives(), n.databases).Origin(virtualtest.Context(t))
 	dbtest.Must(t, n.close())
 	return err
 }

@@ -116,7 +116,7 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 	var once sync.Once
 	go func() { // Stop waits for this goroutine
 		defer close(r.done)
-		r.err = run(runCtx, cfg, func(n *Node) {
+		r.err = run(runCtx, cfg, nil, func(n *Node) {
 			r.node.Store(n)
 			nudge.Send(started)
 			once.Do(func() { close(serving) })

@@ -193,7 +193,9 @@ func (l *answerLife) startRecovery() (recovered bool) {
 	cfg.Name, cfg.Listen, cfg.HTTP, cfg.DataDir = "new", "127.0.1.99:7400", "127.0.1.99:7480", l.dir+"/new"
 	cfg.Databases, cfg.Logger = []Database{{Path: l.dir + "/app.db"}}, l.logger(&l.log).With("host", cfg.Name)
 	host := &lifeProcess{Process: process, host: &lifeHost{life: l.life, ip: "127.0.1.99"}}
-	err := l.request("recover on a new server", func(ctx context.Context) error { return run(network.With(ctx, host), cfg, func(*Node) {}) })
+	err := l.request("recover on a new server", func(ctx context.Context) error {
+		return run(network.With(ctx, host), cfg, host.OpenStore, func(*Node) {})
+	})
 	if advised := strings.Contains(fmt.Sprint(err), "lsnode join"); advised != (l.primary != nil) && !l.examiner.recently("a link is cut") {
 		l.examiner.wrong("join", "the primary is %v, and a new server is told: %v", l.primary, err)
 	}

@@ -79,7 +79,7 @@ func (h *lifeHost) start() {
 	h.disk.frozen.Store(false)
 	cfg := h.cfg
 	cfg.Logger = h.life.logger(p).With("host", cfg.Name)
-	go func() { p.exit <- run(ctx, cfg, p.node.Store) }()
+	go func() { p.exit <- run(ctx, cfg, p.OpenStore, p.node.Store) }()
 }
 
 // Write logs a line, unless the node is unwinding after a crash. An invalid state transition fails the test.
@@ -188,7 +188,7 @@ func (image diskImage) restore(dir string) error {
 // storeIP is the archive's address, for partitions.
 const storeIP = "127.0.2.1"
 
-// OpenStore implements archiving.Stores.
+// OpenStore is the process's archiving.Stores.
 func (p *lifeProcess) OpenStore(url string) (store.Store, error) {
 	l := p.host.life
 	if slices.Contains(l.base.ArchiveAlso, url) {

@@ -51,7 +51,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Archive: "file://" + filepath.Join(dir, "archive"),
 		Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	}
-	go func() { done <- run(ctx, cfg, func(n *Node) { told <- n }) }()
+	go func() { done <- run(ctx, cfg, nil, func(n *Node) { told <- n }) }()
 	defer func() {
 		cancel()
 		if err := <-done; err != nil {

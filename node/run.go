@@ -65,13 +65,13 @@ import (
 //
 // One process may run several nodes, but they must not share a data directory or a database file.
 func Run(ctx context.Context, cfg Config) error {
-	return run(ctx, cfg, func(*Node) {})
+	return run(ctx, cfg, nil, func(*Node) {})
 }
 
 // run implements [Run]. It calls onServing with the node when the node starts serving, and with nil when it
 // stops. If the cluster has dropped the node, run rejoins with a new Node, so onServing may be called
-// repeatedly.
-func run(ctx context.Context, cfg Config, onServing func(*Node)) (err error) {
+// repeatedly. Only tests pass stores.
+func run(ctx context.Context, cfg Config, stores archiving.Stores, onServing func(*Node)) (err error) {
 	if cfg, err = cfg.WithDefaults(); err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func run(ctx context.Context, cfg Config, onServing func(*Node)) (err error) {
 		return err
 	}
 	for {
-		err := runMember(ctx, &cfg, onServing)
+		err := runMember(ctx, &cfg, stores, onServing)
 		if !errors.Is(err, cluster.ErrDropped) || ctx.Err() != nil {
 			return err
 		}
@@ -95,8 +95,8 @@ func run(ctx context.Context, cfg Config, onServing func(*Node)) (err error) {
 
 // runMember opens and runs one Node, until it stops or the cluster drops it. It copies reloaded settings
 // back into cfg, so that they still apply if the node joins again.
-func runMember(ctx context.Context, cfg *Config, onServing func(*Node)) (err error) {
-	n, err := open(ctx, *cfg)
+func runMember(ctx context.Context, cfg *Config, stores archiving.Stores, onServing func(*Node)) (err error) {
+	n, err := open(ctx, *cfg, stores)
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func runMember(ctx context.Context, cfg *Config, onServing func(*Node)) (err err
 
 // open opens the state in the data directory and creates the node's components. It does not open any database
 // yet.
-func open(ctx context.Context, cfg Config) (_ *Node, err error) {
+func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, err error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, dirty: status.NewDirtySet(), notifier: systemd.OwnNotifier()}
 	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log, Network: network.From(ctx)}
 	n.shared = &dbfile.Shared{
@@ -193,21 +193,25 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 			"raise fs.inotify.max_user_instances")
 	}
 	n.openGuard()
-	n.assemble(ready.Seals, ready.ExecEnv)
+	n.assemble(ready.Seals, ready.ExecEnv, stores)
 	return n, n.openHooks()
 }
 
 // assemble creates, in dependency order, the components that have no resources to open.
-func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
+func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.Stores) {
 	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.dirty.Add)
 	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
 	n.disks = disk.New(n.databases.Dirs)
 	n.roles = role.New(n.databases, n.disks)
 	n.databases.AskPrimary = n.roles.AskPrimary
 	n.settings = settings.New(n.roles)
-	stores, _ := n.http.Network.(archiving.Stores)
-	n.archive = archiving.NewCurrent(n.roles, seals, n.settings, stores)
-	n.vote.Start(n.roles, n.archive)
+	local := archiving.Node{
+		Config: &n.cfg, Cluster: n.cluster, Role: n.roles, Databases: n.databases, Settings: n.settings,
+		TXLog: n.shared.TXLog, Clock: n.shared.Clock, Events: n.shared.Events, Metrics: n.metrics, Logger: n.log,
+		Stores: stores, ProcessID: n.cluster.Life, ConfirmRotation: n.cluster.Keys.ConfirmArchive,
+	}
+	n.archive = archiving.NewCurrent(local, seals, n.settings)
+	n.vote.Start(local, n.cluster, n.archive)
 	n.app = app.NewSupervisor(n.roles, execEnv)
 	n.app.OnSettings = n.publishSettings
 	n.proxies = app.NewProxies(n.app, n.Sync)
@@ -292,7 +296,7 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 			}
 		} else if n.cfg.Ephemeral {
 			return errEphemeralBootstrap
-		} else if err := archiving.NewBootstrap(n.roles, n.archives()).Run(ctx); err != nil {
+		} else if err := archiving.NewBootstrap(n.archives(), n.databases).Run(ctx); err != nil {
 			return err
 		}
 	}

@@ -56,7 +56,7 @@ func startWith(t *testing.T, cfg Config) *testNode {
 	if vtime.Active() {
 		cfg.Worker = nil // a child process cannot live in virtual time
 	}
-	go func() { done <- run(ctx, cfg, r.node.Store) }()
+	go func() { done <- run(ctx, cfg, nil, r.node.Store) }()
 	stopped := false
 	r.stop = func() {
 		if stopped {

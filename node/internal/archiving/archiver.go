@@ -39,13 +39,13 @@ func (a *Archives) NewArchiver(r *role.Session) (*fanout.Archiver, error) {
 // newDestinationArchiver returns the archiver that writes to one destination during a term.
 func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, reports *fanout.Reports,
 	dir string) *archiver.Archiver {
-	log := a.Shared.Logger
+	log := a.Logger
 	if len(a.destinations) > 1 {
 		log = log.With("archive", dest.url)
 	}
 	node := &archiverNode{archives: a, term: r, dest: dest, reports: reports}
 	return archiver.New(archiver.Config{
-		Log: a.Shared.TXLog, Node: node, Registry: node, Cluster: a.Cluster.ID(),
+		Log: a.TXLog, Node: node, Registry: node, Cluster: a.Cluster.ID(),
 		Self: a.Cluster.Self(), Name: a.Config.Name, File: a.Databases.ArchivedName, Epoch: r.Epoch, Dir: dir,
 		Start: func(db string) walstream.Position {
 			history := a.Cluster.State().History
@@ -70,9 +70,9 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 // reading first, so that the check includes it.
 func (a *Archives) checkClocks(url string, storeTime time.Time) error {
 	if !storeTime.IsZero() {
-		a.Shared.Clock.Observe(url, storeTime)
+		a.Clock.Observe(url, storeTime)
 	}
-	return a.Shared.Clock.CheckSkew()
+	return a.Clock.CheckSkew()
 }
 
 // recordEvent updates the metrics and the event log for an archiver event.
@@ -85,7 +85,7 @@ func (a *Archives) recordEvent(e archiver.Event) {
 		counts.ArchiveCompactions.Inc()
 	case archiver.KindSnapshot:
 		counts.ArchiveSnapshots.Inc()
-		a.Shared.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeSnapshot, Database: e.Database})
+		a.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeSnapshot, Database: e.Database})
 	case archiver.KindDelete:
 		counts.ArchiveDeletes.Add(float64(e.Objects))
 		return
@@ -93,11 +93,11 @@ func (a *Archives) recordEvent(e archiver.Event) {
 		counts.ArchiveErrors.Inc()
 		return
 	case archiver.KindTest:
-		a.Shared.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeTested, Database: e.Database,
+		a.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeTested, Database: e.Database,
 			TXID: e.TXID.String()})
 		return
 	case archiver.KindDamage:
-		a.Shared.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeDamaged, Database: e.Database,
+		a.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeDamaged, Database: e.Database,
 			Reason: e.Err.Error()})
 		return
 	}
@@ -131,11 +131,11 @@ func (a *archiverNode) SchemaRenewal(db string) walstream.Header {
 // position. It implements [archiver.Node].
 func (a *archiverNode) Majority(ctx context.Context, db string) (walstream.Position, error) {
 	r := a.term
-	pos := a.archives.Shared.TXLog.Last(db)
+	pos := a.archives.TXLog.Last(db)
 	if pos.Epoch != r.Epoch {
 		return pos, fmt.Errorf("%w: the position is %s", dbfile.ErrDeposed, pos)
 	}
-	if err := a.archives.Shared.TXLog.Sync(ctx); err != nil {
+	if err := a.archives.TXLog.Sync(ctx); err != nil {
 		return pos, err
 	}
 	r.Barrier.MarkDurable(a.archives.Cluster.Self(), map[string]walstream.Position{db: pos})
@@ -173,7 +173,7 @@ func (a *Archives) report(reports *fanout.Reports, db string, index int) archive
 	}
 	r, err := reports.Decode(raw, index)
 	if err != nil {
-		a.Shared.Logger.Error("cannot read archive progress", "database", db, "error", err)
+		a.Logger.Error("cannot read archive progress", "database", db, "error", err)
 	}
 	decoded.Store(db, &decodedReport{r, raw})
 	return r

@@ -6,12 +6,11 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/node/internal/metrics"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 // Deleting expired objects does not advance the time of the last successful write.
 func TestDeleteIsNoWrite(t *testing.T) {
-	a := &Archives{Roles: &role.Roles{Metrics: metrics.New(metrics.Sources{})}}
+	a := &Archives{Node: Node{Metrics: metrics.New(metrics.Sources{})}}
 	a.recordEvent(archiver.Event{Database: "app", Kind: archiver.KindSegment, Time: time.Unix(1, 0)})
 	a.recordEvent(archiver.Event{Database: "app", Kind: archiver.KindDelete, Time: time.Unix(2, 0)})
 	if got := a.Metrics.Database("app").ArchivedAt.Value(); got != 1 {

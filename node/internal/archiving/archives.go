@@ -7,21 +7,17 @@ import (
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/store/sealed"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
-	"github.com/lsnode/lsnode/node/internal/settings"
 )
 
 // Archives is one node's access to all destinations of the cluster's archive. It is safe for concurrent
 // use.
 type Archives struct {
-	*role.Roles
+	Node
 	// Config is the node's configuration, with the destinations and recipients that it inherits from the cluster.
 	Config         *config.Config
 	inherited      bool         // the destinations are not in this node's flags
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted, or keyErr is set
 	keyErr         error        // why this node has no keys for the inherited recipients
-
-	Stores Stores // nil except in tests
 
 	// EpochFloor is the highest epoch floor that this node knows. A cluster that started below the floor may
 	// not write to the archive. A restore from the archive raises the floor to lock out nodes that predate the
@@ -31,7 +27,6 @@ type Archives struct {
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
-	settings     *settings.Exchange
 	destinations []*destination
 	testRestores *TestRestoreRunner
 	tasks        taskWriter
@@ -50,8 +45,8 @@ type Archives struct {
 }
 
 // NewArchives returns an Archives for the configured destinations. It does not contact them.
-func NewArchives(r *role.Roles, c *config.Config, encryptionKeys *sealed.Keys, s *settings.Exchange) *Archives {
-	a := &Archives{Roles: r, Config: c, settings: s, encryptionKeys: encryptionKeys, startedAt: time.Now()}
+func NewArchives(n Node, c *config.Config, encryptionKeys *sealed.Keys) *Archives {
+	a := &Archives{Node: n, Config: c, encryptionKeys: encryptionKeys, startedAt: time.Now()}
 	a.destinations, a.testRestores = a.newDestinations(), NewTestRestoreRunner(a.testRestoreLocally, isArchiveDamage)
 	a.accesses = make([]atomic.Pointer[access], len(a.destinations))
 	return a

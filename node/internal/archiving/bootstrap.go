@@ -14,28 +14,29 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // Bootstrap starts a new cluster with this node as its only member.
 type Bootstrap struct {
-	*role.Roles
+	Node
 	archives *Archives
+	catalog  *catalog.Set
 }
 
-// NewBootstrap returns a Bootstrap for this node.
-func NewBootstrap(r *role.Roles, a *Archives) *Bootstrap {
-	return &Bootstrap{Roles: r, archives: a}
+// NewBootstrap returns a Bootstrap that restores from a into the given databases.
+func NewBootstrap(a *Archives, databases *catalog.Set) *Bootstrap {
+	return &Bootstrap{Node: a.Node, archives: a, catalog: databases}
 }
 
 // createCluster creates a one-node cluster, either empty or restored from the archive. It fails if there is
 // nothing to replicate: no configured database, no watched directory and no database in the archive. That
 // keeps a node from forming a cluster of its own when the operator meant it to join one.
 func (b *Bootstrap) createCluster(ctx context.Context) error {
-	if err := b.Databases.Registry.Scan(); err != nil {
+	if err := b.catalog.Registry.Scan(); err != nil {
 		return err
 	}
 	origin, err := b.Origin(ctx)
@@ -45,7 +46,7 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 	if err := b.Config.CheckBootstrap(len(origin.Databases)+len(origin.Unregistered) > 0); err != nil {
 		return err
 	}
-	for name, path := range b.Databases.Registry.Local() {
+	for name, path := range b.catalog.Registry.Local() {
 		if slices.Contains(origin.Databases, name) || slices.Contains(origin.Unregistered, name) || !origin.Deleted[name].IsZero() {
 			continue
 		}
@@ -71,7 +72,7 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		return cluster.Origin{}, err
 	}
 	ownership, err := FindOwnership(ctx, OwnershipOptions{URLs: b.Config.Archives(),
-		Open: b.archives.OpenStore, Key: token.ArchiveKey(), Adopt: b.Config.Adopt, Gone: b.isGone, Logger: b.Shared.Logger})
+		Open: b.archives.OpenStore, Key: token.ArchiveKey(), Adopt: b.Config.Adopt, Gone: b.isGone, Logger: b.Logger})
 	if err != nil {
 		return cluster.Origin{}, err
 	}

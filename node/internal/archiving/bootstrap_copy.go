@@ -50,7 +50,7 @@ func (r *bootstrapRestore) warnOfNestedCopy(ctx context.Context, at restore.Plac
 		}
 		var record struct{ Cluster string }
 		if json.NewDecoder(body).Decode(&record) == nil && record.Cluster == cluster {
-			r.bootstrap.Shared.Logger.Warn("the archive contains another copy of itself, which is not restored; "+
+			r.bootstrap.Logger.Warn("the archive contains another copy of itself, which is not restored; "+
 				"if this is a repeated rehearsal, it has the earlier rehearsal's data; copy the archive to an empty place",
 				"archive", st.URL(), "directory", o.Key)
 		}

@@ -77,7 +77,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 		return ctx.Err()
 	})
 	if err == nil {
-		b.Shared.Logger.Warn("no member of the archive's cluster responds; bootstrapping the cluster from the archive on this node",
+		b.Logger.Warn("no member of the archive's cluster responds; bootstrapping the cluster from the archive on this node",
 			"archive", ownership.URLs(), "cluster", ownership.Cluster, "members", ownership.Owned[0].Owner.Places())
 	}
 	return err
@@ -126,7 +126,7 @@ func (a *Archives) probeMembers(ctx context.Context, own owner.Owner, token secu
 				return
 			}
 			hidden = hidden || err != nil && !errors.Is(err, syscall.ECONNREFUSED) && m.Address != a.Cluster.Address()
-			a.Shared.Logger.Info("a member of the archive's cluster does not respond", "node", m.Name, "address", m.Address,
+			a.Logger.Info("a member of the archive's cluster does not respond", "node", m.Name, "address", m.Address,
 				"cluster", id, "error", err)
 		})
 	}
@@ -161,7 +161,7 @@ func (b *Bootstrap) isGone(ctx context.Context, o owner.Owner) bool {
 func (b *Bootstrap) Run(ctx context.Context) error {
 	err := b.createCluster(ctx)
 	if err == nil && b.Config.Token != "" && b.Config.Archive == "" && b.Config.Expect == 0 {
-		b.Shared.Logger.Warn("bootstrapping a new cluster with the provided token; " +
+		b.Logger.Warn("bootstrapping a new cluster with the provided token; " +
 			"no peers are known, so this node cannot check whether a cluster with that token is already running; " +
 			"if one is, stop this node, empty its data directory, and start it with lsnode join --peers HOST:PORT")
 	}
@@ -169,11 +169,11 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 	if !errors.As(err, &alive) || !b.Config.OrJoin {
 		return err
 	}
-	b.Shared.Logger.Info("the archive's cluster is running; joining it", "cluster", alive.Cluster,
+	b.Logger.Info("the archive's cluster is running; joining it", "cluster", alive.Cluster,
 		"peers", alive.Members)
-	b.Databases.CreatePlaceholders()
+	b.catalog.CreatePlaceholders()
 	if err := b.Cluster.Join(ctx, alive.Members); err != nil {
-		b.Databases.RemovePlaceholders()
+		b.catalog.RemovePlaceholders()
 		return err
 	}
 	return nil

@@ -42,7 +42,7 @@ type plannedRestore struct {
 func (r *bootstrapRestore) files() map[string]string {
 	files := map[string]string{}
 	for _, b := range r.planned {
-		files[b.d.Name] = r.bootstrap.Databases.FileName(b.d.Name)
+		files[b.d.Name] = r.bootstrap.catalog.FileName(b.d.Name)
 	}
 	return files
 }
@@ -71,7 +71,7 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	r.archived = names
 	for _, name := range r.bootstrap.Config.SkipDatabases {
 		if !slices.Contains(names, name) {
-			r.bootstrap.Shared.Logger.Warn("--skip-database names a database that is not in the archive", "database", name)
+			r.bootstrap.Logger.Warn("--skip-database names a database that is not in the archive", "database", name)
 		}
 	}
 	if err := r.planDatabases(ctx, names); err != nil {
@@ -87,7 +87,7 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 // planDatabases plans each database separately, merges the results in order, and returns the errors of all.
 func (r *bootstrapRestore) planDatabases(ctx context.Context, names []string) error {
 	parts, errs := make([]bootstrapRestore, len(names)), make([]error, len(names))
-	err := recoverEach(ctx, r.bootstrap.Shared.Logger, "finding restore points", make([]int64, len(names)), func(i int) error {
+	err := recoverEach(ctx, r.bootstrap.Logger, "finding restore points", make([]int64, len(names)), func(i int) error {
 		parts[i] = bootstrapRestore{bootstrap: r.bootstrap, sources: r.sources, deleted: map[string]walstream.Position{}}
 		if err := parts[i].planDatabase(ctx, names[i]); err != nil {
 			errs[i] = fmt.Errorf("restore database %s: %w", names[i], err)
@@ -147,7 +147,7 @@ func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string) boo
 // findPoint returns the point to which a database is restored. It returns nil if the database is left out: if it was
 // unregistered or deleted, if the operator skips it, or if the archive has nothing of it except perhaps a manifest.
 func (r *bootstrapRestore) findPoint(ctx context.Context, name string, in archivedName) (*restore.Point, error) {
-	log := r.bootstrap.Shared.Logger.With("database", name)
+	log := r.bootstrap.Logger.With("database", name)
 	if slices.Contains(r.bootstrap.Config.SkipDatabases, name) {
 		log.Warn("not restoring a database because of --skip-database; it counts as unregistered and stays in the archive")
 		r.unregistered = append(r.unregistered, name)
@@ -222,10 +222,10 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	if _, err := r.bootstrap.Databases.Registry.AssignPath(name, fileName); err != nil {
+	if _, err := r.bootstrap.catalog.Registry.AssignPath(name, fileName); err != nil {
 		return err
 	}
-	d, err := r.bootstrap.Databases.Get(name)
+	d, err := r.bootstrap.catalog.Get(name)
 	if err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 		return err
 	}
 	if action == keepDownload {
-		r.bootstrap.Shared.Logger.Info("database was already restored", "database", name, "path", d.Path, "position", p.Position)
+		r.bootstrap.Logger.Info("database was already restored", "database", name, "path", d.Path, "position", p.Position)
 	}
 	r.planned = append(r.planned, plannedRestore{d: d, point: p, action: action})
 	return nil
@@ -247,7 +247,7 @@ func (r *bootstrapRestore) restore(ctx context.Context) error {
 	for i, b := range pending {
 		sizes[i] = b.point.Plan.Bytes()
 	}
-	return recoverEach(ctx, r.bootstrap.Shared.Logger, "restoring databases", sizes, func(i int) error {
+	return recoverEach(ctx, r.bootstrap.Logger, "restoring databases", sizes, func(i int) error {
 		b := pending[i]
 		if err := r.restoreDatabase(ctx, b); err != nil {
 			if archiver.Unusable(err) {
@@ -272,7 +272,7 @@ func (r *bootstrapRestore) restoreDatabase(ctx context.Context, b plannedRestore
 // checkUnchanged returns an error if a segment was added after a restore point was chosen. A cluster behind a firewall
 // may have been idle until the download, which can take hours. One of several destinations may fail to respond.
 func (r *bootstrapRestore) checkUnchanged(ctx context.Context) error {
-	return recoverEach(ctx, r.bootstrap.Shared.Logger, "checking for new commits", make([]int64, len(r.planned)), func(i int) error {
+	return recoverEach(ctx, r.bootstrap.Logger, "checking for new commits", make([]int64, len(r.planned)), func(i int) error {
 		p, listing := r.planned[i].point, ctx
 		if len(r.sources) > 1 {
 			var cancel context.CancelFunc

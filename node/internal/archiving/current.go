@@ -10,7 +10,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/store/sealed"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/internal/settings"
 	"github.com/lsnode/lsnode/walstream/notify"
 )
@@ -19,10 +18,9 @@ import (
 // cluster change (package settings). An epoch is archived with one set of destinations and keys, so a primary keeps
 // its Archives until its term ends. Current is safe for concurrent use.
 type Current struct {
-	roles    *role.Roles
+	node     Node
 	settings *settings.Exchange
 	ownKeys  *sealed.Keys // from this node's flags; may be nil
-	stores   Stores
 
 	archives atomic.Pointer[Archives]
 	replaced notify.Notifier
@@ -31,9 +29,9 @@ type Current struct {
 	pinned bool // guarded by mu
 }
 
-// NewCurrent returns the Current of a node. The keys and the stores may be nil.
-func NewCurrent(r *role.Roles, keys *sealed.Keys, s *settings.Exchange, stores Stores) *Current {
-	c := &Current{roles: r, settings: s, ownKeys: keys, stores: stores}
+// NewCurrent returns the Current of a node. The keys may be nil.
+func NewCurrent(n Node, keys *sealed.Keys, s *settings.Exchange) *Current {
+	c := &Current{node: n, settings: s, ownKeys: keys}
 	c.update()
 	return c
 }
@@ -75,13 +73,13 @@ func (c *Current) updateLocked() {
 	if c.pinned || old != nil && wanted.Configures(old.Config) {
 		return
 	}
-	cfg, keys, log := wanted.Apply(*c.roles.Config), c.ownKeys, c.roles.Shared.Logger
+	cfg, keys, log := wanted.Apply(*c.node.Config), c.ownKeys, c.node.Logger
 	var keyErr error
 	if keys == nil && len(wanted.Recipients) > 0 {
 		keys, keyErr = inheritedKeys(wanted, cfg.ArchiveIdentities)
 	}
-	a := NewArchives(c.roles, &cfg, keys, c.settings)
-	a.Stores, a.inherited, a.keyErr = c.stores, wanted.From != "", keyErr
+	a := NewArchives(c.node, &cfg, keys)
+	a.inherited, a.keyErr = wanted.From != "", keyErr
 	if old != nil {
 		a.policy.Store(old.policy.Load())
 	}
@@ -89,7 +87,7 @@ func (c *Current) updateLocked() {
 	c.settings.UseArchive(wanted, a.WriteError)
 	c.replaced.Notify()
 	switch {
-	case !wanted.Configures(c.roles.Config):
+	case !wanted.Configures(c.node.Config):
 		log.Info("using the cluster's archive settings", "archive", wanted.URLs, "encrypted", len(wanted.Recipients) > 0)
 	case old != nil && cfg.Archive == "":
 		log.Warn("backups are off, because no node has --archive any more")
@@ -117,7 +115,7 @@ func inheritedKeys(wanted settings.Archive, identities []string) (*sealed.Keys, 
 // checkEncrypts returns an error if this node would write in plain text although the cluster encrypts. That is the
 // case for a primary that was down when encryption was enabled.
 func (a *Archives) checkEncrypts() error {
-	if a.encryptionKeys == nil && a.keyErr == nil && len(a.settings.Archive().Recipients) > 0 {
+	if a.encryptionKeys == nil && a.keyErr == nil && len(a.Settings.Archive().Recipients) > 0 {
 		return errors.New("the cluster has started to encrypt its archive; archiving continues with the next primary")
 	}
 	return nil

@@ -6,9 +6,10 @@
 //   - [Bootstrap] starts a one-node cluster, either empty or restored from the archive. If the archive comes
 //     from an earlier cluster, that cluster must be down. The flag --adopt-archive skips this check.
 //   - [claimant.judge] decides whether a running cluster may write to a destination.
-//   - [Rollbacks] restores an earlier state of a database from the archive and writes it over the current state
-//     as one transaction.
+//   - [Archives.RollBack] restores an earlier state of a database from the archive and writes it over the current
+//     state as one transaction.
 //
+// [Node] lists what the package needs from the rest of the node, so its rules can be tested without a cluster.
 // The formats, uploads and restores are implemented in the top-level archive packages, not here.
 //
 // # Test restores

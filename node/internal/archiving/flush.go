@@ -24,7 +24,7 @@ import (
 // WithArchiver fails if this node is not the primary, has no archive, or cannot read the database's commits.
 func (a *Archives) WithArchiver(ctx context.Context, op, name string,
 	do func(context.Context, *fanout.Archiver) error) error {
-	r, err := a.Roles.Serving(ctx)
+	r, err := a.Role.Serving(ctx)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s %s: %w", op, name, err)
@@ -87,7 +87,7 @@ func (a *Archives) Archived(ctx context.Context, name string) error {
 func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), max(finalFlushTimeout, left))
 	defer cancel()
-	r := a.Roles.Session()
+	r := a.Role.Session()
 	if err := a.Flush(ctx); err != nil || r == nil || r.Archiver == nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 
 // Flush uploads the primary's last commits. The error names the databases whose last commits reached no destination.
 func (a *Archives) Flush(ctx context.Context) error {
-	r := a.Roles.Session()
+	r := a.Role.Session()
 	if r == nil || r.Archiver == nil {
 		return nil
 	}
@@ -122,12 +122,12 @@ func (a *Archives) Flush(ctx context.Context) error {
 			// error.
 			_, _ = d.Flush(ctx)
 			if len(all) > maxFinalChecks &&
-				recordedAsArchived(r.Archiver.Status(d.Name), a.Shared.TXLog.Last(d.Name), d.SchemaRenewal.Load()) {
+				recordedAsArchived(r.Archiver.Status(d.Name), a.TXLog.Last(d.Name), d.SchemaRenewal.Load()) {
 				return nil
 			}
 			lacking, err := r.Archiver.FlushAll(ctx, othersCtx, d.Name)
 			for _, why := range lacking {
-				a.Shared.Logger.Warn("an archive destination lacks the last commits, which another destination has; "+
+				a.Logger.Warn("an archive destination lacks the last commits, which another destination has; "+
 					"it catches up when a node is primary again",
 					"database", d.Name, "reason", why)
 			}
@@ -157,7 +157,7 @@ func (a *Archives) Unarchived(r *role.Session) (names []string) {
 	}
 	reports := a.reports()
 	for _, name := range a.Cluster.State().Databases {
-		d, last := a.Databases.Known(name), a.Shared.TXLog.Last(name)
+		d, last := a.Databases.Known(name), a.TXLog.Last(name)
 		if d == nil || last.IsZero() || d.Progress.State() == api.StateRefused {
 			continue
 		}

@@ -82,7 +82,7 @@ func (s *destination) initialize(ctx context.Context, to *archiver.Archiver) err
 		}
 		s.replaced.Store(true)
 		s.archives.tasks.replaced.Notify()
-		s.archives.Shared.Logger.Warn("started a new archive on an empty disk; earlier restore points are not on it",
+		s.archives.Logger.Warn("started a new archive on an empty disk; earlier restore points are not on it",
 			"archive", s.url)
 		return nil
 	})

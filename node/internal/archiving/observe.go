@@ -41,7 +41,7 @@ func (s *destination) observe(ctx context.Context) {
 		} else if err = s.markIfOwned(ctx, st); err == nil {
 			return
 		}
-		s.archives.Shared.Logger.Debug("the archive is not at this destination yet", "archive", s.url, "reason", err)
+		s.archives.Logger.Debug("the archive is not at this destination yet", "archive", s.url, "reason", err)
 		if store.Pause(ctx, retry.Next()) != nil {
 			return
 		}

@@ -38,7 +38,7 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			text := err.Error()
 			a.proofErr.Store(&text)
-			a.Shared.Logger.Warn("cannot renew the archive's ownership proof for the cluster's new token", "error", err,
+			a.Logger.Warn("cannot renew the archive's ownership proof for the cluster's new token", "error", err,
 				"retry_in", proofRetryInterval)
 		}
 		tick := aligned.After(proofRetryInterval)
@@ -67,7 +67,7 @@ var errSuperseded = errors.New("this node is no longer primary, or the token rot
 // the archive.
 func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	r := a.Cluster.State().Rotation()
-	if r == nil || !r.WaitsForArchive() || a.Roles.Current() != cluster.RolePrimary {
+	if r == nil || !r.WaitsForArchive() || a.Role.Current() != cluster.RolePrimary {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
@@ -82,7 +82,7 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	if err := errors.Join(errs...); err != nil || !all {
 		return err
 	}
-	return a.Cluster.Keys.ConfirmArchive(ctx, r)
+	return a.ConfirmRotation(ctx, r)
 }
 
 // renewProof updates the record that says which cluster tokens prove ownership of one archive destination.
@@ -115,7 +115,7 @@ func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, dest *dest
 	}
 	checkCurrent := func() error {
 		now := a.Cluster.State().Rotation()
-		if now == nil || now.To != r.To || now.Phase != r.Phase || a.Roles.Current() != cluster.RolePrimary {
+		if now == nil || now.To != r.To || now.Phase != r.Phase || a.Role.Current() != cluster.RolePrimary {
 			return errSuperseded
 		}
 		return nil

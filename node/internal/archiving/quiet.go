@@ -62,7 +62,7 @@ func (a *Archives) checkQuiet(ctx context.Context, st store.Store, o owner.Owner
 	}
 	// The record's own time covers a primary that has only just started.
 	if wait := quietWait(append(times, o.Written), limit, time.Now()); wait > 0 {
-		a.Shared.Logger.Info("the archive was written recently; waiting to see whether uploads continue", "archive", st.URL(),
+		a.Logger.Info("the archive was written recently; waiting to see whether uploads continue", "archive", st.URL(),
 			"wait", wait.Round(time.Millisecond))
 		backoff.Sleep(ctx, wait)
 	}

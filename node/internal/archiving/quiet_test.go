@@ -10,14 +10,11 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 )
 
 func TestCheckQuietFailsOnlyWhileUploadsArrive(t *testing.T) {
-	a := &Archives{Roles: &role.Roles{}}
-	a.Shared = &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}
+	a := &Archives{Node: Node{Logger: slog.New(slog.DiscardHandler)}}
 	for _, every := range []time.Duration{time.Second, 20 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			st, done := store.NewMemory(nil), make(chan struct{})

@@ -25,7 +25,7 @@ func (a *Archives) applyAdoptFlag(ctx context.Context, dest *destination) {
 	_, err := os.Stat(marker)
 	switch used := err == nil; {
 	case used && a.Config.Adopt:
-		a.Shared.Logger.Warn("ignoring --adopt-archive, which the previous start also had; remove the flag; "+
+		a.Logger.Warn("ignoring --adopt-archive, which the previous start also had; remove the flag; "+
 			"to take the archive again, first start this node once without it", "archive", dest.url)
 	case used:
 		err = durable.Remove(marker)
@@ -35,7 +35,7 @@ func (a *Archives) applyAdoptFlag(ctx context.Context, dest *destination) {
 		return
 	}
 	if err != nil {
-		a.Shared.Logger.Warn("cannot record the use of --adopt-archive", "archive", dest.url, "error", err)
+		a.Logger.Warn("cannot record the use of --adopt-archive", "archive", dest.url, "error", err)
 	}
 }
 
@@ -44,14 +44,14 @@ func (a *Archives) applyAdoptFlag(ctx context.Context, dest *destination) {
 func (a *Archives) reclaim(ctx context.Context, dest *destination) bool {
 	for pause := reclaimPoll; store.Pause(ctx, pause) == nil; {
 		// Without a working primary, this node's state may be outdated.
-		if v := a.primaryVerdicts.Load(); a.Roles.Session() == nil && (v == nil || time.Since(v.at) > verdictTTL) {
+		if v := a.primaryVerdicts.Load(); a.Role.Session() == nil && (v == nil || time.Since(v.at) > verdictTTL) {
 			continue
 		}
 		err := a.reclaimOnce(ctx, dest)
 		if err == nil || ctx.Err() != nil {
 			return err == nil
 		}
-		a.Shared.Logger.Warn("cannot adopt the archive; retrying", "archive", dest.url, "error", err)
+		a.Logger.Warn("cannot adopt the archive; retrying", "archive", dest.url, "error", err)
 		pause = backoff.Double(pause, ownerRetryDelay, vouchRetry)
 	}
 	return false
@@ -70,10 +70,10 @@ func (a *Archives) reclaimOnce(ctx context.Context, dest *destination) error {
 	}
 	now := a.Cluster.State()
 	c := dest.claimant(now)
-	c.adopt, c.held = true, a.Roles.Session() == nil // another node may have been primary since before the takeover
+	c.adopt, c.held = true, a.Role.Session() == nil // another node may have been primary since before the takeover
 	r, err := dest.consult(ctx, st, c, o)
 	if r.refusal != "" {
-		a.Shared.Logger.Error("refusing --adopt-archive, because this cluster never wrote to the archive and would replace its backups",
+		a.Logger.Error("refusing --adopt-archive, because this cluster never wrote to the archive and would replace its backups",
 			"archive", dest.url, "reason", r.refusal, "remedy", unrelatedRemedy)
 	}
 	if err != nil || !r.take {
@@ -92,9 +92,9 @@ func (a *Archives) reclaimOnce(ctx context.Context, dest *destination) error {
 	if err := o.Replace(ctx, st, next, a.Keys()...); err != nil {
 		return err
 	}
-	a.Shared.Logger.Warn("took over an archive; its previous cluster can no longer write to it; remove --adopt-archive now",
+	a.Logger.Warn("took over an archive; its previous cluster can no longer write to it; remove --adopt-archive now",
 		"archive", dest.url, "of", o.Cluster, "members", o.Places())
-	if a.Roles.Session() != nil {
+	if a.Role.Session() != nil {
 		_, _ = dest.writableStore(ctx) // ends the term without waiting for the archiver's next attempt
 	}
 	return nil

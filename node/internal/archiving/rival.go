@@ -97,7 +97,7 @@ func (s *destination) admitLocked(ctx context.Context, o owner.Owner, now *state
 		return nil
 	}
 	// A lease that is valid after the record was read shows that no successor has written the record.
-	if term := a.Roles.Session(); term == nil || uint64(term.Epoch) != epoch || !term.Valid() {
+	if term := a.Role.Session(); term == nil || uint64(term.Epoch) != epoch || !term.Valid() {
 		return fmt.Errorf("claim archive %s: %w", s.url, dbfile.ErrDeposed)
 	}
 	if r.refusal != "" && c.judge(o, nil).survey {
@@ -131,7 +131,7 @@ func (s *destination) admitLocked(ctx context.Context, o owner.Owner, now *state
 		// The next primary replaces the abandoned history's record of migrations only if it has one of its own.
 		if len(now.TaskHistory().Tasks) == 0 {
 			if err := s.store.Delete(ctx, layout.TasksKey); err != nil {
-				a.Shared.Logger.Warn("cannot delete the abandoned record of lsnode once", "archive", s.url, "error", err)
+				a.Logger.Warn("cannot delete the abandoned record of lsnode once", "archive", s.url, "error", err)
 			}
 		}
 	}
@@ -143,8 +143,8 @@ func (s *destination) admitLocked(ctx context.Context, o owner.Owner, now *state
 
 // announce reports that the history in an archive starts anew, as a warning and as an event.
 func (a *Archives) announce(message, url string, args ...any) {
-	a.Shared.Logger.Warn(message, append([]any{"archive", url}, args...)...)
-	a.Shared.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeBegun, Reason: url + ": " + message})
+	a.Logger.Warn(message, append([]any{"archive", url}, args...)...)
+	a.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeBegun, Reason: url + ": " + message})
 }
 
 // checkMembersDown returns an error if a member that o lists responds, unless it is one of the claimant's.
@@ -154,7 +154,7 @@ func (a *Archives) checkMembersDown(ctx context.Context, c claimant, o owner.Own
 		// A host with several addresses may now advertise another one. A copy of a member has its node ID too, so
 		// compare the processes.
 		life := a.lifeAt(ctx, address)
-		if life == "" || life != a.Cluster.Life &&
+		if life == "" || life != a.ProcessID &&
 			!slices.ContainsFunc(c.peers, func(peer string) bool { return a.lifeAt(ctx, peer) == life }) {
 			return fmt.Errorf("the cluster that uses it is running at %s; stop that cluster", address)
 		}
@@ -217,7 +217,7 @@ func (a *Archives) recordStop(ctx context.Context) {
 				err = o.Replace(ctx, st, next)
 			}
 			if err != nil {
-				a.Shared.Logger.Debug("cannot record the shutdown in the archive", "archive", dest.url, "error", err)
+				a.Logger.Debug("cannot record the shutdown in the archive", "archive", dest.url, "error", err)
 			}
 		})
 	}

@@ -19,19 +19,6 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Rollbacks rolls databases back to earlier points in the archive.
-type Rollbacks struct {
-	*role.Roles
-	archives *Archives
-	sync     func(ctx context.Context, database string) (api.Synced, error)
-}
-
-// NewRollbacks returns a Rollbacks. The sync function must block until a database's commits are durable on a
-// quorum.
-func NewRollbacks(r *role.Roles, a *Archives, sync func(context.Context, string) (api.Synced, error)) *Rollbacks {
-	return &Rollbacks{Roles: r, archives: a, sync: sync}
-}
-
 const (
 	// rollbackHoldTimeout limits how long a rollback blocks writers while it records a restore point for
 	// undoing the rollback. It is short because an application's busy timeout may be only one second.
@@ -64,31 +51,33 @@ type rollback struct {
 	archives *Archives
 }
 
-// Run rolls the named database back to a restore point in the archive. It restores the earlier content to a
+// RollBack rolls the named database back to a restore point in the archive. It restores the earlier content to a
 // temporary file, and compares that file with the live database while writers are blocked. It then writes the
 // differing pages to the live database. Page 1 is always written, so that connections reload the schema.
 //
-// If preview is true, Run only reports the restore point.
-func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview bool) (result api.RolledBack, err error) {
+// If preview is true, RollBack only reports the restore point. The sync function must block until a database's
+// commits are durable on a quorum.
+func (a *Archives) RollBack(ctx context.Context, name string, to api.Point, preview bool,
+	sync func(context.Context, string) (api.Synced, error)) (result api.RolledBack, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("roll back %s: %w", name, err)
 		}
 	}()
-	r, err := b.prepare(ctx, name, to)
+	r, err := a.prepare(ctx, name, to)
 	if err != nil {
 		return result, err
 	}
-	now := b.Shared.TXLog.Last(name)
+	now := a.TXLog.Last(name)
 	result = r.describe(now.TXID)
 	if r.point.Position.TXID >= now.TXID {
 		return result, fmt.Errorf("%w: the database is at commit %d, and the selected restore point, commit %d, is not earlier",
 			api.ErrRefused, uint64(now.TXID), uint64(r.point.Position.TXID))
 	}
-	record := newRollbackRecord(b.archives, name, now.TXID, r.point.Position.TXID)
+	record := newRollbackRecord(a, name, now.TXID, r.point.Position.TXID)
 	if preview {
 		_, obstacle := record.needed(ctx)
-		return withTasks(result, b.Cluster.State(), r.point.Position.TXID, obstacle), nil
+		return withTasks(result, a.Cluster.State(), r.point.Position.TXID, obstacle), nil
 	}
 	if !r.d.RollbackMu.TryLock() {
 		return result, fmt.Errorf("%w: another rollback of this database is in progress", api.ErrRefused)
@@ -96,7 +85,7 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	defer r.d.RollbackMu.Unlock()
 	ctx, cancel := r.term.Within(ctx)
 	defer cancel()
-	tasks := b.Cluster.State()
+	tasks := a.Cluster.State()
 	if err := record.begin(ctx); err != nil {
 		return result, errors.Join(err, record.cancel(ctx))
 	}
@@ -111,7 +100,7 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	// fails, r.run falls back to a restore point from another destination.
 	result = r.describe(before.TXID)
 	result.TXID, result.Pages = (before.TXID + 1).String(), pages
-	synced, err := b.sync(ctx, name)
+	synced, err := sync(ctx, name)
 	if err != nil {
 		return result, fmt.Errorf("applied on this node, but not confirmed by a majority: %w", err)
 	}
@@ -146,12 +135,12 @@ func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 }
 
 // prepare checks that the database can be rolled back and finds the restore point.
-func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*rollback, error) {
-	r, err := b.Roles.Serving(ctx)
+func (a *Archives) prepare(ctx context.Context, name string, to api.Point) (*rollback, error) {
+	r, err := a.Role.Serving(ctx)
 	if err != nil {
 		return nil, err
 	}
-	d := b.Databases.Known(name)
+	d := a.Databases.Known(name)
 	if d == nil {
 		return nil, api.ErrUnknownDatabase
 	}
@@ -159,7 +148,7 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 		return nil, fmt.Errorf("%w: this node has no archive to restore from; start it with --archive URL",
 			api.ErrRefused)
 	}
-	if err := b.Shared.Clock.CheckHost(); err != nil && !to.Time.IsZero() {
+	if err := a.Clock.CheckHost(); err != nil && !to.Time.IsZero() {
 		return nil, fmt.Errorf("%w: the requested time is unreliable: %w; correct the clock, or specify a commit with --txid",
 			api.ErrRefused, err)
 	}
@@ -169,14 +158,14 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 	if err := r.Archiver.Flush(ctx, name); err != nil { // make the latest commits available as restore points
 		return nil, err
 	}
-	target := restore.Target{TXID: to.TXID, Time: to.Time, Before: to.Before, After: b.Cluster.State().Deleted[name]}
-	p, failures, err := b.archives.search(ctx, b.archives.RestoreSources(), name, target, restore.ShortPatience)
-	back := &rollback{d: d, term: r, point: p, target: target, exact: to.Exact, failures: failures, archives: b.archives}
+	target := restore.Target{TXID: to.TXID, Time: to.Time, Before: to.Before, After: a.Cluster.State().Deleted[name]}
+	p, failures, err := a.search(ctx, a.RestoreSources(), name, target, restore.ShortPatience)
+	back := &rollback{d: d, term: r, point: p, target: target, exact: to.Exact, failures: failures, archives: a}
 	if err == nil {
 		err = back.checkExact(p)
 	}
 	if errors.Is(err, restore.ErrTooLate) {
-		err = fmt.Errorf("%w: the database is at commit %d: %w", api.ErrRefused, uint64(b.Shared.TXLog.Last(name).TXID), err)
+		err = fmt.Errorf("%w: the database is at commit %d: %w", api.ErrRefused, uint64(a.TXLog.Last(name).TXID), err)
 	}
 	if errors.Is(err, restore.ErrTooEarly) || errors.Is(err, restore.ErrBetween) || errors.Is(err, restore.ErrNoDatabase) {
 		err = fmt.Errorf("%w: %w", api.ErrRefused, err)

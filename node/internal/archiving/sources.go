@@ -37,7 +37,7 @@ func (a *archiverNode) OpenWatched(ctx context.Context, db string) (*archiver.So
 			return s.ReadPage(no, dst)
 		},
 	}
-	if last, ok := a.archives.Shared.TXLog.LastHeader(db); ok && last.Post == s.Position {
+	if last, ok := a.archives.TXLog.LastHeader(db); ok && last.Post == s.Position {
 		src.Time = last.Time
 	}
 	return src, s.Observe, nil
@@ -64,7 +64,7 @@ func (a *archiverNode) ReadCurrent(ctx context.Context, db string, after walstre
 	d.Counts.ArchivePages.Add(float64(count))
 	// The view may include commits that are not logged yet.
 	if until, err = d.Flush(ctx); err == nil {
-		written, err = a.archives.Shared.TXLog.Written(db, after, until)
+		written, err = a.archives.TXLog.Written(db, after, until)
 	}
 	return count, written, until, err
 }
@@ -77,7 +77,7 @@ const peerStall = 5 * time.Second
 func (a *archiverNode) PeerLogs(ctx context.Context, db string,
 	after walstream.Position) iter.Seq[iter.Seq2[*walstream.Txn, error]] {
 	return func(yield func(iter.Seq2[*walstream.Txn, error]) bool) {
-		cluster, start := a.archives.Cluster, a.archives.Shared.TXLog.First(db)
+		cluster, start := a.archives.Cluster, a.archives.TXLog.First(db)
 		// The archiver may know only the epoch of the folder. A log needs the epoch in which the position occurred.
 		for _, s := range slices.Backward(cluster.State().Line().Segments(db)) {
 			if s.To >= after.TXID {
@@ -89,7 +89,7 @@ func (a *archiverNode) PeerLogs(ctx context.Context, db string,
 			if m.ID == cluster.Self() || !cluster.Alive(m.ID) {
 				continue
 			}
-			client := pull.NewClient(pull.ClientConfig{Dial: a.archives.PullDialer(m.ID), Stall: peerStall})
+			client := pull.NewClient(pull.ClientConfig{Dial: a.archives.Role.PullDialer(m.ID), Stall: peerStall})
 			if !yield(pullBetween(ctx, client, db, after, start)) {
 				return
 			}

@@ -31,7 +31,7 @@ func (a *Archives) Status(now time.Time) api.Archive {
 
 // destinationStatus describes each destination.
 func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
-	session := a.Roles.Session()
+	session := a.Role.Session()
 	if session == nil || session.Archiver == nil {
 		return a.reportedStatus(session != nil, now)
 	}
@@ -44,7 +44,7 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 	}
 	interval := a.Policy().Segment
 	for _, d := range databases {
-		empty := a.Shared.TXLog.Last(d.Name).TXID == 0
+		empty := a.TXLog.Last(d.Name).TXID == 0
 		for i, s := range session.Archiver.Status(d.Name) {
 			db, state := primaryDatabaseStatus(d.Name, s, empty, interval, now)
 			AddDatabaseStatus(&places[i], db, state)
@@ -61,7 +61,7 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 // no database can be written is not known to work.
 func (a *Archives) noteNotCreated(places []api.ArchivePlace, databases []*database.Database) {
 	at := slices.IndexFunc(databases, func(d *database.Database) bool {
-		return d.Progress.NotCreated() && a.Databases.Registry.Explicit(d.Name)
+		return d.Progress.NotCreated() && a.Databases.Explicit(d.Name)
 	})
 	for i := range places {
 		if at < 0 || places[i].State != api.ArchiveOK {
@@ -114,7 +114,7 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 
 // endsWithOwnCommit reports whether the last logged transaction of a database comes from lsnode, not from the WAL.
 func (a *Archives) endsWithOwnCommit(name string) bool {
-	last, _ := a.Shared.TXLog.LastHeader(name)
+	last, _ := a.TXLog.LastHeader(name)
 	return last.Kind == walstream.KindPages && last.Place == (walstream.Place{})
 }
 
@@ -201,7 +201,7 @@ func (a *Archives) ArchivedTXIDs() func(db string) walstream.TXID {
 // uploaded returns the last commit that this primary has archived in a destination, or 0 on another node. The reports
 // in Raft are several seconds older.
 func (a *Archives) uploaded(db string, place int) walstream.TXID {
-	if session := a.Roles.Session(); session != nil && session.Archiver != nil {
+	if session := a.Role.Session(); session != nil && session.Archiver != nil {
 		return session.Archiver.At(place).Status(db).TXID
 	}
 	return 0
@@ -227,7 +227,7 @@ func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 		return
 	}
 	a.Metrics.EarlyDrops.Add(float64(d.To.TXID - from))
-	a.Shared.Logger.Warn("the log's size limit dropped unarchived commits, leaving a gap in point-in-time recovery; "+
+	a.Logger.Warn("the log's size limit dropped unarchived commits, leaving a gap in point-in-time recovery; "+
 		"raise --log-bytes, or free disk space",
 		"database", d.Database, "commits", uint64(d.To.TXID-from), "bound", a.Config.LogBytes)
 }

@@ -13,15 +13,10 @@ import (
 	opener "github.com/lsnode/lsnode/archive/store/open"
 )
 
-// Stores is implemented by a test's network that also provides the object stores.
-type Stores interface {
-	OpenStore(url string) (store.Store, error)
-}
-
 // OpenWith opens a destination with the given options.
 func (a *Archives) OpenWith(ctx context.Context, url string, options opener.Options) (store.Store, error) {
 	if a.Stores != nil {
-		return a.Stores.OpenStore(url)
+		return a.Stores(url)
 	}
 	if a.inherited { // the path may name another disk on this host, where no second archive must appear
 		options.Anchor = layout.ClusterKey
@@ -92,7 +87,7 @@ func (a *Archives) search(ctx context.Context, sources []restore.Place, name str
 	search := restore.Search{Timeout: timeout}
 	if len(sources) > 1 {
 		search.OnWait = func(url string) {
-			a.Shared.Logger.Info("waiting for an archive destination", "database", name, "archive", url)
+			a.Logger.Info("waiting for an archive destination", "database", name, "archive", url)
 		}
 	}
 	p, failures, err = search.Newest(ctx, sources, name, target)
@@ -110,7 +105,7 @@ func (a *Archives) ReadPoint(ctx context.Context, p *restore.Point, read func(*r
 }
 
 func (a *Archives) logUnusableDestination(name string, why error) {
-	a.Shared.Logger.Warn("cannot use an archive destination; using another one", "database", name, "reason", why)
+	a.Logger.Warn("cannot use an archive destination; using another one", "database", name, "reason", why)
 }
 
 // The recovery method describes the last "lsnode recover" that this node knows of. Callers compare the result

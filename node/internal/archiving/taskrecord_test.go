@@ -12,8 +12,6 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 func TestDeposedPrimaryCannotReplaceTaskRecord(t *testing.T) {
@@ -40,7 +38,7 @@ func TestRecoveryNeedsTaskRecordOfItsSource(t *testing.T) {
 	if err := errors.Join(err, writeTaskRecord(t.Context(), stores[1], taskRecord{Epoch: 1, Revision: 1})); err != nil {
 		t.Fatal(err)
 	}
-	b := &Bootstrap{Roles: &role.Roles{Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}}
+	b := &Bootstrap{Node: Node{Logger: slog.New(slog.DiscardHandler)}}
 	for i, want := range []error{errTaskRecordUnreadable, nil} {
 		r := &bootstrapRestore{bootstrap: b, sources: sources, planned: []plannedRestore{{point: &restore.Point{Store: stores[i]}}}}
 		if err := r.readTasks(t.Context()); !errors.Is(err, want) {

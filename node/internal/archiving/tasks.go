@@ -79,7 +79,7 @@ func (a *Archives) maintainTaskRecord(ctx context.Context, term *role.Session, d
 		if r := a.currentTasks(term.Epoch); r.Revision != tried && len(r.History.Tasks) > 0 {
 			err := a.writeTasks(ctx, dest, r)
 			if err != nil && delay == 0 && ctx.Err() == nil {
-				a.Shared.Logger.Warn("cannot archive the record of lsnode once; retrying", "archive", dest.url, "error", err)
+				a.Logger.Warn("cannot archive the record of lsnode once; retrying", "archive", dest.url, "error", err)
 			}
 			if tried = r.Revision; err != nil {
 				delay = backoff.Double(delay, time.Second/4, maxTaskRetryDelay)
@@ -123,7 +123,7 @@ func (a *Archives) writeTasks(ctx context.Context, dest *destination, r taskReco
 // returns an error if a destination lacks the history, which is then written in the background. It does nothing
 // unless this node is a primary with an archive.
 func (a *Archives) FlushTasks(ctx context.Context) error {
-	term := a.Roles.Session()
+	term := a.Role.Session()
 	if term == nil || term.Archiver == nil {
 		return nil
 	}
@@ -182,7 +182,7 @@ func (r *bootstrapRestore) readTasks(ctx context.Context) error {
 	if err == nil || ctx.Err() != nil || essential || len(errs) == len(r.sources) || unreadable && r.tasks.Epoch == 0 {
 		return err
 	}
-	r.bootstrap.Shared.Logger.Warn("relying on the other destinations for the record of lsnode once", "reason", err)
+	r.bootstrap.Logger.Warn("relying on the other destinations for the record of lsnode once", "reason", err)
 	return nil
 }
 
@@ -195,7 +195,7 @@ func (r *bootstrapRestore) restoresFrom(url string) bool {
 func (r *bootstrapRestore) taskHistory() state.TaskHistory {
 	restored := map[string]state.Position{}
 	for _, name := range r.names() {
-		restored[name] = r.bootstrap.Shared.TXLog.Last(name)
+		restored[name] = r.bootstrap.TXLog.Last(name)
 	}
 	leftOut := func(db string) bool { return slices.Contains(r.unregistered, db) || !r.deleted[db].IsZero() }
 	return r.tasks.History.Restored(restored, leftOut, r.tasks.Epoch < uint64(r.epoch))

@@ -30,7 +30,7 @@ func (a *Archives) testRestore(ctx context.Context, url, name string) (restore.R
 		return a.Cluster.Call(ctx, node, MethodTestRestore, q, answer)
 	}, q)
 	if errors.Is(err, ErrNoTestRestoreNode) {
-		a.Shared.Logger.Debug("running the test restore on the primary", "database", name, "reason", err)
+		a.Logger.Debug("running the test restore on the primary", "database", name, "reason", err)
 		return a.testRestoreLocally(ctx, q)
 	}
 	return r, err
@@ -39,7 +39,7 @@ func (a *Archives) testRestore(ctx context.Context, url, name string) (restore.R
 // testRestoreNodes returns the other live permanent nodes that store databases. The list is rotated by a hash of the
 // database name to spread the load.
 func (a *Archives) testRestoreNodes(name string) (all []string) {
-	if all = a.Roles.LivePermanentPeers(); len(all) == 0 {
+	if all = a.Role.LivePermanentPeers(); len(all) == 0 {
 		return nil
 	}
 	first := int(crc32.ChecksumIEEE([]byte(name)) % uint32(len(all)))

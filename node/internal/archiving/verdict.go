@@ -162,7 +162,7 @@ func (v *verdicts) forDestination(urls []string, index int, primary state.Primar
 
 // HandleVerdict serves [MethodVerdict].
 func (a *Archives) HandleVerdict(context.Context, string, []byte) (any, error) {
-	session := a.Roles.Session()
+	session := a.Role.Session()
 	if session == nil {
 		return nil, fmt.Errorf("report the state of the archive: %w", api.ErrNotPrimary)
 	}
@@ -213,7 +213,7 @@ func (a *Archives) pollVerdict(ctx context.Context, primary state.Primary) {
 	defer cancel()
 	v := verdicts{primary: primary, at: time.Now()}
 	if err := a.Cluster.Call(ctx, primary.Node, MethodVerdict, struct{}{}, &v); err != nil {
-		a.Shared.Logger.Debug("cannot get the state of the archive from the primary", "error", err)
+		a.Logger.Debug("cannot get the state of the archive from the primary", "error", err)
 		return
 	}
 	a.primaryVerdicts.Store(&v)

@@ -115,7 +115,7 @@ func (a *Archives) vouch(ctx context.Context, dest *destination) {
 		failures int
 	)
 	for backoff.Until(ctx, aligned.After(verdictPollInterval)) {
-		if a.Roles.Session() != nil {
+		if a.Role.Session() != nil {
 			dest.reading.Store(nil)
 			last = claim{}
 			continue
@@ -150,10 +150,10 @@ func (a *Archives) vouch(ctx context.Context, dest *destination) {
 			continue // the claim may be outdated, so read a newer one before reporting
 		}
 		if dest.reading.Store(now); now.mismatch() && !was.mismatch() {
-			a.Shared.Logger.Warn("this node's archive is not the one that the primary writes to; "+
+			a.Logger.Warn("this node's archive is not the one that the primary writes to; "+
 				"give all nodes the same --archive, and access to the same storage", "archive", dest.url, "reason", err)
 		} else if errors.Is(err, errUnwritable) && (was == nil || !errors.Is(was.err, errUnwritable)) {
-			a.Shared.Logger.Warn("give this node credentials that can write to the archive", "archive", dest.url, "error", err)
+			a.Logger.Warn("give this node credentials that can write to the archive", "archive", dest.url, "error", err)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func checkWritable(ctx context.Context, st store.Store) error {
 // known, and on a node that is primary or never will be.
 func (a *Archives) WriteError() string {
 	for _, dest := range a.destinations {
-		if r := dest.reading.Load(); a.mayLead() && a.Roles.Session() == nil && r != nil && r.err != nil {
+		if r := dest.reading.Load(); a.mayLead() && a.Role.Session() == nil && r != nil && r.err != nil {
 			return r.err.Error()
 		}
 	}

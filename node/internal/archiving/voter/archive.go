@@ -10,11 +10,12 @@ import (
 	opener "github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 )
 
 // Archive lets a cluster of two hosts keep a majority when one host fails. It does so by using the archive's
@@ -23,9 +24,10 @@ import (
 type Archive struct {
 	Config *config.Config
 
-	*role.Roles // nil until Start
-	archives    *archiving.Current
-	ready       chan struct{} // closed by Start
+	archiving.Node // zero until Start, like the next two fields
+	Cluster        Cluster
+	archives       *archiving.Current
+	ready          chan struct{} // closed by Start
 
 	mu    vtime.Mutex
 	store store.Store // nil until opened; guarded by mu
@@ -36,15 +38,30 @@ type Archive struct {
 
 var _ cluster.Archive = (*Archive)(nil)
 
+// Cluster is the part of [cluster.Cluster] that an [Archive] uses.
+type Cluster interface {
+	quorum.Caller
+	Self() string
+	State() *state.State
+	Alive(node string) bool
+	VotingHosts() []string
+	ArchiveVote() cluster.ArchiveVote
+	SetArchiveVotes(ctx context.Context, wanted bool) error
+	Held() archivevoter.Held
+	AwaitArchive(ctx, urgent context.Context) error
+	HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error)
+}
+
 // New returns an Archive. Its requests to the store block until [Archive.Start] is called.
 func New(c *config.Config) *Archive {
 	return &Archive{Config: c, ready: make(chan struct{})}
 }
 
-// Start completes initialization by supplying the dependencies that the node creates later. Any attempt to open
-// the object store blocks until Start is called.
-func (v *Archive) Start(r *role.Roles, a *archiving.Current) {
-	v.Roles, v.archives = r, a
+// Start supplies the dependencies that need an open cluster. New cannot take them: [cluster.Open] needs the Archive
+// because it starts Raft, and the archive's URL may be inherited from that cluster. Any attempt to open the object
+// store blocks until Start is called.
+func (v *Archive) Start(n archiving.Node, c Cluster, a *archiving.Current) {
+	v.Node, v.Cluster, v.archives = n, c, a
 	close(v.ready)
 }
 
@@ -109,12 +126,12 @@ func (v *Archive) Ready() error {
 	if err := config.MayVote(v.Place()); err != nil {
 		return err
 	}
-	r := v.Roles.Session()
+	r := v.Role.Session()
 	if r == nil || r.Archiver == nil {
 		return cluster.ErrNoPrimary
 	}
 	for _, name := range v.Cluster.State().Databases {
-		if !v.Shared.TXLog.Last(name).IsZero() && v.archivedPosition(r, name).IsZero() {
+		if !v.TXLog.Last(name).IsZero() && v.archivedPosition(r, name).IsZero() {
 			return fmt.Errorf("database %s is not in the archive yet", name)
 		}
 	}

@@ -46,19 +46,19 @@ func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstre
 		return err
 	}
 	if !*repair {
-		err := d.PullFrom(ctx, epoch, timeline, dial, pull.Since{Database: d.Name, After: v.Shared.TXLog.Last(d.Name),
+		err := d.PullFrom(ctx, epoch, timeline, dial, pull.Since{Database: d.Name, After: v.TXLog.Last(d.Name),
 			Until: target.Position})
 		if !errors.Is(err, txlog.ErrTruncated) && !errors.Is(err, txlog.ErrNotOnLine) {
 			return err
 		}
 	}
-	v.Shared.Logger.Info("fetching a database from the archive and the archive voter", "database", d.Name,
+	v.Logger.Info("fetching a database from the archive and the archive voter", "database", d.Name,
 		"position", target.Position)
 	if err := d.RestoreReplica(ctx, epoch, dial, timeline); err != nil {
 		return err
 	}
 	*repair = false
-	return d.PullFrom(ctx, epoch, timeline, dial, pull.Since{Database: d.Name, After: v.Shared.TXLog.Last(d.Name),
+	return d.PullFrom(ctx, epoch, timeline, dial, pull.Since{Database: d.Name, After: v.TXLog.Last(d.Name),
 		Until: target.Position})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -18,7 +19,7 @@ var errNotOpen = errors.New("the database is not writable yet")
 // snapshotTxn returns a full database as one transaction that writes every page.
 func (v *Archive) snapshotTxn(ctx context.Context, r *role.Session,
 	name string) (_ *walstream.Txn, done func() error, err error) {
-	d := v.Roles.Databases.Known(name)
+	d := v.Databases.Known(name)
 	if d == nil {
 		return nil, nil, errNotOpen
 	}
@@ -31,10 +32,10 @@ func (v *Archive) snapshotTxn(ctx context.Context, r *role.Session,
 	if err != nil {
 		return nil, nil, err
 	}
-	v.Shared.Logger.Info("sending a full snapshot to the archive voter because the log does not reach "+
+	v.Logger.Info("sending a full snapshot to the archive voter because the log does not reach "+
 		"back to the archived position",
 		"database", name, "position", snap.Position, "pages", snap.PageCount)
-	if err := v.awaitDurable(ctx, name, snap.Position); err != nil {
+	if err := awaitDurable(ctx, d.Database, snap.Position); err != nil {
 		return nil, nil, errors.Join(err, snap.Close())
 	}
 	h := walstream.Header{Database: name, Kind: walstream.KindPages, PageSize: snap.PageSize, PageCount: snap.PageCount,
@@ -43,11 +44,11 @@ func (v *Archive) snapshotTxn(ctx context.Context, r *role.Session,
 }
 
 // awaitDurable blocks until this host's log has pos on disk.
-func (v *Archive) awaitDurable(ctx context.Context, name string, pos walstream.Position) error {
-	if err := v.Shared.Await(ctx, name, pos); err != nil {
+func awaitDurable(ctx context.Context, d *dbfile.Database, pos walstream.Position) error {
+	if err := d.Await(ctx, d.Name, pos); err != nil {
 		return err
 	}
-	return v.Shared.TXLog.Sync(ctx)
+	return d.TXLog.Sync(ctx)
 }
 
 // pagesOf iterates over all pages of the database that h describes. It ends with an error unless they have the

@@ -25,7 +25,7 @@ func (v *Archive) ApplyConfig(ctx context.Context) {
 			return
 		}
 		if text := err.Error(); text != last && ctx.Err() == nil {
-			v.Shared.Logger.Info("the archive voter setting is not applied yet", "wanted", *v.Config.ArchiveVotes, "reason", err)
+			v.Logger.Info("the archive voter setting is not applied yet", "wanted", *v.Config.ArchiveVotes, "reason", err)
 			last = text
 		}
 		if !backoff.Sleep(ctx, configRetryInterval) {

@@ -26,7 +26,7 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 		return walstream.Position{}
 	}
 	status := r.Archiver.Status(name)[0]
-	at, ok := v.Shared.TXLog.At(name, status.TXID)
+	at, ok := v.TXLog.At(name, status.TXID)
 	if !ok || at.TXID != status.TXID || at.Checksum != status.Checksum {
 		return walstream.Position{}
 	}
@@ -39,7 +39,7 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 // Normally the result is the last archived position. If another host has not reached that position, the result
 // is that host's position where possible. The host can then catch up from the uploaded records.
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
-	log := v.Shared.TXLog
+	log := v.TXLog
 	at := v.archivedPosition(r, name)
 	// The archive omits log records that only start a new epoch, so the archive voter must store them instead.
 	// If the archived position is such a record, move back so that the upload to the voter includes it.
@@ -111,7 +111,7 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 		return h.builder
 	}
 	h.builder, h.sweptAt, h.listed = voterlog.NewBuilder(voterlog.Config{
-		Log: h.Shared.TXLog, ID: vote.ID, Key: vote.Key,
+		Log: h.TXLog, ID: vote.ID, Key: vote.Key,
 		From:     func(db string) walstream.Position { return h.tailStart(h.term, db) },
 		Archived: func(db string) walstream.Position { return h.archivedPosition(h.term, db) },
 		Snapshot: func(ctx context.Context, db string) (*walstream.Txn, func() error, error) {
@@ -193,7 +193,7 @@ func (h *termState) sweep(held archivevoter.Held) {
 			listed = slices.DeleteFunc(listed, func(key string) bool { return referenced[key] })
 		}
 		if err != nil && ctx.Err() == nil {
-			h.Shared.Logger.Info("cannot remove obsolete archive voter objects", "error", err)
+			h.Logger.Info("cannot remove obsolete archive voter objects", "error", err)
 		}
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -268,7 +268,7 @@ func (h *termState) prepare(ctx context.Context, names []string) (notReady map[s
 		case one := <-done:
 			if notReady[one.db] = one.err; one.err != nil {
 				if ctx.Err() == nil {
-					h.Shared.Logger.Info("the archive voter cannot store a database's commits", "database", one.db,
+					h.Logger.Info("the archive voter cannot store a database's commits", "database", one.db,
 						"error", one.err)
 				}
 				continue

@@ -28,6 +28,9 @@ func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
 }
 
+// Explicit calls [Registry.Explicit].
+func (s *Set) Explicit(name string) bool { return s.Registry.Explicit(name) }
+
 // CheckNameSupported returns an error if a new database has an escaped name that some member cannot decode. That member
 // would create its replica at a path where its application does not look for it.
 func (s *Set) CheckNameSupported(ctx context.Context, name string) error {
