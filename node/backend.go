@@ -250,7 +250,7 @@ func (n *Node) Sync(ctx context.Context, name string) (api.Synced, error) {
 
 // Wait implements [api.Backend].
 func (n *Node) Wait(ctx context.Context, name string, pos walstream.Position) error {
-	return n.databases.Wait(ctx, name, pos)
+	return n.roles.WaitVisible(ctx, name, pos)
 }
 
 // Overview implements [api.Backend].

@@ -203,7 +203,6 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.S
 	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
 	n.disks = disk.New(n.databases.Dirs)
 	n.roles = role.New(n.databases, n.disks)
-	n.databases.AskPrimary = n.roles.AskPrimary
 	n.settings = settings.New(n.roles)
 	local := archiving.Node{
 		Config: &n.cfg, Cluster: n.cluster, Role: n.roles, Databases: n.databases, Settings: n.settings,

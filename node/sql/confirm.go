@@ -75,7 +75,7 @@ func (s *Service) survived(ctx context.Context, name string, after walstream.TXI
 	}
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
-	err := s.Databases.Wait(ctx, name, at)
+	err := s.WaitVisible(ctx, name, at)
 	if errors.Is(err, api.ErrLineLost) {
 		return survivalBefore(s.Cluster.State().Line(), name, after, at), nil
 	}

@@ -65,7 +65,7 @@ func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64, t
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if !q.Seen.IsZero() && s.Databases.Wait(ctx, q.Database, q.Seen) != nil {
+	if !q.Seen.IsZero() && s.WaitVisible(ctx, q.Database, q.Seen) != nil {
 		return false
 	}
 	for {
@@ -90,7 +90,7 @@ func (s *Service) awaitVisible(ctx context.Context, q api.SQLRequest, at walstre
 	}
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(q.Visible, visibleTimeout))
 	defer cancel()
-	_ = s.Databases.Wait(ctx, q.Database, at)
+	_ = s.WaitVisible(ctx, q.Database, at)
 	s.acknowledged.add(q.Database, at)
 }
 

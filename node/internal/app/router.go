@@ -182,7 +182,7 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 		if mark, ok := ledger.DecodeMark(name, pos); ok {
 			err = r.reachMark(ctx, mark)
 		} else if r.proxied(name) {
-			err = r.Databases.Wait(ctx, name, pos)
+			err = r.WaitVisible(ctx, name, pos)
 		}
 		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnconfirmed) || errors.Is(err, api.ErrUnknownDatabase) {
 			// This replica cannot catch up with what the client has seen: the commit was lost or is too old to tell, or

@@ -39,8 +39,6 @@ type Set struct {
 	OnReplica func(name string, visible, maxVisible walstream.Position)
 	// RemoveChangeLog stops and removes the change log of a deleted database. Assign it before calling [Set.Purge].
 	RemoveChangeLog func(name string) error
-	// AskPrimary fails unless a primary responds. Assign it before calling [Set.Wait].
-	AskPrimary func(ctx context.Context, name string) (Latest, error)
 
 	purgedAll atomic.Uint64 // a value of State.Deletions at which no deletion was pending
 	pending   pendingScan

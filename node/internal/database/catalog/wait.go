@@ -1,19 +1,14 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/fate"
-	"github.com/lsnode/lsnode/walstream"
 )
 
 // ErrWitness indicates that an operation needs a database, but this node is a witness.
@@ -27,88 +22,6 @@ const (
 	// disk, or most conditions on another node.
 	recheckInterval = 200 * time.Millisecond
 )
-
-// forgottenError is the result of a wait for a commit whose fate no node can tell any more.
-type forgottenError struct{}
-
-func (forgottenError) Error() string {
-	return "the commit is older than the failovers that the cluster remembers, so its outcome is unknown"
-}
-
-func (forgottenError) Is(target error) bool { return target == api.ErrUnconfirmed }
-
-// Wait blocks until local readers see the given position of a database. It fails if the database is unknown, or ctx is
-// done. The error wraps [api.ErrLineLost] if the commit was lost, and [api.ErrUnconfirmed] if it is too old to tell.
-func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) error {
-	d := s.Known(name)
-	switch {
-	case s.Config.Witness:
-		return fmt.Errorf("wait for %s: %w here: %w; use another node", name, api.ErrUnknownDatabase, ErrWitness)
-	case d == nil && !s.Config.Takes(name):
-		return fmt.Errorf("wait for %s: %w on this node", name, api.ErrUnknownDatabase)
-	}
-	waiting := ctx
-	if s.unheardOf(name, pos) {
-		var deny context.CancelCauseFunc
-		waiting, deny = context.WithCancelCause(ctx)
-		defer deny(nil)
-		go func() { // in the background, because the commit may arrive while a former primary does not respond
-			if err := s.awaitDenial(waiting, name, pos); err != nil {
-				deny(err)
-			}
-		}()
-	}
-	if d == nil && !s.Await(waiting, func() bool { d = s.Known(name); return d != nil }) {
-		return fmt.Errorf("wait for %s: %w", name, cmp.Or(ctx.Err(), context.Cause(waiting)))
-	}
-	for {
-		state := s.Cluster.Changed()
-		visible, advanced := d.Progress.Position()
-		switch (fate.View{Line: s.Cluster.State().Line(), Database: name, Has: visible}).Of(pos) {
-		case fate.Kept:
-			return nil
-		case fate.Lost:
-			return fmt.Errorf("wait for %s of %s: %w", pos, name, api.ErrLineLost)
-		case fate.Forgotten:
-			return fmt.Errorf("wait for %s of %s: %w", pos, name, forgottenError{})
-		}
-		select {
-		case <-advanced:
-		case <-state:
-		case <-waiting.Done():
-			return fmt.Errorf("wait for %s of %s: the visible position is %s: %w", pos, name, visible, cmp.Or(ctx.Err(), context.Cause(waiting)))
-		}
-	}
-}
-
-// Latest is the primary's knowledge of a database, which no other node's can be ahead of.
-type Latest struct {
-	Epoch      walstream.Epoch `json:"epoch"` // the primary's, or zero if its version does not report it
-	Registered bool            `json:"registered"`
-}
-
-// unheardOf reports whether this node lacks the database or the epoch of a position.
-func (s *Set) unheardOf(name string, pos walstream.Position) bool {
-	return s.Known(name) == nil || uint64(pos.Epoch) > s.Cluster.State().Line().Newest()
-}
-
-// awaitDenial returns the reason why a position that this node has not heard of will never arrive. Only the primary can
-// tell, because this node's cluster state may be behind. It returns nil if the node hears of it, or ctx is done.
-func (s *Set) awaitDenial(ctx context.Context, name string, pos walstream.Position) error {
-	for range s.Changes(ctx) {
-		if !s.unheardOf(name, pos) {
-			break
-		}
-		switch latest, err := s.AskPrimary(ctx, name); {
-		case err != nil:
-		case !latest.Registered && s.Known(name) == nil:
-			return api.ErrUnknownDatabase
-		case latest.Epoch != 0 && pos.Epoch > latest.Epoch: // the position is from another cluster
-			return api.ErrLineLost
-		}
-	}
-	return nil
-}
 
 // Changes yields immediately, and again whenever the cluster, this node's term as primary or the state of a database
 // may have changed. It ends when ctx is done.
