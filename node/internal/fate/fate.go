@@ -2,7 +2,7 @@
 // node cannot tell. Waits, SQL reads, the proxy and change consumers all use this decision.
 //
 // A node's timeline can be behind the cluster's. The absence of a commit therefore proves nothing, unless the node
-// knows how that commit's epoch ended, or has caught up with the primary since the client received the position.
+// knows how that commit's epoch ended, or has heard from the primary since the client received the position.
 package fate
 
 import (
@@ -31,6 +31,8 @@ type View struct {
 	Has      walstream.Position // the last commit that the node has
 	// Current means that Has includes every commit that was made before the client's request.
 	Current bool
+	// PrimaryEpoch is the epoch that a primary has reported since the client's request, or 0.
+	PrimaryEpoch walstream.Epoch
 }
 
 // Of returns the fate of the commit at a position.
@@ -45,7 +47,7 @@ func (v View) Of(at walstream.Position) Fate {
 		return Lost
 	case v.Has.Compare(at) >= 0:
 		return Kept
-	case v.Current: // the position is from another cluster
+	case v.Current, v.PrimaryEpoch != 0 && at.Epoch > v.PrimaryEpoch: // the position is from another cluster
 		return Lost
 	}
 	return Pending

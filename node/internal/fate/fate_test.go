@@ -42,3 +42,11 @@ func TestFate(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAnEpochBeyondThePrimarysIsLost(t *testing.T) {
+	for primary, want := range map[walstream.Epoch]Fate{0: Pending, 4: Lost, 5: Pending, 6: Pending} {
+		if got := (View{PrimaryEpoch: primary}).Of(at(5, 26)); got != want {
+			t.Errorf("primary in epoch %d: got %d, want %d", primary, got, want)
+		}
+	}
+}

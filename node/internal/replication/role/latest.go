@@ -112,7 +112,7 @@ func (r *Roles) awaitDenial(ctx context.Context, name string, pos walstream.Posi
 		case err != nil:
 		case !latest.Registered && r.Databases.Known(name) == nil:
 			return api.ErrUnknownDatabase
-		case latest.Epoch != 0 && pos.Epoch > latest.Epoch: // the position is from another cluster
+		case (fate.View{PrimaryEpoch: latest.Epoch}).Of(pos) == fate.Lost:
 			return api.ErrLineLost
 		}
 	}
