@@ -121,6 +121,10 @@ func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, er
 		ReadReplica: cfg.Nonvoter,
 		NodeName:    cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
 		UnfenceLimiter: make(dbfile.Limiter, dbfile.UnfenceSlots),
+		// Only databases call these functions, and open creates no database.
+		OriginalMode: n.originalMode,
+		FirstTXID:    func(name string) walstream.TXID { return n.cluster.State().Deleted[name].TXID + 1 },
+		ForgetSQL:    func(ctx context.Context, path string) error { return n.sql.Forget(ctx, path) },
 	}
 	if cfg.FileMode != config.DefaultFileMode { // by default, leave the mode of an application's own file unchanged
 		n.shared.FileMode = cfg.FileMode
@@ -170,7 +174,7 @@ func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, er
 	}
 	n.shared.Events.Add(events.Event{Type: events.Started, Reason: "lsnode " + cfg.Version})
 	n.shared.Quarantine = quarantine.Of(cfg.DataDir)
-	if n.registry, err = catalog.Open(cfg); err != nil {
+	if n.registry, err = catalog.Open(cfg, func(name string) string { return n.cluster.State().Files[name] }); err != nil {
 		return nil, err
 	}
 	// A database file may have been renamed while the node was down. Scan the database directory before opening
@@ -199,8 +203,8 @@ func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, er
 
 // assemble creates, in dependency order, the components that have no resources to open.
 func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.Stores) {
-	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.dirty.Add)
-	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
+	changeLogs := cdc.NewLogs(n.cfg.DataDir, n.log)
+	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.dirty.Add, changeLogs.Remove)
 	n.disks = disk.New(n.databases.Dirs)
 	n.roles = role.New(n.databases, n.disks)
 	n.settings = settings.New(n.roles)
@@ -216,7 +220,6 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.S
 	n.proxies = app.NewProxies(n.app, n.Sync)
 	n.deployer = app.NewDeployer(n.app)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
-	n.shared.ForgetSQL, n.shared.OriginalMode = n.sql.Forget, n.originalMode
 	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)
 	n.follower = replication.NewFollower(n.roles, func(ctx context.Context, name string) (*restore.Point, error) {
 		return n.archives().FindSeed(ctx, name)
@@ -226,9 +229,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.S
 	n.links = links.NewChecker(n.cluster.Member)
 	n.heartbeats = replication.NewHeartbeats(n.roles, n.stream, n.follower)
 	n.confirmer = replication.NewSyncer(n.roles, n.heartbeats, n.follower)
-	n.feeds = cdc.New(n.roles, n.confirmer)
-	n.databases.RemoveChangeLog = n.feeds.Remove
-	n.shared.FirstTXID = func(name string) walstream.TXID { return n.cluster.State().Deleted[name].TXID + 1 }
+	n.feeds = cdc.New(n.roles, changeLogs, n.confirmer)
 	n.others = &replication.Peers{Roles: n.roles}
 	n.initial = initial.New(n.roles)
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -27,18 +28,14 @@ import (
 // Feeds manages a node's change logs, one per database. It is safe for concurrent use.
 type Feeds struct {
 	*role.Roles
+	*Logs
 	*senders
 	confirmer *replication.Syncer
-
-	changing vtime.Mutex // held while feeds are started or stopped
-
-	mu  sync.Mutex
-	all map[string]*runningFeed // guarded by mu
 }
 
 // New returns the Feeds of a node. Call Run to maintain the change logs and Send to deliver them.
-func New(r *role.Roles, c *replication.Syncer) *Feeds {
-	f := &Feeds{Roles: r, confirmer: c, all: map[string]*runningFeed{}}
+func New(r *role.Roles, logs *Logs, c *replication.Syncer) *Feeds {
+	f := &Feeds{Roles: r, Logs: logs, confirmer: c}
 	f.senders = &senders{feeds: f}
 	f.SetReceivers(r.Config.ChangesTo)
 	return f
@@ -78,8 +75,6 @@ func (k *runningFeed) followClient(ctx context.Context, since string, filter cha
 
 // enabled reports whether change data capture is configured for the named database.
 func (f *Feeds) enabled(name string) bool { return walstream.NameFits(name, f.Config.Changes) }
-
-func (f *Feeds) dir(name string) string { return filepath.Join(f.Config.DataDir, "changes", name) }
 
 // Run records the row changes of each database that has change data capture enabled, until ctx is canceled. It
 // returns early if no database is configured for that.
@@ -128,16 +123,6 @@ func (f *Feeds) Run(ctx context.Context) error {
 	}
 }
 
-// Remove stops the feed of a deleted database, if it is running, and deletes its change log.
-func (f *Feeds) Remove(name string) error {
-	f.changing.Lock()
-	defer f.changing.Unlock()
-	if f.all[name] != nil {
-		f.stopFeed(name, errUnregistered)
-	}
-	return changelog.Remove(f.dir(name))
-}
-
 // removeDisabled deletes the change logs of databases for which capture is no longer configured.
 func (f *Feeds) removeDisabled() {
 	kept, err := os.ReadDir(f.dir(""))
@@ -159,39 +144,9 @@ func (f *Feeds) startFeed(ctx context.Context, name string) {
 	})}
 	k.done.Go(func() { k.Run(ctx) })
 	k.done.Go(func() { f.confirmer.WatchCommitted(ctx, name, k.HasReaders) })
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.Logs.mu.Lock()
+	defer f.Logs.mu.Unlock()
 	f.all[name] = k
-}
-
-func (f *Feeds) stopFeed(name string, cause error) {
-	f.mu.Lock()
-	k := f.all[name]
-	delete(f.all, name)
-	f.mu.Unlock()
-	k.stop(cause)
-	k.done.Wait()
-	if err := k.Close(); err != nil {
-		f.Shared.Logger.Warn("cannot close a change log", "database", name, "error", err)
-	}
-}
-
-// lookup returns the running feed of a database, or nil.
-func (f *Feeds) lookup(name string) *runningFeed {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.all[name]
-}
-
-// names returns the set of databases that have a running feed.
-func (f *Feeds) names() map[string]bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	all := map[string]bool{}
-	for name := range f.all {
-		all[name] = true
-	}
-	return all
 }
 
 // Status fills in the Changes field of each given database that has a running feed.
@@ -292,4 +247,63 @@ func (f feedSource) Clone(to *os.File) error {
 		return pull.ErrUnknownDatabase
 	}
 	return d.CloneTo(to)
+}
+
+// Logs holds a node's running change logs, which [Feeds] starts. It needs no cluster, so it can be created before the
+// catalog, which removes the log of a deleted database. It is safe for concurrent use.
+type Logs struct {
+	dataDir string
+	logger  *slog.Logger
+
+	changing vtime.Mutex // held while feeds are started or stopped
+
+	mu  sync.Mutex
+	all map[string]*runningFeed // guarded by mu
+}
+
+// NewLogs returns a Logs in which no change log is running.
+func NewLogs(dataDir string, logger *slog.Logger) *Logs {
+	return &Logs{dataDir: dataDir, logger: logger, all: map[string]*runningFeed{}}
+}
+
+func (l *Logs) dir(name string) string { return filepath.Join(l.dataDir, "changes", name) }
+
+// Remove stops the feed of a deleted database, if it is running, and deletes its change log.
+func (l *Logs) Remove(name string) error {
+	l.changing.Lock()
+	defer l.changing.Unlock()
+	if l.all[name] != nil {
+		l.stopFeed(name, errUnregistered)
+	}
+	return changelog.Remove(l.dir(name))
+}
+
+func (l *Logs) stopFeed(name string, cause error) {
+	l.mu.Lock()
+	k := l.all[name]
+	delete(l.all, name)
+	l.mu.Unlock()
+	k.stop(cause)
+	k.done.Wait()
+	if err := k.Close(); err != nil {
+		l.logger.Warn("cannot close a change log", "database", name, "error", err)
+	}
+}
+
+// lookup returns the running feed of a database, or nil.
+func (l *Logs) lookup(name string) *runningFeed {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.all[name]
+}
+
+// names returns the set of databases that have a running feed.
+func (l *Logs) names() map[string]bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := map[string]bool{}
+	for name := range l.all {
+		all[name] = true
+	}
+	return all
 }

@@ -37,7 +37,7 @@ type Set struct {
 	// OnReplica, if not nil, receives the calls of each database's [dbfile.Progress.OnReplica], and zero positions when
 	// the database is dropped. Assign it before using the Set.
 	OnReplica func(name string, visible, maxVisible walstream.Position)
-	// RemoveChangeLog stops and removes the change log of a deleted database. Assign it before calling [Set.Purge].
+	// RemoveChangeLog stops and removes the change log of a deleted database.
 	RemoveChangeLog func(name string) error
 
 	purgedAll atomic.Uint64 // a value of State.Deletions at which no deletion was pending
@@ -58,10 +58,10 @@ type Set struct {
 // NewDatabases returns an empty Set. The moved callback runs whenever the position that a database's readers
 // see changes. It must not block.
 func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Registry, shared *dbfile.Shared,
-	metrics *metrics.Metrics, moved func(*database.Database)) *Set {
+	metrics *metrics.Metrics, moved func(*database.Database), removeChangeLog func(name string) error) *Set {
 	known.nominate(shared.Nominees.Add)
 	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Moved: moved,
-		fencedAt: map[string]time.Time{}}
+		RemoveChangeLog: removeChangeLog, fencedAt: map[string]time.Time{}}
 }
 
 // Names returns the sorted names of the cluster's databases ([Set.ClusterDatabases]) and of those that the

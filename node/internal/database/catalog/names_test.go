@@ -30,7 +30,7 @@ func TestNamesStayInTheirDirectory(t *testing.T) {
 	cfg := config.Config{DataDir: filepath.Join(dir, "a", "b", "data"), DBDir: filepath.Join(dir, "a", "b", "copies")}
 	dbtest.Must(t, os.MkdirAll(cfg.DataDir, 0o755))
 	dbtest.Must(t, os.MkdirAll(cfg.DBDir, 0o755))
-	known, err := Open(cfg)
+	known, err := Open(cfg, noFileName)
 	dbtest.Must(t, err)
 	set := &Set{Config: &cfg, Registry: known}
 	before := tree(t, dir)

@@ -27,8 +27,7 @@ const registryVersion = 1
 // Registry maps this node's databases to their paths. It persists the paths that it chose for replicas, so
 // that a restart with different flags still finds them. It is safe for concurrent use.
 type Registry struct {
-	// File looks up a database's file name in the cluster state, and returns "" if there is none. Assign this
-	// field before using the Registry.
+	// File looks up a database's file name in the cluster state, and returns "" if there is none.
 	File func(name string) string
 
 	file        string                         // DATA-DIR/databases.json
@@ -82,11 +81,11 @@ type registryFile struct {
 	Purged map[string]Purged `json:"purged,omitempty"`
 }
 
-// Open loads the registry from the data directory.
-func Open(cfg config.Config) (*Registry, error) {
+// Open loads the registry from the data directory. For file, see [Registry.File].
+func Open(cfg config.Config, file func(name string) string) (*Registry, error) {
 	r := &Registry{
 		file:        filepath.Join(cfg.DataDir, "databases.json"),
-		File:        func(string) string { return "" },
+		File:        file,
 		replicaPath: cfg.CopyPlace,
 		watched:     cfg.DBDir,
 		nested:      cfg.DBDirNested,

@@ -14,7 +14,7 @@ import (
 
 func registryAt(t *testing.T, cfg config.Config) *Registry {
 	t.Helper()
-	r, err := Open(cfg)
+	r, err := Open(cfg, noFileName)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func TestRegistryRefusesWhatItDoesNotKnow(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(data, "databases.json"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := Open(config.Config{DataDir: data})
+		_, err := Open(config.Config{DataDir: data}, noFileName)
 		if err == nil {
 			t.Errorf("%s was taken", what)
 		} else if what == "a newer version" && !strings.Contains(err.Error(), "databases.json: written by a newer lsnode (format version 2, supported up to 1); upgrade this node") {
@@ -306,3 +306,5 @@ func TestScanRetriesStore(t *testing.T) {
 	}
 	dbtest.Within(t, changed, "the notification")
 }
+
+func noFileName(string) string { return "" }
