@@ -215,8 +215,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.S
 	}
 	n.archive = archiving.NewCurrent(local, seals, n.settings)
 	n.vote.Start(local, n.cluster, n.archive)
-	n.app = app.NewSupervisor(n.roles, execEnv)
-	n.app.OnSettings = n.publishSettings
+	n.app = app.NewSupervisor(n.roles, execEnv, n.publishSettings)
 	n.proxies = app.NewProxies(n.app, n.Sync)
 	n.deployer = app.NewDeployer(n.app)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)

@@ -3,8 +3,6 @@ package app
 import (
 	"context"
 	"errors"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/rpc"
@@ -54,7 +52,6 @@ func replyOf(has bool, err error) reply {
 
 // Handle registers the RPC methods. Call it after [Proxies.Open] and before [Supervisor.Run].
 func (d *Deployer) Handle() {
-	d.app.origins.ofPeers = d.peerOrigins
 	d.handle(methodLock, func(body []byte) (any, error) {
 		var req rollout.LockRequest
 		if err := rpc.Decode(body, &req); err != nil {
@@ -90,25 +87,6 @@ func (d *Deployer) handle(method string, serve func(body []byte) (any, error)) {
 		}
 		return serve(body)
 	})
-}
-
-// peerOrigins returns the origins of the other live nodes, those of the primary first.
-func (d *Deployer) peerOrigins(ctx context.Context) []origin {
-	hosts, primary := d.Hosts(), d.app.Roles.Primary()
-	lists := make([][]origin, 1+len(hosts))
-	var calls sync.WaitGroup
-	for i, h := range hosts {
-		list := &lists[1+i]
-		if h.ID == primary {
-			list = &lists[0]
-		}
-		if h.Alive && !h.Witness && h.ID != d.app.Cluster.Self() {
-			// A node that is too old or does not respond contributes nothing.
-			calls.Go(func() { _ = d.app.Cluster.Call(ctx, h.ID, methodOrigins, struct{}{}, list) })
-		}
-	}
-	calls.Wait()
-	return slices.Concat(lists...)
 }
 
 // Hosts implements [rollout.Cluster].

@@ -125,7 +125,7 @@ func TestCheckRemembersHostsAndSkipsDeletedTenants(t *testing.T) {
 	cfg := config.Config{Exec: "exec sleep 1000", ExecOn: config.ExecPrimary, DataDir: t.TempDir(), ExecHealth: "/up",
 		Proxies: []proxy.Route{{Target: server.Listener.Addr().String()}}}
 	for _, visitors := range [][]string{{"acme", "broken", "deleted"}, nil} {
-		a := NewSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}, nil)
+		a := newLoneSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}})
 		end := a.Run(func() {})
 		a.child.Want(child.Life{Runs: true})
 		for _, tenant := range visitors {
@@ -150,7 +150,7 @@ func TestCheckBorrowsHostsOfOtherNodes(t *testing.T) {
 	defer server.Close()
 	cfg := config.Config{Exec: "exec sleep 1000", ExecOn: config.ExecPrimary, DataDir: t.TempDir(), ExecHealth: "/up",
 		Proxies: []proxy.Route{{Target: server.Listener.Addr().String()}}}
-	a := NewSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}, nil)
+	a := newLoneSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}})
 	a.origins.ofPeers = func(context.Context) []origin { return []origin{{Host: "deleted.example"}, {Host: "shop.example"}} }
 	end := a.Run(func() {})
 	defer func() { _ = end() }()

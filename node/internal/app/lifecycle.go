@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/app/connections"
 	"github.com/lsnode/lsnode/node/internal/lifecycle"
+	"github.com/lsnode/lsnode/node/proxy"
 )
 
 const (
@@ -158,4 +160,23 @@ func (a *Supervisor) AwaitServing(ctx context.Context, epoch uint64) (started, o
 		}
 	}
 	return a.child.Lives().Epoch == epoch, true
+}
+
+// proxyGroup holds the node's open proxies. [Proxies.Open] adds them, and the [Supervisor] drains them before it stops
+// the application.
+type proxyGroup struct{ all []*proxy.Proxy }
+
+// drain calls [proxy.Proxy.Drain] for all proxies concurrently.
+func (p *proxyGroup) drain(ctx context.Context) (resume func()) {
+	resumes := make([]func(), len(p.all))
+	var drained sync.WaitGroup
+	for i, one := range p.all {
+		drained.Go(func() { resumes[i] = one.Drain(ctx) })
+	}
+	drained.Wait()
+	return func() {
+		for _, resume := range resumes {
+			resume()
+		}
+	}
 }

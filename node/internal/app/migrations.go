@@ -62,8 +62,8 @@ func (a *Supervisor) NoteRelease(id, withoutTool string) {
 	}
 	s, _ := a.child.State()
 	if last := a.notes.release.Load(); (last == nil || last.run != s.Run) &&
-		a.notes.release.CompareAndSwap(last, &releaseNote{s.Run, id, withoutTool}) && a.OnSettings != nil {
-		a.OnSettings()
+		a.notes.release.CompareAndSwap(last, &releaseNote{s.Run, id, withoutTool}) {
+		a.onSettings()
 	}
 }
 

@@ -45,7 +45,7 @@ const (
 
 // origins holds the origins of recent successful requests to the first proxy. It is safe for concurrent use.
 type origins struct {
-	// ofPeers, if set before the first health check, returns the other nodes' origins.
+	// ofPeers returns the other nodes' origins.
 	ofPeers func(context.Context) []origin
 
 	mu     sync.Mutex
@@ -91,9 +91,6 @@ func (s *origins) list() (all []origin) {
 // borrow returns the origins of other nodes that this node lacks, for a host that has had no visitors. It does not
 // retain them, so that nodes never pass an outdated origin back and forth.
 func (s *origins) borrow(ctx context.Context) (borrowed []origin) {
-	if s.ofPeers == nil {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, borrowTimeout)
 	defer cancel()
 	own := s.list()
@@ -103,6 +100,25 @@ func (s *origins) borrow(ctx context.Context) (borrowed []origin) {
 		}
 	}
 	return borrowed
+}
+
+// peerOrigins returns the origins of the other live nodes, those of the primary first.
+func (a *Supervisor) peerOrigins(ctx context.Context) []origin {
+	hosts, primary := a.Cluster.State().Members(), a.Roles.Primary()
+	lists := make([][]origin, 1+len(hosts))
+	var calls sync.WaitGroup
+	for i, h := range hosts {
+		list := &lists[1+i]
+		if h.ID == primary {
+			list = &lists[0]
+		}
+		if !h.Witness && h.ID != a.Cluster.Self() && a.Cluster.Alive(h.ID) {
+			// A node that is too old or does not respond contributes nothing.
+			calls.Go(func() { _ = a.Cluster.Call(ctx, h.ID, methodOrigins, struct{}{}, list) })
+		}
+	}
+	calls.Wait()
+	return slices.Concat(lists...)
 }
 
 func originsPath(dataDir string) string { return filepath.Join(dataDir, "origins.json") }

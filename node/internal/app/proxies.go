@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,14 +21,14 @@ const Protocol = "lsnode-http/1"
 // Proxies manages the HTTP proxies that a node runs in front of its applications.
 type Proxies struct {
 	*role.Roles
-	Sync func(ctx context.Context, database string) (api.Synced, error)
+	*proxyGroup // shared with the Supervisor
+	Sync        func(ctx context.Context, database string) (api.Synced, error)
 
 	// haltedAt is when this node last stopped passing on writes in order to hand over, or nil.
 	haltedAt atomic.Pointer[time.Time]
 
 	app     *Supervisor
 	router  *router
-	all     []*proxy.Proxy
 	origins *origins // shared with the Supervisor
 }
 
@@ -38,8 +37,8 @@ type Proxies struct {
 //
 // The sync callback must make a database's commits durable on a quorum.
 func NewProxies(a *Supervisor, sync func(context.Context, string) (api.Synced, error)) *Proxies {
-	p := &Proxies{Roles: a.Roles, Sync: sync, app: a, origins: &a.origins}
-	p.router, a.drain = newRouter(p), p.drain
+	p := &Proxies{Roles: a.Roles, proxyGroup: &a.proxies, Sync: sync, app: a, origins: &a.origins}
+	p.router = newRouter(p)
 	return p
 }
 
@@ -116,21 +115,6 @@ func (p *Proxies) HaltedFor() time.Duration {
 		return time.Since(*at)
 	}
 	return 0
-}
-
-// drain calls [proxy.Proxy.Drain] for all proxies concurrently.
-func (p *Proxies) drain(ctx context.Context) (resume func()) {
-	resumes := make([]func(), len(p.all))
-	var drained sync.WaitGroup
-	for i, one := range p.all {
-		drained.Go(func() { resumes[i] = one.Drain(ctx) })
-	}
-	drained.Wait()
-	return func() {
-		for _, resume := range resumes {
-			resume()
-		}
-	}
 }
 
 // settle waits up to timeout until no proxied write request is in progress at the local application.

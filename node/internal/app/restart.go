@@ -142,9 +142,7 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 	}
 	a.settings.Store(&cfg)
 	a.noteDeploy()
-	if a.OnSettings != nil {
-		a.OnSettings()
-	}
+	a.onSettings()
 	a.deployEpoch.Store(a.epoch())
 	a.worker.child.Restart(child.Program{Command: cfg.ExecPrimary, Dir: program.Dir, Env: program.Env})
 	began := time.Now()

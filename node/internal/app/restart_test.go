@@ -43,7 +43,7 @@ func newRestartFixture(t *testing.T, changes ...func(*config.Config)) *restartFi
 	}
 	cfg := f.next
 	cfg.Reread = func() (config.Config, error) { return f.next, nil }
-	f.Supervisor = NewSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}, nil)
+	f.Supervisor = newLoneSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}})
 	f.drain = func(context.Context) func() {
 		if f.onDrain != nil {
 			f.onDrain()

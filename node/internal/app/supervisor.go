@@ -18,15 +18,14 @@ import (
 type Supervisor struct {
 	*role.Roles
 
-	// OnSettings, if set before Run, is called when "lsnode restart-app" has changed the settings in effect, or
-	// when [Supervisor.Release] has changed.
-	OnSettings func()
+	onSettings func() // see [NewSupervisor]
 
 	process // the application; its child is nil without Config.Exec
 	// worker has a child if the node runs any command, so that "lsnode restart-app" can add a job worker.
-	worker jobWorker
-	intent intent
-	// drain is [proxy.Proxy.Drain] for all proxies of the node.
+	worker  jobWorker
+	intent  intent
+	proxies proxyGroup
+	// drain is proxies.drain, except in tests.
 	drain   func(context.Context) (resume func())
 	started chan struct{} // In ExecAlways mode, closed once the application has been told to start for the first time.
 
@@ -63,9 +62,11 @@ const (
 )
 
 // NewSupervisor returns a supervisor for the configured application, if any. It does not start the
-// application. env holds the variables that [config.Config.PrepareExec] returns.
-func NewSupervisor(r *role.Roles, env []string) *Supervisor {
-	a := &Supervisor{Roles: r, drain: func(context.Context) func() { return func() {} }}
+// application. env holds the variables that [config.Config.PrepareExec] returns. onSettings is called when
+// "lsnode restart-app" has changed the settings in effect, or when [Supervisor.Release] has changed.
+func NewSupervisor(r *role.Roles, env []string, onSettings func()) *Supervisor {
+	a := &Supervisor{Roles: r, onSettings: onSettings}
+	a.drain, a.origins.ofPeers = a.proxies.drain, a.peerOrigins
 	a.running, a.stop = context.WithCancel(context.Background())
 	if !a.Config.HasApplication() {
 		return a

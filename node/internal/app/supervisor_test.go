@@ -31,7 +31,7 @@ func TestWrites(t *testing.T) {
 		{config.ExecAlways, config.RestartAuto, false},
 		{config.ExecPrimary, config.RestartNever, false},
 	} {
-		a := NewSupervisor(&role.Roles{Config: &config.Config{Exec: "exec sleep 1000", ExecOn: c.on, ExecRestart: c.restart}, Shared: &dbfile.Shared{}}, nil)
+		a := newLoneSupervisor(&role.Roles{Config: &config.Config{Exec: "exec sleep 1000", ExecOn: c.on, ExecRestart: c.restart}, Shared: &dbfile.Shared{}})
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- a.child.Run(ctx) }()
@@ -57,4 +57,11 @@ func TestWrites(t *testing.T) {
 	if got := lifeForTerm(term(over, 5)); got != (child.Life{}) {
 		t.Errorf("a life for a term that has ended: %+v", got)
 	}
+}
+
+// newLoneSupervisor returns a Supervisor that works without a cluster.
+func newLoneSupervisor(r *role.Roles) *Supervisor {
+	a := NewSupervisor(r, nil, func() {})
+	a.origins.ofPeers = func(context.Context) []origin { return nil }
+	return a
 }
