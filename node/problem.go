@@ -25,7 +25,6 @@ const (
 // out the few replicas that need attention without querying them all.
 func (n *Node) announceProblems(ctx context.Context) error {
 	for backoff.Until(ctx, aligned.After(problemInterval)) {
-		n.roles.WithoutPrimary() // notes the time if there is one
 		n.cluster.AnnounceProblem(string(n.problem()))
 	}
 	return nil

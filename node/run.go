@@ -460,6 +460,7 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.handOverForArchive(ctx) })
 	group.Go(func() error { n.vote.ApplyConfig(ctx); return nil })
 	group.Go(func() error { return n.announceProblems(ctx) })
+	group.Go(func() error { return n.roles.SamplePrimary(ctx) })
 	if n.cfg.AuditInterval > 0 {
 		group.Go(func() error { return n.verifier.Audit(ctx) })
 	}

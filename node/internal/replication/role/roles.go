@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
@@ -111,8 +113,19 @@ func (r *Roles) Primary() string {
 	return ""
 }
 
-// WithoutPrimary returns for how long [Roles.Primary] has been empty. The node calls it every few seconds, which
-// determines the precision.
+// primarySampleInterval is the precision of [Roles.WithoutPrimary].
+const primarySampleInterval = 2 * time.Second
+
+// SamplePrimary records when there last was a primary, until ctx is done.
+func (r *Roles) SamplePrimary(ctx context.Context) error {
+	for backoff.Until(ctx, aligned.After(primarySampleInterval)) {
+		r.WithoutPrimary()
+	}
+	return nil
+}
+
+// WithoutPrimary returns for how long [Roles.Primary] has been empty. Unless [Roles.SamplePrimary] is running, it
+// counts from the last call that found a primary.
 func (r *Roles) WithoutPrimary() time.Duration {
 	uptime := time.Since(r.started)
 	if r.Primary() != "" {
