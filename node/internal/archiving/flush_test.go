@@ -1,9 +1,20 @@
 package archiving
 
 import (
+	"context"
+	"errors"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -22,4 +33,89 @@ func TestStopMayOmitOnlyASchemaRenewal(t *testing.T) {
 			t.Errorf("%+v: got %v", tt, got)
 		}
 	}
+}
+
+func TestFlushReportsCommitsThatAreNotArchived(t *testing.T) {
+	cases(t, map[string]func(*testing.T, *testNode){
+		"a stop with a commit to upload": func(t *testing.T, n *testNode) {
+			dbtest.Must(t, n.lead().claim())
+			n.commit(dbtest.At(5, 7))
+			n.session.Archiver.Database("app")
+			n.wantRefusal("some commits of app exist only in this node's files", func() error { return n.a.FlushOnShutdown(0) })
+			if names := n.a.Unarchived(n.session); !slices.Equal(names, []string{"app"}) {
+				t.Errorf("unarchived: %v", names)
+			}
+		},
+		"a clean stop is recorded": func(t *testing.T, n *testNode) {
+			dbtest.Must(t, n.lead().claim())
+			if dbtest.Must(t, n.a.FlushOnShutdown(0)); !n.owner().Term.Stopped {
+				t.Error("the stop is not recorded")
+			}
+		},
+		"the stop of a replaced primary is not recorded": func(t *testing.T, n *testNode) {
+			n.lead().record(termRecord(9, rivalAddress))
+			if dbtest.Must(t, n.a.FlushOnShutdown(0)); n.owner().Term.Stopped {
+				t.Error("the rival's term is recorded as stopped")
+			}
+		},
+		"requests that the archiver cannot serve": func(t *testing.T, n *testNode) {
+			want := func(want error) {
+				t.Helper()
+				if err := n.a.WithArchiver(n.ctx, "archive", "app", func(context.Context, *fanout.Archiver) error { return nil }); !errors.Is(err, want) {
+					t.Errorf("got %v, want %v", err, want)
+				}
+			}
+			want(api.ErrNotPrimary)
+			n.lead()
+			want(api.ErrUnknownDatabase)
+			n.commit(dbtest.At(5, 7))
+			want(api.ErrNotServed) // the WAL may have commits that the log lacks
+			n.session.Archiver = nil
+			want(api.ErrRefused)
+		},
+		"a record of migrations that cannot be written": func(t *testing.T, n *testNode) {
+			n.state.Tasks = []state.Task{{ID: "migrate"}}
+			wantError(t, n.lead().a.FlushTasks(n.ctx), context.DeadlineExceeded.Error())
+			n.store().Inject(store.Fault{Err: errOutage})
+			n.background(func(ctx context.Context) error { return n.a.MaintainTaskRecords(ctx, n.session) })
+			wantError(t, n.a.FlushTasks(n.ctx), errOutage.Error())
+			n.store().Inject()
+			time.Sleep(2 * maxTaskRetryDelay)
+			dbtest.Must(t, n.a.FlushTasks(n.ctx))
+		},
+	}, testURL)
+}
+
+func TestOnlyCommitsOfAQuorumAreArchived(t *testing.T) {
+	want := func(n *testNode, want error) {
+		n.t.Helper()
+		if _, err := n.archiverNode().Majority(n.ctx, "app"); !errors.Is(err, want) {
+			n.t.Errorf("got %v, want %v", err, want)
+		}
+	}
+	cases(t, map[string]func(*testing.T, *testNode){
+		"the lease has ended": func(t *testing.T, n *testNode) {
+			n.lead().commit(dbtest.At(5, 7))
+			want(n, nil)
+			n.deposed.Store(true)
+			want(n, dbfile.ErrDeposed)
+		},
+		"the log is in a successor's epoch": func(t *testing.T, n *testNode) {
+			n.lead().commit(dbtest.At(6, 7))
+			want(n, dbfile.ErrDeposed)
+		},
+		"the other voters do not respond": func(t *testing.T, n *testNode) {
+			n.lead().commit(dbtest.At(5, 7))
+			n.session.Barrier = quorum.NewBarrier(5, "n", func() ([]string, bool) { return []string{"n", "m", "o"}, true },
+				func(context.Context, string, map[string]walstream.Position, int, func(map[string]walstream.Position)) error {
+					return errOutage
+				})
+			defer n.session.Barrier.Close()
+			ctx, cancel := context.WithTimeout(n.ctx, time.Minute)
+			defer cancel()
+			if pos, err := n.archiverNode().Majority(ctx, "app"); err == nil {
+				t.Errorf("%s may be archived", pos)
+			}
+		},
+	}, testURL)
 }

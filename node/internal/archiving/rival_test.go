@@ -1,0 +1,200 @@
+package archiving
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// unrelatedRecord has this cluster's ID and token, but comes from a cluster with another history.
+func unrelatedRecord() owner.Owner {
+	o := termRecord(3, rivalAddress)
+	o.Term.Began, o.Term.Node = 2, "stranger"
+	return o
+}
+
+func TestPrimaryWritesOnlyToItsOwnArchive(t *testing.T) {
+	cases(t, map[string]func(*testing.T, *testNode){
+		"a successor records its term": func(t *testing.T, n *testNode) {
+			n.record(termRecord(4, ownAddress))
+			dbtest.Must(t, n.lead().claim())
+			if o := n.owner(); !n.a.isWriter(o) {
+				t.Errorf("the record is %+v", o)
+			}
+		},
+		"another cluster": func(t *testing.T, n *testNode) {
+			n.record(owner.Owner{Cluster: "other"})
+			n.wantRefusal(owner.ErrForeign.Error(), n.lead().claim)
+		},
+		"a takeover is noticed when the check expires": func(t *testing.T, n *testNode) {
+			dbtest.Must(t, n.lead().claim())
+			n.record(termRecord(9, rivalAddress))
+			time.Sleep(ownershipTTL + time.Second)
+			n.wantRefusal(takenOver, n.claim)
+		},
+		"a confirmation trusts no earlier check": func(t *testing.T, n *testNode) {
+			dbtest.Must(t, n.lead().archiverNode().ConfirmOwner(n.ctx))
+			n.record(termRecord(9, rivalAddress))
+			n.wantRefusal(takenOver, func() error { return n.archiverNode().ConfirmOwner(n.ctx) })
+		},
+		"a deposed primary does not overtake its successor": func(t *testing.T, n *testNode) {
+			n.record(termRecord(6, ownAddress))
+			n.lead().deposed.Store(true)
+			n.wantRefusal(dbfile.ErrDeposed.Error(), n.claim)
+			if n.beyond != 0 {
+				t.Errorf("moved beyond epoch %d", n.beyond)
+			}
+		},
+		"a disk image first moves beyond the archive's epoch": func(t *testing.T, n *testNode) {
+			n.record(termRecord(9, ownAddress))
+			n.wantRefusal("move beyond epoch 9", n.lead().claim)
+			if n.beyond != 9+resetMargin {
+				t.Errorf("moved beyond epoch %d", n.beyond)
+			}
+		},
+		"a disk image while the original uploads": func(t *testing.T, n *testNode) {
+			n.record(termRecord(9, ownAddress))
+			n.startUploads(9)
+			n.wantRefusal(errUploading.Error(), n.lead().claim)
+		},
+		"a disk image that cannot watch for uploads": func(t *testing.T, n *testNode) {
+			n.record(termRecord(9, ownAddress))
+			n.store().Inject(store.Fault{Kind: store.KindList, Err: store.ErrDenied})
+			n.wantRefusal(store.ErrDenied.Error(), n.lead().claim)
+		},
+		"a copy stays refused after restarts have raised its epoch": func(t *testing.T, n *testNode) {
+			n.record(termRecord(6, rivalAddress))
+			n.wantRefusal("may still be running", n.lead().claim)
+			n.restart()
+			n.state.Primary.Epoch = 7
+			n.wantRefusal("started from an image or a copy", n.lead().claim)
+		},
+		"commits that the cluster lacks": func(t *testing.T, n *testNode) {
+			archivetest.Build(t, n.store(), "app", "epoch 1\nsnapshot 1")
+			n.wantRefusal("that this cluster lacks", n.lead().claim)
+			n.wantRefusal("that this cluster lacks", n.claim) // now without a survey
+		},
+		"a survey that fails": func(t *testing.T, n *testNode) {
+			archivetest.Build(t, n.store(), "app", "epoch 1\nsnapshot 1")
+			n.lead()
+			for _, fault := range []store.Fault{{Kind: store.KindList}, {Kind: store.KindList, Key: "app/"}, {Key: "app/*/epoch.json"}} {
+				fault.Err = errOutage
+				n.store().Inject(fault)
+				n.wantRefusal(errOutage.Error(), n.claim)
+			}
+		},
+		"an idle cluster that responds": func(t *testing.T, n *testNode) {
+			n.record(unrelatedRecord())
+			n.startRival()
+			n.wantRefusal("is running at "+rivalAddress, n.lead().claim)
+		},
+		"an archive that has vanished": func(t *testing.T, n *testNode) {
+			dbtest.Must(t, n.lead().claim())
+			dbtest.Must(t, n.store().Delete(n.ctx, layout.ClusterKey))
+			n.restart()
+			n.wantRefusal("check that its disk is mounted", n.claim)
+		},
+		"plain text in an encrypted archive": func(t *testing.T, n *testNode) {
+			n.declared.Recipients = []string{"age1"}
+			n.wantRefusal("has started to encrypt", n.lead().claim)
+		},
+		"a cluster that a bootstrap has replaced": func(t *testing.T, n *testNode) {
+			n.record(owner.Owner{Cluster: "c", Floor: 100})
+			n.wantRefusal(owner.ErrOutlived.Error(), n.lead().claim)
+		},
+	}, testURL)
+}
+
+func TestAdoptFlagTakesOnlyAnArchiveThatNoClusterNeeds(t *testing.T) {
+	reclaim := func(n *testNode) func() error { return func() error { return n.a.reclaimOnce(n.ctx, n.dest()) } }
+	cases(t, map[string]func(*testing.T, *testNode){
+		"a stopped rival": func(t *testing.T, n *testNode) {
+			n.record(termRecord(9, rivalAddress))
+			dbtest.Must(t, reclaim(n)())
+			if o := n.owner(); o.Epoch <= 9+resetMargin || o.Members[0].Address != ownAddress {
+				t.Errorf("the record is %+v", o)
+			}
+		},
+		"a running rival": func(t *testing.T, n *testNode) {
+			n.record(termRecord(9, rivalAddress))
+			n.startRival()
+			n.wantRefusal("is running at "+rivalAddress, reclaim(n))
+		},
+		"the backups of an unrelated cluster": func(t *testing.T, n *testNode) {
+			n.record(owner.Owner{Cluster: "other"})
+			archivetest.Build(t, n.store(), "app", "epoch 1\nsnapshot 1")
+			dbtest.Must(t, reclaim(n)())
+			if o := n.owner(); o.Cluster != "other" {
+				t.Errorf("the record is %+v", o)
+			}
+		},
+		"a flag that is left in a service file": func(t *testing.T, n *testNode) {
+			n.a.Config.Adopt = true
+			n.lead().a.applyAdoptFlag(n.ctx, n.dest())
+			n.record(owner.Owner{Cluster: "other"})
+			n.a.applyAdoptFlag(n.ctx, n.dest())
+			if o := n.owner(); o.Cluster != "other" {
+				t.Errorf("the record is %+v", o)
+			}
+		},
+	}, testURL)
+}
+
+func TestRotationWaitsForEveryDestination(t *testing.T) {
+	rotate := func(n *testNode) {
+		for _, dest := range n.lead().a.destinations {
+			_, err := dest.writableStore(n.ctx)
+			dbtest.Must(n.t, err)
+		}
+		old, next := n.tokens[0], secure.NewToken()
+		n.tokens = append(n.tokens, next)
+		n.state.Tokens = &state.Tokens{Rotation: &state.Rotation{From: old.KeyID(), To: next.KeyID(), Phase: state.RotationUse}}
+	}
+	want := func(n *testNode, confirmed, proved bool) {
+		n.t.Helper()
+		if has := n.owner().ProvedBy(n.tokens[len(n.tokens)-1].ArchiveKey()); n.confirmed != confirmed || has != proved {
+			n.t.Errorf("confirmed: %v, the new token proves ownership: %v", n.confirmed, has)
+		}
+	}
+	cases(t, map[string]func(*testing.T, *testNode){
+		"one destination fails": func(t *testing.T, n *testNode) {
+			rotate(n)
+			n.stores[secondURL].Inject(store.Fault{Kind: store.KindPut, Err: errOutage})
+			wantError(t, n.a.renewProofsOnce(n.ctx), errOutage.Error())
+			want(n, false, true)
+			n.stores[secondURL].Inject()
+			dbtest.Must(t, n.a.renewProofsOnce(n.ctx))
+			want(n, true, true)
+		},
+		"the new token has not arrived": func(t *testing.T, n *testNode) {
+			rotate(n)
+			next := n.tokens[1]
+			n.tokens = n.tokens[:1]
+			dbtest.Must(t, n.a.renewProofsOnce(n.ctx))
+			n.tokens = append(n.tokens, next)
+			want(n, false, false)
+		},
+		"the lease ends during the request": func(t *testing.T, n *testNode) {
+			rotate(n)
+			n.store().Inject(store.Fault{Delay: 2 * time.Second, Times: 1})
+			time.AfterFunc(time.Second, func() { n.deposed.Store(true) })
+			dbtest.Must(t, n.a.renewProofsOnce(n.ctx))
+			want(n, false, false)
+		},
+		"a copy does not lock out the original": func(t *testing.T, n *testNode) {
+			rotate(n)
+			dbtest.Must(t, n.owner().Replace(n.ctx, n.store(), termRecord(9, rivalAddress), n.a.Keys()[0]))
+			n.restart()
+			wantError(t, n.a.renewProofsOnce(n.ctx), owner.ErrOutlived.Error())
+			want(n, false, false)
+		},
+	}, testURL, secondURL)
+}
