@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/archivetest"
@@ -16,9 +17,12 @@ import (
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 	"github.com/superfly/ltx"
 )
 
@@ -139,6 +143,20 @@ func TestBootstrapReplacesOnlyItsOwnStoppedCluster(t *testing.T) {
 			n.record(termRecord(3, rivalAddress))
 			archivetest.Build(t, n.store(), "app", "epoch 3\nsnapshot 1\nepoch 1000003 parent 3 branch 1\nraw 2-3")
 			n.wantRefusal("mixes two histories", n.bootstrap)
+		},
+		"the replica of a follower that lost its data directory": func(t *testing.T, n *testNode) {
+			replica := databaseAt(1)
+			sqlitefile.SetMark(replica, sqlitefile.MarkFenced)
+			n.a.Config.Databases = []config.Database{{Name: "app", Path: n.occupyPath(replica)}}
+			registry, err := catalog.Open(*n.a.Config, n.catalog.Registry.File)
+			dbtest.Must(t, err)
+			n.catalog.Registry = registry
+			wantError(t, n.bootstrap(), dbfile.ErrFencedCopy.Error())
+		},
+		"the directory of a database within an archive": func(t *testing.T, n *testNode) {
+			manifest := strings.TrimPrefix(layout.EpochFolder("app", 3, false).Manifest(), "app/")
+			dbtest.Must(t, n.store().Put(n.ctx, manifest, store.Bytes(nil), nil))
+			n.wantRefusal("is not an archive", n.bootstrap)
 		},
 		"nothing to replicate": func(t *testing.T, n *testNode) {
 			wantError(t, n.bootstrap(), "no database specified")

@@ -21,6 +21,11 @@ func unrelatedRecord() owner.Owner {
 	return o
 }
 
+// directory is a store that claims to be a directory.
+type directory struct{ store.Store }
+
+func (directory) Directory() bool { return true }
+
 func TestPrimaryWritesOnlyToItsOwnArchive(t *testing.T) {
 	cases(t, map[string]func(*testing.T, *testNode){
 		"a successor records its term": func(t *testing.T, n *testNode) {
@@ -101,6 +106,11 @@ func TestPrimaryWritesOnlyToItsOwnArchive(t *testing.T) {
 			dbtest.Must(t, n.store().Delete(n.ctx, layout.ClusterKey))
 			n.restart()
 			n.wantRefusal("check that its disk is mounted", n.claim)
+		},
+		"an inherited path that names another disk": func(t *testing.T, n *testNode) {
+			n.a.inherited = true
+			n.a.Stores = func(string) (store.Store, error) { return directory{n.store()}, nil }
+			n.wantRefusal(errNotShared.Error(), n.lead().claim)
 		},
 		"plain text in an encrypted archive": func(t *testing.T, n *testNode) {
 			n.declared.Recipients = []string{"age1"}

@@ -1,10 +1,15 @@
 package archiving
 
 import (
+	"context"
+	"errors"
 	"log/slog"
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/txlog"
@@ -34,3 +39,42 @@ func TestArchiveBehind(t *testing.T) {
 		}
 	}
 }
+
+func TestRollbackRefusals(t *testing.T) {
+	cases(t, map[string]func(*testing.T, *testNode){
+		"the node cannot serve it": func(t *testing.T, n *testNode) {
+			want := func(want error) {
+				t.Helper()
+				if _, err := n.a.RollBack(n.ctx, "app", api.Point{TXID: 1}, false, nil); !errors.Is(err, want) {
+					t.Errorf("got %v, want %v", err, want)
+				}
+			}
+			want(api.ErrNotPrimary)
+			n.lead()
+			want(api.ErrUnknownDatabase)
+			n.commit(dbtest.At(5, 7))
+			want(api.ErrNotServed)
+			n.session.Archiver = nil
+			want(api.ErrRefused)
+		},
+		"a point of an abandoned history": func(t *testing.T, _ *testNode) {
+			wantError(t, new(rollback).checkExact(&restore.Point{Plan: &restore.Plan{Abandoned: true}}), "was abandoned")
+		},
+		"the current state cannot be archived": func(t *testing.T, n *testNode) {
+			n.lead().commit(dbtest.At(5, 7))
+			r := &rollback{d: n.catalog.Known("app"), term: n.session}
+			wantError(t, r.flushArchive(n.ctx), "archive the current state")
+		},
+		"the undone migrations cannot be recorded": func(t *testing.T, n *testNode) {
+			n.state.ExtendedTasks = true
+			n.state.Tasks = []state.Task{{ID: "migrate", Changes: map[string][]state.Span{"app": {{From: 3, To: 4}}}}}
+			n.a.Cluster = withoutQuorum{n}
+			wantError(t, newRollbackRecord(n.a, "app", 7, 2).begin(n.ctx), "record the rollback")
+		},
+	}, testURL)
+}
+
+// withoutQuorum is a cluster that commits no command.
+type withoutQuorum struct{ Cluster }
+
+func (withoutQuorum) Propose(context.Context, state.Command) error { return context.DeadlineExceeded }
