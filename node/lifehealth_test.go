@@ -274,3 +274,18 @@ func TestFailedTestRestoreIsReported(t *testing.T) {
 		l.awaitProblems()
 	})
 }
+
+// A witness counts the time without a primary from the primary's loss, also if no client has requested its status.
+func TestWitnessDoesNotAdviseRecoveryEarly(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := startArchiving(t, false, Config{}, Config{Witness: true})
+		witness := l.hosts[2].node()
+		time.Sleep(2 * health.RecoverAfter)
+		l.hosts[0].crash(true)
+		l.hosts[1].crash(true)
+		l.await("the witness knows no primary", func() bool { return witness.roles.Primary() == "" })
+		if since := witness.roles.WithoutPrimary(); since >= health.RecoverAfter {
+			l.fail("the witness has had no primary for %v", since)
+		}
+	})
+}

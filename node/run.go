@@ -401,6 +401,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	group.Go(func() error { return n.disks.Run(runCtx) })
 	group.Go(func() error { return n.runArchiveTasks(runCtx) })
 	group.Go(func() error { return n.settings.Run(runCtx) })
+	group.Go(func() error { return n.roles.SamplePrimary(runCtx) })
 	group.Go(func() error { n.tasks.Follow(runCtx, onceHost{n}); return nil })
 	if !n.cfg.Witness {
 		n.startDatabaseTasks(runCtx, group)
@@ -460,7 +461,6 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.handOverForArchive(ctx) })
 	group.Go(func() error { n.vote.ApplyConfig(ctx); return nil })
 	group.Go(func() error { return n.announceProblems(ctx) })
-	group.Go(func() error { return n.roles.SamplePrimary(ctx) })
 	if n.cfg.AuditInterval > 0 {
 		group.Go(func() error { return n.verifier.Audit(ctx) })
 	}
