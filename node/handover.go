@@ -36,6 +36,8 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err != nil {
 		return err
 	}
+	ctx, cancel := r.Within(ctx)
+	defer cancel()
 	defer func() {
 		if err != nil {
 			n.app.Resume()
@@ -115,17 +117,20 @@ func (n *Node) transferDatabases(ctx context.Context, r *role.Session, target st
 		return err
 	}
 	// Soon after a promotion, more databases may have become writable since the locks were taken.
-	locked := r.Phase.Locked()
+	drained := r.Phase.Drained()
 	if err := r.Phase.BeginFence(ctx); err != nil {
 		return err
 	}
 	if err := r.Phase.Drain(ctx, n.databases.All()); err != nil {
 		return writersError{err}
 	}
-	if r.Phase.Locked() > locked {
+	if r.Phase.Drained() > drained {
 		if err := n.others.SyncWith(ctx, target); err != nil {
 			return err
 		}
+	}
+	if err := r.Ctx.Err(); err != nil { // the end of the term may have logged commits that the target lacks
+		return err
 	}
 	if err := r.Phase.Fence(ctx, true); err != nil {
 		return err

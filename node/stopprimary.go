@@ -204,11 +204,22 @@ func (d *departure) fenceWithoutHandover(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot confirm that other nodes have the last commits: %w", err)
 	}
-	if len(behind) == 0 {
-		err = n.archives().FlushOnShutdown(min(n.deadline.transferLeft(), stepDownBudget-time.Since(d.began)))
+	archive := func() {
+		if len(behind) == 0 && err == nil {
+			err = n.archives().FlushOnShutdown(min(n.deadline.transferLeft(), stepDownBudget-time.Since(d.began)))
+		}
 	}
-	if err := r.Phase.Close(); err != nil {
+	archive()
+	// More databases may have become writable meanwhile.
+	drained := r.Phase.Drained()
+	if err := r.Phase.Close(locking); err != nil {
 		return err
+	}
+	_ = r.Phase.Drain(locking, n.databases.All()) // the end of the term drains or reports any that this misses
+	if r.Phase.Drained() > drained {
+		behind, _ = n.replicateTail(r.Ctx, r)
+		d.announce(behind)
+		archive()
 	}
 	closing, stop := context.WithTimeout(context.Background(), n.closeTimeout())
 	defer stop()

@@ -42,18 +42,15 @@ func (p *Phase) Drain(ctx context.Context, all []*Database) error {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			p.locks[d] = lock
+			p.drained.Add(1)
 			return nil
 		})
 	}
 	return group.Wait()
 }
 
-// Locked returns the number of write locks that p holds.
-func (p *Phase) Locked() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.locks)
-}
+// Drained returns how many write locks [Phase.Drain] has acquired so far. The count never decreases.
+func (p *Phase) Drained() int64 { return p.drained.Load() }
 
 // AwaitTransactions waits until each database's open write transaction has ended, or ctx is done. It keeps no lock.
 func AwaitTransactions(ctx context.Context, all []*Database) {
@@ -70,16 +67,16 @@ func AwaitTransactions(ctx context.Context, all []*Database) {
 	}
 }
 
-// take passes the lock of a drained database to the caller. It returns nil if there is none, or if it belongs to one
-// attempt to hand over or to [Phase.Fence].
-func (p *Phase) take(d *Database) *sqlitedb.WriteLock {
+// take passes the lock of a drained database to the caller, or nil if there is none. It reports false if [Phase.Fence]
+// has used that lock, so that the caller has nothing to do.
+func (p *Phase) take(d *Database) (_ *sqlitedb.WriteLock, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.Blocked() || p.HandingOver() {
-		return nil
+	if p.consumed {
+		return nil, p.locks[d] == nil && !d.Replica().Fenced()
 	}
 	defer delete(p.locks, d)
-	return p.locks[d]
+	return p.locks[d], true
 }
 
 // Fence makes the databases read-only, durably, and each takes ownership of the lock from [Phase.Drain]. Call it after
@@ -88,6 +85,9 @@ func (p *Phase) take(d *Database) *sqlitedb.WriteLock {
 // Pass replicated=true if the next primary has every commit of these databases. Fence records that fact. Even
 // after stepping down, this node can then tell an application that its commit was replicated.
 func (p *Phase) Fence(ctx context.Context, replicated bool) error {
+	p.mu.Lock()
+	p.consumed = true
+	p.mu.Unlock()
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)
 	failed := make([]error, 0, len(p.locks))
@@ -114,6 +114,8 @@ func (p *Phase) Fence(ctx context.Context, replicated bool) error {
 		}
 		d.Progress.SetState(api.StateFenced, nil)
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	clear(p.locks)
 	return nil
 }
@@ -129,5 +131,6 @@ func (p *Phase) unlock(valid func() bool) error {
 		errs = append(errs, d.UnfenceHeld(ctx, lock, valid))
 	}
 	clear(p.locks)
+	p.consumed = false
 	return errors.Join(errs...)
 }

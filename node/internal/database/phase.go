@@ -37,9 +37,11 @@ type Phase struct {
 	now       atomic.Int32 // a stage
 	departing atomic.Bool
 	unfencing atomic.Int64 // databases that may be about to become writable
+	drained   atomic.Int64 // write locks acquired so far
 
-	mu    vtime.Mutex                       // orders transitions with take, whose caller does not hold the other mutex
-	locks map[*Database]*sqlitedb.WriteLock // guarded by mu, except that Fence owns them while HandingOver
+	mu       vtime.Mutex                       // orders transitions with take, whose caller does not hold the other mutex
+	locks    map[*Database]*sqlitedb.WriteLock // guarded by mu, except that Fence reads them freely
+	consumed bool                              // Fence has passed the locks to their databases; guarded by mu
 }
 
 type stage int32
@@ -121,8 +123,10 @@ func (p *Phase) Depart() { p.departing.Store(true) }
 func (p *Phase) BeginSwitchover() error { return p.step("BeginSwitchover", nil) }
 
 // BeginFence keeps further databases from becoming writable. It waits for those that are about to, until ctx is done.
-func (p *Phase) BeginFence(ctx context.Context) error {
-	err := p.step("BeginFence", nil)
+func (p *Phase) BeginFence(ctx context.Context) error { return p.stopUnfencing(ctx, "BeginFence") }
+
+func (p *Phase) stopUnfencing(ctx context.Context, transition string) error {
+	err := p.step(transition, nil)
 	for err == nil && p.unfencing.Load() > 0 && backoff.Sleep(ctx, time.Millisecond) {
 	}
 	return err
@@ -149,8 +153,8 @@ func (p *Phase) Hold() error { return p.step("Hold", nil) }
 // Release releases the locks and admits writes again.
 func (p *Phase) Release() error { return p.step("Release", p.ReleaseLocks) }
 
-// Close lets a departing primary fence its databases without a successor.
-func (p *Phase) Close() error { return p.step("Close", nil) }
+// Close lets a departing primary fence its databases without a successor. It waits like [Phase.BeginFence].
+func (p *Phase) Close(ctx context.Context) error { return p.stopUnfencing(ctx, "Close") }
 
 // ReleaseLocks releases the locks that fencing has not consumed. Call it only after the term's workers have returned.
 func (p *Phase) ReleaseLocks() error { return p.unlock(func() bool { return false }) }

@@ -17,7 +17,7 @@ var phaseMethods = map[string]func(*Phase) error{
 	"Block":           (*Phase).Block,
 	"Hold":            (*Phase).Hold,
 	"Release":         (*Phase).Release,
-	"Close":           (*Phase).Close,
+	"Close":           func(p *Phase) error { return p.Close(context.Background()) },
 }
 
 func phaseAt(s stage, departing bool) *Phase {
@@ -112,29 +112,33 @@ func TestPhaseKeepsItsLocks(t *testing.T) {
 		p := phaseAt(c.from, c.departing)
 		dbtest.Must(t, p.Drain(t.Context(), []*Database{s.d}))
 		err := phaseMethods[c.transition](p)
-		if kept := p.Locked() == 1; kept != c.kept {
+		if kept := len(p.locks) == 1; kept != c.kept {
 			t.Errorf("%s in %s, departing %t: lock kept: %t; error: %v", c.transition, c.from, c.departing, kept, err)
 		}
 		dbtest.Must(t, p.ReleaseLocks())
 	}
 }
 
-// The end of the term must not use a lock that a switchover will release, or that Fence is using.
+// The end of the term takes over a lock in every stage, unless Fence has used it.
 func TestEndOfTermTakesOnlySpareLocks(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
 	dbtest.CreateTable(t, s.path)
-	s.lead(1)
+	term := &Session{Epoch: 1, Valid: always, AfterSwitchover: true}
+	s.leadAs(term)
+	p := &term.Phase
 	for from := switching; from <= closed; from++ {
-		p := phaseAt(from, true)
+		p.now.Store(int32(from))
 		dbtest.Must(t, p.Drain(t.Context(), []*Database{s.d}))
-		lock := p.take(s.d)
-		if want := from == blocked || from == held; (lock != nil) != want {
-			t.Errorf("%s: got a lock: %t, want %t", from, lock != nil, want)
+		lock, ok := p.take(s.d)
+		if lock == nil || !ok {
+			t.Fatalf("%s: got lock %v, %t", from, lock, ok)
 		}
-		if lock != nil {
-			dbtest.Must(t, lock.Release())
-		}
-		dbtest.Must(t, p.ReleaseLocks())
+		dbtest.Must(t, lock.Release())
+	}
+	dbtest.Must(t, p.Drain(t.Context(), []*Database{s.d}))
+	dbtest.Must(t, p.Fence(t.Context(), false))
+	if lock, ok := p.take(s.d); lock != nil || ok {
+		t.Errorf("after Fence: got lock %v, %t", lock, ok)
 	}
 }

@@ -315,19 +315,21 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 // transaction log, because elections compare only the logs. It then makes the database read-only. A failure is
 // only logged, because the node fences the database again later.
 //
-// A switchover and a clean shutdown do this work themselves, so drainAndFence does nothing during either. It
-// also does nothing if this node is the only voter.
+// It does nothing if a switchover or a shutdown has fenced this database, or if this node is the only voter.
 func (r *Primary) drainAndFence(c *capture.Capture) {
-	if r.Session.Phase.HandingOver() || r.Session.Sole() || r.Database.Disowned.Load() {
+	if r.Session.Sole() || r.Database.Disowned.Load() {
+		return
+	}
+	// Releasing the phase's lock first would let a waiting writer commit, possibly too late to be captured.
+	lock, ok := r.Session.Phase.take(r.Database)
+	if !ok {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), tailWait)
 	defer cancel()
 	r.termEnded.Store(true)
 	defer func() { r.termEnded.Store(false) }()
-	// Releasing a shutdown's lock first would let a waiting writer commit, possibly too late to be captured.
 	var err error
-	lock := r.Session.Phase.take(r.Database)
 	if lock == nil {
 		lock, err = c.Drain(ctx)
 	}

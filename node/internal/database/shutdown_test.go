@@ -33,7 +33,7 @@ func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early s
 		h.Depart()
 		dbtest.Must(t, h.Hold())
 		dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
-		dbtest.Must(t, h.Close())
+		dbtest.Must(t, h.Close(t.Context()))
 		dbtest.Must(t, h.Fence(t.Context(), false))
 		stop()
 		s.close()
@@ -185,6 +185,20 @@ func TestEndOfTermTakesOverLockOfShutdown(t *testing.T) {
 	}
 	stop()
 	dbtest.Must(t, h.ReleaseLocks())
+	if marked, err := s.d.HasFenceMark(); !marked || err != nil {
+		t.Errorf("fenced: %v, %v", marked, err)
+	}
+}
+
+// A database that is opened after a shutdown has taken its locks is left to the end of the term.
+func TestEndOfTermFencesDatabaseThatShutdownMissed(t *testing.T) {
+	t.Parallel()
+	s := newTestNode(t)
+	dbtest.CreateTable(t, s.path)
+	term := &Session{Epoch: 1, Valid: always, AfterSwitchover: true, Sole: func() bool { return false }}
+	stop := s.leadAs(term)
+	term.Phase.now.Store(int32(closed))
+	stop()
 	if marked, err := s.d.HasFenceMark(); !marked || err != nil {
 		t.Errorf("fenced: %v, %v", marked, err)
 	}

@@ -73,7 +73,7 @@ func TestHandoverWaitsForCapture(t *testing.T) {
 	time.Sleep(dbtest.Briefly)
 	s.d.SetCapture(c)
 	dbtest.Must(t, <-drained)
-	if h.Locked() != 1 {
+	if h.Drained() != 1 {
 		t.Error("its writers are not kept out")
 	}
 	dbtest.Must(t, h.ReleaseLocks())
