@@ -137,7 +137,7 @@ func (r *run) defineFlags(name string) {
 	s.BoolVar(&r.supervised, "supervised", false, "after any error: begin anew, as a supervisor has it")
 	s.BoolVar(&r.retryDiskErrors, "full", false, "where the disk is full: try again until it is not")
 	s.Int64Var(&r.blob, "blob", 0, "mixed: bytes of the large blob")
-	s.StringVar(&r.client, "client", "go", "reader: go, shell, python; requests: lsnode, extension, rqlite")
+	s.StringVar(&r.client, "client", "go", "reader: go, shell, python; requests: lsnode, connections, extension, rqlite")
 	s.BoolVar(&r.monotonic, "forward", true, "reader: what was seen must never go back")
 	s.Int64Var(&r.reopenEvery, "fresh", 50, "reader: a new connection after so many reads; 0: never")
 	s.DurationVar(&r.slowThreshold, "limit", 100*time.Millisecond, "count what took longer")

@@ -26,6 +26,7 @@ import (
 //   - By default, a client commits locally and then asks lsnode to confirm that a quorum has the commit. Like
 //     the threads of an application, the clients share one database connection and one client for the node's
 //     API.
+//   - With "connections", they do the same, but each client has its own database connection.
 //   - With "extension", each client has its own connection with lsnode.so loaded. The extension makes each
 //     commit wait for the quorum.
 //   - With "rqlite", each client sends the insert to rqlite.
@@ -35,8 +36,10 @@ func runRequests(ctx context.Context, r *run) error {
 		return r.sendInserts(ctx)
 	case "extension":
 		return r.commitWithExtension(ctx)
+	case "connections":
+		return r.commitAndSync(ctx, r.clients)
 	}
-	return r.commitAndSync(ctx)
+	return r.commitAndSync(ctx, 1)
 }
 
 func (r *run) sendInserts(ctx context.Context) (err error) {
@@ -54,54 +57,75 @@ func (r *run) sendInserts(ctx context.Context) (err error) {
 	return r.concurrently(ctx, func(client int) error { return posters[client].send("/db/execute", insert) })
 }
 
-func (r *run) commitAndSync(ctx context.Context) (err error) {
+// commitAndSync spreads the clients over the given number of database connections. All clients share one
+// [api.Syncer], which combines their syncs into one request.
+func (r *run) commitAndSync(ctx context.Context, connections int) (err error) {
 	node, err := url.Parse(r.url)
 	if err != nil {
 		return fmt.Errorf("find node: %w", err)
 	}
 	syncer := (&api.Client{Address: node.Host}).Syncer(path.Base(node.Path), requestTimeout)
 	defer func() { err = errors.Join(err, syncer.Close()) }()
-	c, err := r.loadTable()
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	insert, err := c.Prepare("INSERT INTO load(payload) VALUES(randomblob(?))")
-	if err != nil {
-		return fmt.Errorf("prepare insert: %w", err)
-	}
-	var connMu sync.Mutex
-	return r.concurrently(ctx, func(int) error {
-		connMu.Lock()
-		_, err := insert.Exec(r.payload)
-		connMu.Unlock()
-		if err != nil {
-			return fmt.Errorf("commit: %w", err)
+	inserters := make([]*inserter, connections)
+	for i := range inserters {
+		if inserters[i], err = r.newInserter(); err != nil {
+			return err
 		}
-		_, err = syncer.Sync(ctx)
+		defer func() { err = errors.Join(err, inserters[i].conn.Close()) }()
+	}
+	return r.concurrently(ctx, func(client int) error {
+		if err := inserters[client%connections].commit(r.payload); err != nil {
+			return err
+		}
+		_, err := syncer.Sync(ctx)
 		return err
 	})
 }
 
+// commitWithExtension gives each client its own connection. Clients that shared one could not wait concurrently,
+// because the extension waits inside the committing statement.
 func (r *run) commitWithExtension(ctx context.Context) (err error) {
-	inserts := make([]*sql.Stmt, r.clients)
-	for i := range inserts {
-		c, err := r.loadTable()
-		if err != nil {
+	inserters := make([]*inserter, r.clients)
+	for i := range inserters {
+		if inserters[i], err = r.newInserter(); err != nil {
 			return err
 		}
-		defer c.Close()
-		if err := c.Load(r.extension); err != nil {
+		defer func() { err = errors.Join(err, inserters[i].conn.Close()) }()
+		if err := inserters[i].conn.Load(r.extension); err != nil {
 			return err
-		}
-		if inserts[i], err = c.Prepare("INSERT INTO load(payload) VALUES(randomblob(?))"); err != nil {
-			return fmt.Errorf("prepare insert: %w", err)
 		}
 	}
-	return r.concurrently(ctx, func(client int) error {
-		_, err := inserts[client].Exec(r.payload)
-		return err
-	})
+	return r.concurrently(ctx, func(client int) error { return inserters[client].commit(r.payload) })
+}
+
+// inserter commits single rows on one connection.
+type inserter struct {
+	conn   *Conn
+	mu     sync.Mutex // serializes the clients that share the connection
+	insert *sql.Stmt
+}
+
+// newInserter opens a connection, which the caller must close.
+func (r *run) newInserter() (*inserter, error) {
+	c, err := r.loadTable()
+	if err != nil {
+		return nil, err
+	}
+	insert, err := c.Prepare("INSERT INTO load(payload) VALUES(randomblob(?))")
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("prepare insert: %w", err), c.Close())
+	}
+	return &inserter{conn: c, insert: insert}, nil
+}
+
+// commit inserts a row with a payload of the given size.
+func (in *inserter) commit(bytes int64) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if _, err := in.insert.Exec(bytes); err != nil {
+		return fmt.Errorf("commit: %w", err)
+	}
+	return nil
 }
 
 // concurrently starts one goroutine per client. Each goroutine calls the step callback repeatedly, until the

@@ -16,6 +16,7 @@ type syncWriter struct {
 // These constants index the list of writers in [bench.syncs]. rqlite is last because it is optional.
 const (
 	viaHTTP = iota
+	viaHTTPConnections
 	viaExtension
 	viaRqlite
 )
@@ -23,6 +24,11 @@ const (
 // syncs measures the rate and latency of commits that are durable on a majority of three local nodes, with 1, 4
 // and 16 clients. A client waits for the majority in one of two ways: with an HTTP request after each commit,
 // or by loading the extension lsnode.so. If -rqlited is set, rqlite's writes are measured too.
+//
+// With the extension, each client needs its own SQLite connection. That has a cost of its own: the connections
+// compete for the write lock, and each discards its page cache after another has committed. HTTP syncs are
+// therefore measured twice, with one shared connection and with a connection per client, and the extension is
+// compared with both.
 func (b *bench) syncs(ctx context.Context) error {
 	c, err := b.startCluster(ctx, "cluster", testcluster.Options{Args: []string{"--extension"}})
 	if err != nil {
@@ -35,8 +41,9 @@ func (b *bench) syncs(ctx context.Context) error {
 	}
 	db, url := c.Nodes[0].DB(testcluster.DatabaseName), "http://"+c.Nodes[0].HTTP+"/"+testcluster.DatabaseName
 	writers := []syncWriter{
-		viaHTTP:      {"lsnode", []string{"--db", db, "--client", "lsnode", "--url", url}},
-		viaExtension: {"lsnode.so", []string{"--db", db, "--client", "extension", "--extension", library}},
+		viaHTTP:            {"lsnode", []string{"--db", db, "--client", "lsnode", "--url", url}},
+		viaHTTPConnections: {"lsnode, a connection each", []string{"--db", db, "--client", "connections", "--url", url}},
+		viaExtension:       {"lsnode.so", []string{"--db", db, "--client", "extension", "--extension", library}},
 	}
 	if b.Rqlited == "" {
 		b.skip("writes on a majority, rqlite", "no rqlited binary: pass -rqlited PATH")
@@ -82,10 +89,14 @@ func (b *bench) compareSyncs(writers []syncWriter, clients int, aim float64) err
 	}
 	b.add(medianFigure(fmt.Sprintf("commit and sync, %d clients, lsnode", clients), "/s", rates[viaHTTP]))
 	b.add(medianFigure(fmt.Sprintf("commit and sync, %d clients, lsnode, median", clients), "ms", p50[viaHTTP]))
+	b.add(medianFigure(fmt.Sprintf("commit and sync, %d clients, lsnode, a connection each", clients), "/s",
+		rates[viaHTTPConnections]))
 	b.add(medianFigure(fmt.Sprintf("commit, %d clients, lsnode.so", clients), "/s", rates[viaExtension]))
 	b.add(medianFigure(fmt.Sprintf("commit, %d clients, lsnode.so, median", clients), "ms", p50[viaExtension]))
 	b.add(ratioFigure(fmt.Sprintf("commits on a majority, %d clients, lsnode.so ÷ sync by HTTP", clients),
 		rates[viaExtension], rates[viaHTTP]))
+	b.add(ratioFigure(fmt.Sprintf("commits on a majority, %d clients, lsnode.so ÷ sync by HTTP, a connection each", clients),
+		rates[viaExtension], rates[viaHTTPConnections]))
 	if len(writers) > viaRqlite {
 		b.add(medianFigure(fmt.Sprintf("writes on a majority, %d clients, rqlite", clients), "/s", rates[viaRqlite]))
 		b.add(ratioFigure(fmt.Sprintf("writes on a majority, %d clients, lsnode ÷ rqlite", clients), rates[viaHTTP],
