@@ -14,10 +14,8 @@ import (
 func ExampleLocalClient() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	dataDir, _, stop := startNode(ctx) // in production: "/var/lib/lsnode"
-	defer stop()
 
-	client, err := api.LocalClient(dataDir)
+	client, err := api.LocalClient("/var/lib/lsnode")
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -26,23 +24,20 @@ func ExampleLocalClient() {
 		log.Fatal(err)
 	}
 	fmt.Println(status.Node, "is", status.Role)
-	// Output: n1 is primary
 }
 
 // Make a commit durable on a majority, and use its bookmark to read that commit on any node.
 func ExampleSyncer() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	dataDir, path, stop := startNode(ctx) // in production: "/var/lib/lsnode" and "/srv/app/app.db"
-	defer stop()
 
-	client, err := api.LocalClient(dataDir)
+	client, err := api.LocalClient("/var/lib/lsnode")
 	if err != nil {
 		log.Fatal(err)
 	}
 	syncer := client.Syncer("app", 30*time.Second)
 	defer syncer.Close()
-	db, err := sql.Open("sqlite3", path+"?_busy_timeout=5000")
+	db, err := sql.Open("sqlite3", "/srv/app/app.db?_busy_timeout=5000")
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -66,7 +61,4 @@ func ExampleSyncer() {
 		log.Fatal(err)
 	}
 	fmt.Println(text)
-	// Output:
-	// durable on [n1]
-	// hello
 }

@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 func TestEnsureToken(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "token")
-	if made, err := node.EnsureToken(path); err != nil || !made {
+	if made, err := config.EnsureToken(path); err != nil || !made {
 		t.Fatalf("first: %t, %v", made, err)
 	}
 	// Loading the token also checks the file mode, because LoadToken rejects a world-accessible file.
@@ -22,7 +22,7 @@ func TestEnsureToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if made, err := node.EnsureToken(path); err != nil || made {
+	if made, err := config.EnsureToken(path); err != nil || made {
 		t.Errorf("again: %t, %v", made, err)
 	}
 	if second, err := secure.LoadToken(path); err != nil || !second.Equal(first) {
@@ -31,16 +31,16 @@ func TestEnsureToken(t *testing.T) {
 	if err := os.WriteFile(path, []byte("shopping list"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if made, err := node.EnsureToken(path); made || !errors.Is(err, secure.ErrToken) {
+	if made, err := config.EnsureToken(path); made || !errors.Is(err, secure.ErrToken) {
 		t.Errorf("over another file: %t, %v", made, err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "shopping list" {
 		t.Errorf("the other file holds %q, %v", text, err)
 	}
-	if made, err := node.EnsureToken(filepath.Join(path, "token")); made || err == nil || errors.Is(err, fs.ErrExist) {
+	if made, err := config.EnsureToken(filepath.Join(path, "token")); made || err == nil || errors.Is(err, fs.ErrExist) {
 		t.Errorf("below a file: %t, %v", made, err)
 	}
-	if a, b := node.NewToken(), node.NewToken(); a == b || !strings.HasPrefix(a, "lsn1-") {
+	if a, b := config.NewToken(), config.NewToken(); a == b || !strings.HasPrefix(a, "lsn1-") {
 		t.Errorf("two tokens: %q, %q", a, b)
 	}
 }
