@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 	"github.com/lsnode/lsnode/internal/symlink"
 	"golang.org/x/sys/unix"
 )
@@ -95,7 +95,7 @@ func WithPortHint(err error) error {
 // checkArchiveFiles checks the local directory or key files that an archive URL refers to. It does not
 // contact a remote archive.
 func checkArchiveFiles(url string) error {
-	l, err := open.Parse(url)
+	l, err := storeurl.Parse(url)
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	opener "github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 )
 
 // ErrCannotVote means that the archive cannot act as a voter, because its storage lacks a reliable
@@ -15,7 +15,7 @@ var ErrCannotVote = errors.New("this archive cannot vote")
 // cluster. The hosts obtain that vote through conditional writes, which SFTP lacks. MayVote therefore returns
 // an error for an SFTP URL, for one with conditional-writes=false, and for an invalid one.
 func MayVote(url string) error {
-	at, err := opener.Parse(url)
+	at, err := storeurl.Parse(url)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 	"github.com/lsnode/lsnode/node/proxy"
@@ -111,7 +111,7 @@ func networks(prefixes []netip.Prefix) (all []string) {
 // the nodes reach the same store cannot be told from URLs, so package archiving checks that by reading.
 func destinations(urls []string) (all []string) {
 	for _, url := range urls {
-		l, _ := open.Parse(url) // the configuration is valid
+		l, _ := storeurl.Parse(url) // the configuration is valid
 		all = append(all, l.Scheme, l.Bucket, l.Path)
 	}
 	return all

@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 )
 
 // Validate returns an error for each invalid URL and for each pair of destinations that are equal or
 // nested. The databases of a nested destination would be mistaken for those of the outer one.
 func Validate(urls []string) (errs []error) {
-	var all []open.Location
+	var all []storeurl.Location
 	for _, url := range urls {
-		l, err := open.Parse(url)
+		l, err := storeurl.Parse(url)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("archive: %w", err))
 			continue
@@ -30,7 +30,7 @@ func Validate(urls []string) (errs []error) {
 }
 
 // within reports whether l is equal to or inside other, judging by their URLs only.
-func within(l, other open.Location) bool {
+func within(l, other storeurl.Location) bool {
 	path, parent := strings.Trim(l.Path, "/")+"/", strings.Trim(other.Path, "/")+"/"
 	l.Path, other.Path, l.Unconditional = "", "", other.Unconditional
 	return l == other && (parent == "/" || strings.HasPrefix(path, parent))

@@ -1,4 +1,4 @@
-package open
+package storeurl
 
 import (
 	"net/url"
