@@ -14,6 +14,7 @@ import (
 // If a command is given no archive URL as an argument, it uses the --archive destinations. It reads from the
 // readable destination that has the newest state.
 func TestArchiveWithoutURL(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -68,6 +69,7 @@ func TestArchiveWithoutURL(t *testing.T) {
 
 // The error for an archive URL that contains a secret does not repeat the secret.
 func TestURLErrorOmitsSecret(t *testing.T) {
+	t.Parallel()
 	const url = "s3://key:SESAME@bucket/app"
 	out := filepath.Join(t.TempDir(), "out.db")
 	for _, args := range [][]string{{url}, {"--archive", url, "app"}, {"--follow", url}} {

@@ -18,6 +18,7 @@ import (
 )
 
 func TestDescribeChange(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ kind, data, want string }{
 		{"change", `{"before":{"id":7,"status":"open","n":null},"after":{"id":7,"status":"paid\u001b[2J","n":1},"op":"u","key":{"id":7},"source":{"table":"orders"}}`, `orders 7: status open → paid?[2J, n NULL → 1`},
 		{"change", `{"before":null,"after":{"a":1,"b":"x"},"op":"c","key":{"a":1,"b":"x"},"source":{"table":"pairs"}}`, `pairs 1/x added: a=1, b=x`},
@@ -151,6 +152,7 @@ func expectStream(t *testing.T, h host, line string, want ...string) {
 // connection reset. If the first connection is reset before any event, followStream must return the error
 // instead.
 func TestFollowConnectsAgain(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		a := &app{ctx: ctx, err: io.Discard, settings: new(settings)}

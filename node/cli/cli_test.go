@@ -52,6 +52,7 @@ func writeFile(t *testing.T, path, content string) string {
 
 // Without --name a node is named after the host, and errors use that name.
 func TestNameInError(t *testing.T) {
+	t.Parallel()
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
@@ -63,6 +64,7 @@ func TestNameInError(t *testing.T) {
 }
 
 func TestExitStatus(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	missing := filepath.Join(dir, "missing")
 	tests := []struct {
@@ -134,6 +136,7 @@ func TestExitStatus(t *testing.T) {
 }
 
 func TestNodeFails(t *testing.T) {
+	t.Parallel()
 	got := call(t, nil, errors.New("lock data dir d: another process has it"), "run", "--name", "n1", "--data-dir", "d")
 	if got.code != 1 || got.err != "lsnode: run node n1: lock data dir d: another process has it\n" {
 		t.Errorf("%+v", got)
@@ -141,6 +144,7 @@ func TestNodeFails(t *testing.T) {
 }
 
 func TestHelpNamesWhatThereIs(t *testing.T) {
+	t.Parallel()
 	got := call(t, nil, nil, "--help")
 	for _, command := range []string{"run", "join", "status", "wait", "switchover", "leave", "remove", "release", "demo", "version"} {
 		if !strings.Contains(got.out, "\n  "+command+" ") {
@@ -159,6 +163,7 @@ func TestHelpNamesWhatThereIs(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
+	t.Parallel()
 	got := call(t, nil, nil, "version")
 	if !strings.HasPrefix(got.out, "lsnode devel") || !strings.Contains(got.out, "\nSQLite 3.") || got.err != "" {
 		t.Errorf("%+v", got)

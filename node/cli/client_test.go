@@ -170,6 +170,7 @@ func tableStatus() api.Status {
 // "lsnode status" warns if the nodes run different versions. It asks the operator to upgrade this node if
 // another node is newer.
 func TestStatusVersions(t *testing.T) {
+	t.Parallel()
 	st := tableStatus()
 	differ, loud := "The nodes run different versions: v1.2.3, v1.10.0", "UPGRADE THIS NODE: n3 runs a newer version"
 	for _, tt := range []struct {
@@ -200,6 +201,7 @@ func TestStatusVersions(t *testing.T) {
 // The text output of "status" matches the golden files in testdata and has a table for each archive
 // destination. Run with LSNODE_GOLDEN=1 to regenerate the files.
 func TestStatusTable(t *testing.T) {
+	t.Parallel()
 	lagging := tableStatus()
 	lagging.Archive = api.Archive{URL: "file:///a", State: api.ArchiveFailing, Databases: []api.ArchiveDatabase{
 		{Name: "app", TXID: "0000000000000120", At: time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Format(time.RFC3339Nano), Backlog: 3, BacklogBytes: 12_300, BacklogSeconds: 62.5, Error: "upload failed\nit is\rfull",
@@ -260,6 +262,7 @@ app       288       -   -        -        -       -
 }
 
 func TestStatusShowsNATS(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ wrong, want string }{
 		{"", ""},
 		{"publish on nats://n:4222: no", "\nthis node cannot use the NATS server: publish on nats://n:4222: no\n"},
@@ -274,6 +277,7 @@ func TestStatusShowsNATS(t *testing.T) {
 
 // The status table shows a percentage for a replica that is being seeded or repaired.
 func TestStatusShowsProgress(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", api.Status{Databases: []api.Database{
 		{Name: "app", State: api.StateSeeding, Progress: &api.Progress{Done: 299, Total: 600, Unit: "pages"}},
 		{Name: "b", State: api.StateRepairing, Progress: &api.Progress{Done: 7, Total: 5, Unit: "bytes"}},
@@ -289,6 +293,7 @@ func TestStatusShowsProgress(t *testing.T) {
 
 // "status --json" prints the node's response, whether the node is selected by flags or by the environment.
 func TestStatusJSON(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
 	for _, args := range [][]string{{"--data-dir", n.dataDir}, {"--http", n.address}, {"--http", "127.0.0.1:1", "--data-dir", n.dataDir}} {
 		got := call(t, nil, nil, append([]string{"status", "--json"}, args...)...)
@@ -306,6 +311,7 @@ func TestStatusJSON(t *testing.T) {
 }
 
 func TestWait(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", api.Status{})
 	n.wait = func(ctx context.Context, db string) error {
 		switch db {
@@ -335,6 +341,7 @@ func TestWait(t *testing.T) {
 }
 
 func TestChanges(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
 	for _, tt := range []struct{ args, done, out, err string }{
 		{"switchover --to n2", "switchover n2", "n1\n", "n1 is now the primary.\n"},
@@ -368,6 +375,7 @@ func TestChanges(t *testing.T) {
 
 // "lsnode rollback" shows a preview and, once the user confirms, rolls back to exactly the previewed commit.
 func TestRollback(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", api.Status{})
 	const preview, really = "rollback app 0000000000000000 2026-05-06T07:10:00Z true", "rollback app 0000000000000010 0001-01-01T00:00:00Z false"
 	for _, tt := range []struct {
@@ -393,6 +401,7 @@ func TestRollback(t *testing.T) {
 }
 
 func TestHealth(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", api.Status{})
 	if got := call(t, nil, nil, "health", "--data-dir", n.dataDir); got.code != 0 || got.out != "ready\n" {
 		t.Errorf("%+v", got)
@@ -412,6 +421,7 @@ func TestHealth(t *testing.T) {
 // "token new" generates a valid cluster token. With -o it writes the token to a file instead of printing it.
 // A second run reports that the file already contains a token.
 func TestTokenNew(t *testing.T) {
+	t.Parallel()
 	shown := call(t, nil, nil, "token", "new")
 	if _, err := secure.ParseToken(shown.out); err != nil || shown.code != 0 {
 		t.Errorf("%+v: %v", shown, err)
@@ -430,6 +440,7 @@ func TestTokenNew(t *testing.T) {
 
 // "token new --for-http" generates an HTTP token, which is not valid as a cluster token.
 func TestTokenNewForHTTP(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	admins, readers := filepath.Join(dir, "admins"), filepath.Join(dir, "readers")
 	if got := call(t, nil, nil, "token", "new", "--for-http", "-o", admins); got.code != 0 || got.out != "" || got.err != "" {
@@ -449,6 +460,7 @@ func TestTokenNewForHTTP(t *testing.T) {
 }
 
 func TestNodeIsNotRunning(t *testing.T) {
+	t.Parallel()
 	address, err := ports.Address()
 	if err != nil {
 		t.Fatal(err)
@@ -469,6 +481,7 @@ func TestNodeIsNotRunning(t *testing.T) {
 
 // "lsnode verify" fails if it finds damage, even damage that has been repaired.
 func TestVerify(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", api.Status{Node: "n1", Databases: []api.Database{{Name: "app"}}})
 	got := call(t, nil, nil, "verify", "--data-dir", n.dataDir)
 	if got.code != 0 || !strings.Contains(got.out, "equal") {

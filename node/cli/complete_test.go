@@ -13,6 +13,7 @@ import (
 )
 
 func TestComplete(t *testing.T) {
+	t.Parallel()
 	m := model(t)
 	for _, tt := range []struct {
 		line string // command line, with the cursor at the end
@@ -59,6 +60,7 @@ func TestComplete(t *testing.T) {
 // Completion never panics on odd combinations of words. Every candidate, except the markers ":file" and
 // ":directory", starts with the word being typed.
 func TestCompleteAnything(t *testing.T) {
+	t.Parallel()
 	m := model(t)
 	offered := 0
 	words := []string{"", "run", "status", "--", "-", "=", "--=", "--timing", "--timing=", "-o", "quarantine", "export", ",", "ünïcode", "--types=role,"}

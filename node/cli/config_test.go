@@ -16,6 +16,7 @@ import (
 )
 
 func TestExpand(t *testing.T) {
+	t.Parallel()
 	environ := []string{"BUCKET=old", "BUCKET=b1", "EMPTY=", "A_2=${BUCKET}"}
 	for _, tt := range []struct{ text, want, err string }{
 		{"plain", "plain", ""},
@@ -38,6 +39,7 @@ func TestExpand(t *testing.T) {
 }
 
 func TestExpandedConfig(t *testing.T) {
+	t.Parallel()
 	path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "name: ${NODE}\ndata-dir: d\ndb:\n  - ${DIR}/a.db\n  - b.db\n")
 	got := call(t, []string{"NODE=n7", "DIR=/srv"}, nil, "run", "--config", path)
 	want := []node.Database{{Name: "a", Path: "/srv/a.db"}, {Name: "b", Path: "b.db"}}
@@ -51,6 +53,7 @@ func TestExpandedConfig(t *testing.T) {
 }
 
 func TestConfigCheck(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -102,6 +105,7 @@ func TestConfigCheck(t *testing.T) {
 }
 
 func TestConfigCheckReportsAllErrors(t *testing.T) {
+	t.Parallel()
 	path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"),
 		"lisen: :7400\narchive-interval: soon\nnmae: n1\ntiming: fast\nport: 3000\nlisten: somewhere\n")
 	got := call(t, nil, nil, "config", "check", path)
@@ -202,6 +206,7 @@ func TestReloadBySignal(t *testing.T) {
 
 // The sample configuration file in docs/reference/configuration.md passes "config check".
 func TestPagesConfig(t *testing.T) {
+	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(root, "docs", "reference", "configuration.md"))
 	if err != nil {
 		t.Fatal(err)

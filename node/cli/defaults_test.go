@@ -36,6 +36,7 @@ func configOf(t *testing.T, a *app, args string) node.Config {
 	return cfg
 }
 
+// The test is serial, because nodeRunsIn counts any file lock of this process.
 func TestNodeAndCommandsAgreeOnTheDataDirectory(t *testing.T) {
 	home := t.TempDir()
 	creatable := filepath.Join(t.TempDir(), "lsnode")
@@ -60,6 +61,7 @@ func TestNodeAndCommandsAgreeOnTheDataDirectory(t *testing.T) {
 }
 
 func TestBareRunCreatesNothing(t *testing.T) {
+	t.Parallel()
 	system := filepath.Join(t.TempDir(), "lsnode")
 	a := hostApp(t, system, t.TempDir())
 	code := a.main([]string{"run"})
@@ -69,6 +71,7 @@ func TestBareRunCreatesNothing(t *testing.T) {
 }
 
 func TestNodeDefaults(t *testing.T) {
+	t.Parallel()
 	of := func(args string) node.Config { return configOf(t, hostApp(t, "/d", ""), args) }
 	got := of("join --peers a,b:1,10.0.0.1,::1,[::2],[::3]:1,dns:c,dns:d:1,srv:e").Peers
 	want := []string{"a:7400", "b:1", "10.0.0.1:7400", "[::1]:7400", "[::2]:7400", "[::3]:1", "dns:c:7400", "dns:d:1", "srv:e"}

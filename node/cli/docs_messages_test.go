@@ -17,6 +17,7 @@ var messageHeading = regexp.MustCompile(`(?m)^### (.+)$`)
 // Each message that a troubleshooting page uses as a heading occurs verbatim in lsnode's source or is a
 // SQLite error.
 func TestPagesMessages(t *testing.T) {
+	t.Parallel()
 	var page string
 	for _, p := range pages(t) {
 		if p.path == "docs/troubleshooting.md" || p.path == "docs/reference/messages.md" {

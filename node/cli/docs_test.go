@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/alecthomas/kong"
@@ -164,15 +165,23 @@ func shellWords(line string) (all []string) {
 	return all
 }
 
-// parserOf returns a command-line parser that ignores the environment and configuration files.
+// newParser returns a command-line parser that ignores the environment and configuration files.
+func newParser() (*kong.Kong, error) {
+	return (&app{out: io.Discard, err: io.Discard, settings: &settings{}}).parser(new(cli))
+}
+
 func parserOf(t *testing.T) *kong.Kong {
 	t.Helper()
-	parser, err := (&app{out: io.Discard, err: io.Discard, settings: &settings{}}).parser(new(cli))
+	parser, err := newParser()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return parser
 }
+
+// unusedParser returns a shared parser for checks that only read its model. Building a parser for each of the manual's
+// commands would take seconds.
+var unusedParser = sync.OnceValues(newParser)
 
 // checkCall returns an error if an lsnode command line has an unknown command or flag. If the complete argument
 // is true, the line must also have all required arguments and valid values. A line that contains "…" or --help
@@ -185,10 +194,13 @@ func checkCall(t *testing.T, call string, complete bool) error {
 	if slices.Contains(args, "…") || slices.Contains(args, "--help") {
 		complete = false
 	}
-	parser := parserOf(t)
 	if complete {
-		_, err := parser.Parse(args)
+		_, err := parserOf(t).Parse(args)
 		return err
+	}
+	parser, err := unusedParser()
+	if err != nil {
+		t.Fatal(err)
 	}
 	at := parser.Model.Node
 	for len(args) > 0 {
@@ -244,6 +256,7 @@ func allFlags(n *kong.Node) []string {
 // The lsnode command lines in the manual are valid. Flags that the manual mentions on their own, such as
 // `--archive`, must exist too.
 func TestPagesCommands(t *testing.T) {
+	t.Parallel()
 	calls, flags := 0, allFlags(parserOf(t).Model.Node)
 	for _, p := range pages(t) {
 		for _, number := range p.brokenLines() {
@@ -277,6 +290,7 @@ func TestPagesCommands(t *testing.T) {
 // The lsnode commands that appear in the manual are checked against the real command-line parser. This test
 // feeds that check a Markdown page with deliberate mistakes, to prove that it finds them.
 func TestPagesCommandsCanFail(t *testing.T) {
+	t.Parallel()
 	p := parsePage("x.md", strings.Join([]string{
 		"Try `lsnode statsu` or `lsnode status --josn`, `lsnode archive cehck`, `lsnode", "config", "check`, `lsnode run --help`.",
 		"See `lsnode help`, `lsnode help COMMAND`, `lsnode help archive check` and `lsnode help restroe`.",
@@ -314,6 +328,7 @@ func TestPagesCommandsCanFail(t *testing.T) {
 // Every relative link in the manual points to an existing file and heading. A Go file name in the text must
 // exist in the directory of the preceding relative link.
 func TestPagesLinks(t *testing.T) {
+	t.Parallel()
 	links := 0
 	for _, p := range pages(t) {
 		dir := ""
@@ -350,6 +365,7 @@ func TestPagesLinks(t *testing.T) {
 
 // Every page that a message or comment in the source names exists.
 func TestPagesNamedInSource(t *testing.T) {
+	t.Parallel()
 	script, err := os.ReadFile(root + "/deploy/hosts.sh")
 	if err != nil {
 		t.Fatal(err)
@@ -378,6 +394,7 @@ func hasHeading(page, anchor string) bool {
 // hasHeading matches a link's anchor against a whole Markdown heading. The anchor must be in lower case, use
 // hyphens for spaces, and omit punctuation such as colons and periods.
 func TestPagesHeadings(t *testing.T) {
+	t.Parallel()
 	const page = "# A page\n\n## HTTP: what it's for, lsnode.so\n"
 	for anchor, want := range map[string]bool{"a-page": true, "http-what-its-for-lsnodeso": true, "http:-what-it's-for,-lsnode.so": false, "page": false} {
 		if hasHeading(page, anchor) != want {
@@ -389,6 +406,7 @@ func TestPagesHeadings(t *testing.T) {
 // Every metric, SQL function and alert that the manual names exists, and the manual mentions every SQL
 // function of lsnode.so and every alert in deploy/alerts.yml.
 func TestPagesMetricsAndAlerts(t *testing.T) {
+	t.Parallel()
 	rules, err := os.ReadFile(root + "/deploy/alerts.yml")
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 )
 
 func TestErrorTextNamesOperationOnce(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ operation, fromNode, want string }{
 		{"switch over", "refused: switch over: node n4: not a voter", "switch over: node n4: not a voter"},
 		{"switch over", "switch over to n9: unknown node", "switch over to n9: unknown node"},
@@ -27,6 +28,7 @@ func TestErrorTextNamesOperationOnce(t *testing.T) {
 }
 
 func TestRefusedConnectionNamesAddressOnce(t *testing.T) {
+	t.Parallel()
 	got := call(t, nil, nil, "status", "--http", "127.0.0.1:1")
 	if want := "get status: request to node at 127.0.0.1:1: connection refused;"; !strings.Contains(got.err, want) {
 		t.Errorf("got %q, want %q", got.err, want)
@@ -34,6 +36,7 @@ func TestRefusedConnectionNamesAddressOnce(t *testing.T) {
 }
 
 func TestUsageErrorsNameTheRemedy(t *testing.T) {
+	t.Parallel()
 	for args, want := range map[string]string{
 		"switchover n2": "--to n2", "reload": "SIGHUP", "config reload": "SIGHUP",
 	} {

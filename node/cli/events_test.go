@@ -40,6 +40,7 @@ func runEvents(t *testing.T, lines int, args ...string) string {
 }
 
 func TestEvents(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "t", api.Status{})
 	at := time.Date(2026, 5, 6, 7, 8, 9, 0, time.UTC)
 	for _, e := range []events.Event{
@@ -74,6 +75,7 @@ func TestEvents(t *testing.T) {
 }
 
 func TestEventsNodeUnreachable(t *testing.T) {
+	t.Parallel()
 	o := call(t, nil, nil, "events", "--http", "127.0.0.1:1")
 	if o.code != 1 || !strings.Contains(o.err, "no node is listening there") {
 		t.Errorf("%d %s", o.code, o.err)

@@ -10,6 +10,7 @@ import (
 // Every visible command shows examples in its help, and every example parses as a valid invocation of its
 // command.
 func TestExamples(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}

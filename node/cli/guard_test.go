@@ -9,6 +9,7 @@ import (
 // the node crashes or hangs. The guard runs the node's own binary, with the node's data directory and log
 // level.
 func TestNodeIsGuarded(t *testing.T) {
+	t.Parallel()
 	got := call(t, nil, nil, "run", "--name", "n1", "--data-dir", "d", "--log-level", "warn")
 	if got.config == nil {
 		t.Fatalf("exit status %d: %s", got.code, got.err)

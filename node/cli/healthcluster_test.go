@@ -11,6 +11,7 @@ import (
 
 // The check waits only for problems that a restart explains, and never passes without a report.
 func TestClusterHealthWaitsOnlyForRestarts(t *testing.T) {
+	t.Parallel()
 	down, damage := api.Finding{Kind: "node", Transient: true}, api.Finding{Kind: "damage"}
 	for name, tt := range map[string]struct {
 		problems    []api.Finding

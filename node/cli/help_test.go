@@ -8,6 +8,7 @@ import (
 
 // "lsnode --help" lists each visible command exactly once, and no line of its output is longer than 80 columns.
 func TestOverviewListsEveryCommand(t *testing.T) {
+	t.Parallel()
 	overview := call(t, nil, nil, "--help").out
 	for _, n := range parserOf(t).Model.Children {
 		if count := strings.Count(overview, "\n  "+n.Name+" "); !n.Hidden && count != 1 {
@@ -22,6 +23,7 @@ func TestOverviewListsEveryCommand(t *testing.T) {
 }
 
 func TestHelpCommand(t *testing.T) {
+	t.Parallel()
 	for _, command := range []string{"", "run", "archive list"} {
 		want := call(t, nil, nil, strings.Fields(command+" --help")...)
 		if got := call(t, nil, nil, strings.Fields("help "+command)...); got.code != 0 || got.out != want.out {
@@ -39,6 +41,7 @@ func TestHelpCommand(t *testing.T) {
 // The help of "run" and "join" starts with the essential flags, ends with the examples, and lists every flag
 // that is not hidden.
 func TestNodeHelpStartsWithEssentialFlags(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"run", "join"} {
 		help := call(t, nil, nil, name, "--help").out
 		rest := help
@@ -60,6 +63,7 @@ func TestNodeHelpStartsWithEssentialFlags(t *testing.T) {
 // The short help fits one screen, points to --help, and has a valid example. Its flags, commands and defaults are
 // those of the complete help.
 func TestShortHelpFitsOneScreen(t *testing.T) {
+	t.Parallel()
 	entry := regexp.MustCompile(`(?m)^(  \S+)  .*?(?:\(default: (.*)\))?$`)
 	for _, args := range []string{"", "run -h", "join -h"} {
 		got := call(t, nil, nil, strings.Fields(args)...)

@@ -46,6 +46,7 @@ const sampleHistorySteps = `epoch 3: n2 after n1: lsnode crashed or hung, and it
 `
 
 func TestHistory(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "t", api.Status{})
 	if o := call(t, nil, nil, "history", "--http", n.address); o.out != "no change of primary is recorded\n" || o.code != 0 {
 		t.Errorf("%+v", o)
@@ -71,6 +72,7 @@ func TestHistory(t *testing.T) {
 }
 
 func TestDrill(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -115,6 +117,7 @@ func TestDrill(t *testing.T) {
 
 // The host that supplies the first database has no position yet, which must not read as if it had no data.
 func TestHistoryOmitsPositionsBeforeAdoption(t *testing.T) {
+	t.Parallel()
 	var b strings.Builder
 	writeFailover(&b, api.Failover{Epoch: 1, Primary: "web1", Candidates: []api.Candidate{{Node: "web1"}, {Node: "web2"}}})
 	if strings.Contains(b.String(), " had") {
@@ -123,6 +126,7 @@ func TestHistoryOmitsPositionsBeforeAdoption(t *testing.T) {
 }
 
 func TestHistoryReportsTheApplication(t *testing.T) {
+	t.Parallel()
 	for state, want := range map[string]string{
 		"started": "writes were unavailable for 13.1s (the databases: 55 ms), until the application had started",
 		"kept":    "the application kept running",

@@ -15,6 +15,7 @@ import (
 // If no flag selects a node, a command uses the node that is installed on this host. The data directory comes
 // from the installed configuration file, or else is the default one.
 func TestCommandsFindInstalledNode(t *testing.T) {
+	t.Parallel()
 	dir, other := t.TempDir(), t.TempDir()
 	if err := api.WriteEndpoint(dir, api.Endpoint{Address: "127.0.0.1:1"}); err != nil {
 		t.Fatal(err)
@@ -46,6 +47,7 @@ func TestCommandsFindInstalledNode(t *testing.T) {
 // The file may also have CR line endings and comma-separated lists. A key that the command ignores causes a
 // warning.
 func TestSettingsAsPeopleTypeThem(t *testing.T) {
+	t.Parallel()
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
@@ -69,6 +71,7 @@ func TestSettingsAsPeopleTypeThem(t *testing.T) {
 }
 
 func TestConfigCheckWarns(t *testing.T) {
+	t.Parallel()
 	for file, want := range map[string]string{
 		"proxy-sync: true\n":    `"proxy-sync" has no effect unless "proxy" is set`,
 		"db: /nowhere/app.db\n": "the node cannot start on this host yet",
@@ -99,6 +102,7 @@ func TestCommandsFindInstalledArchive(t *testing.T) {
 // A setting that refers to an unset environment variable counts as absent. Otherwise "${BASE}/data" would
 // become "/data", the wrong directory.
 func TestInstalledSettingWithUnsetVariable(t *testing.T) {
+	t.Parallel()
 	config := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "data-dir: ${BASE}/data\narchive: s3://bucket/${PREFIX}\n")
 	a := &app{settings: &settings{}, installed: installation{config: config}}
 	for _, key := range []string{"data-dir", "archive"} {

@@ -19,6 +19,7 @@ import (
 // Every visible command has --json, except run, join, once, demo, completion and setup. Those six run a node,
 // print a script or a progress report, or pass through another program's output.
 func TestEveryResultHasJSON(t *testing.T) {
+	t.Parallel()
 	none := map[string]bool{"run": true, "join": true, "once": true, "demo": true, "completion": true, "setup": true}
 	for _, leaf := range model(t).Leaves(true) {
 		has := false
@@ -43,6 +44,7 @@ func model(t *testing.T) *kong.Application {
 
 // With --json, each command in this test prints exactly one JSON value, with the expected fields.
 func TestResultsAsJSON(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -128,6 +130,7 @@ func TestQuarantineAsJSON(t *testing.T) {
 // The JSON of "recover" names the surviving node and lists every member, including those that did not
 // respond.
 func TestRecoveredAsJSON(t *testing.T) {
+	t.Parallel()
 	has := node.Standing{TXID: 7, Epoch: 2, At: time.Unix(1_800_000_000, 0).UTC()}
 	more := node.Standing{TXID: 9, Epoch: 2, At: has.At}
 	text, err := json.Marshal(newRecoverResult(node.Survey{Cluster: "c1", Databases: []string{"app"}, Nodes: []node.Surveyed{

@@ -16,6 +16,7 @@ import (
 // A log message that keeps repeating is written at growing intervals, with the number of suppressed
 // repetitions.
 func TestLogThrottlesRepeats(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		a := &app{err: &out}
@@ -40,6 +41,7 @@ func TestLogThrottlesRepeats(t *testing.T) {
 }
 
 func TestLogThrottleKeepsDistinctRecords(t *testing.T) {
+	t.Parallel()
 	var out bytes.Buffer
 	a := &app{err: &out}
 	a.logLevel.Set(slog.LevelDebug)

@@ -12,6 +12,7 @@ import (
 // Each visible command has a man page that lists its flags, except hidden ones. A help line that starts with a
 // period is escaped, so that troff does not read it as a formatting command.
 func TestManPages(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if got := call(t, nil, nil, "man", dir); got.code != 0 {
 		t.Fatalf("status %d: %s", got.code, got.err)
@@ -48,6 +49,7 @@ func TestManPages(t *testing.T) {
 
 // --version is equivalent to "lsnode version", with or without a command.
 func TestVersionFlag(t *testing.T) {
+	t.Parallel()
 	want := call(t, nil, nil, "version").out
 	for _, args := range [][]string{{"--version"}, {"status", "--version"}} {
 		if got := call(t, nil, nil, args...); got.out != want || got.code != 0 {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestParseTXID(t *testing.T) {
+	t.Parallel()
 	for in, want := range map[string]uint64{"0000000000000123": 0x123, "123": 123, "1": 1, "ffffffffffffffff": 1<<64 - 1} {
 		if got, err := parseTXID(in); err != nil || uint64(got) != want {
 			t.Errorf("%q: %d, %v; want %d", in, uint64(got), err, want)
@@ -24,6 +25,7 @@ func TestParseTXID(t *testing.T) {
 }
 
 func TestParseTime(t *testing.T) {
+	t.Parallel()
 	now := time.Date(2026, 5, 6, 7, 8, 9, 0, time.UTC)
 	for in, echo := range map[string]string{
 		"2026-05-04T07:08:09Z": "",

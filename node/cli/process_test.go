@@ -30,6 +30,9 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) == "1" || len(os.Args) > 1 && (os.Args[1] == "guard" || os.Args[1] == "sql-worker") {
 		os.Exit(Main(Program{}))
 	}
+	// A test is serial if it changes the environment, the standard logger or the manual. It is also serial if it locks a
+	// file repeatedly or runs a script that it wrote, because another test's child holds its descriptors until exec.
+	testenv.Parallel(3) // the slow tests mostly wait for nodes
 	os.Exit(m.Run())
 }
 

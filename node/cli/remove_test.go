@@ -9,6 +9,7 @@ import (
 )
 
 func TestRemoveSeveralNodes(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
 	n.onOperation = func(what string) error {
 		return map[string]error{"remove typo": api.ErrUnknownNode, "remove late": api.ErrNoPrimary}[what]

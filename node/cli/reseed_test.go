@@ -12,6 +12,7 @@ import (
 
 // "lsnode reseed" shows the follower's progress even if the command connects to another node.
 func TestReseedShowsProgress(t *testing.T) {
+	t.Parallel()
 	follower := startNode(t, "lsn1-a", api.Status{Cluster: "c1", Node: "n2", Databases: []api.Database{
 		{Name: "app", State: api.StateStreaming},
 		{Name: "b", State: api.StateRepairing, Progress: &api.Progress{Done: 250, Total: 1000, Unit: "pages"}},

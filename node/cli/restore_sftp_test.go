@@ -15,6 +15,7 @@ import (
 
 // An archive written over SFTP can be restored over SFTP, and directly from the server's directory.
 func TestRestoreOverSFTP(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts an SSH server")
 	}

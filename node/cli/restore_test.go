@@ -151,6 +151,7 @@ func TestArchiveCommands(t *testing.T) {
 
 // The times that "archive list" prints are precise enough to select the same commit with --timestamp.
 func TestListedTimesAreExact(t *testing.T) {
+	t.Parallel()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 678e6, time.UTC)
 	var text strings.Builder
 	l := &restore.Listing{Database: "app", Ranges: []restore.ListedRange{{First: 1, FirstTime: at, Last: 2, LastTime: at.Add(time.Minute), Points: 2}}}
@@ -172,6 +173,7 @@ func TestListedTimesAreExact(t *testing.T) {
 // them out. "lsnode archive list" must flag only the epoch that has such commits. It must also show how to
 // restore them with --epoch.
 func TestListedForks(t *testing.T) {
+	t.Parallel()
 	l := &restore.Listing{Database: "app", Epochs: []restore.ListedEpoch{
 		{Epoch: 1, OnChain: true, Last: 10}, {Epoch: 2, Parent: 1, Branch: 10, OnChain: true, Last: 20, Beyond: 1}, {Epoch: 3, Parent: 2, Branch: 15, OnChain: true, Last: 30},
 	}}
@@ -185,6 +187,7 @@ func TestListedForks(t *testing.T) {
 }
 
 func TestBarLine(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		p    restore.Progress
 		want string
@@ -330,6 +333,7 @@ func TestRestoreBesideARunningNode(t *testing.T) {
 
 // An empty cluster.json blocks archiving and disaster recovery, so "archive check" must report it.
 func TestCheckReportsDamagedOwner(t *testing.T) {
+	t.Parallel()
 	url, _ := buildArchive(t)
 	if err := os.WriteFile(strings.TrimPrefix(url, "file://")+"/cluster.json", nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 // "token rotate" reads a user-supplied token from a file or standard input, passes it to the node, and
 // never prints it.
 func TestTokenRotate(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
 	file := writeFile(t, filepath.Join(t.TempDir(), "new.token"), "lsn1-mine\n")
 	for args, want := range map[string]string{
@@ -36,6 +37,7 @@ func TestTokenRotate(t *testing.T) {
 // "lsnode status" shows which nodes a token rotation is waiting for, and whether it is waiting for the
 // archive.
 func TestStatusShowsRotation(t *testing.T) {
+	t.Parallel()
 	st := tableStatus()
 	st.Token = api.Token{KeyID: "a", Error: "refused", Rotation: &api.Rotation{
 		Phase: "use", From: "a", To: "b", Since: "2026-05-06 07:08:09", By: "n1", Waiting: []string{"n3"}, Archive: true, ArchiveError: "no route",

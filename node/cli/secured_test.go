@@ -160,6 +160,7 @@ func TestTokensAndTLS(t *testing.T) {
 // A command presents its client certificate to a node that requires one. If the certificate is missing or
 // rejected, the error names the flags to use.
 func TestClientCertificate(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	writeSelfSignedCert(t, at("node.crt"), at("node.key"), "127.0.0.1")
@@ -321,6 +322,7 @@ func TestSecretsStaySecret(t *testing.T) {
 
 // A cluster token or NATS password on the command line causes a warning that does not repeat the secret.
 func TestSecretsOnTheCommandLine(t *testing.T) {
+	t.Parallel()
 	var log bytes.Buffer
 	a := &app{ctx: t.Context(), out: &log, err: &log, settings: &settings{}}
 	for _, tt := range []struct {

@@ -8,6 +8,7 @@ import (
 )
 
 func TestNodeReadsVariable(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name, keys string
 		want       bool
@@ -31,6 +32,7 @@ func TestNodeReadsVariable(t *testing.T) {
 }
 
 func TestRepeatedCommandsWarn(t *testing.T) {
+	t.Parallel()
 	for args, want := range map[string]int{
 		"run --exec a --exec-primary b --exec-dir c": 0,
 		"run --exec a --exec=b":                      1,

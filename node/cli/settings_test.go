@@ -32,6 +32,7 @@ func defaultConfig() node.Config {
 }
 
 func TestConfig(t *testing.T) {
+	t.Parallel()
 	token := writeFile(t, filepath.Join(t.TempDir(), "token"), "lsn1-file\n")
 	tests := []struct {
 		name    string
@@ -126,6 +127,7 @@ func TestConfig(t *testing.T) {
 }
 
 func TestConfigFileErrors(t *testing.T) {
+	t.Parallel()
 	tests := []struct{ name, file, err string }{
 		{"unknown key", "name: n1\ndata_dir: d\n", `FILE:2: unknown key "data_dir"; did you mean "data-dir"?`},
 		{"mistyped key", "\n\nlisen: :7400\n", `FILE:3: unknown key "lisen"; did you mean "listen"?`},
@@ -183,6 +185,7 @@ func FuzzParseFile(f *testing.F) {
 }
 
 func TestMisspeltVariables(t *testing.T) {
+	t.Parallel()
 	got := call(t, []string{"LSNODE_DATADIR=x", "LSNODE_PEER=y", "LSNODE_LONG=1", "PATH=/bin"}, nil, "run", "--name", "n1", "--data-dir", "d")
 	for _, want := range []string{
 		"unknown environment variable LSNODE_DATADIR is ignored; did you mean LSNODE_DATA_DIR?",
@@ -198,6 +201,7 @@ func TestMisspeltVariables(t *testing.T) {
 }
 
 func TestDistance(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		a, b string
 		want int
@@ -210,6 +214,7 @@ func TestDistance(t *testing.T) {
 
 // The log goes to standard error, as JSON if that is not a terminal, and respects --log-level.
 func TestLog(t *testing.T) {
+	t.Parallel()
 	if got := call(t, nil, nil, "run", "--name", "n1", "--data-dir", "d"); !strings.HasPrefix(got.err, `{"time":`) || got.out != "" {
 		t.Errorf("%+v", got)
 	}
@@ -221,6 +226,7 @@ func TestLog(t *testing.T) {
 // The command-line code for "lsnode run" does not create the data directory. That is left to the node, which
 // this test replaces with a stub.
 func TestDataDirIsNotCreated(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "d")
 	call(t, nil, nil, "run", "--name", "n1", "--data-dir", dir)
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {

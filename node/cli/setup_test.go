@@ -24,6 +24,7 @@ import (
 
 // Setup adds new databases to the existing ones, and refuses to change the path of an existing one.
 func TestSetupDatabases(t *testing.T) {
+	t.Parallel()
 	have := []string{"app=/srv/app/app.db", "/srv/log.db"}
 	for _, tt := range []struct {
 		want, all []string
@@ -43,6 +44,7 @@ func TestSetupDatabases(t *testing.T) {
 }
 
 func TestSetupPorts(t *testing.T) {
+	t.Parallel()
 	got := expandPorts([]string{"3000", "8080=3000", "10.0.0.1:80=10.0.0.9:3000"})
 	if want := []string{":80=127.0.0.1:3000", ":8080=127.0.0.1:3000", "10.0.0.1:80=10.0.0.9:3000"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
@@ -51,6 +53,7 @@ func TestSetupPorts(t *testing.T) {
 
 // "config check" rejects a privileged proxy port unless the process is allowed to bind it.
 func TestPrivilegedPort(t *testing.T) {
+	t.Parallel()
 	first, err := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 	if err != nil || strings.TrimSpace(string(first)) != "1024" {
 		t.Skipf("unprivileged ports start at %s here: %v", first, err)
@@ -76,6 +79,7 @@ func TestPrivilegedPort(t *testing.T) {
 // "lsnode setup" ignores none of its flags silently. It copies each flag to the node's configuration, handles
 // the flag itself, or rejects it.
 func TestSetupDropsNoFlag(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -120,6 +124,7 @@ func TestSetupDropsNoFlag(t *testing.T) {
 // deploy/hosts.sh lists exactly the node flags that take no value. It needs that list to tell whether the
 // word after a flag is the flag's value or a host name.
 func TestSetupSwitchesInScript(t *testing.T) {
+	t.Parallel()
 	var switches []string
 	for _, flag := range commandNamed(t, parserOf(t).Model, "setup").Flags {
 		if flag.IsBool() && !slices.Contains(setupFlags, flag.Name) {
@@ -151,6 +156,7 @@ func TestSetupProbesArchive(t *testing.T) {
 
 // Setup rejects a token that does not fit the backups in an archive, before any host is changed.
 func TestSetupChecksArchiveOwner(t *testing.T) {
+	t.Parallel()
 	dir, token := t.TempDir(), secure.NewToken()
 	url := "file://" + dir
 	if err := checkOwner(t.Context(), url, token.Reveal()); err != nil {

@@ -10,6 +10,7 @@ import (
 )
 
 func TestStatusSummarizesReadReplicas(t *testing.T) {
+	t.Parallel()
 	st := api.Status{Node: "r05", Primary: "v2"}
 	for i := range 40 {
 		st.Nodes = append(st.Nodes, api.Node{Name: fmt.Sprintf("r%02d", i), Role: api.RoleFollower, Alive: true, ReadReplica: true})
@@ -49,6 +50,7 @@ func TestStatusSummarizesReadReplicas(t *testing.T) {
 }
 
 func TestStatusShowsEveryApplication(t *testing.T) {
+	t.Parallel()
 	st := api.Status{Node: "v1", Primary: "v1", Nodes: []api.Node{
 		{Name: "v1", Voter: true, Alive: true, Application: api.ApplicationRunning, JobWorker: api.ApplicationFailing},
 		{Name: "v2", Voter: true, Application: api.ApplicationUnknown, JobWorker: api.ApplicationUnknown},
@@ -72,6 +74,7 @@ func TestStatusShowsEveryApplication(t *testing.T) {
 }
 
 func TestStatusNamesOtherFailingApplications(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "lsn1-a", api.Status{Node: "v1", Primary: "v1", Nodes: []api.Node{
 		{Name: "v1", Alive: true, Application: api.ApplicationFailing}, {Name: "v2", Alive: true, Application: api.ApplicationFailing},
 	}})

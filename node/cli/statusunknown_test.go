@@ -8,6 +8,7 @@ import (
 )
 
 func TestStatusHidesRoleOfDeadNode(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
 	var plain palette
 	err := writeStatus(&out, plain, api.Status{Nodes: []api.Node{{Name: "n2", Role: api.RoleFenced}}})
@@ -18,6 +19,7 @@ func TestStatusHidesRoleOfDeadNode(t *testing.T) {
 
 // An unknown lag is not printed as zero, and an unknown archive state comes with its reason.
 func TestStatusShowsUnknown(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
 	var plain palette
 	err := writeStatus(&out, plain, api.Status{

@@ -18,6 +18,7 @@ var escapes = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 // Colors do not affect a table's column alignment. Words such as "primary" are colored in the ROLE and ALIVE
 // columns, but not in the test's other columns.
 func TestTable(t *testing.T) {
+	t.Parallel()
 	var lines [2]string
 	for i, p := range []palette{false, true} {
 		tab := newTable(p, "NODE", "ROLE", "ALIVE", "NOTE")
@@ -76,6 +77,7 @@ func openPTY(t *testing.T) (screen, end *os.File) {
 
 // Colors are enabled on a terminal, unless NO_COLOR or TERM=dumb disables them.
 func TestColoursOnTerminal(t *testing.T) {
+	t.Parallel()
 	_, end := openPTY(t)
 	for _, tt := range []struct {
 		environ string
@@ -96,6 +98,7 @@ func TestColoursOnTerminal(t *testing.T) {
 }
 
 func TestPluralize(t *testing.T) {
+	t.Parallel()
 	for n, want := range []string{"0 points", "1 point", "2 points"} {
 		if got := pluralize(n, "point"); got != want {
 			t.Errorf("%d: %q", n, got)

@@ -11,6 +11,7 @@ import (
 // TestErrorsMoveNoCursor checks that error messages do not pass on terminal escape sequences from a server's
 // response, a file name or an argument.
 func TestErrorsMoveNoCursor(t *testing.T) {
+	t.Parallel()
 	const evil = "\x1b]0;title\x07\x1b[2J\u009b2Jgone\u202e\r"
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusConflict)
@@ -37,6 +38,7 @@ func TestErrorsMoveNoCursor(t *testing.T) {
 // TestSettingsAreUTF8 checks that paths that are not UTF-8 are rejected if they would be sent to a node,
 // but accepted by local commands.
 func TestSettingsAreUTF8(t *testing.T) {
+	t.Parallel()
 	const path = "/srv/b\xfccher.db"
 	for _, c := range []struct {
 		environ []string

@@ -9,6 +9,7 @@ import (
 )
 
 func TestStatusAndHistoryShowTiming(t *testing.T) {
+	t.Parallel()
 	at := time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local)
 	n := startNode(t, "t", api.Status{Timing: &api.Timing{Level: "medium", LeaseMS: 2000, Since: at, Reason: "n1 stalled"}})
 	n.history = sampleHistory()

@@ -78,6 +78,7 @@ func TestWatchWritesChanges(t *testing.T) {
 // "status --watch" prints the status again after a commit, but not if only the replication lag or the age of
 // the archive backlog has changed. Comparing two statuses does not modify them.
 func TestWatchIgnoresClocks(t *testing.T) {
+	t.Parallel()
 	for _, asJSON := range []bool{false, true} {
 		var b bytes.Buffer
 		v := &appendView{w: &b, json: asJSON}
@@ -145,6 +146,7 @@ func TestWatchRedrawsTerminal(t *testing.T) {
 // "status --watch" replaces lines that do not fit on the terminal with "… N more lines". If the node becomes
 // unreachable, the screen shows both the error and the last status.
 func TestWatchScreen(t *testing.T) {
+	t.Parallel()
 	var b bytes.Buffer
 	v := &screenView{w: &b, every: time.Second, height: func() int { return 6 }}
 	if err := v.show(tableStatus()); err != nil {
@@ -162,6 +164,7 @@ func TestWatchScreen(t *testing.T) {
 
 // watch fails if the node is unreachable at the start, but retries if it becomes unreachable later.
 func TestWatchNodeAway(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var out, errOut bytes.Buffer
@@ -187,6 +190,7 @@ func TestWatchNodeAway(t *testing.T) {
 }
 
 func TestWatchInterval(t *testing.T) {
+	t.Parallel()
 	for args, want := range map[string]string{
 		"--watch=1ms":   "--watch: expected an interval of at least 100ms",
 		"--watch 1ms":   "--watch: expected an interval of at least 100ms",
