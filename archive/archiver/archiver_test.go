@@ -17,6 +17,7 @@ import (
 // TestArchive checks that constant writes produce about one segment per second, and that the segments are
 // compacted and restorable. Ten idle hours must then cause no uploads and at most 20 list requests.
 func TestArchive(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())
@@ -58,6 +59,7 @@ func TestArchive(t *testing.T) {
 // new commits, the primary must write only the probe of the store's clock, and must send no requests for a minute
 // after its initial check.
 func TestTerms(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		for range 10 {
@@ -91,6 +93,7 @@ func TestTerms(t *testing.T) {
 
 // TestLostAnswers checks that everything is eventually archived despite lost responses and failed uploads.
 func TestLostAnswers(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.store.Inject(store.Fault{Kind: store.KindPut, Skip: 1, Times: 3, Lost: errTest})
@@ -111,6 +114,7 @@ func TestLostAnswers(t *testing.T) {
 // TestMajority checks that transactions are not archived until they are durable on a quorum, even if a
 // snapshot is requested.
 func TestMajority(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		for _, begun := range []bool{false, true} {
@@ -142,6 +146,7 @@ func TestMajority(t *testing.T) {
 // TestBacklog checks that the status shows the backlog during a store outage, and that the backlog is then
 // uploaded in several segments.
 func TestBacklog(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -174,6 +179,7 @@ func TestBacklog(t *testing.T) {
 // TestGap checks that the archive continues from a snapshot if the log has dropped unarchived transactions,
 // and that earlier points stay restorable.
 func TestGap(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -212,6 +218,7 @@ func TestGap(t *testing.T) {
 // TestOtherLine rolls the database back past commits that are already archived, as recovery from quorum loss
 // can do. The next primary's commits must be restorable without a new snapshot.
 func TestOtherLine(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())
@@ -247,6 +254,7 @@ func TestOtherLine(t *testing.T) {
 // TestSnapshot checks that snapshots are built from the archive's own objects, and that the archive becomes
 // restorable again after a segment is damaged.
 func TestSnapshot(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())
@@ -286,6 +294,7 @@ func TestSnapshot(t *testing.T) {
 // TestNewestIsRemoved checks that an archive that lost its newest object restores to the preceding state,
 // and that the primary detects, reports and repairs the loss.
 func TestNewestIsRemoved(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())
@@ -309,6 +318,7 @@ func TestNewestIsRemoved(t *testing.T) {
 // TestRetention checks that expired objects and old merged segments are deleted, and that the whole
 // retention period stays restorable.
 func TestRetention(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
 	}
@@ -348,6 +358,7 @@ func TestRetention(t *testing.T) {
 // TestManyIdle checks that idle databases are cheap. One archived database and a thousand empty ones must
 // together cause one to five store requests in a day.
 func TestManyIdle(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())

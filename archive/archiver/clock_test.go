@@ -39,6 +39,7 @@ func (b skewedStore) List(ctx context.Context, prefix, after string, delimited b
 // TestStoreTells checks that object ages are measured by the store's clock, even if this host's clock is
 // far ahead.
 func TestStoreTells(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
 	}
@@ -64,6 +65,7 @@ func TestStoreTells(t *testing.T) {
 // TestNothingGoesInDoubt checks that the archiver deletes no expired objects while a clock may be wrong, and
 // that it resumes deleting once the clocks agree again.
 func TestNothingGoesInDoubt(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
 	}

@@ -13,6 +13,7 @@ import (
 // TestGoesOnWithACopy checks that archiving continues after the archive was copied to another store by a
 // tool that drops object metadata.
 func TestGoesOnWithACopy(t *testing.T) {
+	t.Parallel()
 	// Run the scenario twice: once with the archiving progress saved in the Raft state, and once without.
 	for _, forgotten := range []bool{false, true} {
 		inWorld(t, func(w *world) {

@@ -12,6 +12,8 @@ import (
 // TestTenantRequestCost measures a month of a tenant with 12 commits a day and a daily restart, once its oldest
 // objects expire. The benchmark's part "tenants" reports the figure that it logs.
 func TestTenantRequestCost(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "simulates two months")
 	inWorld(t, func(w *world) {
 		for day := range 62 {
 			if w.stop(); day == 32 {
@@ -47,6 +49,7 @@ func (w *world) wantMonthlyCost(span time.Duration, limit float64) {
 // TestRequestCosts measures the requests for one database with the default policy, in virtual time, and scales them
 // to 30 days. docs/reference/stores.md quotes the figures that it logs.
 func TestRequestCosts(t *testing.T) {
+	t.Parallel()
 	if !testenv.Long() {
 		t.Skip("a measurement; set LSNODE_LONG=1")
 	}

@@ -20,6 +20,7 @@ func (w *world) addNeighbors(n int) {
 }
 
 func TestOnlySchemaRenewalsOfManyDatabasesAreDeferred(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name          string
 		neighbors     int

@@ -70,6 +70,7 @@ func (s *limitedStore) Delete(ctx context.Context, keys ...string) error {
 }
 
 func TestFullStoreExpiresObjectsAndResumes(t *testing.T) {
+	t.Parallel()
 	for name, restart := range map[string]bool{"in the same term": false, "after a restart with a shorter retention": true} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -100,6 +101,7 @@ func TestFullStoreExpiresObjectsAndResumes(t *testing.T) {
 }
 
 func TestObjectsExpireAlthoughEveryTermIsShort(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := expiryPolicy(24 * time.Hour) // searches once an hour
 		w.newTerm(p)
@@ -120,6 +122,7 @@ func TestObjectsExpireAlthoughEveryTermIsShort(t *testing.T) {
 }
 
 func TestObjectsOfRemovedKeyExpireOnlyAfterReadableSnapshotDoes(t *testing.T) {
+	t.Parallel()
 	leaked, next := newKey(t), newKey(t)
 	inWorld(t, func(w *world) {
 		p := expiryPolicy(time.Hour)
@@ -145,6 +148,7 @@ func TestObjectsOfRemovedKeyExpireOnlyAfterReadableSnapshotDoes(t *testing.T) {
 }
 
 func TestIgnoredDeletionIsReportedAndRetried(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		s := w.limitStore()
 		s.ignoreDeletes.Store(true)
@@ -162,6 +166,7 @@ func TestIgnoredDeletionIsReportedAndRetried(t *testing.T) {
 }
 
 func TestCorruptManifestIsReportedUntilItIsDeleted(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := expiryPolicy(time.Hour)
 		w.newTerm(p)
@@ -186,6 +191,7 @@ func TestCorruptManifestIsReportedUntilItIsDeleted(t *testing.T) {
 }
 
 func TestHoldKeepsEarlierEpochsRestorable(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := expiryPolicy(20 * time.Minute)
 		w.newTerm(p)
@@ -220,6 +226,7 @@ func TestHoldKeepsEarlierEpochsRestorable(t *testing.T) {
 // A search that finds no recent snapshot schedules the next one by the detail period, which may be far longer than
 // the retention.
 func TestNewSnapshotSchedulesExpiryOfItsPredecessors(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := expiryPolicy(time.Minute)
 		p.Detail = []time.Duration{24 * time.Hour}

@@ -55,6 +55,7 @@ func TestNoJobStarvesAnother(t *testing.T) {
 
 // An upload that takes longer than the segment interval is followed by the next one without a pause.
 func TestSlowStoreDelaysNoJobForever(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := Policy{Snapshot: time.Minute, Retention: 2 * time.Minute, Grace: 10 * time.Second}.WithDefaults()
 		w.store.Inject(store.Fault{Delay: 3 * time.Second})
@@ -73,6 +74,7 @@ func TestSlowStoreDelaysNoJobForever(t *testing.T) {
 
 // A flush that arrives during a progress report does not fail with that report.
 func TestFlushIgnoresFailedReport(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.allowReports(false)
 		w.tellDelay = time.Minute

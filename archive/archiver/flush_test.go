@@ -13,6 +13,7 @@ import (
 // TestFlush checks that Flush archives the last logged transaction immediately, so that a restore can stop
 // exactly there. Flush must also return the error of a failed upload, and honor its context if the store hangs.
 func TestFlush(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())

@@ -49,6 +49,7 @@ func TestRetentionKeepsHistoryBeforeEpochWithoutParent(t *testing.T) {
 
 // The rollback that undoes a replaced file needs the state just before it, even if both are archived together.
 func TestStateBeforeUncountedTransactionIsARestorePoint(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.run(4*time.Second, 2*time.Second)

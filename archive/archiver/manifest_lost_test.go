@@ -11,6 +11,7 @@ import (
 // TestEncryptedManifestLost checks that an encrypted archive becomes restorable again soon after its manifest
 // (epoch.json) is deleted or corrupted. Restoring to an earlier time must work as well.
 func TestEncryptedManifestLost(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
 	}

@@ -12,6 +12,7 @@ import (
 // end at most two seconds before the requested time. Days later, when the smallest segments have expired, the
 // limit is one minute.
 func TestAsFineAfterAnOutage(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}

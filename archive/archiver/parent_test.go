@@ -10,6 +10,7 @@ import (
 )
 
 func TestGapAtStartOfTermKeepsEarlierRestorePoints(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.run(4*time.Second, 2*time.Second)

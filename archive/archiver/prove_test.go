@@ -56,6 +56,7 @@ func heals(t *testing.T, keys *sealed.Keys) {
 // TestHealsAtRest checks that the archiver repairs the archive of an idle database. The test truncates all
 // archived objects to zero bytes. The archive must be restorable again within about a day.
 func TestHealsAtRest(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		time.Sleep(time.Minute)
@@ -73,6 +74,7 @@ func TestHealsAtRest(t *testing.T) {
 // TestFewRequests checks that the archiver does not read every new segment when it periodically verifies that
 // the archive is restorable.
 func TestFewRequests(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := testPolicy()
 		// Disable compaction and test restores, whose reads would be counted too.

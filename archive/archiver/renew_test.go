@@ -48,6 +48,7 @@ func (k key) keys(t *testing.T, older ...key) *sealed.Keys {
 // At the end, the oldest key must fail to restore the newest state. All three keys together must still restore
 // the earlier states.
 func TestOtherRecipients(t *testing.T) {
+	t.Parallel()
 	first, second, third := newKey(t), newKey(t), newKey(t)
 	for _, atRest := range []bool{false, true} {
 		inWorld(t, func(w *world) {
@@ -102,6 +103,7 @@ func (w *world) snapshots() int {
 
 // TestEncryptionCostsNoWrites checks that encryption adds no uploads and no objects.
 func TestEncryptionCostsNoWrites(t *testing.T) {
+	t.Parallel()
 	var puts, gets, objects []int
 	for _, keys := range []*sealed.Keys{nil, newKey(t).keys(t)} {
 		inWorld(t, func(w *world) {

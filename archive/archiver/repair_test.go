@@ -52,6 +52,7 @@ func (w *world) problems() (all []string) {
 // It must rebuild segments from the transaction log, and the manifest from memory. The cases include losing the
 // same objects twice, and losing segments just before a failover.
 func TestLostIsWrittenAgain(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
 	}
@@ -117,6 +118,7 @@ func TestLostIsWrittenAgain(t *testing.T) {
 // TestLostForGood checks that the archiver takes a snapshot if a segment is lost and the log no longer has the
 // transactions to rebuild it. The segments before and after the lost one must still be merged.
 func TestLostForGood(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())
@@ -147,6 +149,7 @@ func TestLostForGood(t *testing.T) {
 // To repair a lost segment, the archiver may plan a snapshot for the next commit. On an idle database, that
 // commit never comes. An explicit call to Archiver.Snapshot must still finish.
 func TestSnapshotOfIdleAfterLoss(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.run(time.Second, 300*time.Millisecond)

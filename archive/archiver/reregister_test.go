@@ -16,6 +16,7 @@ import (
 // TestTakenInAgain checks that archiving resumes each time a database is unregistered and registered again on
 // the same primary. This must work even if the epoch's folder is still empty or its manifest is missing.
 func TestTakenInAgain(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())
@@ -46,6 +47,7 @@ func TestTakenInAgain(t *testing.T) {
 // TestUnmergedAgain checks that unmerged segments are queued for compaction again when a database is
 // re-registered.
 func TestUnmergedAgain(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.run(10*time.Minute+10*time.Second, time.Second)
@@ -84,6 +86,7 @@ func TestUnmergedAgain(t *testing.T) {
 // TestForeignFolder checks that the archiver refuses to write to the archive folder of the current epoch if
 // another node created that folder.
 func TestForeignFolder(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		text, err := layout.Epoch{Version: layout.Version, Cluster: "c", Database: testDB, Epoch: w.epoch + 1, Node: "n2", PageSize: testPageSize}.Encode()
 		if err != nil {

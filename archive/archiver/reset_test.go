@@ -11,6 +11,7 @@ import (
 // TestReset checks that a store that was emptied is restorable as soon as Reset returns, and that archiving
 // continues without errors.
 func TestReset(t *testing.T) {
+	t.Parallel()
 	for _, encrypted := range []bool{false, true} {
 		keys := newKey(t).keys(t)
 		inWorld(t, func(w *world) {

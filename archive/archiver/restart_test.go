@@ -14,6 +14,7 @@ import (
 
 // Every run is shorter than the snapshot interval and the grace period.
 func TestPeriodicJobsSurviveShortRuns(t *testing.T) {
+	t.Parallel()
 	for _, volume := range []bool{true, false} {
 		t.Run(fmt.Sprint("volume=", volume), func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -37,6 +38,7 @@ func TestPeriodicJobsSurviveShortRuns(t *testing.T) {
 }
 
 func TestHistoryOfIdleDatabaseExpires(t *testing.T) {
+	t.Parallel()
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -72,6 +74,7 @@ func (w *world) image() (reset func()) {
 
 // Even without a new commit, a restore must return the image's state, and a restore by time the abandoned one.
 func TestResetToImageReplacesArchivedHistory(t *testing.T) {
+	t.Parallel()
 	for restarts := range 3 {
 		t.Run(fmt.Sprint("restarts=", restarts), func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -104,6 +107,7 @@ func TestResetToImageReplacesArchivedHistory(t *testing.T) {
 }
 
 func TestCheckComparesChecksums(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.run(time.Minute, time.Minute)
@@ -121,6 +125,7 @@ func TestCheckComparesChecksums(t *testing.T) {
 }
 
 func TestArchiveThatIsTakenBackKeepsItsRestorePoints(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.run(3*time.Minute, time.Minute)
@@ -143,6 +148,7 @@ func TestArchiveThatIsTakenBackKeepsItsRestorePoints(t *testing.T) {
 }
 
 func TestResetWithoutParentKeepsPointsBeforeImage(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.run(3*time.Minute, time.Minute)
@@ -162,6 +168,7 @@ func TestResetWithoutParentKeepsPointsBeforeImage(t *testing.T) {
 
 // A reset cluster repeats an epoch number until it sees the archive, and can pass the abandoned TXIDs in that time.
 func TestResetThatOvertakesAbandonedHistoryKeepsItRestorable(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.run(2*time.Minute, time.Minute)
@@ -189,6 +196,7 @@ func TestResetThatOvertakesAbandonedHistoryKeepsItRestorable(t *testing.T) {
 
 // The only shared position lies between segments that are older than the log and segments that were abandoned.
 func TestResetWithShortLogFindsParent(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		archive := func(commits int) {

@@ -13,6 +13,7 @@ import (
 // so later commits must stay out of that transaction's segment, even if its upload is delayed. In one variant,
 // a failover leaves the upload to the next primary.
 func TestKeep(t *testing.T) {
+	t.Parallel()
 	for _, failover := range []bool{false, true} {
 		inWorld(t, func(w *world) {
 			t := w.t

@@ -33,6 +33,7 @@ func (w *world) commitAndArchive() {
 }
 
 func TestSnapshotNeedsQuorumAndMatchingChecksum(t *testing.T) {
+	t.Parallel()
 	for name, spoil := range map[string]func(*world){
 		"no quorum":    func(w *world) { w.setCommitted(w.pos); w.commit() },
 		"damaged page": func(w *world) { w.history[w.pos.TXID][1] = make([]byte, testPageSize) },
@@ -60,6 +61,7 @@ func TestExistingObjectOfSameSizeNeedsSameChecksum(t *testing.T) {
 }
 
 func TestManifestOfAnotherNodeIsNotReplaced(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		a, d := w.idleArchiver()
 		text, err := layout.Epoch{Version: layout.Version, Cluster: "c", Database: testDB, Epoch: w.epoch, Node: "n2", PageSize: testPageSize}.Encode()
@@ -88,6 +90,7 @@ func TestParentIsFixedByManifest(t *testing.T) {
 }
 
 func TestNewPageSizeStartsWithSnapshot(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		a, d := w.idleArchiver()
 		d.folder.parent, d.folder.text = archiveEnd{epoch: w.epoch}, nil
@@ -100,6 +103,7 @@ func TestNewPageSizeStartsWithSnapshot(t *testing.T) {
 
 // Restores would return the other timeline's commits.
 func TestOtherTimelineInOwnFolderStopsUploads(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		a, d := w.idleArchiver()
 		if err := w.log.Base(&walstream.Header{Database: testDB, Kind: walstream.KindBase, PageSize: testPageSize,
@@ -114,6 +118,7 @@ func TestOtherTimelineInOwnFolderStopsUploads(t *testing.T) {
 
 // The stored segment is intact, but differs from the one that the archiver uploaded.
 func TestCompactionRejectsExchangedSegment(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.idleArchiver()
 		a, d := w.idleArchiver()
@@ -152,6 +157,7 @@ func TestEarliestBranchLimitsAllOlderFolders(t *testing.T) {
 
 // A recovery can take the database back to a position that needs objects whose deletion is already queued.
 func TestQueuedDeletionOfNeededObjectsIsDropped(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		a, d := w.idleArchiver()
 		queued := []Range{{Epoch: w.epoch, Folder: true, At: time.Now().Add(-2 * testPolicy().Grace)}}

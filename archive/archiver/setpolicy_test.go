@@ -11,6 +11,7 @@ import (
 // TestSetPolicy checks that a new policy also applies to commits that are already waiting for upload. A policy
 // with a different number of compaction levels must be rejected and have no effect.
 func TestSetPolicy(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		t := w.t
 		slow := Policy{Segment: time.Hour, Compaction: []time.Duration{2 * time.Hour, 3 * time.Hour, 4 * time.Hour}}.WithDefaults()

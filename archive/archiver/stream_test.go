@@ -91,6 +91,7 @@ func (w *world) wantIntact(snapshots int) {
 
 // The database changes, grows and shrinks between the two passes over each file.
 func TestStreamedSnapshotsAndCompactionsOfBusyDatabase(t *testing.T) {
+	t.Parallel()
 	for name, keys := range map[string]*sealed.Keys{"plain": nil, "encrypted": newKey(t).keys(t)} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -108,6 +109,7 @@ func TestStreamedSnapshotsAndCompactionsOfBusyDatabase(t *testing.T) {
 
 // The renewal deletes the old snapshot before it uploads the new one for the second time.
 func TestRenewalSurvivesCommitBetweenItsUploads(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := testPolicy()
 		p.Snapshot, p.Retention = time.Hour, time.Hour
@@ -120,6 +122,7 @@ func TestRenewalSurvivesCommitBetweenItsUploads(t *testing.T) {
 }
 
 func TestDailySnapshotsOfQuietDatabaseDownloadLessThanItsSize(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := testPolicy()
 		p.Test = -1
@@ -139,6 +142,7 @@ func TestDailySnapshotsOfQuietDatabaseDownloadLessThanItsSize(t *testing.T) {
 }
 
 func TestSnapshotDoesNotCopyLocalCorruption(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.rotten = true
 		w.newTerm(testPolicy())
@@ -151,6 +155,7 @@ func TestSnapshotDoesNotCopyLocalCorruption(t *testing.T) {
 }
 
 func TestRequestedSnapshotReplacesItsDamagedTwin(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		time.Sleep(time.Minute)
@@ -169,6 +174,7 @@ func TestRequestedSnapshotReplacesItsDamagedTwin(t *testing.T) {
 }
 
 func TestFirstSnapshotEndsItsReadTransactionOnDemand(t *testing.T) {
+	t.Parallel()
 	for name, demand := range map[string]func(*world){
 		"checkpoint": func(w *world) { w.checkpointWaits.Store(true) },
 		"close":      func(w *world) { w.closing.Store(true) },
@@ -214,6 +220,7 @@ func TestChooseRelief(t *testing.T) {
 }
 
 func TestLargeTransactionIsStreamedAsItsOwnSegment(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("logs 16 MB")
 	}

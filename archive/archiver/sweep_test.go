@@ -25,6 +25,7 @@ func sweepPolicy() Policy {
 // TestDeletesWait checks the two preconditions for deleting an expired object. The archiver must have reported
 // the planned deletion to the cluster, and the delay set by Policy.Grace must have passed.
 func TestDeletesWait(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
 	}
@@ -80,6 +81,7 @@ func (w *world) deletionAllowed(key string, grace time.Duration) bool {
 // TestMergedGo checks that small archive segments are deleted some time after compaction has merged them into
 // larger ones.
 func TestMergedGo(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
 	}
@@ -102,6 +104,7 @@ func TestMergedGo(t *testing.T) {
 // TestKeptWithoutDelete checks that archiving continues without errors while deletions are denied, and that
 // cleanup resumes once they are allowed.
 func TestKeptWithoutDelete(t *testing.T) {
+	t.Parallel()
 	testenv.Extended(t, "simulates a long run of the archiver")
 	inWorld(t, func(w *world) {
 		w.store.Inject(store.Fault{Kind: store.KindDelete, Err: store.ErrDenied})

@@ -12,6 +12,7 @@ import (
 // TestTested checks that a test restore runs soon after the first upload and then about weekly, regardless
 // of failovers.
 func TestTested(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.commit()
@@ -38,6 +39,7 @@ func TestTested(t *testing.T) {
 // TestNeverTested checks that a policy can disable periodic test restores, and that an explicitly requested
 // test restore still runs.
 func TestNeverTested(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		p := testPolicy()
 		p.Test = -1
@@ -75,6 +77,7 @@ func (w *world) corruptSnapshot() (key string) {
 // TestFindsWrongByte checks that a corrupt byte in the snapshot of an idle database is found and repaired
 // within a week. This must also work after a failover to a primary that has no commits to archive.
 func TestFindsWrongByte(t *testing.T) {
+	t.Parallel()
 	for _, idle := range []bool{false, true} {
 		inWorld(t, func(w *world) {
 			w.newTerm(testPolicy())
@@ -104,6 +107,7 @@ func TestFindsWrongByte(t *testing.T) {
 // TestRenewed checks that an idle database's archive is uploaded again periodically, so that a bucket rule that
 // deletes old objects cannot destroy it. The database must stay restorable even while such an upload fails.
 func TestRenewed(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
 	}

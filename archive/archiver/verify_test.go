@@ -31,6 +31,7 @@ func (w *world) loseObjects(newestOnly bool) {
 // If an idle database's archived objects are lost, FlushVerified repairs the archive. Without that call, the
 // periodic restorability check repairs it.
 func TestIdleArchiveIsVerified(t *testing.T) {
+	t.Parallel()
 	for i := range 8 {
 		newestOnly, failover, flush := i&1 != 0, i&2 != 0, i&4 != 0
 		inWorld(t, func(w *world) {
@@ -52,6 +53,7 @@ func TestIdleArchiveIsVerified(t *testing.T) {
 }
 
 func TestFlushVerifiedFailsUntilRepaired(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.loseObjects(false)
 		w.store.Inject(store.Fault{Kind: store.KindPut, Err: errors.New("full")})
@@ -66,6 +68,7 @@ func TestFlushVerifiedFailsUntilRepaired(t *testing.T) {
 // If Forget unregisters a database while Flush or Test is blocked on that database, the blocked call returns
 // ErrUnknown.
 func TestForgetWakesWaiters(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		a := w.archiver
@@ -90,6 +93,7 @@ func TestForgetWakesWaiters(t *testing.T) {
 // Soon after it starts, a new primary checks the object store for the database's archive, even if there are no
 // new commits. Its status then reports the archive as found.
 func TestNewTermFindsIdleDatabase(t *testing.T) {
+	t.Parallel()
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.commit()

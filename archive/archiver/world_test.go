@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sealed"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -82,7 +83,7 @@ type world struct {
 // inWorld runs a test in virtual time and logs its random seed.
 func inWorld(t *testing.T, test func(w *world)) {
 	seed := testenv.Seed(t)
-	dir := t.TempDir()
+	dir := virtualtest.TempDir(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{
 			t: t, rnd: rand.New(rand.NewPCG(seed, 1)), dir: dir, requests: map[store.Kind]int{}, events: map[EventKind]int{},

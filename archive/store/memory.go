@@ -181,14 +181,12 @@ func (m *Memory) page(ctx context.Context, prefix, after string, delimited bool,
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	keys := slices.DeleteFunc(slices.Collect(maps.Keys(m.objects)), func(key string) bool { return !strings.HasPrefix(key, prefix) })
+	slices.Sort(keys)
 	last := after
-	for _, key := range slices.Sorted(maps.Keys(m.objects)) {
-		rest, ok := strings.CutPrefix(key, prefix)
-		if !ok {
-			continue
-		}
+	for _, key := range keys {
 		entry := Object{Key: key}
-		if dir, _, below := strings.Cut(rest, "/"); below && delimited {
+		if dir, _, below := strings.Cut(key[len(prefix):], "/"); below && delimited {
 			entry.Key = prefix + dir + "/"
 		} else {
 			entry.Size, entry.Modified = int64(len(m.objects[key].content)), m.objects[key].modified

@@ -28,8 +28,10 @@ func (b *bench) tenantArchive(ctx context.Context) error {
 // tenantMonth reports the price of a tenant's requests. A month passes quickly only in virtual time, which needs a test.
 func (b *bench) tenantMonth(ctx context.Context) error {
 	const name = "monthly archive requests of a tenant with 12 commits a day and a daily restart"
-	out, err := exec.CommandContext(ctx, "go", "test", "-v", "-run", "^TestTenantRequestCost$",
-		"github.com/lsnode/lsnode/archive/archiver").CombinedOutput()
+	test := exec.CommandContext(ctx, "go", "test", "-v", "-run", "^TestTenantRequestCost$",
+		"github.com/lsnode/lsnode/archive/archiver")
+	test.Env = append(os.Environ(), "LSNODE_CI=1") // the test is in the extended tier
+	out, err := test.CombinedOutput()
 	found := regexp.MustCompile(`\d+ PUT.*\$([\d.]+)`).FindSubmatch(out)
 	if found == nil {
 		b.skip(name, fmt.Sprintf("go test reported no cost: %v: %s", err, out))
