@@ -29,7 +29,7 @@ import (
 //   - a node with nothing left to deliver exits within two leases.
 func TestPlannedLives(t *testing.T) {
 	t.Parallel()
-	count := testenv.ByTier[uint64](12, 12, 200)
+	count := testenv.ByTier[uint64](6, 12, 200)
 	if testing.Short() {
 		count = 2
 	}

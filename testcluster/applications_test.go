@@ -226,6 +226,7 @@ func (w *world) checkSurvivesFailover(old, n *testcluster.Node, programs []*prog
 // recognize a commit that succeeded locally but was not confirmed as durable.
 func TestStacks(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts the runtimes of six languages")
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
 	old, n := w.Nodes[0], w.Nodes[1]
 	n.Args = append(slices.Clone(n.Args), "--priority", "1")

@@ -18,6 +18,7 @@ import (
 // blocks. The probes must keep responding and report the fault, and another node must take over.
 func TestStatHangs(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
 		testenv.Missing(t, testenv.Fuse, "needs /dev/fuse: %v", err)

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // Like Django with ALLOWED_HOSTS, the application rejects other host names. Only the primary has visitors.
 func TestDeployChecksHostWithoutVisitors(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	config := filepath.Join(t.TempDir(), "lsnode.yml")
 	w := &deployCluster{webCluster: newWebCluster(t, 2*time.Minute, "--exec-supervise", "--config", config)}
 	w.must(os.WriteFile(config, []byte("exec: exec sleep 600\n"), 0o644))

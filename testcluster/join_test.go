@@ -99,6 +99,7 @@ func TestEmptiedNodeJoinsAnew(t *testing.T) {
 // early and created an empty file there.
 func TestJoinOverEmptyFile(t *testing.T) {
 	t.Parallel()
+	testenv.Extended(t, "starts a cluster for a less common case")
 	testenv.Tool(t, "python3")
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Nonvoters: true, Size: 2})
 	n := w.Nodes[1]

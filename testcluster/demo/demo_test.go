@@ -10,13 +10,12 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // The demo runs to completion and prints the expected progress messages.
 func TestDemo(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs for most of a minute")
-	}
+	testenv.Extended(t, "runs for most of a minute")
 	checkDemoOutput(t, Options{}, "n2 and n3 joined", "lag", "which tables the commits changed: account, ", "SIGKILL", "took over", "Unreplicated commits: ", "back as a follower", "Equal on all three", "0 lost",
 		"Only the archive", "has restored the database", "All three nodes are restored", "All checks passed")
 }
