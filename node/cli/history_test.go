@@ -109,7 +109,12 @@ func TestDrill(t *testing.T) {
 	// "lsnode drill" triggers a test failover and waits for a higher epoch to appear. It must time out if none
 	// does. The fake node never reports a failover beyond epoch 3, so start the drill in epoch 3.
 	n.status.Node, n.status.Epoch = "n2", 3
-	o = call(t, nil, nil, "drill", "--kill", "--yes", "--timeout", "300ms", "--data-dir", n.dataDir)
+	for _, timeout := range []string{"300ms", "3s", "30s"} {
+		o = call(t, nil, nil, "drill", "--kill", "--yes", "--timeout", timeout, "--data-dir", n.dataDir)
+		if !strings.HasPrefix(o.err, "lsnode: drill: request to node") { // on a busy machine, the trigger can time out
+			break
+		}
+	}
 	if o.code != 1 || !strings.Contains(o.err, "wait for a new writable primary") {
 		t.Errorf("%+v", o)
 	}
