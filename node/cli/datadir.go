@@ -6,8 +6,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/lsnode/lsnode/internal/proclocks"
 )
 
 // systemDataDir returns the data directory of the node that is installed on this host, which need not exist.
@@ -53,9 +55,11 @@ func nodeRunsIn(dataDir string) bool {
 		return false
 	}
 	pid, _, _ := strings.Cut(strings.TrimPrefix(string(holder), "pid "), ":")
-	locks, _ := os.ReadFile("/proc/locks") // missing on other systems
-	return slices.ContainsFunc(strings.Split(string(locks), "\n"), func(line string) bool {
-		fields := strings.Fields(line)
-		return len(fields) > 4 && fields[1] == "FLOCK" && fields[4] == pid
-	})
+	locks, _ := proclocks.List() // fails on other systems
+	for lock := range locks {
+		if lock.Kind == "FLOCK" && strconv.Itoa(lock.PID) == pid {
+			return true
+		}
+	}
+	return false
 }

@@ -22,6 +22,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/lsnode/lsnode/internal/proclocks"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -155,22 +156,17 @@ func hasListener(pid int, table string, sockets map[string]bool) bool {
 // long as a process has one, and /proc/locks shows the locks of all users. checkLocks also fails if the application has
 // an open transaction, such as an unfinished SELECT, in which lsnode.so cannot make the connection writable.
 func (f Files) checkLocks(all processes, group int) error {
-	text, err := os.ReadFile("/proc/locks")
+	locks, err := proclocks.List()
 	if err != nil {
 		return err
 	}
-	for line := range strings.Lines(string(text)) {
-		fields := strings.Fields(line) // such as "1: POSIX ADVISORY READ 4711 08:01:1234 128 128"
-		if len(fields) < 7 || fields[1] != "POSIX" {
-			continue
-		}
-		pid, _ := strconv.Atoi(fields[4])
-		number, _ := strconv.ParseUint(fields[5][strings.LastIndexByte(fields[5], ':')+1:], 10, 64)
+	for lock := range locks {
+		pid := lock.PID
 		own := pid == os.Getpid() || all[pid].parent == os.Getpid() // such as the SQL worker
-		switch path := f.shm[number]; {
-		case path == "":
+		switch path := f.shm[lock.Inode]; {
+		case path == "" || lock.Kind != "POSIX":
 		case all.within(pid, group):
-			if fields[6] != strconv.Itoa(sqlitefile.LockDMS) {
+			if lock.Start != sqlitefile.LockDMS {
 				return fmt.Errorf("process %d (%s): keeps a transaction on %s open", pid, all[pid].name, path)
 			}
 		case !own:
