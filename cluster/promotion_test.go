@@ -1,0 +1,154 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/cluster/promote"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+var errInjected = errors.New("injected failure")
+
+// unreadableData cannot report its positions.
+type unreadableData struct{ *memData }
+
+func (unreadableData) Positions(context.Context, uint64, state.Line) (map[string]state.Position, error) {
+	return nil, errInjected
+}
+
+// shortData stops one commit before each target, and reports success.
+type shortData struct{ *memData }
+
+func (shortData) Advance(_ context.Context, _ uint64, _ state.Line, targets map[string]promote.Target) (map[string]state.Position, error) {
+	start := map[string]state.Position{}
+	for db, target := range targets {
+		start[db] = state.Position{Epoch: target.Position.Epoch, TXID: target.Position.TXID - 1}
+	}
+	return start, nil
+}
+
+func TestNodeWithoutItsCommitsIsNotPromoted(t *testing.T) {
+	for want, wrap := range map[string]func(*memData) cluster.Data{
+		"request positions": func(m *memData) cluster.Data { return unreadableData{m} },
+		"behind":            func(m *memData) cluster.Data { return shortData{m} },
+	} {
+		virtualtest.RunSub(t, want, func(t *testing.T) {
+			w, n := startOne(t)
+			before := n.c.State().Primary.Epoch
+			n.stop()
+			ctx, cancel := context.WithTimeout(network.With(t.Context(), w.net.Start(n.host)), 30*time.Second)
+			defer cancel()
+			c, err := cluster.Open(ctx, cluster.Config{DataDir: n.dir, Name: n.name, Listen: n.host + ":0", Logger: slog.New(slog.DiscardHandler)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if err := c.Run(ctx, wrap(newMemData(c, n.disk, w.referee))); err != nil {
+				t.Error(err)
+			}
+			if err := c.ElectionError(); c.State().Primary.Epoch != before || err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("the primary's epoch was %d and is %d; the election reports %v", before, c.State().Primary.Epoch, err)
+			}
+		})
+	}
+}
+
+func TestNoTermStartsWithoutAQuorumOf(t *testing.T) {
+	for name, method := range map[string]string{"positions": "cluster.position", "lease grants": "cluster.renew"} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			w := startThree(t)
+			old := w.primary()
+			epoch := old.c.State().Primary.Epoch
+			for _, n := range w.others(old) {
+				n.c.Server.Handle(method, func(context.Context, string, []byte) (any, error) { return nil, errInjected })
+			}
+			old.kill()
+			time.Sleep(20 * time.Second)
+			w.referee.mu.Lock()
+			defer w.referee.mu.Unlock()
+			if w.referee.openEpoch != epoch {
+				t.Errorf("%s has opened its databases in epoch %d", w.referee.epochs[w.referee.openEpoch], w.referee.openEpoch)
+			}
+		})
+	}
+}
+
+// A node rejects all commits below its promise, so a primary in such an epoch could not use it.
+func TestEpochsRiseAboveEveryMembersPromise(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		promiseOffline := func(n *node, epoch uint64) {
+			voter, err := promise.OpenVoter(n.dir, cluster.TimingLAN().Timing)
+			if err == nil {
+				err = voter.Ask(t.Context(), epoch, 0, true)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		w := startThree(t)
+		old := w.primary()
+		voter, candidate := w.others(old)[0], w.others(old)[1]
+		voter.stop()
+		promiseOffline(voter, 100)
+		voter.configure = func(c *cluster.Config) { c.Priority = -1 }
+		voter.start()
+		time.Sleep(2 * time.Second)
+		old.kill()
+		testenv.Eventually(t, "a new primary", func() bool { return w.currentPrimary() != nil })
+		if epoch := w.primary().c.State().Primary.Epoch; epoch <= 100 {
+			t.Errorf("after a voter's promise of epoch 100, the primary has epoch %d", epoch)
+		}
+
+		joiner := w.add("n4", nil)
+		c, err := cluster.Open(virtualtest.Context(t), cluster.Config{DataDir: joiner.dir, Name: "n4", Listen: "127.0.0.1:0"})
+		if err != nil || c.Close() != nil {
+			t.Fatal(err)
+		}
+		promiseOffline(joiner, 200)
+		joiner.start(candidate.c.Address())
+		if epoch := w.primary().c.State().Primary.Epoch; epoch <= 200 {
+			t.Errorf("after a new member's promise of epoch 200, the primary has epoch %d", epoch)
+		}
+	})
+}
+
+func TestMemberCannotStartAnotherCluster(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		_, n := startOne(t)
+		ctx, peers := timeoutCtx(t), []string{n.c.Address()}
+		_, foundErr := n.c.Found(ctx, peers, 1)
+		for name, err := range map[string]error{"Found": foundErr, "Bootstrap": n.c.Bootstrap(ctx, cluster.Origin{}), "Join": n.c.Join(ctx, peers)} {
+			if !errors.Is(err, cluster.ErrNotFresh) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}
+
+// These commands are safe only after the checks of an election or a membership change.
+func TestNodesCannotProposeRolesOrMembers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		_, n := startOne(t)
+		for name, c := range map[string]state.Command{
+			"a candidacy":      {Candidacy: &state.Candidacy{Node: n.id}},
+			"a promotion":      {Promote: &state.Promote{Node: n.id}},
+			"a new member":     {PutNode: &state.Node{ID: "other", Name: "other", Address: "127.0.0.1:1"}},
+			"a removal":        {RemoveNode: &state.RemoveNode{ID: n.id}},
+			"an archive voter": {MakeVoter: &state.MakeVoter{ID: "archive"}},
+		} {
+			if err := n.c.Propose(timeoutCtx(t), c); !errors.Is(err, cluster.ErrInvalid) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}
