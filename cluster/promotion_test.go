@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -73,51 +76,63 @@ func TestNoTermStartsWithoutAQuorumOf(t *testing.T) {
 				n.c.Server.Handle(method, func(context.Context, string, []byte) (any, error) { return nil, errInjected })
 			}
 			old.kill()
-			time.Sleep(20 * time.Second)
-			w.referee.mu.Lock()
-			defer w.referee.mu.Unlock()
-			if w.referee.openEpoch != epoch {
-				t.Errorf("%s has opened its databases in epoch %d", w.referee.epochs[w.referee.openEpoch], w.referee.openEpoch)
+			for range 20 {
+				time.Sleep(time.Second)
+				w.referee.mu.Lock()
+				opened := w.referee.openEpoch
+				w.referee.mu.Unlock()
+				if opened != epoch {
+					t.Fatalf("a node has opened its databases in epoch %d", opened)
+				}
 			}
 		})
 	}
 }
 
-// A node rejects all commits below its promise, so a primary in such an epoch could not use it.
-func TestEpochsRiseAboveEveryMembersPromise(t *testing.T) {
+// A rejection carries no positions, so counting it would hide the voter's commits.
+func TestRejectedCandidateCampaignsAboveTheVotersPromise(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		promiseOffline := func(n *node, epoch uint64) {
-			voter, err := promise.OpenVoter(n.dir, cluster.TimingLAN().Timing)
-			if err == nil {
-				err = voter.Ask(t.Context(), epoch, 0, true)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
+		const promised = 1000
 		w := startThree(t)
 		old := w.primary()
-		voter, candidate := w.others(old)[0], w.others(old)[1]
-		voter.stop()
-		promiseOffline(voter, 100)
-		voter.configure = func(c *cluster.Config) { c.Priority = -1 }
-		voter.start()
-		time.Sleep(2 * time.Second)
-		old.kill()
-		testenv.Eventually(t, "a new primary", func() bool { return w.currentPrimary() != nil })
-		if epoch := w.primary().c.State().Primary.Epoch; epoch <= 100 {
-			t.Errorf("after a voter's promise of epoch 100, the primary has epoch %d", epoch)
+		var above atomic.Bool
+		for _, n := range w.others(old) {
+			n.c.Server.Handle("cluster.position", member.Method(func(_ context.Context, _ string, r struct{ Epoch uint64 }) (any, error) {
+				if r.Epoch > promised {
+					above.Store(true)
+					return nil, errInjected
+				}
+				return map[string]uint64{"promised": promised}, nil
+			}))
 		}
+		old.kill()
+		testenv.Eventually(t, "a candidacy above the promise", func() bool {
+			if n := w.currentPrimary(); n != nil {
+				t.Fatalf("%s is primary", n.name)
+			}
+			return above.Load()
+		})
+	})
+}
 
-		joiner := w.add("n4", nil)
-		c, err := cluster.Open(virtualtest.Context(t), cluster.Config{DataDir: joiner.dir, Name: "n4", Listen: "127.0.0.1:0"})
-		if err != nil || c.Close() != nil {
+// A node rejects all commits below its promise, so it could not follow a primary in such an epoch.
+func TestEpochsRiseAboveANewMembersPromise(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w, first := startOne(t)
+		joiner := w.add("n2", nil)
+		if err := os.MkdirAll(joiner.dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		promiseOffline(joiner, 200)
-		joiner.start(candidate.c.Address())
+		voter, err := promise.OpenVoter(joiner.dir, cluster.TimingLAN().Timing)
+		if err == nil {
+			err = voter.Ask(t.Context(), 200, 0, true)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		joiner.start(first.c.Address())
 		if epoch := w.primary().c.State().Primary.Epoch; epoch <= 200 {
-			t.Errorf("after a new member's promise of epoch 200, the primary has epoch %d", epoch)
+			t.Errorf("the primary has epoch %d", epoch)
 		}
 	})
 }

@@ -62,3 +62,9 @@ func TestNodeThatIsNotBootstrappingDoesNotVote(t *testing.T) {
 		t.Error("the vote was granted")
 	}
 }
+
+func TestFounderNeedsAQuorum(t *testing.T) {
+	if wins, _, err := begin(t, t.TempDir()).founder.Load().elect(t.Context(), nil); wins || err == nil {
+		t.Errorf("with one of three votes, the node bootstraps: %t, %v", wins, err)
+	}
+}

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -82,6 +84,11 @@ func TestArchiveIsAddedOnlyWithBothHosts(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		f := newFixture(t, "ab", "")
 		f.run(f.session.Keep)
+		f.run(func(ctx context.Context) { // Raft counts a new voter's acknowledgement only once it sends an entry.
+			for backoff.Sleep(ctx, 100*time.Millisecond) {
+				_, _ = f.primary.Apply(ctx, state.Command{RaiseEpoch: &state.RaiseEpoch{}}) // fails without a quorum
+			}
+		})
 		f.onCheck = func() {
 			virtualtest.NetworkOf(t).Cut(f.primary.ip, f.hosts["b"].ip)
 			f.progress["b"] = silent
@@ -264,5 +271,26 @@ func TestRevertedRecordCastsNoVoteAfterARestart(t *testing.T) {
 				t.Error("the record has voted again")
 			}
 		}
+	})
+}
+
+// A former leader's log may have been overwritten in part by its successor.
+func TestOnlyTheLeaderCopiesItsLogToTheArchive(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		f := newFixture(t, "ab", "")
+		term := f.primary.Raft.Status().Term
+		f.must(f.primary.Raft.TransferTo(f.ctx, "b"))
+		for _, term := range []uint64{term, term + 1} {
+			_, err := f.primary.Raft.Disk(term)(archivevoter.Raft{})
+			f.wantError(err, consensus.ErrNotLeader)
+		}
+	})
+}
+
+func TestArchiveVoterKeepsItsIdentity(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		f, _ := newPair(t)
+		_, err := f.primary.Apply(f.ctx, state.Command{MakeVoter: &state.MakeVoter{ID: testVoterID, Key: archivevoter.NewKey()}})
+		f.wantError(err, state.ErrInvalid)
 	})
 }
