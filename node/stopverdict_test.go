@@ -1,0 +1,110 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
+)
+
+func TestStopFailsWhileCommitsAreUndelivered(t *testing.T) {
+	successorAt := func(txid walstream.TXID) *state.State {
+		return &state.State{Primary: state.Primary{Epoch: 2}, History: []state.Term{
+			{Epoch: 1}, {Epoch: 2, Start: map[string]state.Position{"app": {Epoch: 1, TXID: txid}}}}}
+	}
+	noSuccessor := &state.State{Primary: state.Primary{Epoch: 1}, History: []state.Term{{Epoch: 1}}}
+	app, tail := []string{"app"}, map[string]walstream.Position{"app": {Epoch: 1, TXID: 9}}
+	for name, c := range map[string]struct {
+		backlog backlog
+		state   *state.State
+		want    string // part of the error, or empty for success
+	}{
+		"no backlog":                         {backlog{stopping: true}, noSuccessor, ""},
+		"no successor":                       {backlog{unreplicated: tail}, noSuccessor, "restart it before"},
+		"the successor has the commits":      {backlog{unreplicated: tail, stopping: true}, successorAt(9), ""},
+		"the successor lacks a commit":       {backlog{unreplicated: tail, stopping: true}, successorAt(8), "continued without them"},
+		"a failover before the shutdown":     {backlog{unreplicated: tail}, successorAt(8), ""},
+		"an open transaction":                {backlog{undrained: app}, noSuccessor, "was open"},
+		"a successor does not end it":        {backlog{undrained: app, stopping: true}, successorAt(9), "was open"},
+		"it was open at an earlier failover": {backlog{undrained: app}, successorAt(9), ""},
+		"no node archives the commits":       {backlog{unarchived: app}, noSuccessor, "not archived"},
+		"the successor archives them":        {backlog{unarchived: app, stopping: true}, successorAt(9), ""},
+	} {
+		c.backlog.epoch = 1
+		if err := c.backlog.verdict(c.state); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got error %v, want %q", name, err, c.want)
+		}
+	}
+}
+
+func TestFailedStopIsRepeatedOnlyInItsClusterAndEpoch(t *testing.T) {
+	dir := t.TempDir()
+	c, err := cluster.Open(t.Context(), cluster.Config{DataDir: dir, Name: "n1", Listen: "127.0.0.1:0"})
+	dbtest.Must(t, err)
+	defer c.Close()
+	path := filepath.Join(dir, "failed-stop.json")
+	stop := func(b *backlog) error {
+		n := &Node{cfg: Config{DataDir: dir}, cluster: c}
+		n.backlog.Store(b)
+		return n.checkDelivered()
+	}
+	setPrimaryEpoch := func(epoch uint64) {
+		s := state.New()
+		s.Primary.Epoch = epoch
+		snapshot, err := s.Encode()
+		dbtest.Must(t, errors.Join(err, c.Machine.Restore(snapshot)))
+	}
+
+	setPrimaryEpoch(3)
+	if stop(&backlog{epoch: 3, unarchived: []string{"app"}}) == nil || stop(nil) == nil {
+		t.Error("a stop succeeded although no later primary has archived the commits")
+	}
+	setPrimaryEpoch(4)
+	dbtest.Must(t, stop(nil))
+	if _, err := os.Stat(path); err == nil {
+		t.Error("the record has outlived its epoch")
+	}
+	dbtest.Must(t, durable.WriteJSON(path, failedStop{Version: 1, Cluster: "another", Epoch: 9, Error: "lost"}, 0o600))
+	dbtest.Must(t, stop(nil))
+}
+
+// A primary relies on its successor to archive the last commits.
+func TestStoppingNodeTakesOverOnlyIfItAgreedBefore(t *testing.T) {
+	until := time.Now().Add(time.Hour)
+	var agreed, late stopNotice
+	ok := agreed.promise(1, until)
+	if agreed.signal(); !ok || agreed.declines() {
+		t.Errorf("agreed before the signal: %t; declines after it: %t", ok, agreed.declines())
+	}
+	if late.signal(); late.promise(1, until) || !late.declines() {
+		t.Error("the node agreed after the signal")
+	}
+
+	n := new(Node)
+	n.notice.signal()
+	for _, epoch := range []uint64{0, 1} {
+		if _, err := n.handleTakeOver(context.Background(), "n2", takeOverRequest{Epoch: epoch}); !errors.Is(err, cluster.ErrUnreachable) {
+			t.Errorf("request with epoch %d: %v", epoch, err)
+		}
+	}
+}
+
+// If two voters exit together, the primary must not count on either while it responds to the other.
+func TestExitingVoterIsNotCountedAgain(t *testing.T) {
+	var s stopNotice
+	if s.signal(); !s.stay("n1") {
+		t.Fatal("the vote does not count before the exit")
+	}
+	if primary, at := s.exit(); primary != "n1" || at.IsZero() || s.stay("n2") {
+		t.Errorf("the exit is announced to %q, which counted at %v; the vote still counts: %t", primary, at, s.stay("n2"))
+	}
+}
