@@ -212,19 +212,19 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 		return err
 	}
 	defer spool.Close()
+	release, err := d.Gate.Enter(authority)
+	if err != nil {
+		return err
+	}
+	defer release()
 	if txn.PageSize != d.File.PageSize() {
 		d.Logger.Warn("the primary's page size has changed; rebuilding the replica", "database", d.Name,
 			"was", d.File.PageSize(), "now", txn.PageSize)
 		if err := d.BeginRepair(ctx, have, true); err != nil {
 			return err
 		}
-		return d.replaceReplica(ctx, authority, txn, spool)
+		return d.replaceReplica(ctx, txn, spool)
 	}
-	release, err := d.Gate.Enter(authority)
-	if err != nil {
-		return err
-	}
-	defer release()
 	if err := d.BeginRepair(ctx, have, spool.Held() > 0 || txn.PageCount != have.PageCount()); err != nil {
 		return err
 	}
@@ -264,16 +264,20 @@ func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch,
 	if err != nil {
 		return err
 	}
-	if err := d.createFrom(ctx, authority, txn, spool, options); err != nil {
+	release, err := d.Gate.Enter(authority)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := d.createFrom(ctx, txn, spool, options); err != nil {
 		return err
 	}
 	return spool.Remove()
 }
 
 // replaceReplica recreates a replica whose page size has changed. Connections to the old file get an error
-// and must reopen the path.
-func (d *Database) replaceReplica(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
-	spool *pull.Spool) error {
+// and must reopen the path. The caller has entered the gate.
+func (d *Database) replaceReplica(ctx context.Context, txn *walstream.Txn, spool *pull.Spool) error {
 	options, err := d.CreateOptions(ctx)
 	if err != nil {
 		return err
@@ -289,16 +293,11 @@ func (d *Database) replaceReplica(ctx context.Context, authority walstream.Epoch
 			return err
 		}
 	}
-	return d.createFrom(ctx, authority, txn, spool, options)
+	return d.createFrom(ctx, txn, spool, options)
 }
 
-func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
-	spool *pull.Spool, options apply.CreateOptions) error {
-	release, err := d.Gate.Enter(authority)
-	if err != nil {
-		return err
-	}
-	defer release()
+// createFrom makes a complete download the replica, and starts the log at its position. The caller has entered the gate.
+func (d *Database) createFrom(ctx context.Context, txn *walstream.Txn, spool *pull.Spool, options apply.CreateOptions) error {
 	d.Progress.Expect(txn.Post)
 	if err := d.buildReplica(ctx, txn, spool, options); err != nil {
 		return err
