@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/cluster/succession"
 	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -104,6 +105,10 @@ func TestRejectedCandidateCampaignsAboveTheVotersPromise(t *testing.T) {
 				}
 				return map[string]uint64{"promised": promised}, nil
 			}))
+			n.c.Server.Handle(succession.MethodFenced, func(context.Context, string, []byte) (any, error) {
+				t.Error("a candidate without a quorum has declared that the earlier primaries are fenced")
+				return nil, errInjected
+			})
 		}
 		old.kill()
 		testenv.Eventually(t, "a candidacy above the promise", func() bool {

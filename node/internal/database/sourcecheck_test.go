@@ -63,3 +63,16 @@ func TestOldPositionIsNotJudgedWithoutThePrimary(t *testing.T) {
 		t.Errorf("got error %v", err)
 	}
 }
+
+// A repair discards the log, so a power failure must find both the new pages and the log's new start.
+func TestRepairIsDurableOnReturn(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	app.Insert(4)
+	last := primary.flush()
+	dbtest.Must(t, s.d.RestoreReplica(t.Context(), 1, primary.dial(), timelineOf()))
+	if file, log := s.d.Replica().Durable(), s.d.TXLog.Durable("app"); file != last || log != last {
+		t.Errorf("the file is durable at %s and the log at %s, want %s", file, log, last)
+	}
+}
