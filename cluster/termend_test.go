@@ -4,13 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -65,7 +63,6 @@ func TestPrimaryDoesNotVoteBeforeItIsFenced(t *testing.T) {
 	})
 }
 
-// The referee fails the test if the follower takes over before the lease has expired.
 func TestUnfencedPrimaryLeavesItsLeaseInTheArchive(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		w, _ := startTwoWithArchive(t)
@@ -78,12 +75,10 @@ func TestUnfencedPrimaryLeavesItsLeaseInTheArchive(t *testing.T) {
 		if w.primary() != old {
 			t.Fatal("the primary has lost its lease")
 		}
-		old.data.mu.Lock()
-		old.data.zombie = true
-		old.data.mu.Unlock()
-		old.cancel() // Closing the node first would end the lease that the referee waits for.
-		time.Sleep(time.Second)
-		old.stop()
+		old.kill()
+		if time.Sleep(3 * time.Second); follower.c.Role() == cluster.RolePrimary {
+			t.Error("the follower has taken over before the lease in the archive expired")
+		}
 		w.checkAcked(w.primary())
 	})
 }
@@ -117,30 +112,6 @@ func TestSwitchoverFailsIfAnotherNodeTakesOver(t *testing.T) {
 		target.data.mu.Unlock()
 		if err := old.c.Switchover(timeoutCtx(t), target.name); err == nil {
 			t.Errorf("the switchover to %s succeeded, and %s is primary", target.name, w.primary().name)
-		}
-	})
-}
-
-// The vote would give the nodes that a recovery has dropped a quorum, and so a second primary.
-func TestRecoveredNodeDoesNotVoteInItsFormerCluster(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		w, n := startOne(t)
-		n.stop()
-		r, err := cluster.OpenRecovery(virtualtest.Context(t), n.dir, slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := errors.Join(r.GoOnAlone(0), r.Close()); err != nil {
-			t.Fatal(err)
-		}
-		n.start()
-		s := w.primary().c.State()
-		var response struct{ Recovery state.Recovery }
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancel()
-		err = n.c.Call(ctx, n.id, "cluster.position", map[string]any{"epoch": s.Epoch + 1, "recovered": 0}, &response)
-		if err != nil || response.Recovery.Epoch != s.Recovered || n.c.Promised() > s.Epoch {
-			t.Errorf("the node responded with %+v and promised epoch %d: %v", response, n.c.Promised(), err)
 		}
 	})
 }

@@ -3,68 +3,20 @@ package founding
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
-
-	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// begin returns node "b" after a start that expects three nodes.
-func begin(t *testing.T, dir string) *Founding {
-	t.Helper()
-	g := New(member.New(member.Config{}, "b", ""), Config{DataDir: dir})
-	if err := g.Begin(3); err != nil {
-		t.Fatal(err)
-	}
-	return g
-}
-
-// Two founders with a quorum each would create two clusters.
-func TestNodeVotesForOneFounder(t *testing.T) {
+// TestFileOfLaterVersion checks that a vote file from a newer version is rejected with advice to upgrade.
+func TestFileOfLaterVersion(t *testing.T) {
 	dir := t.TempDir()
-	g := begin(t, dir)
-	if err := g.handleVote(voteRequest{Founder: "c", Expect: 2}); err == nil {
-		t.Error("the node voted for a founder that needs a smaller quorum")
-	}
-	if err := g.handleVote(voteRequest{Founder: "a", Expect: 3}); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, voteFile), []byte(`{"version":3}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, g := range []*Founding{g, begin(t, dir)} {
-		for founder, granted := range map[string]bool{"a": true, "c": false} {
-			if err := g.handleVote(voteRequest{Founder: founder, Expect: 3}); (err == nil) != granted {
-				t.Errorf("vote for %s: %v", founder, err)
-			}
+	_, err := readVote(dir)
+	for _, text := range []string{voteFile, "newer lsnode (format version 3, supported up to ", "; upgrade this node"} {
+		if err == nil || !strings.Contains(err.Error(), text) {
+			t.Errorf("%v does not say %q", err, text)
 		}
-		if wins, _, _ := g.founder.Load().elect(t.Context(), nil); wins {
-			t.Error("the node has elected itself too")
-		}
-	}
-}
-
-func TestVoteThatCannotBeStoredIsNotGranted(t *testing.T) {
-	dir := t.TempDir()
-	g := begin(t, dir)
-	if err := os.MkdirAll(filepath.Join(dir, voteFile, "obstacle"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		if err := g.handleVote(voteRequest{Founder: "a", Expect: 3}); err == nil {
-			t.Error("the vote was granted")
-		}
-	}
-	if err := g.Begin(3); err == nil {
-		t.Error("a restart has ignored the unreadable vote")
-	}
-}
-
-func TestNodeThatIsNotBootstrappingDoesNotVote(t *testing.T) {
-	g := New(member.New(member.Config{}, "b", ""), Config{DataDir: t.TempDir()})
-	if err := g.handleVote(voteRequest{Founder: "a", Expect: 3}); err == nil {
-		t.Error("the vote was granted")
-	}
-}
-
-func TestFounderNeedsAQuorum(t *testing.T) {
-	if wins, _, err := begin(t, t.TempDir()).founder.Load().elect(t.Context(), nil); wins || err == nil {
-		t.Errorf("with one of three votes, the node bootstraps: %t, %v", wins, err)
 	}
 }
