@@ -43,9 +43,7 @@ type Config struct {
 	// NeedsPreviousPages reports whether the Sink would like to read the previous images of a transaction's pages.
 	// The first checkpoint of each WAL then stops at the last captured frame. KeepsPreviousPages reports whether the
 	// Sink depends on those images, so that every checkpoint stops there. Busy reports whether to postpone the
-	// checkpoint of an idle database until the next poll.
-	//
-	// Each defaults to the Sink's method of the same name, or else to false. A wrapper around a Sink hides its methods.
+	// checkpoint of an idle database until the next poll. Each is optional.
 	NeedsPreviousPages, KeepsPreviousPages, Busy func() bool
 	// Watcher wakes the Capture when the files change. If it is nil, Run creates its own.
 	Watcher *filewatch.Watcher
@@ -89,9 +87,7 @@ func (c Config) withDefaults() Config {
 	if c.Later == nil {
 		c.Later = func(d time.Duration) time.Duration { return d }
 	}
-	c.NeedsPreviousPages = orMethod(c.NeedsPreviousPages, c.Sink, interface{ NeedsPreviousPages() bool }.NeedsPreviousPages)
-	c.KeepsPreviousPages = orMethod(c.KeepsPreviousPages, c.Sink, interface{ KeepsPreviousPages() bool }.KeepsPreviousPages)
-	c.Busy = orMethod(c.Busy, c.Sink, interface{ Busy() bool }.Busy)
+	c.NeedsPreviousPages, c.KeepsPreviousPages, c.Busy = orNever(c.NeedsPreviousPages), orNever(c.KeepsPreviousPages), orNever(c.Busy)
 	c.Interval = cmp.Or(max(c.Interval, 0), 500*time.Microsecond)
 	c.Poll = cmp.Or(max(c.Poll, 0), time.Second)
 	c.RestAfter = cmp.Or(max(c.RestAfter, 0), 5*time.Second)
@@ -103,13 +99,11 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// orMethod returns f if it is set. Otherwise it returns a function that calls the method if the sink implements S.
-func orMethod[S any](f func() bool, sink Sink, method func(S) bool) func() bool {
-	if f != nil {
-		return f
+func orNever(f func() bool) func() bool {
+	if f == nil {
+		return func() bool { return false }
 	}
-	s, ok := sink.(S)
-	return func() bool { return ok && method(s) }
+	return f
 }
 
 func (c Config) validate() error {

@@ -211,7 +211,7 @@ func (s *deltaSink) Ship(ctx context.Context, t *walstream.Txn) error {
 func TestCheckpointsKeepPreviousPages(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	sink := &deltaSink{Sink: w.oracle, db: w.db}
-	w.newCapture(func(c *capture.Config) { c.Sink = sink })
+	w.newCapture(func(c *capture.Config) { c.Sink, c.NeedsPreviousPages = sink, sink.NeedsPreviousPages })
 	if _, err := w.c.Rebase(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -248,7 +248,9 @@ func (s *keepingSink) KeepsPreviousPages() bool { return s.keeps.Load() }
 func TestCheckpointsNeverPassAKeepingSink(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	sink := &keepingSink{deltaSink: deltaSink{Sink: w.oracle, db: w.db}}
-	w.newCapture(func(c *capture.Config) { c.Sink = sink })
+	w.newCapture(func(c *capture.Config) {
+		c.Sink, c.NeedsPreviousPages, c.KeepsPreviousPages = sink, sink.NeedsPreviousPages, sink.KeepsPreviousPages
+	})
 	if _, err := w.c.Rebase(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -105,6 +105,7 @@ func TestBusySinkPostponesIdleCheckpoint(t *testing.T) {
 	w, sink := newFixture(t, newDatabase(t)), new(busySink)
 	w.start(func(c *capture.Config) {
 		c.RestAfter, c.Poll, sink.Sink, c.Sink = time.Millisecond, time.Millisecond, c.Sink, sink
+		c.Busy = sink.Busy
 	})
 	shell(t, w.path, "insert into log values(1)")
 	w.awaitCaptured()
