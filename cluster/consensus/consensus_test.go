@@ -214,8 +214,9 @@ func testMembership(t *testing.T) {
 	if got := nodes[0].Voters(); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("voters after a demotion are %v", got)
 	}
-	// A change based on an outdated configuration index is rejected.
-	if err := nodes[0].AddVoter(w.ctx(), "c", w.resolve("c"), since); err == nil || nodes[0].Configuration()[2].Voter {
+	// A change based on an outdated configuration index is rejected, with an error after which callers retry.
+	err = nodes[0].AddVoter(w.ctx(), "c", w.resolve("c"), since)
+	if !errors.Is(err, consensus.ErrNotLeader) || nodes[0].Configuration()[2].Voter {
 		t.Errorf("a change that rests on an older configuration: %v", err)
 	}
 	if got := nodes[0].Configuration()[2]; got.Voter {

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 
 	"github.com/hashicorp/raft"
 )
 
 var (
 	// ErrNotLeader is wrapped when a change is requested on a node that is not the leader or is transferring
-	// leadership. The change will never take effect.
+	// leadership, or when another membership change came first. The change will never take effect, and may be retried.
 	ErrNotLeader = errors.New("node is not the cluster's leader")
 	// ErrUnknown is wrapped when the outcome of an operation is unknown, because the leadership ended, the
 	// caller's context ended, or Raft was closed first. A proposed change may still be committed.
@@ -32,6 +33,8 @@ func classify(err error) error {
 		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
+	case strings.HasPrefix(err.Error(), "configuration changed since"): // Raft has no sentinel for this error
+		return fmt.Errorf("%w in that configuration: %w", ErrNotLeader, err)
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrAbortedByRestore):
 		return fmt.Errorf("%w: %w", ErrUnknown, err)
 	case errors.Is(err, raft.ErrRaftShutdown):
