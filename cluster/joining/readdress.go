@@ -74,6 +74,10 @@ func (j *Joining) updateRaftAddress(ctx context.Context, to state.Node) error {
 		if err != nil {
 			return err
 		}
+		// The index does not cover changes before Settled, and a stale entry would undo a demotion or a removal.
+		if !slices.Contains(j.member.Raft.Configuration(), m) {
+			return fmt.Errorf("update the address of %s: its membership has changed: %w", m.ID, member.ErrNoPrimary)
+		}
 		if m.Voter { // For an existing voter, AddVoter only updates the address, so the quorum is unchanged.
 			return j.member.Raft.AddVoter(ctx, m.ID, address, since)
 		}
