@@ -212,19 +212,14 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 		return err
 	}
 	defer spool.Close()
+	if txn.PageSize != d.File.PageSize() {
+		return d.replaceReplica(ctx, authority, have, txn, spool)
+	}
 	release, err := d.Gate.Enter(authority)
 	if err != nil {
 		return err
 	}
 	defer release()
-	if txn.PageSize != d.File.PageSize() {
-		d.Logger.Warn("the primary's page size has changed; rebuilding the replica", "database", d.Name,
-			"was", d.File.PageSize(), "now", txn.PageSize)
-		if err := d.BeginRepair(ctx, have, true); err != nil {
-			return err
-		}
-		return d.replaceReplica(ctx, txn, spool)
-	}
 	if err := d.BeginRepair(ctx, have, spool.Held() > 0 || txn.PageCount != have.PageCount()); err != nil {
 		return err
 	}
@@ -276,10 +271,22 @@ func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch,
 }
 
 // replaceReplica recreates a replica whose page size has changed. Connections to the old file get an error
-// and must reopen the path. The caller has entered the gate.
-func (d *Database) replaceReplica(ctx context.Context, txn *walstream.Txn, spool *pull.Spool) error {
+// and must reopen the path.
+func (d *Database) replaceReplica(ctx context.Context, authority walstream.Epoch, have *pagesum.Table, txn *walstream.Txn,
+	spool *pull.Spool) error {
+	// This queries the primary, which may be down. An election would wait for the response inside the gate.
 	options, err := d.CreateOptions(ctx)
 	if err != nil {
+		return err
+	}
+	release, err := d.Gate.Enter(authority)
+	if err != nil {
+		return err
+	}
+	defer release()
+	d.Logger.Warn("the primary's page size has changed; rebuilding the replica", "database", d.Name,
+		"was", d.File.PageSize(), "now", txn.PageSize)
+	if err := d.BeginRepair(ctx, have, true); err != nil {
 		return err
 	}
 	if err := d.Replica().Retire(); err != nil {
