@@ -222,7 +222,9 @@ func (f *Follower) runOnce(ctx context.Context) error {
 			err = f.seed(ctx)
 		}
 		if errors.Is(err, pull.ErrUnknownDatabase) {
-			err = errors.Join(err, f.noteLoss(ctx))
+			if err = errors.Join(err, f.noteLoss(ctx)); f.Database.Lost() {
+				err = fmt.Errorf("open %s: %w (%w)", f.Database.Path, ErrLost, err)
+			}
 		}
 	case err == nil && repair:
 		f.Database.Progress.SetState(api.StateRepairing, nil)
