@@ -73,6 +73,7 @@ func (n *Node) Status(context.Context) api.Status {
 	}
 	report.Voters.Note = strings.Join(slices.DeleteFunc(notes, func(note string) bool { return note == "" }), ". ")
 	report.Databases = n.databases.Status(now)
+	n.reportStranded(report.Databases)
 	n.feeds.Status(report.Databases)
 	report.Disks = n.disks.Status()
 	report.Application, report.JobWorker = n.app.Status(), n.app.WorkerStatus()
@@ -119,6 +120,8 @@ func (n *Node) conditions() (all []health.Condition, notCreated []string) {
 			c.Err = fmt.Errorf("%s is not open yet", name)
 		} else if u := d.Progress.Undecided(); u != nil {
 			c.Err, c.Failed, c.Tenant = fmt.Errorf("%s: %w", name, u), true, c.Tenant && !u.Blocking
+		} else if c.Tenant && n.stranded(d) { // the cluster lacks it, so no other node is more ready
+			continue
 		} else if n.notCreated(d) {
 			if c.Tenant {
 				emptyTenants = append(emptyTenants, name)

@@ -341,7 +341,8 @@ func (e *examiner) explained(p api.Finding) bool {
 	case health.KindDamage: // a power failure can tear a page
 		return e.recently(p.Node + " is down")
 	case health.KindDatabase, health.KindSink:
-		return e.reportsPowerFailure(p) || e.recently("no primary", "a link is cut", "a host is not ready") || e.strayFiles
+		return e.reportsPowerFailure(p) || e.reportsStranded(p) || e.strayFiles ||
+			e.recently("no primary", "a link is cut", "a host is not ready")
 	case health.KindQuarantine:
 		return slices.ContainsFunc(e.hosts, func(h *lifeHost) bool { return h.cfg.Name == p.Node && e.hasQuarantine(h) })
 	}

@@ -49,14 +49,14 @@ func (l *life) awaitProblems(kinds ...string) {
 	})
 }
 
-// checkHealthPasses checks that a settled cluster has no problems, except for commits that are really in quarantine
-// or lost.
+// checkHealthPasses checks that a settled cluster has no problems, except for commits that are really in quarantine,
+// stranded or lost.
 func (l *life) checkHealthPasses() {
 	l.await("the health check passes", func() bool {
 		found := l.problems(l.primary)
 		fmt.Fprintf(&l.log, "==== problems: %+v\n", found)
 		return !slices.ContainsFunc(found, func(f api.Finding) bool {
-			if l.reportsPowerFailure(f) {
+			if l.reportsPowerFailure(f) || l.reportsStranded(f) {
 				return false
 			}
 			return f.Kind != health.KindQuarantine || !slices.ContainsFunc(l.hosts, func(h *lifeHost) bool {
@@ -74,6 +74,13 @@ func (l *life) checkHealthPasses() {
 func (l *life) reportsPowerFailure(f api.Finding) bool {
 	return strings.Contains(f.Message, "may have lost commits") && slices.ContainsFunc(l.databases, func(d *lifeDatabase) bool {
 		return slices.ContainsFunc(d.commits, func(c *lifeCommit) bool { return c.destroyed && c.host.cfg.Name == f.Node })
+	})
+}
+
+// reportsStranded reports whether a problem is about a tenant that its node has created and the cluster has not adopted.
+func (l *life) reportsStranded(f api.Finding) bool {
+	return strings.Contains(f.Message, "only on this node") && slices.ContainsFunc(l.databases, func(d *lifeDatabase) bool {
+		return !d.commits[0].safe.Load() && strings.HasPrefix(f.Message, d.name+" on "+d.commits[0].host.cfg.Name+" ")
 	})
 }
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -18,7 +19,7 @@ import (
 // A backlog lists the commits that a primary had not delivered when its term ended.
 type backlog struct {
 	epoch        uint64
-	unreplicated map[string]walstream.Position // the log's end, by database
+	unreplicated map[string]walstream.Position // the log's end, by database; zero for a new database without a log
 	unarchived   []string
 	undrained    []string // the databases with a transaction that was still open, whose commit is not even logged
 	stopping     bool     // the term ended during the shutdown
@@ -35,28 +36,59 @@ func (n *Node) backlogOf(r *role.Session) *backlog {
 		b.undrained = append(b.undrained, name.(string))
 	}
 	slices.Sort(b.undrained)
-	if !n.transferred(r) {
-		quorum := majority.Of(len(n.cluster.Voters()))
-		b.unreplicated = n.ownCommits(r)
-		maps.DeleteFunc(b.unreplicated, func(name string, end walstream.Position) bool {
-			return quorum.Reached(len(r.Barrier.Holders(name, end)))
-		})
+	ctx, cancel := context.WithTimeout(context.Background(), busyTimeout) // the next primary may be waiting
+	defer cancel()
+	_ = n.registry.Discover() // the watcher logs a failure
+	// This precedes ownCommits, so that a registration that completes meanwhile cannot hide a database from both.
+	stranded := slices.DeleteFunc(n.databases.Names(), func(name string) bool { return !n.strands(ctx, r, name) })
+	quorum, line := majority.Of(len(n.cluster.Voters())), n.cluster.State().Line()
+	b.unreplicated = n.ownCommits(r)
+	maps.DeleteFunc(b.unreplicated, func(name string, end walstream.Position) bool {
+		start, begun := line.Start(name, b.epoch)
+		d := n.databases.Known(name)
+		late := begun && start.IsZero() && d != nil && !d.HandedOver() && !d.Missing() // new, and missed by the last drain
+		return n.transferred(r) && !late || quorum.Reached(len(r.Barrier.Holders(name, end)))
+	})
+	for _, name := range stranded {
+		b.unreplicated[name] = n.shared.TXLog.Last(name)
 	}
 	return b
 }
 
+// strands reports whether a term has ended before it could register a database to which an application has committed.
+// Nothing keeps applications from creating a file, even without a quorum. Empty files do not count, and neither do those
+// that the term has rejected or that may be older than the term.
+func (n *Node) strands(ctx context.Context, r *role.Session, name string) bool {
+	d := n.databases.Peek(name)
+	if d == nil || n.cluster.State().IsRegistered(name) || d.Missing() {
+		return false
+	}
+	if h, logged := n.shared.TXLog.LastHeader(name); logged {
+		return h.Post.Epoch == r.Epoch && h.PageCount > 1
+	}
+	pending := d.Progress.NotCreated() || d.Progress.Opening() && n.registry.AppearedAt(d.Path).After(r.Began)
+	return pending && ctx.Err() == nil && d.Unadopted(ctx)
+}
+
 // verdict returns an error if the backlog is still this node's concern. A later primary archives the commits that it
-// has, and status reports the quarantine of the others.
+// has, and status reports the others as quarantined or stranded.
 func (b *backlog) verdict(s *state.State) error {
 	succeeded, line := s.Primary.Epoch > b.epoch, s.Line()
-	var alone []string
-	for name, end := range b.unreplicated {
-		if !succeeded || b.stopping && !line.OnLine(name, end) {
+	var alone, stranded []string
+	for _, name := range slices.Sorted(maps.Keys(b.unreplicated)) {
+		switch start, _ := line.Start(name, s.Primary.Epoch); {
+		case succeeded && !b.stopping:
+		case !s.IsRegistered(name), succeeded && start.IsZero():
+			stranded = append(stranded, name)
+		case !succeeded, !line.OnLine(name, b.unreplicated[name]):
 			alone = append(alone, name)
 		}
 	}
-	slices.Sort(alone)
 	switch {
+	case len(stranded) > 0:
+		return fmt.Errorf("the last commits of %s are only on this node, and the cluster has no replica of %s; restart it now, "+
+			"and make it primary with lsnode switchover --to NODE",
+			strings.Join(append(alone, stranded...), ", "), strings.Join(stranded, ", "))
 	case len(alone) > 0 && succeeded:
 		return fmt.Errorf("the last commits of %s are only on this node, and the other nodes have continued without them; "+
 			"restart it and run lsnode quarantine list", strings.Join(alone, ", "))

@@ -18,11 +18,12 @@ import (
 
 func TestStopFailsWhileCommitsAreUndelivered(t *testing.T) {
 	successorAt := func(txid walstream.TXID) *state.State {
-		return &state.State{Primary: state.Primary{Epoch: 2}, History: []state.Term{
+		return &state.State{Databases: []string{"app", "new"}, Primary: state.Primary{Epoch: 2}, History: []state.Term{
 			{Epoch: 1}, {Epoch: 2, Start: map[string]state.Position{"app": {Epoch: 1, TXID: txid}}}}}
 	}
-	noSuccessor := &state.State{Primary: state.Primary{Epoch: 1}, History: []state.Term{{Epoch: 1}}}
+	noSuccessor := &state.State{Databases: []string{"app"}, Primary: state.Primary{Epoch: 1}, History: []state.Term{{Epoch: 1}}}
 	app, tail := []string{"app"}, map[string]walstream.Position{"app": {Epoch: 1, TXID: 9}}
+	tenant := map[string]walstream.Position{"new": {Epoch: 1, TXID: 1}}
 	for name, c := range map[string]struct {
 		backlog backlog
 		state   *state.State
@@ -33,6 +34,9 @@ func TestStopFailsWhileCommitsAreUndelivered(t *testing.T) {
 		"the successor has the commits":      {backlog{unreplicated: tail, stopping: true}, successorAt(9), ""},
 		"the successor lacks a commit":       {backlog{unreplicated: tail, stopping: true}, successorAt(8), "continued without them"},
 		"a failover before the shutdown":     {backlog{unreplicated: tail}, successorAt(8), ""},
+		"a tenant is not registered":         {backlog{unreplicated: tenant}, noSuccessor, "switchover"},
+		"the successor lacks a tenant":       {backlog{unreplicated: tenant, stopping: true}, successorAt(9), "switchover"},
+		"a follower has a stranded tenant":   {backlog{unreplicated: tenant}, successorAt(9), ""},
 		"an open transaction":                {backlog{undrained: app}, noSuccessor, "was open"},
 		"a successor does not end it":        {backlog{undrained: app, stopping: true}, successorAt(9), "was open"},
 		"it was open at an earlier failover": {backlog{undrained: app}, successorAt(9), ""},

@@ -45,11 +45,11 @@ func (s *Set) ModifiedSince(name string, since time.Time) bool {
 	s.mu.Unlock()
 	path, placed := s.Registry.Lookup(name)
 	d := s.Known(name)
-	return placed && modifiedSince(path, s.Registry.appearedAt(path), since) && (d == nil || !d.Headerless())
+	return placed && modifiedSince(path, s.Registry.AppearedAt(path), since) && (d == nil || !d.Headerless())
 }
 
-// appearedAt returns when a path appeared in the watched directory, or the zero time.
-func (r *Registry) appearedAt(path string) time.Time {
+// AppearedAt returns when a path appeared in the watched directory, or the zero time.
+func (r *Registry) AppearedAt(path string) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.appeared[path]
@@ -97,7 +97,7 @@ func (r *Registry) ModifiedRejected(since time.Time) string {
 	rejected := slices.Collect(maps.Keys(r.rejected))
 	r.mu.Unlock()
 	for _, root := range rejected {
-		appeared := r.appearedAt(root)
+		appeared := r.AppearedAt(root)
 		for _, path := range databasesAt(root) {
 			if modifiedSince(path, appeared, since) && !r.coveredElsewhere(path) {
 				return path

@@ -74,6 +74,9 @@ func (d *Database) RecordHandover(until int64) {
 	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load(), until: until})
 }
 
+// HandedOver reports whether a switchover has passed all commits since the file was last writable to the next primary.
+func (d *Database) HandedOver() bool { return d.handover.Load() != nil }
+
 // HandedSince reports whether an application's commit is known to have reached the next primary in the last
 // switchover. The argument is the [Clock] time at which the commit began.
 //

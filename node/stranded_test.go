@@ -1,0 +1,171 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/health"
+)
+
+// stopFollowers stops the two followers, after which the primary has no quorum but still has its lease.
+func (l *plannedLife) stopFollowers() {
+	_, _ = l.stopAndWait(l.hosts[1]), l.stopAndWait(l.hosts[2]) // observe checks the errors
+}
+
+// awaitLog waits until a host has logged a new database.
+func (l *plannedLife) awaitLog(h *lifeHost, name string) {
+	if !l.catch(time.Second, func() bool { return !h.node().shared.TXLog.Last(name).IsZero() }) {
+		l.fail("%s has not logged %s", h, name)
+	}
+}
+
+// strand creates tenants on a primary without a quorum, and restarts that host after the others have replaced it.
+func (l *plannedLife) strand(names ...string) *lifeHost {
+	h := l.hosts[0]
+	l.stopFollowers()
+	for _, name := range names {
+		l.createDatabase(h, name)
+		l.awaitLog(h, name)
+	}
+	l.hindered = time.Now()
+	l.wantStopError(h, "commits of "+strings.Join(names, ", ")+" are only on this node", "lsnode switchover")
+	l.hosts[1].start()
+	l.hosts[2].start()
+	l.await("another primary", func() bool { return l.primary != nil && l.primary != h })
+	h.start()
+	l.await("the former primary is ready", func() bool { return h.node() != nil && h.node().Ready() == nil })
+	l.awaitProblems(health.KindDatabase)
+	return h
+}
+
+func TestStrandedTenantsAreReportedUntilASwitchover(t *testing.T) {
+	runPlanned(t, "wan", make([]Config, 3), func(l *plannedLife) {
+		h := l.strand("x", "y")
+		if p := l.problems(l.primary)[0]; !strings.Contains(p.Message, "lsnode switchover --to "+h.cfg.Name) {
+			l.fail("the problem lacks the advice: %+v", p)
+		}
+		n := l.primary.node()
+		l.await("the switchover", l.background(func(ctx context.Context) {
+			if err := n.Switchover(ctx, h.cfg.Name); err != nil {
+				l.t.Error(err)
+			}
+		}))
+		for _, d := range l.databases {
+			l.await(d.name+" is replicated", d.live)
+		}
+		l.awaitProblems()
+	})
+}
+
+func TestStrandedTenantCanBeDiscarded(t *testing.T) {
+	runPlanned(t, "wan", make([]Config, 3), func(l *plannedLife) {
+		h := l.strand("x")
+		if err := l.stopAndWait(h); err != nil {
+			l.fail("as a follower, %s exited with: %v", h, err)
+		}
+		h.start()
+		l.awaitProblems(health.KindDatabase)
+		l.databases = l.databases[:1]
+		dbtest.Must(l.t, os.Remove(h.path("x")))
+		l.awaitProblems()
+	})
+}
+
+func TestStopReportsATenantThatHasNoLogYet(t *testing.T) {
+	runPlanned(t, "wan", make([]Config, 3), func(l *plannedLife) {
+		h := l.hosts[0]
+		l.stopFollowers()
+		l.hindered = time.Now()
+		l.createDatabase(h, "x")
+		n := h.node()
+		l.term.End(errArchiveSettings) // Any other cause is logged as an error, which fails a life.
+		l.wantStopError(h, "commits of x are only on this node")
+		if !n.shared.TXLog.Last("x").IsZero() {
+			l.fail("the tenant was logged before the term ended")
+		}
+	})
+}
+
+func TestStopReportsATenantThatIsRegisteredAfterTheTransfer(t *testing.T) {
+	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
+		h, term, register := l.primary, l.term, l.term.Register
+		n := h.node()
+		term.Register = func(ctx context.Context, name string) error {
+			for !n.transferred(term) && ctx.Err() == nil {
+				time.Sleep(l.roundTrip / 10)
+			}
+			return register(context.WithoutCancel(ctx), name)
+		}
+		l.readOnly, l.hindered = true, time.Now()
+		l.createDatabase(h, "late")
+		l.awaitLog(h, "late")
+		l.wantStopError(h, "commits of late are only on this node")
+		if !n.transferred(term) || !n.cluster.State().IsRegistered("late") {
+			l.fail("the tenant was not registered after a transfer")
+		}
+		l.readOnly, l.writtenAt = false, time.Time{}
+	})
+}
+
+func TestFilesWithoutCommitsFailNoStop(t *testing.T) {
+	runPlanned(t, "wan", make([]Config, 3), func(l *plannedLife) {
+		h := l.hosts[0]
+		l.stopFollowers()
+		dbtest.Must(l.t, os.WriteFile(h.path("empty"), nil, 0o644))
+		dbtest.Must(l.t, os.WriteFile(h.path("garbage"), []byte(strings.Repeat("not a database", 1000)), 0o644))
+		db := l.connect(h.path("bare"), "rwc")
+		_, err := db.Exec("PRAGMA journal_mode=WAL")
+		dbtest.Must(l.t, errors.Join(err, db.Close()))
+		l.createDatabase(h, "removed")
+		l.databases = l.databases[:1]
+		l.awaitLog(h, "bare")
+		l.awaitLog(h, "removed")
+		removeDatabase(l.t, h.path("removed"))
+		if err := l.stopAndWait(h); err != nil {
+			l.fail("%s exited with: %v", h, err)
+		}
+		for _, name := range []string{"empty", "garbage"} {
+			removeDatabase(l.t, h.path(name))
+		}
+	})
+}
+
+func TestFollowersReportADatabaseThatNoHostHas(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := newPlannedLife(t, rand.New(rand.NewPCG(1, 1)), time.Millisecond) // without an archive to restore from
+		for range 3 {
+			l.addHost(Config{})
+			l.repair()
+		}
+		l.create()
+		l.await("the tenant is adopted", l.databases[1].live)
+		l.repair()
+		name := l.databases[1].name
+		l.databases = l.databases[:1]
+		for _, h := range l.hosts {
+			_ = l.stopAndWait(h) // observe checks the error
+		}
+		for _, h := range l.hosts {
+			removeDatabase(l.t, h.path(name))
+			h.start()
+		}
+		for _, h := range l.hosts {
+			l.await(h.cfg.Name+" names the remedy", func() bool {
+				return h.node() != nil && slices.ContainsFunc(h.node().Status(l.t.Context()).Problems, func(p api.Finding) bool {
+					return strings.Contains(p.Message, "run lsnode unregister")
+				})
+			})
+		}
+		l.deleteDatabase(&lifeDatabase{name: name})
+		l.awaitProblems()
+	})
+}
