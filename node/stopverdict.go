@@ -38,7 +38,9 @@ func (n *Node) backlogOf(r *role.Session) *backlog {
 	slices.Sort(b.undrained)
 	ctx, cancel := context.WithTimeout(context.Background(), busyTimeout) // the next primary may be waiting
 	defer cancel()
-	_ = n.registry.Discover() // the watcher logs a failure
+	if b.stopping { // a switchover does not wait for a scan of the directory
+		_ = n.registry.Discover() // the watcher logs a failure
+	}
 	// This precedes ownCommits, so that a registration that completes meanwhile cannot hide a database from both.
 	stranded := slices.DeleteFunc(n.databases.Names(), func(name string) bool { return !n.strands(ctx, r, name) })
 	quorum, line := majority.Of(len(n.cluster.Voters())), n.cluster.State().Line()
