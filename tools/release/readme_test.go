@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,12 +20,16 @@ func TestReadmeOneServer(t *testing.T) {
 	section, _, _ = strings.Cut(section, "\n## ")
 	own := strings.NewReplacer("APPUSER", "app", "10m", "0s",
 		"s3://BUCKET/PREFIX", `"s3://archive/notes?endpoint=http://own:7070&region=us-east-1&path-style=true"`)
-	script := ""
+	var commands []string
 	for line := range strings.Lines(section) {
 		if command, _, _ := strings.Cut(own.Replace(line), "#"); strings.HasPrefix(command, "lsnode ") {
-			script += strings.Fields(command)[1] + "='" + strings.TrimSpace(command) + "'\n"
+			commands = append(commands, strings.TrimSpace(command))
 		}
 	}
+	if len(commands) != 3 {
+		t.Fatalf("the section has the commands %q, want a setup, a check and a restore", commands)
+	}
+	script := fmt.Sprintf("setup='%s' health='%s' restore='%s'\n", commands[0], commands[1], commands[2])
 	checks, err := os.ReadFile(filepath.Join("testdata", "oneserver.sh"))
 	if err != nil {
 		t.Fatal(err)

@@ -34,4 +34,4 @@ on $HOST2 "$health"
 echo "== the check fails without the archive"
 kill $s3
 query $HOST2 'INSERT INTO notes VALUES (8)'
-until_true ssh root@$HOST2 "! $health"
+until_true ssh root@$HOST2 '! lsnode health --cluster'
