@@ -37,13 +37,23 @@ func TestPlannedLives(t *testing.T) {
 		count = *lifeCount
 	}
 	for seed := *lifeSeed; seed < *lifeSeed+count; seed++ {
-		virtualtest.RunSub(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
-			r := rand.New(rand.NewPCG(seed, 77))
-			l := newPlannedLife(t, r, draw[time.Duration](r, 1, 1, 2, 5)*time.Millisecond)
-			l.examine(seed)
-			l.live()
-		})
+		virtualtest.RunSub(t, fmt.Sprint("seed=", seed), func(t *testing.T) { livePlanned(t, seed) })
 	}
+}
+
+// In this life, a node becomes primary of two voters as it begins to stop, and then demotes the other one.
+func TestStoppingPrimaryBecomesTheSoleVoter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
+	virtualtest.Run(t, func(t *testing.T) { livePlanned(t, 20563) })
+}
+
+func livePlanned(t *testing.T, seed uint64) {
+	r := rand.New(rand.NewPCG(seed, 77))
+	l := newPlannedLife(t, r, draw[time.Duration](r, 1, 1, 2, 5)*time.Millisecond)
+	l.examine(seed)
+	l.live()
 }
 
 const (
@@ -80,6 +90,8 @@ type plannedRun struct {
 	covered   *lifeCommit // for a sole voter, whose files stay writable, the last commit before the signal
 	powerOff  bool        // the host is silent after the exit
 	exited    bool
+
+	lastAtSignal *lifeCommit // becomes covered if the node is left as the sole voter while it stops
 }
 
 func newPlannedLife(t *testing.T, r *rand.Rand, roundTrip time.Duration) *plannedLife {
@@ -190,6 +202,7 @@ func (l *plannedLife) stop(h *lifeHost) {
 	if n := h.node(); n != nil && n.cluster.SoleVoter() || slices.Equal(l.voters, []string{h.id}) {
 		run.covered = l.databases[0].last()
 	}
+	run.lastAtSignal = l.databases[0].last()
 	run.signalled, run.powerOff = time.Now(), l.chance(50)
 	h.terminate()
 }

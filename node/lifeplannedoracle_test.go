@@ -117,6 +117,9 @@ func (l *plannedLife) logShutdowns() {
 
 func (l *plannedLife) checkExit(run *plannedRun) {
 	h, took, limit := run.host, time.Since(run.signalled), 2*l.lease+lifeStep
+	if slices.Equal(l.voters, []string{h.id}) {
+		run.covered = run.lastAtSignal
+	}
 	if len(l.steady())*2 <= len(l.voters) { // the last commits must be archived
 		limit += archiveTime
 	}

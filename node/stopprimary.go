@@ -48,13 +48,13 @@ func (s shutdown) giveUpRole(ctx context.Context) error {
 	r.Phase.Lock()
 	r.Phase.Depart()
 	r.Phase.Unlock()
-	if n.cluster.SoleVoter() {
-		return n.archives().FlushOnShutdown(n.deadline.transferLeft())
-	}
 	d := &departure{n: n, term: r, began: time.Now()}
 	stopWatching := background(d.watchTail)
 	cause := d.handOverToAny(ctx)
 	stopWatching()
+	if cause == cluster.ErrSoleVoter {
+		return n.archives().FlushOnShutdown(n.deadline.transferLeft())
+	}
 	if cause == nil || n.transferred(r) {
 		d.announce(nil)
 		if cause == nil {
@@ -69,7 +69,7 @@ func (s shutdown) giveUpRole(ctx context.Context) error {
 	return nil
 }
 
-// A departure is the shutdown of a primary in a cluster with other voters.
+// A departure is the shutdown of a primary.
 type departure struct {
 	n     *Node
 	term  *role.Session
@@ -83,6 +83,9 @@ type departure struct {
 func (d *departure) handOverToAny(ctx context.Context) error {
 	c, retry := d.n.cluster, backoff.Backoff{Max: 200 * time.Millisecond}
 	for ; ; retry.Wait(ctx) {
+		if c.SoleVoter() { // also if the second of two voters was demoted meanwhile
+			return cluster.ErrSoleVoter
+		}
 		err := errPaused
 		if d.term.Phase.Held() {
 			err = errNoMajority
