@@ -26,10 +26,10 @@ func TestReadmeOneServer(t *testing.T) {
 			commands = append(commands, strings.TrimSpace(command))
 		}
 	}
-	if len(commands) != 3 {
-		t.Fatalf("the section has the commands %q, want a setup, a check and a restore", commands)
+	if len(commands) != 4 {
+		t.Fatalf("the section has the commands %q, want a setup, a wait, a check and a restore", commands)
 	}
-	script := fmt.Sprintf("setup='%s' health='%s' restore='%s'\n", commands[0], commands[1], commands[2])
+	script := fmt.Sprintf("setup='%s' health='%s && %s' restore='%s'\n", commands[0], commands[1], commands[2], commands[3])
 	checks, err := os.ReadFile(filepath.Join("testdata", "oneserver.sh"))
 	if err != nil {
 		t.Fatal(err)
