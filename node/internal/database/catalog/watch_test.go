@@ -95,7 +95,7 @@ func TestMovedDirectoryCountsAsModified(t *testing.T) {
 			t.Helper()
 			dbtest.Must(t, r.Discover())
 			path := filepath.Join(dir, "acme", "app.db")
-			if got, rejected := modifiedSince(path, r.appearedAt(path), since), r.ModifiedRejected(since); got != modified || (rejected != "") != modified {
+			if got, rejected := modifiedSince(path, r.AppearedAt(path), since), r.ModifiedRejected(since); got != modified || (rejected != "") != modified {
 				t.Errorf("watched=%v: modified is %v, and the modified rejected file is %q; want %v", watched, got, rejected, modified)
 			}
 		}
