@@ -28,10 +28,29 @@ type client struct {
 }
 
 // newClient returns a client for a new database that has a table t with two rows.
+// newServer returns a server whose connections are closed with the test, because they would count against the heap limits
+// of later tests.
+func newServer(t *testing.T) *Server {
+	s := NewServer()
+	t.Cleanup(func() {
+		s.mu.Lock()
+		idle := map[string]time.Time{}
+		for id, st := range s.streams {
+			idle[id] = st.idleSince
+		}
+		s.mu.Unlock()
+		for id, since := range idle {
+			s.expire(id, since, 0)
+		}
+		s.Forget("")
+	})
+	return s
+}
+
 func newClient(t *testing.T) *client {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "app.db")
-	c := &client{t: t, server: NewServer(), task: worker.Task{Node: "n1", Path: path, Primary: true, Write: true, Limits: limits}}
+	c := &client{t: t, server: newServer(t), task: worker.Task{Node: "n1", Path: path, Primary: true, Write: true, Limits: limits}}
 	touch(t, path)
 	c.want("", "CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT UNIQUE, at datetime)", "INSERT INTO t VALUES(1, 'one', 'soon'), (2, 'two', NULL)")
 	return c
@@ -191,7 +210,7 @@ func TestStreamGoesOn(t *testing.T) {
 	c := newClient(t)
 	c.want("3", "INSERT INTO t(name) VALUES('three')", "SELECT last_insert_rowid()")
 	c.want("0", "PRAGMA foreign_keys = OFF", "PRAGMA foreign_keys")
-	c.server = NewServer()
+	c.server = newServer(c.t)
 	c.want("0", "PRAGMA foreign_keys")
 	c.baton = ""
 	c.want("1", "PRAGMA foreign_keys")
@@ -202,7 +221,7 @@ func TestStreamGoesOn(t *testing.T) {
 func TestTransactionLost(t *testing.T) {
 	c := newClient(t)
 	c.want("", "BEGIN", "INSERT INTO t(name) VALUES('x')")
-	c.server = NewServer()
+	c.server = newServer(c.t)
 	for _, sql := range []string{"INSERT INTO t(name) VALUES('y')", "COMMIT", "SELECT 1"} {
 		c.fails(hrana.TransactionLost, "send ROLLBACK", sql)
 	}

@@ -93,7 +93,7 @@ func TestWriteAfterReadOnly(t *testing.T) {
 	if _, err := c.pipeline(requests...); err != errNeedsPrimary {
 		t.Fatalf("on the follower: %v", err)
 	}
-	c.server, c.task.Primary = NewServer(), true
+	c.server, c.task.Primary = newServer(t), true
 	if results, err := c.pipeline(requests...); err != nil || results[0].Error != nil || c.commits != 1 {
 		t.Errorf("on the primary: %+v, %v, %d commits", results, err, c.commits)
 	}

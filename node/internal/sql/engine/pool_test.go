@@ -49,7 +49,7 @@ func TestSessionsAreSeparate(t *testing.T) {
 	for range 2 {
 		b.want("0 0 0", counters)
 		a.want("2 2 2", counters)
-		a.server = NewServer()
+		a.server = newServer(a.t)
 	}
 	a.server = b.server
 	a.want("2 0 2", "DELETE FROM t WHERE id = 9", counters)
@@ -63,7 +63,7 @@ func TestSessionsAreSeparate(t *testing.T) {
 		a.run("PRAGMA " + known.name + " = " + value)
 		b.want(known.initial, read)
 		a.want(value, read)
-		moved := &client{t: t, server: NewServer(), task: a.task, baton: a.baton}
+		moved := &client{t: t, server: newServer(t), task: a.task, baton: a.baton}
 		moved.want(value, read)
 	}
 	a.want("", "PRAGMA case_sensitive_like = ON")
@@ -142,14 +142,14 @@ func TestDatabaseListFollowsTheClient(t *testing.T) {
 	c.want("0", "SELECT count(*) FROM temp.sqlite_schema")
 	c.another().want("main", list)
 	c.want("main,temp", list)
-	c.server = NewServer()
+	c.server = newServer(c.t)
 	c.want("main,temp", list)
 }
 
 // A stream that loses its temporary objects fails from then on, instead of using the tables that they hid.
 func TestLostTemporaryObjects(t *testing.T) {
 	for name, lose := range map[string]func(*client){
-		"failover": func(c *client) { c.server = NewServer() },
+		"failover": func(c *client) { c.server = newServer(c.t) },
 		"forget":   func(c *client) { c.server.Forget(c.task.Path) },
 		"expiry": func(c *client) {
 			id := hrana.ParseBaton(c.baton).Stream
@@ -185,7 +185,7 @@ func TestLostTemporaryObjects(t *testing.T) {
 func TestTemporaryObjectsOfLostTransaction(t *testing.T) {
 	c := newClient(t)
 	c.want("", "BEGIN", "CREATE TEMP TABLE t(v)")
-	c.server = NewServer()
+	c.server = newServer(c.t)
 	c.want("2", "ROLLBACK", "SELECT count(*) FROM t")
 }
 
