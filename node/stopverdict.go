@@ -20,6 +20,7 @@ import (
 type backlog struct {
 	epoch        uint64
 	unreplicated map[string]walstream.Position // the log's end, by database; zero for a new database without a log
+	unlogged     []string                      // the new database files that the term has not read; see [Node.inspectUnlogged]
 	unarchived   []string
 	undrained    []string // the databases with a transaction that was still open, whose commit is not even logged
 	stopping     bool     // the term ended during the shutdown
@@ -36,13 +37,11 @@ func (n *Node) backlogOf(r *role.Session) *backlog {
 		b.undrained = append(b.undrained, name.(string))
 	}
 	slices.Sort(b.undrained)
-	ctx, cancel := context.WithTimeout(context.Background(), busyTimeout) // the next primary may be waiting
-	defer cancel()
 	if b.stopping { // a switchover does not wait for a scan of the directory
 		_ = n.registry.Discover() // the watcher logs a failure
 	}
 	// This precedes ownCommits, so that a registration that completes meanwhile cannot hide a database from both.
-	stranded := slices.DeleteFunc(n.databases.Names(), func(name string) bool { return !n.strands(ctx, r, name) })
+	stranded := slices.DeleteFunc(n.databases.Names(), func(name string) bool { return !n.strands(r, name) })
 	quorum, line := majority.Of(len(n.cluster.Voters())), n.cluster.State().Line()
 	b.unreplicated = n.ownCommits(r)
 	maps.DeleteFunc(b.unreplicated, func(name string, end walstream.Position) bool {
@@ -52,24 +51,37 @@ func (n *Node) backlogOf(r *role.Session) *backlog {
 		return n.transferred(r) && !late || quorum.Reached(len(r.Barrier.Holders(name, end)))
 	})
 	for _, name := range stranded {
-		b.unreplicated[name] = n.shared.TXLog.Last(name)
+		if end := n.shared.TXLog.Last(name); end.IsZero() {
+			b.unlogged = append(b.unlogged, name)
+		} else {
+			b.unreplicated[name] = end
+		}
 	}
 	return b
 }
 
-// strands reports whether a term has ended before it could register a database to which an application has committed.
-// Nothing keeps applications from creating a file, even without a quorum. Empty files do not count, and neither do those
-// that the term has rejected or that may be older than the term.
-func (n *Node) strands(ctx context.Context, r *role.Session, name string) bool {
+// strands reports whether a term has ended before it could register a database to which an application may have
+// committed. Nothing keeps applications from creating a file, even without a quorum. Files that the term has rejected, or
+// that may be older than the term, do not count.
+func (n *Node) strands(r *role.Session, name string) bool {
 	d := n.databases.Peek(name)
-	if d == nil || n.cluster.State().IsRegistered(name) || d.Missing() {
+	if d == nil || n.cluster.State().IsRegistered(name) {
 		return false
 	}
 	if h, logged := n.shared.TXLog.LastHeader(name); logged {
-		return h.Post.Epoch == r.Epoch && h.PageCount > 1
+		return h.Post.Epoch == r.Epoch && h.PageCount > 1 && !d.Missing()
 	}
-	pending := d.Progress.NotCreated() || d.Progress.Opening() && n.registry.AppearedAt(d.Path).After(r.Began)
-	return pending && ctx.Err() == nil && d.Unadopted(ctx)
+	return d.Progress.NotCreated() || d.Progress.Opening() && n.registry.AppearedAt(d.Path).After(r.Began)
+}
+
+// inspectUnlogged adds the unlogged files that contain rows to the unreplicated databases. It runs at the exit, because
+// the next primary may be waiting for the end of the term, and a file that was not read must not count as empty.
+func (n *Node) inspectUnlogged(b *backlog) {
+	for _, name := range b.unlogged {
+		if d := n.databases.Peek(name); d != nil && d.Unadopted(context.Background()) {
+			b.unreplicated[name] = walstream.Position{}
+		}
+	}
 }
 
 // verdict returns an error if the backlog is still this node's concern. A later primary archives the commits that it
@@ -122,6 +134,7 @@ func (n *Node) checkDelivered() error {
 	var last failedStop
 	recorded := durable.ReadJSON(path, 1, &last) == nil
 	if b := n.backlog.Load(); b != nil && n.cluster.Removal() == nil {
+		n.inspectUnlogged(b)
 		if err := b.verdict(s); err != nil {
 			record := failedStop{Version: 1, Cluster: n.cluster.ID(), Epoch: b.epoch, Error: err.Error()}
 			return errors.Join(err, durable.WriteJSON(path, record, 0o600))

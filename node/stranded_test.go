@@ -95,6 +95,22 @@ func TestStopReportsATenantThatHasNoLogYet(t *testing.T) {
 	})
 }
 
+// The file is empty when the term ends, so only an inspection at the exit finds its rows.
+func TestStopReportsATenantThatIsFirstWrittenAfterTheTerm(t *testing.T) {
+	runPlanned(t, "wan", make([]Config, 3), func(l *plannedLife) {
+		h := l.hosts[0]
+		l.stopFollowers()
+		l.hindered = time.Now()
+		n := h.node()
+		dbtest.Must(l.t, os.WriteFile(h.path("x"), nil, 0o644))
+		l.await("the file is found", func() bool { return n.databases.Known("x") != nil })
+		l.term.End(errArchiveSettings)
+		l.await("the end of the term", func() bool { return n.backlog.Load() != nil })
+		l.createDatabase(h, "x")
+		l.wantStopError(h, "commits of x are only on this node")
+	})
+}
+
 func TestStopReportsATenantThatIsRegisteredAfterTheTransfer(t *testing.T) {
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h, term, register := l.primary, l.term, l.term.Register
