@@ -203,8 +203,9 @@ func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, er
 
 // assemble creates, in dependency order, the components that have no resources to open.
 func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.Stores) {
-	changeLogs := cdc.NewLogs(n.cfg.DataDir, n.log)
-	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.dirty.Add, changeLogs.Remove)
+	changeLogs, tracker := cdc.NewLogs(n.cfg.DataDir, n.log), app.NewTracker(&n.cfg)
+	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics,
+		catalog.Callbacks{Moved: n.dirty.Add, OnReplica: tracker.Observe, RemoveChangeLog: changeLogs.Remove})
 	n.disks = disk.New(n.databases.Dirs)
 	n.roles = role.New(n.databases, n.disks)
 	n.settings = settings.New(n.roles)
@@ -216,7 +217,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.S
 	n.archive = archiving.NewCurrent(local, seals, n.settings)
 	n.vote.Start(local, n.cluster, n.archive)
 	n.app = app.NewSupervisor(n.roles, execEnv, n.publishSettings)
-	n.proxies = app.NewProxies(n.app, n.Sync)
+	n.proxies = app.NewProxies(n.app, tracker, n.Sync)
 	n.deployer = app.NewDeployer(n.app)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
 	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)
@@ -397,8 +398,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	group.Go(func() error { return n.newWatcher().Run(runCtx) })
 	group.Go(func() error { return n.links.Run(runCtx) })
 	group.Go(func() error { return n.logWhenReady(runCtx) })
-	n.disks.Announce = n.cluster.AnnounceDiskFull
-	group.Go(func() error { return n.disks.Run(runCtx) })
+	group.Go(func() error { return n.disks.Run(runCtx, n.cluster.AnnounceDiskFull) })
 	group.Go(func() error { return n.runArchiveTasks(runCtx) })
 	group.Go(func() error { return n.settings.Run(runCtx) })
 	group.Go(func() error { return n.roles.SamplePrimary(runCtx) })

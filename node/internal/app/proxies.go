@@ -11,6 +11,8 @@ import (
 	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/host/batch"
+	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/proxy"
 )
@@ -36,9 +38,9 @@ type Proxies struct {
 // They do not listen until Open is called.
 //
 // The sync callback must make a database's commits durable on a quorum.
-func NewProxies(a *Supervisor, sync func(context.Context, string) (api.Synced, error)) *Proxies {
+func NewProxies(a *Supervisor, tracker *ledger.Tracker, sync func(context.Context, string) (api.Synced, error)) *Proxies {
 	p := &Proxies{Roles: a.Roles, proxyGroup: &a.proxies, Sync: sync, app: a, origins: &a.origins}
-	p.router = newRouter(p)
+	p.router = &router{Proxies: p, tracker: tracker, fetches: batch.Group[ledger.Mark]{Overlap: ledgerInterval}}
 	return p
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/host/batch"
 	"github.com/lsnode/lsnode/node/internal/ledger"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
@@ -37,13 +38,10 @@ var (
 	_ proxy.ChangeTracker = (*router)(nil)
 )
 
-func newRouter(p *Proxies) *router {
-	r := &router{Proxies: p, fetches: batch.Group[ledger.Mark]{Overlap: ledgerInterval}}
-	r.tracker = ledger.NewTracker(1+rand.Uint64N(1<<62), r.proxied)
-	if len(p.Config.Proxies) > 0 {
-		p.Databases.OnReplica = r.tracker.Observe
-	}
-	return r
+// NewTracker returns the tracker for the replicas that the proxied applications use. The node's databases must report
+// to it.
+func NewTracker(cfg *config.Config) *ledger.Tracker {
+	return ledger.NewTracker(1+rand.Uint64N(1<<62), func(name string) bool { return len(cfg.Proxies) > 0 && proxied(cfg, name) })
 }
 
 // Self implements [proxy.Cluster].
@@ -99,8 +97,8 @@ func (r *router) opened() *role.Session {
 }
 
 // proxied reports whether the proxied applications use a database.
-func (r *router) proxied(name string) bool {
-	return len(r.Config.ProxyDatabases) == 0 || slices.Contains(r.Config.ProxyDatabases, name)
+func proxied(cfg *config.Config, name string) bool {
+	return len(cfg.ProxyDatabases) == 0 || slices.Contains(cfg.ProxyDatabases, name)
 }
 
 // names returns the registered databases that the proxied applications use.
@@ -181,7 +179,7 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 		var err error
 		if mark, ok := ledger.DecodeMark(name, pos); ok {
 			err = r.reachMark(ctx, mark)
-		} else if r.proxied(name) {
+		} else if proxied(r.Config, name) {
 			err = r.WaitVisible(ctx, name, pos)
 		}
 		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnconfirmed) || errors.Is(err, api.ErrUnknownDatabase) {

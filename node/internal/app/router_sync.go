@@ -56,7 +56,7 @@ func (r *router) nominees() ([]string, error) {
 // Unless thorough is set, it trusts an unchanged wal-index, and so may overlook that the files were replaced.
 func (r *router) flush(ctx context.Context, name string, thorough bool) error {
 	ticket, d := r.Shared.Nominees.Ticket(name), r.Databases.Known(name)
-	if !r.proxied(name) || d == nil && r.retired(name) {
+	if !proxied(r.Config, name) || d == nil && r.retired(name) {
 		r.Shared.Nominees.Remove(name, ticket)
 		return nil
 	}
@@ -176,7 +176,7 @@ func (r *router) TrackChanges() (sync func(context.Context) error) {
 	w := &syncWindow{router: r, term: r.Roles.Session(), since: catalog.FileClock()}
 	uncaptured := slices.DeleteFunc(r.Shared.Nominees.Names(), func(name string) bool {
 		d := r.Databases.Known(name)
-		return d != nil && d.Captured() || !r.proxied(name)
+		return d != nil && d.Captured() || !proxied(r.Config, name)
 	})
 	for _, name := range uncaptured {
 		if j := r.journal(name); j.Open {
@@ -231,7 +231,7 @@ func (w *syncWindow) sync(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	names, number := w.term.Ledger.CommittedAfter(w.synced)
-	names = slices.DeleteFunc(names, func(name string) bool { return !w.proxied(name) })
+	names = slices.DeleteFunc(names, func(name string) bool { return !proxied(w.Config, name) })
 	if len(names) == 1 { // the usual case needs no goroutine
 		err = w.syncOne(ctx, names[0])
 	} else {

@@ -93,7 +93,8 @@ func newTestNode(t *testing.T, urls ...string) *testNode {
 	registry, err := catalog.Open(*cfg, func(string) string { return "" })
 	dbtest.Must(t, err)
 	shared := &dbfile.Shared{Logger: logger, Clock: clock.New(), TXLog: log, Gate: dbfile.NewGate()}
-	n.catalog = catalog.NewDatabases(cfg, nil, registry, shared, metrics.New(metrics.Sources{}), func(*database.Database) {}, nil)
+	n.catalog = catalog.NewDatabases(cfg, nil, registry, shared, metrics.New(metrics.Sources{}), catalog.Callbacks{
+		Moved: func(*database.Database) {}, OnReplica: func(string, walstream.Position, walstream.Position) {}})
 	n.a = NewArchives(Node{Config: cfg, Cluster: n, Role: n, Databases: n.catalog, Settings: n, TXLog: log, Clock: shared.Clock,
 		Metrics: n.catalog.Metrics, Logger: logger, ProcessID: "own",
 		Stores:          func(url string) (store.Store, error) { return n.stores[url], nil },

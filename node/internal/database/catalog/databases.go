@@ -33,12 +33,7 @@ type Set struct {
 	Registry *Registry
 	Shared   *dbfile.Shared
 	Metrics  *metrics.Metrics
-	Moved    func(*database.Database) // called when the position that a database's readers see changes; must not block
-	// OnReplica, if not nil, receives the calls of each database's [dbfile.Progress.OnReplica], and zero positions when
-	// the database is dropped. Assign it before using the Set.
-	OnReplica func(name string, visible, maxVisible walstream.Position)
-	// RemoveChangeLog stops and removes the change log of a deleted database.
-	RemoveChangeLog func(name string) error
+	Callbacks
 
 	purgedAll atomic.Uint64 // a value of State.Deletions at which no deletion was pending
 	pending   pendingScan
@@ -55,13 +50,22 @@ type Set struct {
 	disowned sync.Map
 }
 
-// NewDatabases returns an empty Set. The moved callback runs whenever the position that a database's readers
-// see changes. It must not block.
+// Callbacks connect a [Set] to the components that keep state per database.
+type Callbacks struct {
+	Moved func(*database.Database) // called when the position that a database's readers see changes; must not block
+	// OnReplica receives the calls of each database's [dbfile.Progress.OnReplica], and zero positions when the database
+	// is dropped.
+	OnReplica func(name string, visible, maxVisible walstream.Position)
+	// RemoveChangeLog stops and removes the change log of a deleted database.
+	RemoveChangeLog func(name string) error
+}
+
+// NewDatabases returns an empty Set.
 func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Registry, shared *dbfile.Shared,
-	metrics *metrics.Metrics, moved func(*database.Database), removeChangeLog func(name string) error) *Set {
+	metrics *metrics.Metrics, callbacks Callbacks) *Set {
 	known.nominate(shared.Nominees.Add)
-	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Moved: moved,
-		RemoveChangeLog: removeChangeLog, fencedAt: map[string]time.Time{}}
+	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Callbacks: callbacks,
+		fencedAt: map[string]time.Time{}}
 }
 
 // Names returns the sorted names of the cluster's databases ([Set.ClusterDatabases]) and of those that the
@@ -130,9 +134,7 @@ func (s *Set) Get(name string) (*database.Database, error) {
 	}
 	d := database.New(s.Shared, name, path, s.Config.StateDir(name), s.Metrics.Database(name), s.Moved)
 	d.MayBeLink = s.Registry.Explicit(name)
-	if s.OnReplica != nil {
-		d.Progress.OnReplica = func(visible, maxVisible walstream.Position) { s.OnReplica(name, visible, maxVisible) }
-	}
+	d.Progress.OnReplica = func(visible, maxVisible walstream.Position) { s.OnReplica(name, visible, maxVisible) }
 	s.Shared.Nominees.Add(name)
 	if s.databases == nil {
 		s.databases = map[string]*database.Database{}
@@ -255,9 +257,7 @@ func (s *Set) Drop(d *database.Database) {
 		s.fencedAt[d.Name] = time.Now()
 	}
 	s.mu.Unlock()
-	if s.OnReplica != nil {
-		s.OnReplica(d.Name, walstream.Position{}, walstream.Position{})
-	}
+	s.OnReplica(d.Name, walstream.Position{}, walstream.Position{})
 	s.Metrics.Forget(d.Name)
 	s.Shared.StateChanged.Notify()
 	s.Shared.Logger.Info("database is no longer replicated", "database", d.Name, "path", d.Path)

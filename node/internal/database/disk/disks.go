@@ -44,9 +44,6 @@ const (
 
 // Disks monitors the file systems that a node writes to. It is safe for concurrent use.
 type Disks struct {
-	// Announce, if set, is called every [ProbeInterval] with whether any disk is full. Set it before Run.
-	Announce func(full bool)
-
 	dirs  func() []string
 	check func(dir string) error
 	stat  func(dir string, st *unix.Stat_t) error
@@ -73,13 +70,12 @@ func New(dirs func() []string) *Disks {
 	return &Disks{dirs: dirs, check: checkWritable, stat: unix.Stat}
 }
 
-// Run probes the disks periodically until ctx is done. It does not wait for probes that hang.
-func (d *Disks) Run(ctx context.Context) error {
+// Run probes the disks every [ProbeInterval] until ctx is done, and announces each time whether any disk is full. It does
+// not wait for probes that hang.
+func (d *Disks) Run(ctx context.Context, announce func(full bool)) error {
 	for ctx.Err() == nil {
 		d.startProbes()
-		if d.Announce != nil {
-			d.Announce(d.Full())
-		}
+		announce(d.Full())
 		backoff.Until(ctx, aligned.After(ProbeInterval))
 	}
 	return nil
