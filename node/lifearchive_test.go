@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -290,14 +291,25 @@ func (f *fumble) audit(s *fumbleServer) {
 		return
 	}
 	if !now.includes(a.newest) {
-		log := s.logText()[s.logRead:]
-		reported := strings.Contains(log, "the archive is ahead of this cluster") ||
-			strings.Contains(log, "the archive has commits that this cluster lacks")
-		if !s.cluster.mayRewind || !a.writers[s.cluster] || !reported {
+		// A server that was left running with --adopt-archive takes the archive as soon as its owner has stopped.
+		i := slices.IndexFunc(f.servers, func(o *fumbleServer) bool { return (o == s || o.running()) && o.mayHaveRewound(a) })
+		if i < 0 {
 			s.life.fail("a restore from %s has lost commit %d; reset or --adopt-archive: %v, had written there: %v, reported: %v",
-				a.name, a.newest.id, s.cluster.mayRewind, a.writers[s.cluster], reported)
+				a.name, a.newest.id, s.cluster.mayRewind, a.writers[s.cluster], s.reportedRewind())
 		}
+		s = f.servers[i]
 		f.note("%s has rewound %s", s, a.name)
 	}
 	a.newest, a.writers[s.cluster] = now, true
+}
+
+// mayHaveRewound reports whether the server is entitled to drop commits from an archive, and has reported doing so.
+func (s *fumbleServer) mayHaveRewound(a *fumbleArchive) bool {
+	return s.uses == a && s.cluster.mayRewind && a.writers[s.cluster] && s.reportedRewind()
+}
+
+func (s *fumbleServer) reportedRewind() bool {
+	log := s.logText()[s.logRead:]
+	return strings.Contains(log, "the archive is ahead of this cluster") ||
+		strings.Contains(log, "the archive has commits that this cluster lacks")
 }
