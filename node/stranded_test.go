@@ -12,8 +12,10 @@ import (
 
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/health"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 // stopFollowers stops the two followers, after which the primary has no quorum but still has its lease.
@@ -111,16 +113,72 @@ func TestStopReportsATenantThatIsFirstWrittenAfterTheTerm(t *testing.T) {
 	})
 }
 
+// awaitFencing returns one round trip after a handover has begun to fence the databases, or when ctx is done.
+func (l *plannedLife) awaitFencing(ctx context.Context, term *role.Session) {
+	for !term.Phase.HandingOver() && ctx.Err() == nil {
+		time.Sleep(l.roundTrip / 10)
+	}
+	time.Sleep(l.roundTrip)
+}
+
+// createSlowlyRegistered creates a tenant on the primary, whose registration lasts until a handover fences.
+func (l *plannedLife) createSlowlyRegistered(name string) *lifeDatabase {
+	term, register := l.term, l.term.Register
+	term.Register = func(ctx context.Context, name string) error {
+		l.awaitFencing(ctx, term)
+		return register(ctx, name)
+	}
+	d := l.createDatabase(l.primary, name)
+	l.awaitLog(l.primary, name)
+	return d
+}
+
+func TestHandoverIncludesATenantThatIsBeingRegistered(t *testing.T) {
+	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
+		h, d := l.primary, l.createSlowlyRegistered("x")
+		if err := l.stopAndWait(h); err != nil {
+			l.fail("%s exited with: %v", h, err)
+		}
+		l.await("the successor", func() bool { return l.primary != nil && l.primary != h })
+		if l.readIntact(d, l.primary.path("x")) == nil {
+			l.fail("the successor lacks the tenant")
+		}
+	})
+}
+
+// The tenant is stranded, but it does not delay the election, which the life checks.
+func TestTenantIsNotRegisteredWhileAHandoverFences(t *testing.T) {
+	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
+		h, term, compare := l.primary, l.term, l.term.Compare
+		n := h.node()
+		l.createSlowlyRegistered("x") // prolongs the fencing
+		term.Compare = func(ctx context.Context, d *database.Database) error {
+			defer l.awaitFencing(ctx, term)
+			return compare(ctx, d)
+		}
+		l.createDatabase(h, "late")
+		l.databases = l.databases[:2]
+		l.await("the file is found", func() bool { return n.databases.Known("late") != nil })
+		l.wantStopError(h, "commits of late are only on this node")
+		if n.shared.TXLog.Last("late").IsZero() || n.cluster.State().IsRegistered("late") {
+			l.fail("the tenant is not logged, or is registered")
+		}
+		l.await("the successor", func() bool { return l.primary != nil && l.primary != h })
+	})
+}
+
+// A registration whose outcome was unknown can still take effect after the transfer.
 func TestStopReportsATenantThatIsRegisteredAfterTheTransfer(t *testing.T) {
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h, term, register := l.primary, l.term, l.term.Register
 		n := h.node()
-		term.Register = func(ctx context.Context, name string) error {
-			for !n.transferred(term) && ctx.Err() == nil {
+		term.Register = func(context.Context, string) error { return context.DeadlineExceeded }
+		go func() {
+			for !n.transferred(term) && l.t.Context().Err() == nil {
 				time.Sleep(l.roundTrip / 10)
 			}
-			return register(context.WithoutCancel(ctx), name)
-		}
+			_ = register(l.t.Context(), "late") // checked below
+		}()
 		l.readOnly, l.hindered = true, time.Now()
 		l.createDatabase(h, "late")
 		l.awaitLog(h, "late")

@@ -37,6 +37,7 @@ type Phase struct {
 	now       atomic.Int32 // a stage
 	departing atomic.Bool
 	unfencing atomic.Int64 // databases that may be about to become writable
+	adding    atomic.Int64 // new databases between their registration and the start of their capture
 	drained   atomic.Int64 // write locks acquired so far
 
 	mu       vtime.Mutex                       // orders transitions with take, whose caller does not hold the other mutex
@@ -122,8 +123,17 @@ func (p *Phase) Depart() { p.departing.Store(true) }
 // BeginSwitchover starts an attempt to hand over. If the attempt fails, call Undo and then Resume.
 func (p *Phase) BeginSwitchover() error { return p.step("BeginSwitchover", nil) }
 
-// BeginFence keeps further databases from becoming writable. It waits for those that are about to, until ctx is done.
-func (p *Phase) BeginFence(ctx context.Context) error { return p.stopUnfencing(ctx, "BeginFence") }
+// BeginFence keeps further databases from being registered or becoming writable, and waits for those that are about to.
+// An election fails while a registered database is only on a node that has not captured it.
+func (p *Phase) BeginFence(ctx context.Context) error {
+	err := p.stopUnfencing(ctx, "BeginFence")
+	for err == nil && p.adding.Load() > 0 {
+		if !backoff.Sleep(ctx, time.Millisecond) {
+			return fmt.Errorf("wait for the registration of a new database: %w", ctx.Err())
+		}
+	}
+	return err
+}
 
 func (p *Phase) stopUnfencing(ctx context.Context, transition string) error {
 	err := p.step(transition, nil)

@@ -109,6 +109,7 @@ type Primary struct {
 	// capturing is true once startup has finished and new commits are being read from the WAL. It distinguishes
 	// live application writes from commits found during startup, which may be old.
 	capturing atomic.Bool
+	adding    bool        // begin has registered the database, and a handover waits for its capture
 	termEnded atomic.Bool // the term has ended, and its last commits are being captured
 	// started is closed once the first attempt to open the database has its slot. after is that channel of the database
 	// that goes first. Both may be nil.
@@ -364,6 +365,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		return nil, err
 	}
 	defer d.awaitsRestore.Store(false)
+	defer r.endAdding()
 	if err := r.openOrFetch(ctx); err != nil {
 		return nil, err
 	}
@@ -419,7 +421,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	}
 	r.Session.Phase.unfencing.Add(1)
-	place, lifted, err := d.Unfence(ctx, r.Session.mayWrite)
+	place, lifted, err := d.Unfence(ctx, r.mayUnfence)
 	r.Session.Phase.unfencing.Add(-1)
 	if err != nil {
 		return nil, err
@@ -442,10 +444,28 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	return c, err
 }
 
-// register adds the database to the cluster state, after which followers copy it.
+// register adds the database to the cluster state, after which followers copy it. It fails once a handover is fencing
+// the databases. Otherwise [Phase.BeginFence] waits until endAdding, so that the successor gets this database too.
 func (r *Primary) register(ctx context.Context, name string) error {
+	r.adding = true
+	r.Session.Phase.adding.Add(1)
+	if r.Session.Phase.HandingOver() {
+		return dbfile.ErrDeposed
+	}
 	r.record(r.Database.TXLog.Last(name))
 	return r.Session.Register(ctx, name)
+}
+
+func (r *Primary) endAdding() {
+	if r.adding {
+		r.adding = false
+		r.Session.Phase.adding.Add(-1)
+	}
+}
+
+// mayUnfence reports whether begin may make the database writable, which includes the time that a handover waits for it.
+func (r *Primary) mayUnfence() bool {
+	return r.Session.mayWrite() || r.adding && r.Session.Phase.stage() != closed && r.Session.Valid()
 }
 
 // record enters the database's position in the ledger. Call it before another node can obtain that position.
