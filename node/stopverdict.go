@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -20,9 +21,10 @@ import (
 type backlog struct {
 	epoch        uint64
 	unreplicated map[string]walstream.Position // the log's end, by database; zero for a new database without a log
-	unlogged     []string                      // the new database files that the term has not read; see [Node.inspectUnlogged]
+	unlogged     []string                      // the new database files that the term has not read
+	ended        time.Time                     // zero for a sole voter
 	unarchived   []string
-	undrained    []string // the databases with a transaction that was still open, whose commit is not even logged
+	undrained    []string // the databases that may have a commit which is not even logged
 	stopping     bool     // the term ended during the shutdown
 }
 
@@ -37,9 +39,7 @@ func (n *Node) backlogOf(r *role.Session) *backlog {
 		b.undrained = append(b.undrained, name.(string))
 	}
 	slices.Sort(b.undrained)
-	if b.stopping { // a switchover does not wait for a scan of the directory
-		_ = n.registry.Discover() // the watcher logs a failure
-	}
+	b.ended = time.Now()
 	// This precedes ownCommits, so that a registration that completes meanwhile cannot hide a database from both.
 	stranded := slices.DeleteFunc(n.databases.Names(), func(name string) bool { return !n.strands(r, name) })
 	quorum, line := majority.Of(len(n.cluster.Voters())), n.cluster.State().Line()
@@ -74,11 +74,20 @@ func (n *Node) strands(r *role.Session, name string) bool {
 	return d.Progress.NotCreated() || d.Progress.Opening() && n.registry.AppearedAt(d.Path).After(r.Began)
 }
 
-// inspectUnlogged adds the unlogged files that contain rows to the unreplicated databases. It runs at the exit, because
-// the next primary may be waiting for the end of the term, and a file that was not read must not count as empty.
+// inspectUnlogged adds the new files with rows to the unreplicated databases, including those that have appeared since
+// the term. It runs at the exit, because the next primary may be waiting for the end of the term.
 func (n *Node) inspectUnlogged(b *backlog) {
-	for _, name := range b.unlogged {
-		if d := n.databases.Peek(name); d != nil && d.Unadopted(context.Background()) {
+	if b.ended.IsZero() {
+		return
+	}
+	_ = n.registry.Discover() // the watcher logs a failure
+	for _, name := range n.databases.Names() {
+		d := n.databases.Peek(name)
+		if d == nil {
+			continue
+		}
+		_, unread := slices.BinarySearch(b.unlogged, name)
+		if (unread || !n.registry.AppearedAt(d.Path).Before(b.ended)) && d.Unadopted(context.Background()) {
 			b.unreplicated[name] = walstream.Position{}
 		}
 	}
@@ -110,8 +119,9 @@ func (b *backlog) verdict(s *state.State) error {
 		return fmt.Errorf("the last commits of %s are only on this node; "+
 			"restart it before the other nodes continue without them", strings.Join(alone, ", "))
 	case len(b.undrained) > 0 && (!succeeded || b.stopping):
-		return fmt.Errorf("a write transaction on %s was open when this node stopped being primary; "+
-			"if it has committed, the commit is only on this node, which quarantines it", strings.Join(b.undrained, ", "))
+		return fmt.Errorf("a write transaction on %s was open when this node stopped being primary, "+
+			"or the lease expired before the node could check; "+
+			"if a transaction has committed, the commit is only on this node, which quarantines it", strings.Join(b.undrained, ", "))
 	case len(b.unarchived) > 0 && !succeeded:
 		return fmt.Errorf("the last commits of %s are not archived, and no other node has taken over; "+
 			"start a majority of the voters to archive them", strings.Join(b.unarchived, ", "))

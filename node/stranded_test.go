@@ -97,8 +97,8 @@ func TestStopReportsATenantThatHasNoLogYet(t *testing.T) {
 	})
 }
 
-// The file is empty when the term ends, so only an inspection at the exit finds its rows.
-func TestStopReportsATenantThatIsFirstWrittenAfterTheTerm(t *testing.T) {
+// Only an inspection at the exit finds these rows. One file is empty when the term ends, and the other does not exist.
+func TestStopReportsTenantsThatAreFirstWrittenAfterTheTerm(t *testing.T) {
 	runPlanned(t, "wan", make([]Config, 3), func(l *plannedLife) {
 		h := l.hosts[0]
 		l.stopFollowers()
@@ -109,7 +109,8 @@ func TestStopReportsATenantThatIsFirstWrittenAfterTheTerm(t *testing.T) {
 		l.term.End(errArchiveSettings)
 		l.await("the end of the term", func() bool { return n.backlog.Load() != nil })
 		l.createDatabase(h, "x")
-		l.wantStopError(h, "commits of x are only on this node")
+		l.createDatabase(h, "y")
+		l.wantStopError(h, "commits of x, y are only on this node")
 	})
 }
 
