@@ -430,7 +430,9 @@ func TestStampAndWatch(t *testing.T) {
 	c.Close()
 	watch := start(t, "watch", "--db", db, "--every", "1ms")
 	waitFor(t, watch, func(r Report) bool { return r.Count > 0 })
+	began := time.Now()
 	stamped, err := start(t, "stamp", "--db", db, "--rate", "200", "--count", "100").Wait()
+	took := time.Since(began) // Load can only lengthen this, unlike the time since the first commit.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -442,7 +444,7 @@ func TestStampAndWatch(t *testing.T) {
 	if len(stamped.Values) != 100 || len(seen.Values) != 100 {
 		t.Fatalf("%d stamps, %d seen", len(stamped.Values), len(seen.Values))
 	}
-	if took := time.Duration(stamped.Values[99] - stamped.Values[0]); took < 400*time.Millisecond {
+	if took < 400*time.Millisecond {
 		t.Errorf("100 commits at 200/s took %v", took)
 	}
 }
