@@ -41,19 +41,6 @@ var library = sync.OnceValues(func() (string, error) {
 	return path, nil
 })
 
-// python returns a Python interpreter whose sqlite3 module can load extensions, or skips the test if there
-// is none.
-func python(t *testing.T) string {
-	t.Helper()
-	for _, path := range []string{"python3", "/usr/bin/python3"} {
-		if exec.Command(path, "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() == nil {
-			return path
-		}
-	}
-	testenv.Missing(t, testenv.Tools, "needs a Python whose SQLite can load extensions")
-	return ""
-}
-
 // connections is a pool of long-lived SQLite connections in a Python process, testdata/connections.py.
 type connections struct {
 	w   *world
@@ -81,7 +68,7 @@ func (w *world) connect(path string, count int) *connections {
 	w.t.Helper()
 	so, err := library()
 	w.must(err)
-	cmd, in, out := w.startPiped(python(w.t), filepath.Join("testdata", "connections.py"), path, so, fmt.Sprint(count))
+	cmd, in, out := w.startPiped(testenv.Python(w.t), filepath.Join("testdata", "connections.py"), path, so, fmt.Sprint(count))
 	return &connections{w: w, in: in, out: out, cmd: cmd}
 }
 

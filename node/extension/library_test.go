@@ -247,14 +247,12 @@ for sql in sys.argv[4].split(";"):
 // commit's start time, which it normally gets from SQLite's trace callback. Detection must also work if the
 // application replaces that callback.
 func TestUntracedCommit(t *testing.T) {
-	if exec.Command("/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() != nil {
-		testenv.Missing(t, testenv.Tools, "needs a Python whose SQLite can load extensions")
-	}
+	python := testenv.Python(t)
 	node := &scriptedNode{}
 	_, first, second := attached(t, node)
 	commit := func(want string) {
 		t.Helper()
-		output, err := exec.Command("/usr/bin/python3", "-c", untraced, first, second, installLibrary(t), both+"; INSERT INTO second.b VALUES(1); "+both).CombinedOutput()
+		output, err := exec.Command(python, "-c", untraced, first, second, installLibrary(t), both+"; INSERT INTO second.b VALUES(1); "+both).CombinedOutput()
 		if string(output) != want || err != nil {
 			t.Errorf("%q, want %q: %v", output, want, err)
 		}

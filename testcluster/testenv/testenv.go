@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -106,6 +107,25 @@ func Tool(t testing.TB, names ...string) {
 		}
 	}
 }
+
+// Python returns a Python interpreter whose sqlite3 module can load extensions, or calls [Missing]. It prefers the
+// system's, because version managers often build Python without that feature, and their wrappers start slowly.
+func Python(t testing.TB) string {
+	t.Helper()
+	if findPython() == "" {
+		Missing(t, Tools, "needs a Python whose SQLite can load extensions")
+	}
+	return findPython()
+}
+
+var findPython = sync.OnceValue(func() string {
+	for _, path := range []string{"/usr/bin/python3", "python3"} {
+		if exec.Command(path, "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() == nil {
+			return path
+		}
+	}
+	return ""
+})
 
 // PublicDir is like [testing.T.TempDir], but returns a directory that other users can enter, and whose path is short
 // enough for a Unix socket. It ignores TMPDIR and the umask.

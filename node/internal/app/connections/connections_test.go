@@ -29,7 +29,7 @@ type python struct {
 // start runs testdata/application.py in a new process group, after the words of prefix, and waits until it is ready.
 func start(t *testing.T, path, extension, statements string, prefix ...string) *python {
 	t.Helper()
-	words := append(prefix, "python3", "-I", "testdata/application.py", path, extension, statements)
+	words := append(prefix, testenv.Python(t), "-I", "testdata/application.py", path, extension, statements)
 	p := &python{Cmd: exec.Command(words[0], words[1:]...)}
 	p.Stderr, p.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Setpgid: true}
 	in, err1 := p.StdinPipe()
@@ -79,7 +79,7 @@ func requireTools(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts many processes")
 	}
-	testenv.Tool(t, "python3", "sqlite3")
+	testenv.Tool(t, "sqlite3")
 	t.Parallel()
 }
 
