@@ -47,6 +47,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err := n.app.HaltWorker(ctx, n.cluster.State().Primary.Epoch); err != nil {
 		return err
 	}
+	n.awaitNewTenants(ctx, r)
 	lockTime := n.awaitTransactions(ctx, r)
 	if err := n.syncSuccessor(ctx, target, takeOverRequest{}); err != nil {
 		return err
@@ -128,6 +129,9 @@ func (n *Node) transferDatabases(ctx context.Context, r *role.Session, target st
 		if err := n.others.SyncWith(ctx, target); err != nil {
 			return err
 		}
+	}
+	if err := n.checkNoNewTenant(ctx, r); err != nil {
+		return err
 	}
 	if err := r.Ctx.Err(); err != nil { // the end of the term may have logged commits that the target lacks
 		return err

@@ -61,8 +61,7 @@ func (n *Node) backlogOf(r *role.Session) *backlog {
 }
 
 // strands reports whether a term has ended before it could register a database to which an application may have
-// committed. Nothing keeps applications from creating a file, even without a quorum. Files that the term has rejected, or
-// that may be older than the term, do not count.
+// committed. Nothing keeps applications from creating a file, even without a quorum.
 func (n *Node) strands(r *role.Session, name string) bool {
 	d := n.databases.Peek(name)
 	if d == nil || n.cluster.State().IsRegistered(name) {
@@ -71,7 +70,7 @@ func (n *Node) strands(r *role.Session, name string) bool {
 	if h, logged := n.shared.TXLog.LastHeader(name); logged {
 		return h.Post.Epoch == r.Epoch && h.PageCount > 1 && !d.Missing()
 	}
-	return d.Progress.NotCreated() || d.Progress.Opening() && n.registry.AppearedAt(d.Path).After(r.Began)
+	return n.isNew(r, d)
 }
 
 // inspectUnlogged adds the new files with rows to the unreplicated databases, including those that have appeared since

@@ -125,13 +125,42 @@ func (l *plannedLife) awaitFencing(ctx context.Context, term *role.Session) {
 // createSlowlyRegistered creates a tenant on the primary, whose registration lasts until a handover fences.
 func (l *plannedLife) createSlowlyRegistered(name string) *lifeDatabase {
 	term, register := l.term, l.term.Register
-	term.Register = func(ctx context.Context, name string) error {
-		l.awaitFencing(ctx, term)
-		return register(ctx, name)
+	term.Register = func(ctx context.Context, db string) error {
+		if db == name {
+			l.awaitFencing(ctx, term)
+		}
+		return register(ctx, db)
 	}
 	d := l.createDatabase(l.primary, name)
 	l.awaitLog(l.primary, name)
 	return d
+}
+
+// createLate creates a tenant on the primary, which is not opened until a handover fences.
+func (l *plannedLife) createLate(name string) *lifeDatabase {
+	n, term, compare := l.primary.node(), l.term, l.term.Compare
+	term.Compare = func(ctx context.Context, d *database.Database) error {
+		defer l.awaitFencing(ctx, term)
+		return compare(ctx, d)
+	}
+	d := l.createDatabase(l.primary, name)
+	l.await("the file is found", func() bool { return n.databases.Known(name) != nil })
+	return d
+}
+
+// wantOnSuccessor waits until another host than h is primary, which must have the tenant.
+func (l *plannedLife) wantOnSuccessor(h *lifeHost, d *lifeDatabase) {
+	l.await("the successor", func() bool { return l.primary != nil && l.primary != h })
+	if l.readIntact(d, l.primary.path(d.name)) == nil {
+		l.fail("the successor lacks %s", d.name)
+	}
+}
+
+// trySwitchover returns the result of a switchover from the primary to the second host.
+func (l *plannedLife) trySwitchover() (err error) {
+	n := l.primary.node()
+	l.await("the switchover", l.background(func(ctx context.Context) { err = n.Switchover(ctx, l.hosts[1].cfg.Name) }))
+	return err
 }
 
 func TestHandoverIncludesATenantThatIsBeingRegistered(t *testing.T) {
@@ -140,31 +169,48 @@ func TestHandoverIncludesATenantThatIsBeingRegistered(t *testing.T) {
 		if err := l.stopAndWait(h); err != nil {
 			l.fail("%s exited with: %v", h, err)
 		}
-		l.await("the successor", func() bool { return l.primary != nil && l.primary != h })
-		if l.readIntact(d, l.primary.path("x")) == nil {
-			l.fail("the successor lacks the tenant")
-		}
+		l.wantOnSuccessor(h, d)
 	})
 }
 
 // The tenant is stranded, but it does not delay the election, which the life checks.
 func TestTenantIsNotRegisteredWhileAHandoverFences(t *testing.T) {
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
-		h, term, compare := l.primary, l.term, l.term.Compare
-		n := h.node()
-		l.createSlowlyRegistered("x") // prolongs the fencing
-		term.Compare = func(ctx context.Context, d *database.Database) error {
-			defer l.awaitFencing(ctx, term)
-			return compare(ctx, d)
-		}
-		l.createDatabase(h, "late")
+		h, n := l.primary, l.primary.node()
+		d := l.createSlowlyRegistered("x") // prolongs the fencing
+		l.createLate("late")
 		l.databases = l.databases[:2]
-		l.await("the file is found", func() bool { return n.databases.Known("late") != nil })
 		l.wantStopError(h, "commits of late are only on this node")
 		if n.shared.TXLog.Last("late").IsZero() || n.cluster.State().IsRegistered("late") {
 			l.fail("the tenant is not logged, or is registered")
 		}
-		l.await("the successor", func() bool { return l.primary != nil && l.primary != h })
+		l.wantOnSuccessor(h, d)
+	})
+}
+
+func TestSwitchoverWaitsForANewTenant(t *testing.T) {
+	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
+		h, compare := l.primary, l.term.Compare
+		l.term.Compare = func(ctx context.Context, d *database.Database) error {
+			time.Sleep(2 * time.Second)
+			return compare(ctx, d)
+		}
+		d := l.createDatabase(h, "x")
+		dbtest.Must(l.t, l.trySwitchover())
+		l.wantOnSuccessor(h, d)
+	})
+}
+
+func TestSwitchoverFailsInsteadOfStrandingATenant(t *testing.T) {
+	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
+		h := l.primary
+		l.createSlowlyRegistered("x") // prolongs the fencing
+		d := l.createLate("late")
+		if err := l.trySwitchover(); err == nil || !strings.Contains(err.Error(), "new database late") {
+			l.fail("the switchover returned %v", err)
+		}
+		dbtest.Must(l.t, l.trySwitchover())
+		l.wantOnSuccessor(h, d)
 	})
 }
 
