@@ -22,9 +22,9 @@ func (n *Node) awaitsRegistration(ctx context.Context, r *role.Session, name str
 	if n.cluster.State().IsRegistered(name) {
 		return false
 	}
-	d := n.databases.Peek(name)
+	d, err := n.databases.Get(name) // with Peek, closing a second handle would drop the locks of the term's own
 	// Unadopted turns false when the database is logged, so the log is checked second.
-	return d != nil && n.isNew(r, d) && (d.Unadopted(ctx) || !n.shared.TXLog.Last(name).IsZero())
+	return err == nil && n.isNew(r, d) && (d.Unadopted(ctx) || !n.shared.TXLog.Last(name).IsZero())
 }
 
 // awaitNewTenants waits for the registration of the tenants that exist now, for at most handoverTimeout. It does not
