@@ -90,6 +90,21 @@ func TestCachesAndCopiesAreOnlyNamed(t *testing.T) {
 	})
 }
 
+func TestDatabaseAddedInARollingRestartIsNotStranded(t *testing.T) {
+	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
+		h, path := l.primary, filepath.Join(l.t.TempDir(), "added.db")
+		dbtest.Must(l.t, l.stopAndWait(h))
+		l.signUp(h, ".added")
+		content, err := os.ReadFile(h.path(".added"))
+		dbtest.Must(l.t, errors.Join(err, os.WriteFile(path, content, 0o644)))
+		h.cfg.Databases = append(h.cfg.Databases, Database{Name: "added", Path: path})
+		h.start()
+		l.pass(10 * time.Second)
+		l.awaitProblems()
+		dbtest.Must(l.t, l.stopAndWait(h))
+	})
+}
+
 func TestUnreadableFileOrDirectoryIsNoSuccess(t *testing.T) {
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h := l.primary

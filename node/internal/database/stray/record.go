@@ -73,7 +73,8 @@ func (t *Tracker) Load(wasVoter bool) {
 			continue
 		}
 		if d := t.databases.Peek(name); d != nil && !d.Missing() {
-			e.dated, e.recent = true, t.term.Load().covers(dbfile.CreatedAt(d.Path))
+			// A file that is configured by name is no signup. The operator may be adding it to one host after another.
+			e.dated, e.recent = true, t.databases.IsTenant(name) && t.term.Load().covers(dbfile.CreatedAt(d.Path))
 		}
 	}
 	t.saveLocked()
