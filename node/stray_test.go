@@ -261,6 +261,12 @@ func TestTornFirstAttemptMakesWayForTheReplica(t *testing.T) {
 			if kept, _ := filepath.Glob(first.host.path("shop") + ".replaced-*"); len(kept) == 0 {
 				l.fail("the file was not kept")
 			}
+			first.host.terminate()
+			l.repair()
+			l.awaitProblems(health.KindQuarantine)
+			_, err := first.host.node().accept("shop")
+			dbtest.Must(t, err)
+			l.awaitProblems()
 		})
 	}
 }

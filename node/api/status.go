@@ -157,8 +157,8 @@ type Database struct {
 	// example after a failed checkpoint; see State.
 	Error string `json:"error"`
 	// Warning reports that commits may have been lost on a node that is the cluster's only voter. The database
-	// file was replaced, reverted to an older state, or lost its WAL. The warning remains until "lsnode
-	// rollback" or a restart.
+	// file was replaced, reverted to an older state, or lost its WAL. On any node, it also reports a file that
+	// was renamed because it could not be quarantined. It remains for a day, or until "lsnode accept" or "lsnode rollback".
 	Warning string `json:"warning,omitempty"`
 	// LagMS is the replication lag: the milliseconds since this node last knew that it was at the primary's
 	// position. It does not depend on synchronized clocks, and is 0 on the primary. It is also 0 on a follower

@@ -65,6 +65,7 @@ func Problems(st api.Status, situation health.Situation, now time.Time) []api.Fi
 		return when(db.DamagedPages > 0, "has damaged pages: %d", db.DamagedPages)
 	})
 	f.replaced(st)
+	f.renamed(st)
 	for _, d := range st.Disks {
 		if d.Error != "" {
 			f.add(health.KindDisk, false, "repair the disk", "%s cannot write to the disk of %s: %s", st.Node, d.Path, d.Error)

@@ -1,6 +1,8 @@
 package status
 
 import (
+	"strings"
+
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/health"
 )
@@ -11,6 +13,16 @@ func (f *findings) replaced(st api.Status) {
 	const remedy = "to keep the current content, run lsnode accept there; going back also undoes all later commits; " +
 		"this problem ends a day after the change"
 	f.databases(st.Databases, health.KindDatabase, false, remedy, func(db api.Database) string {
-		return when(db.Warning != "" && st.Archive.State != api.ArchiveOff, "may have lost commits: %s", db.Warning)
+		return when(db.Warning != "" && !renamedAside(db) && st.Archive.State != api.ArchiveOff, "may have lost commits: %s", db.Warning)
 	})
 }
+
+// renamed records the databases whose replica has displaced a file that could not be quarantined.
+func (f *findings) renamed(st api.Status) {
+	const remedy = "inspect that file, and then run lsnode accept there; this problem ends a day after the change"
+	f.databases(st.Databases, health.KindQuarantine, false, remedy, func(db api.Database) string {
+		return when(renamedAside(db), "may have lost commits: %s", db.Warning)
+	})
+}
+
+func renamedAside(db api.Database) bool { return strings.HasPrefix(db.Warning, health.RenamedAside) }

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
@@ -51,6 +52,14 @@ func (d *Database) NoteAbandoned(epoch walstream.Epoch) {
 		d.warnLocked(replacedNote{Abandoned: epoch, Text: fmt.Sprintf("the archive has commits that the database lacks, as after "+
 			"a reset to a disk image; \"lsnode restore %s --epoch %d -o FILE\" returns them", d.Name, uint64(epoch))})
 	}
+}
+
+// noteRenamed warns that a file was renamed instead of quarantined. It may hold the only copy of its commits.
+func (d *Database) noteRenamed() {
+	d.noteMu.Lock()
+	defer d.noteMu.Unlock()
+	d.logNoteError(durable.MkdirAll(d.Dir)) // it may not exist before the first replica
+	d.warnLocked(replacedNote{Text: fmt.Sprintf("%s, so it was renamed to %s.replaced-*", health.RenamedAside, d.Target())})
 }
 
 // warnLocked shows and stores a warning. The caller holds d.noteMu.

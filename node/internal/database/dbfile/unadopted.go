@@ -120,7 +120,7 @@ func (d *Database) Unadopted(ctx context.Context) bool {
 }
 
 // QuarantineForeign moves an unrelated file from the replica's path to the quarantine. If the file cannot be copied, for
-// example to a full disk, it is only renamed. The database must be closed.
+// example to a full disk, it is only renamed, and the status warns of it. The database must be closed.
 //
 // The file is fenced before it is copied, and removed after that, so a crash can cause a second copy but no loss.
 func (d *Database) QuarantineForeign(ctx context.Context) error {
@@ -141,6 +141,7 @@ func (d *Database) QuarantineForeign(ctx context.Context) error {
 		if err := d.ReplaceForeign(ctx); err != nil {
 			return errors.Join(copyErr, err)
 		}
+		d.noteRenamed()
 		d.Events.Add(events.Event{Type: events.Quarantine, Database: d.Name, Commits: 1, Change: events.ChangeFailed,
 			Reason: fmt.Sprintf("renamed to %s.replaced-* instead: %v", d.Path, copyErr)})
 		return nil
