@@ -38,9 +38,9 @@ func (n *Node) watchDisks(ctx context.Context, r *role.Session, term cluster.Pri
 // A follower's replica must not get ahead of its log, and a sole voter loses nothing by sending late.
 func (n *Node) mayWriteBehind() bool { return n.roles.Session() != nil && !n.cluster.SoleVoter() }
 
-// logStalled implements [database.Session].LogStalled. A busy disk does not count. Nor does a disk that also holds the
-// database, because it stops the writers by itself.
+// logStalled implements [database.Session].LogStalled. A disk that also holds the database does not count, because it
+// stops the writers by itself.
 func (n *Node) logStalled(ctx context.Context, path string) bool {
 	period := n.cluster.Timing().Lease / 3
-	return n.disks.DataDirIdle(ctx, path, period) && n.shared.TXLog.Blocked() >= period && !n.cluster.SoleVoter()
+	return n.disks.DataDirStalled(ctx, path, period, n.shared.TXLog.Blocked) && !n.cluster.SoleVoter()
 }

@@ -42,9 +42,11 @@ func (d *Disks) LogSynced(took time.Duration) {
 	}
 }
 
-// DataDirIdle watches the data directory's disk for the given time. It reports whether that disk completed no write,
-// and is not the disk of path.
-func (d *Disks) DataDirIdle(ctx context.Context, path string, period time.Duration) bool {
+// DataDirStalled watches the data directory's disk for the given period. It reports whether that disk has stalled a
+// write, and is not the disk of path. The function blocked returns how long the write has waited.
+//
+// A disk that completes other writes is probably only busy, so it has until hangTimeout.
+func (d *Disks) DataDirStalled(ctx context.Context, path string, period time.Duration, blocked func() time.Duration) bool {
 	systems := d.measure(0)
 	if len(systems) == 0 {
 		backoff.Sleep(ctx, period)
@@ -52,5 +54,12 @@ func (d *Disks) DataDirIdle(ctx context.Context, path string, period time.Durati
 	}
 	var st unix.Stat_t
 	data, before := systems[0], d.writes(systems[0])
-	return backoff.Sleep(ctx, period) && d.writes(data) == before && d.stat(path, &st) == nil && st.Dev != data.device
+	if !backoff.Sleep(ctx, period) {
+		return false
+	}
+	limit := period
+	if d.writes(data) != before {
+		limit = hangTimeout
+	}
+	return blocked() >= limit && d.stat(path, &st) == nil && st.Dev != data.device
 }

@@ -57,15 +57,28 @@ func TestLogSyncReplacesFsyncOfProbe(t *testing.T) {
 	})
 }
 
-func TestDataDirIdleExcludesBusyAndSharedDisks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := New(func() []string { return []string{"/"} })
-		d.measure(time.Minute)
-		d.writes = func(fileSystem) string { return "1" }
-		idle, shared := d.DataDirIdle(t.Context(), "/proc", time.Second), d.DataDirIdle(t.Context(), "/", time.Second)
-		d.writes = func(fileSystem) string { return time.Now().String() }
-		if busy := d.DataDirIdle(t.Context(), "/proc", time.Second); !idle || shared || busy {
-			t.Errorf("got %t for an idle disk, %t for a shared one and %t for a busy one", idle, shared, busy)
-		}
-	})
+func TestDataDirStalledAllowsForBusyAndSharedDisks(t *testing.T) {
+	for name, c := range map[string]struct {
+		path          string
+		blocked       time.Duration
+		busy, stalled bool
+	}{
+		"frozen":      {"/proc", time.Second, false, true},
+		"brief write": {"/proc", time.Second - 1, false, false},
+		"busy":        {"/proc", hangTimeout - 1, true, false},
+		"starved":     {"/proc", hangTimeout, true, true},
+		"shared":      {"/", time.Hour, false, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := New(func() []string { return []string{"/"} })
+			d.measure(time.Minute)
+			d.writes = func(fileSystem) string { return "1" }
+			if c.busy {
+				d.writes = func(fileSystem) string { return time.Now().String() }
+			}
+			if got := d.DataDirStalled(t.Context(), c.path, time.Second, func() time.Duration { return c.blocked }); got != c.stalled {
+				t.Errorf("%s: got %t", name, got)
+			}
+		})
+	}
 }
