@@ -14,6 +14,8 @@ import (
 	"runtime/debug"
 	"sync/atomic"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/vtime"
 )
 
 // These constants control when unused C and Go memory is returned to the operating system. The C library
@@ -34,7 +36,8 @@ var closedConns atomic.Int64 // connections closed since memory was last returne
 // connClosed counts a closed connection. When the count reaches trimAfter, it schedules the return of
 // unused memory to the operating system.
 func connClosed() {
-	if closedConns.Add(1) == trimAfter {
+	// In virtual time, many nodes share the process, and would collect its whole heap several times a second.
+	if !vtime.Active() && closedConns.Add(1) == trimAfter {
 		time.AfterFunc(trimPause, func() {
 			// While databases are still being opened, the memory would be needed again immediately.
 			for seen, i := int64(trimAfter), 0; closedConns.Load()-seen >= trimAfter && i < maxTrimDelays; i++ {
