@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,6 +61,7 @@ type Cluster struct {
 
 	mu      sync.Mutex
 	role    Role     // guarded by mu
+	epoch   uint64   // of the last role that had one; guarded by mu
 	data    Data     // the argument of Run, nil when Run is not active; guarded by mu
 	current *primary // set while Data.RunPrimary runs; guarded by mu
 	// The awaited field is non-nil while this node's election is waiting for a response from the previous
@@ -261,7 +263,9 @@ func (c *Cluster) currentTerm() (*primary, error) {
 func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 	c.mu.Lock()
 	old := c.role
-	c.role = role
+	// A node that has lost its primary announces its last epoch, because the others take epoch 0 for a start.
+	announced := cmp.Or(epoch, c.epoch)
+	c.role, c.epoch = role, announced
 	c.mu.Unlock()
 	// Log and report the follower role even if it is unchanged, because the node may now follow a different
 	// primary.
@@ -271,7 +275,7 @@ func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 			c.config.Observe(RoleChange{Role: role, Was: old, Epoch: epoch, Reason: reason})
 		}
 	}
-	c.AnnounceRole(string(role), epoch)
+	c.AnnounceRole(string(role), announced)
 	c.Notify()
 }
 

@@ -191,3 +191,19 @@ func TestNewServerBesideSurvivorIsToldToRecover(t *testing.T) {
 		})
 	})
 }
+
+// A voter that has lost its link to the primary is fenced, although the other nodes still hear from it.
+func TestCutOffVoterIsNotShownAsFollower(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{}, Config{})
+		l.cut(h[1:2], h[2:])
+		l.cut(h[2:], h[1:2])
+		l.await("a switchover", l.background(func(ctx context.Context) { _ = h[0].node().Switchover(ctx, "n3") }))
+		l.awaitWriteOn(h[2])
+		l.pass(15 * time.Second)
+		roles := h[0].node().roles
+		if got := roles.MemberRole(h[1].node().cluster.Self(), roles.Primary()); got != api.RoleUnknown {
+			l.fail("%s shows %s as %s", h[0], h[1], got)
+		}
+	})
+}
