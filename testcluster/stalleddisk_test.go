@@ -78,3 +78,31 @@ func TestWritersWaitOnceFrozenLogCannotBuffer(t *testing.T) {
 	_, err = w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
 }
+
+func TestSwitchoverSucceedsWithSlowFlushes(t *testing.T) {
+	if !long() {
+		t.Skip("waits for many slow flushes; set LSNODE_LONG=1")
+	}
+	w := newWorld(t, 3*time.Minute, testcluster.Options{Size: 3, Slow: 1 << 30})
+	w.must(w.Start(w.ctx))
+	bank := w.writer(w.Nodes[0], "bank", "--reopen", "--supervised", "--rate", "10")
+	for _, n := range w.Nodes {
+		w.SlowDisk(n).Limit(testcluster.DiskLimits{Flush: 350 * time.Millisecond})
+	}
+	for _, n := range w.Nodes {
+		testenv.Eventually(t, "the node allows for the disks", func() bool {
+			return strings.Contains(n.LogTail(1<<20), "is slow: an fsync typically takes")
+		})
+	}
+	began := time.Now()
+	_, err := w.Nodes[0].Run(w.ctx, "switchover", "--to", w.Nodes[1].Name)
+	w.must(err)
+	t.Log("the switchover took", time.Since(began))
+	for _, n := range w.Nodes {
+		w.SlowDisk(n).Limit(testcluster.DiskLimits{})
+	}
+	w.finish(bank)
+	if v := w.verify(); v.Quarantined > 0 {
+		t.Errorf("%+v", v)
+	}
+}
