@@ -50,6 +50,9 @@ func (b *bench) rate(ctx context.Context) error {
 		defer c.Close()
 		all = append(all, contender{kind.name, c.Nodes[0].DB(testcluster.DatabaseName), []aim{atLeast("ratio", kind.aim)}})
 	}
+	if b.Against != "" { // Litestream's rate depends on neither binary
+		return b.rates(all)
+	}
 	litestreamed, err := b.plain("litestream")
 	if err != nil {
 		return err

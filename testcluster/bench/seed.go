@@ -49,6 +49,8 @@ func (b *bench) seed(ctx context.Context) error {
 		return err
 	}
 	b.add(medianFigure(fmt.Sprintf("copy of %d MB over TLS", b.SizeMB), "s", took[0]))
+	b.add(medianFigure(fmt.Sprintf("seeding a node with %d MB", b.SizeMB), "s", took[1]))
+	b.add(medianFigure("the primary's peak memory", "MB", []float64{float64(readUsage(c.Nodes[0].PID()).peak) / mega}))
 	b.add(ratioFigure(fmt.Sprintf("seeding a node with %d MB ÷ copying over TLS", b.SizeMB), took[1], took[0],
 		atMost("ratio", 1.5)))
 	return nil
