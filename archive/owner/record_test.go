@@ -185,3 +185,23 @@ func TestClaimThatConflictsWithItselfSucceedsIfItCanBeReadBack(t *testing.T) {
 		}
 	}
 }
+
+func TestLoserOfATakeoverSucceedsOnlyIfItsOwnRecordIsStored(t *testing.T) {
+	for name, c := range map[string]struct {
+		winnerKeys [][]byte
+		epoch      uint64
+		want       error
+	}{
+		"same key":      {[][]byte{keyB}, 0, nil},
+		"rotated key":   {[][]byte{keyA, keyB}, 0, nil},
+		"other key":     {[][]byte{keyA}, 0, owner.ErrForeign},
+		"with an epoch": {[][]byte{keyB}, 7, store.ErrChanged},
+	} {
+		a := newClaimedArchive(t, inEpoch20)
+		stale := a.record()
+		a.must(stale.Replace(t.Context(), a, owner.Owner{Cluster: "b"}, c.winnerKeys...))
+		if err := stale.Replace(t.Context(), a, owner.Owner{Cluster: "b", Epoch: c.epoch}, keyB); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}

@@ -1,10 +1,12 @@
 package unconditional_test
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/internal/unconditional"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
@@ -52,4 +54,26 @@ func TestOnlyOneConcurrentChangeOfTheFirstEpochSucceeds(t *testing.T) {
 			t.Errorf("first: %v; second: %v", a, b)
 		}
 	})
+}
+
+func TestClaimReportsEachFailedStep(t *testing.T) {
+	broken := errors.New("broken")
+	for name, c := range map[string]struct {
+		after time.Duration
+		fault store.Fault
+	}{
+		"probe":        {0, store.Fault{Kind: store.KindGet, Skip: 1, Times: 1, Err: broken}}, // the first request reads the record
+		"write":        {0, store.Fault{Kind: store.KindPut, Key: layout.ClusterKey, Err: broken}},
+		"confirmation": {time.Hour + 2*time.Second, store.Fault{Key: layout.ClusterKey, Times: 1, Err: broken}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := store.NewMemory(nil)
+			time.AfterFunc(c.after, func() { m.Inject(c.fault) })
+			synctest.Wait()
+			s := unconditional.Emulate(overwriting{m, layout.ClusterKey, time.Hour, 0})
+			if err := owner.Claim(t.Context(), s, "a", []byte("key")); !errors.Is(err, broken) {
+				t.Errorf("%s: got %v", name, err)
+			}
+		})
+	}
 }

@@ -45,7 +45,7 @@ func CheckFsyncs(t *testing.T, prepare func(dir string) func() error, want ...st
 	}
 }
 
-var digits = regexp.MustCompile(`\d+`)
+var digits = regexp.MustCompile(`[A-Z2-7]{26}|\d+`) // the first is a random number in base 32
 
 func describe(dir string, fd int) string {
 	path, err := os.Readlink(fmt.Sprint("/proc/self/fd/", fd))
