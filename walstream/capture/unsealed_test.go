@@ -7,11 +7,13 @@ import (
 	"io"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -157,5 +159,42 @@ func TestCommitsBeforeUnsealedFramesAreShippedSeparately(t *testing.T) {
 	}
 	if now := w.c.Stats(); now.Transactions != before.Transactions+2 || now.Commits != before.Commits+3 {
 		t.Errorf("want three commits in two transactions, but the statistics went from %+v to %+v", before, now)
+	}
+}
+
+func TestUnsealedFramesAreReportedFromBeforeShippingUntilRepair(t *testing.T) {
+	t.Parallel()
+	var reported []bool
+	w := newRebasedFixture(t, func(c *capture.Config) {
+		c.Interval, c.OnUnsealed = time.Hour, func(unsealed bool) { reported = append(reported, unsealed) }
+	})
+	run, _ := openShell(t, w.path)
+	run("insert into log values(-1);")
+	_, err := w.c.Flush(t.Context())
+	w.must(err)
+	run("insert into log values(0);" + unsealedSQL + "commit;")
+	w.requireUnsealed()
+	before, broken := w.c.Position(), errors.New("the disk is full")
+	w.oracle.fail = func(*walstream.Txn) error { w.oracle.fail = nil; return broken }
+	if _, err := w.c.Flush(t.Context()); !errors.Is(err, broken) || w.c.Position() != before || !slices.Equal(reported, []bool{false, true}) {
+		t.Errorf("with a failing sink: at %s, reported %v, error: %v", w.c.Position(), reported, err)
+	}
+	if _, err := w.c.Flush(t.Context()); err != nil || reported[len(reported)-1] {
+		t.Errorf("after the repair: reported %v, error: %v", reported, err)
+	}
+}
+
+func TestTransactionIsNotSplitAtItsFirstUnsealedFrame(t *testing.T) {
+	t.Parallel()
+	w := newRebasedFixture(t, func(c *capture.Config) { c.Interval = time.Hour })
+	for range 2 { // at the start of the WAL, and later
+		shell(t, w.path, "insert into t(v) values(zeroblob(20000))")
+		h, _ := w.db.Index().Header()
+		_, err := w.db.Wal().WriteAt(make([]byte, 16), sqlitefile.FrameOffset(h.MaxFrame-1, h.PageSize)+8)
+		w.must(err)
+		before := w.c.Stats().Transactions
+		if _, err := w.c.Flush(t.Context()); err != nil || w.c.Stats().Transactions != before+1 {
+			t.Errorf("%d transactions, error: %v", w.c.Stats().Transactions-before, err)
+		}
 	}
 }
