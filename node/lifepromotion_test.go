@@ -41,6 +41,9 @@ func (l *life) killSuccessor(how string, after time.Duration) bool {
 		return len(promoted) > 0
 	})
 	if caught {
+		if l.examiner != nil { // a whole term can fall between two steps
+			l.examiner.lastTrue[promoted[0].cfg.Name+" is candidate"] = time.Now()
+		}
 		l.pass(after)
 		promoted[0].crash(true)
 	}
