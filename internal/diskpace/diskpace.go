@@ -87,7 +87,8 @@ func (d *disk) pace(ctx context.Context, from, to int64, urgent func() bool, tra
 		if took < cachedPiece {
 			continue
 		}
-		if waited, allowed = waited+took, allowed+slowPiece; waited <= allowed {
+		waited, allowed = waited+took, allowed+slowPiece
+		if waited <= allowed {
 			continue
 		}
 		if reading {
