@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -78,7 +79,7 @@ func (l *randomLife) liveWithSignups() {
 	l.settle()
 	for _, s := range all {
 		l.await(s.row+" is replicated, quarantined or reported", func() bool {
-			return l.isReplicated(s) || l.isQuarantined(s) || l.isReported(s)
+			return l.isReplicated(s) || l.isQuarantined(s) || l.isReported(s) || l.isOverruled(s, all)
 		})
 	}
 	l.audit()
@@ -128,4 +129,15 @@ func (l *life) isReported(s *signup) bool {
 	return !s.onPrimary && slices.Contains(st.LocalFiles, path) || slices.ContainsFunc(st.Databases, func(db api.Database) bool {
 		return db.Name == s.name && db.Error != "" && !strings.Contains(db.Error, "--replace")
 	})
+}
+
+// isOverruled reports whether the operator has chosen another host's file with a switchover, and this one is intact
+// under a new name.
+func (l *randomLife) isOverruled(s *signup, all []*signup) bool {
+	renamed, err := filepath.Glob(s.host.path(s.name) + ".replaced-*[0-9]")
+	dbtest.Must(l.t, err)
+	return slices.ContainsFunc(renamed, func(path string) bool { return l.holds(path, s) }) &&
+		slices.ContainsFunc(all, func(other *signup) bool {
+			return other.name == s.name && slices.Contains(l.targets, other.host.cfg.Name) && l.isReplicated(other)
+		})
 }
