@@ -26,8 +26,8 @@ const asProgram = "LSNODE_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
 	// Run as lsnode if asProgram is set. A node starts its child processes "guard" and "sql-worker" with an
-	// empty environment, so recognize those by their first argument.
-	if os.Getenv(asProgram) == "1" || len(os.Args) > 1 && (os.Args[1] == "guard" || os.Args[1] == "sql-worker") {
+	// empty environment, and setup does the same for its probe, so recognize those by their first argument.
+	if os.Getenv(asProgram) == "1" || len(os.Args) > 1 && (os.Args[1] == "guard" || os.Args[1] == "sql-worker" || os.Args[1] == "setup") {
 		os.Exit(Main(Program{}))
 	}
 	// A test is serial if it changes the environment, the standard logger or the manual. It is also serial if it locks a

@@ -141,7 +141,10 @@ func (s *service) probeAs(account systemd.User, url, token string) (names []stri
 		if !pathExists(dirs[0]) { // setup creates it
 			return nil, nil
 		}
-		return probeArchive(s.app.ctx, url, token)
+		// A network file system can deny root what it allows the service's user, as NFS does by default.
+		if names, err := probeArchive(s.app.ctx, url, token); !errors.Is(err, store.ErrDenied) {
+			return names, err
+		}
 	}
 	// /proc/self/exe works even if the user cannot access the binary's directory.
 	cmd := account.Command(s.app.ctx, "/proc/self/exe", "setup", "--probe-archive="+url)

@@ -178,6 +178,35 @@ func TestSetupChecksArchiveOwner(t *testing.T) {
 	}
 }
 
+// On NFS with root_squash, the service's user can read the archive, but root cannot.
+func TestSetupAcceptsArchiveThatRootCannotRead(t *testing.T) {
+	t.Parallel()
+	const variable, nobody = "LSNODE_TEST_ARCHIVE", 65534
+	if dir := os.Getenv(variable); dir != "" {
+		s := &service{app: &app{ctx: t.Context()}}
+		if _, err := s.probeAs(systemd.FutureUser("app"), "file://"+dir, ""); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	dir := t.TempDir()
+	if _, err := exec.LookPath("setpriv"); err != nil || os.Getuid() != 0 || os.Chown(dir, nobody, nobody) != nil {
+		t.Skip("requires root and setpriv")
+	}
+	if err := errors.Join(os.Chmod(dir, 0o700), os.Chmod(filepath.Dir(dir), 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	if !systemd.FutureUser("app").CanAccess("-r", dir) {
+		t.Skip("other users cannot enter the temporary directory")
+	}
+	cmd := exec.CommandContext(t.Context(), "setpriv", "--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search",
+		os.Args[0], "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), variable+"="+dir)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
 // A member tests an inherited archive when its credentials change, but not in a deploy.
 func TestDeployDoesNotTestInheritedArchive(t *testing.T) {
 	t.Parallel()
