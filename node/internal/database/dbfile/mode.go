@@ -70,6 +70,9 @@ func (d *Database) setMode(mode os.FileMode) {
 		}
 		if err := f.Chmod(mode); err != nil {
 			d.Logger.Warn("cannot set the replica's permissions; run chmod as its owner", "database", d.Name, "mode", mode, "error", err)
+			if f == files.Main { // Its owner may depend on the current mode to write to this user's -wal and -shm.
+				return
+			}
 		}
 	}
 }

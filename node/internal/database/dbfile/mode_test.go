@@ -1,0 +1,37 @@
+package dbfile
+
+import (
+	"errors"
+	"os"
+	"runtime"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// An application that owns the database writes to lsnode's -wal and -shm through their common group.
+func TestSidecarsKeepTheModeOfAnotherUsersDatabase(t *testing.T) {
+	d := openEmptyTable(t)
+	const service = 65534
+	files := d.File.Files()
+	if os.Getuid() != 0 || errors.Join(files.Wal.Chown(service, -1), files.Shm.Chown(service, -1)) != nil {
+		t.Skip("requires root")
+	}
+	d.setMode(0o660)
+
+	runtime.LockOSThread()
+	dbtest.Must(t, unix.Setfsuid(service))
+	d.setMode(0o640)
+	dbtest.Must(t, unix.Setfsuid(0))
+	runtime.UnlockOSThread()
+
+	for _, f := range []*os.File{files.Main, files.Wal, files.Shm} {
+		info, err := f.Stat()
+		dbtest.Must(t, err)
+		if info.Mode() != 0o660 {
+			t.Errorf("%s has mode %04o, want 0660", f.Name(), info.Mode())
+		}
+	}
+}
