@@ -59,7 +59,6 @@ type randomLife struct {
 	rand     *rand.Rand
 	events   int           // since the cluster was last healthy
 	commands []func() bool // whether each operator command has ended
-	targets  []string      // of the switchovers
 }
 
 func draw[T any](r *rand.Rand, from ...T) (one T) {
@@ -402,7 +401,6 @@ func (l *randomLife) removeHost(h *lifeHost) {
 
 func (l *randomLife) switchover() {
 	if to := draw(l.rand, "", draw(l.rand, l.members()...).cfg.Name); l.hasPrimary() {
-		l.targets = append(l.targets, to)
 		l.command(fmt.Sprintf("switchover to %q", to), func(ctx context.Context, n *Node) error { return n.Switchover(ctx, to) })
 	}
 }

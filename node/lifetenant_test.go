@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -66,6 +65,7 @@ func (l *randomLife) liveWithSignups() {
 		}
 	}
 	l.build()
+	l.awaitMembership()
 	for range 3 {
 		for range 2 + l.rand.IntN(5) {
 			draw(l.rand, signUp, signUp, signUp, signUp, kill, l.terminate, l.restart, l.partition, l.switchover)()
@@ -79,10 +79,17 @@ func (l *randomLife) liveWithSignups() {
 	l.settle()
 	for _, s := range all {
 		l.await(s.row+" is replicated, quarantined or reported", func() bool {
-			return l.isReplicated(s) || l.isQuarantined(s) || l.isReported(s) || l.isOverruled(s, all)
+			return l.isReplicated(s) || l.isQuarantined(s) || l.isReported(s)
 		})
 	}
 	l.audit()
+}
+
+// awaitMembership waits until each new host has checked its directory. Until then, it refuses a conflicting file.
+func (l *life) awaitMembership() {
+	l.await("every directory belongs to the cluster", func() bool {
+		return len(l.where(func(h *lifeHost) bool { return !h.cfg.Witness && !h.node().strays.Supersedes("shop") })) == 0
+	})
 }
 
 // signUp creates a tenant's file. It returns nil if the host already has one.
@@ -129,15 +136,4 @@ func (l *life) isReported(s *signup) bool {
 	return !s.onPrimary && slices.Contains(st.LocalFiles, path) || slices.ContainsFunc(st.Databases, func(db api.Database) bool {
 		return db.Name == s.name && db.Error != "" && !strings.Contains(db.Error, "--replace")
 	})
-}
-
-// isOverruled reports whether the operator has chosen another host's file with a switchover, and this one is intact
-// under a new name.
-func (l *randomLife) isOverruled(s *signup, all []*signup) bool {
-	renamed, err := filepath.Glob(s.host.path(s.name) + ".replaced-*[0-9]")
-	dbtest.Must(l.t, err)
-	return slices.ContainsFunc(renamed, func(path string) bool { return l.holds(path, s) }) &&
-		slices.ContainsFunc(all, func(other *signup) bool {
-			return other.name == s.name && slices.Contains(l.targets, other.host.cfg.Name) && l.isReplicated(other)
-		})
 }

@@ -321,3 +321,17 @@ func TestStrandedTenantIsRememberedWhileTheDirectoryIsAbsent(t *testing.T) {
 		removeDatabase(l.t, h.path("late"))
 	})
 }
+
+func TestTenantThatLosesAComparisonIsQuarantined(t *testing.T) {
+	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
+		l.awaitMembership()
+		loser := l.signUp(l.hosts[2], "shop")
+		l.awaitLocalFile(loser.host, "shop")
+		winner, n := l.signUp(l.primary, "shop"), l.primary.node()
+		l.await("a conflict", func() bool { return l.isReported(winner) })
+		l.await("the choice", l.background(func(ctx context.Context) { _ = n.Switchover(ctx, winner.host.cfg.Name) }))
+		l.await("one file is replicated and the other quarantined", func() bool {
+			return l.isReplicated(winner) && l.isQuarantined(loser)
+		})
+	})
+}

@@ -192,6 +192,8 @@ func (d *Database) thawLocked() error {
 // database's initial content. If this host's file was a candidate too, the first matching rule applies:
 //   - A file that matches a current or past state of the database becomes the replica.
 //   - A file that has changed since the primary compared the candidates stays in place.
+//   - A tenant of a running cluster is quarantined. After a failover, the next primary may have decided without
+//     seeing this file, so the operator may not know of it.
 //   - Any other file is renamed.
 func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
@@ -200,7 +202,11 @@ func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup)
 	}
 	if r.Checksum != 0 && d.Unadopted(ctx) {
 		known, sum, err := d.recogniseOrdinary(ctx, lookup)
-		if err == nil && !known && sum == r.Checksum {
+		switch {
+		case err != nil, known, sum != r.Checksum:
+		case !r.Bootstrap && d.Supersedes != nil && d.Supersedes(d.Name):
+			err = d.QuarantineForeign(ctx)
+		default:
 			err = d.ReplaceForeign(ctx)
 		}
 		if err != nil {

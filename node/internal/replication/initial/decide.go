@@ -68,7 +68,7 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 	}
 	if slices.ContainsFunc(files, func(h host) bool { return h.File.Checksum != files[0].File.Checksum }) {
 		return verdict{conflict: true, wait: Conflict + ", and none accepts writes until you " +
-			"choose one: " + describe(files) + "; the other files are then renamed to *.replaced-TIME"}
+			"choose one: " + describe(files) + "; the other files are then renamed to *.replaced-TIME, or quarantined"}
 	}
 	if why := incomplete(hosts, pending); why != "" && !chosen {
 		return verdict{wait: fmt.Sprintf("waiting to compare the hosts' files: %s; to skip the comparison, "+
