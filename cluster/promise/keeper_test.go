@@ -107,3 +107,87 @@ func TestOwnGrantIsRenewedWhenMemberJoins(t *testing.T) {
 		}
 	})
 }
+
+// keeperAmong returns the keeper of node a, and the last deadline that it has published. It renews nothing.
+func keeperAmong(voters ...string) (k *Keeper, published *time.Duration) {
+	k, published = NewKeeper(3, "a", lan, slog.New(slog.DiscardHandler), nil), new(time.Duration(-1))
+	k.Publish = func(_ uint64, deadline time.Duration) { *published = deadline }
+	k.SetMembers(func() ([]string, bool) { return voters, true }, append(voters, "replica"))
+	return k, published
+}
+
+// The guard knows only the published deadline.
+func TestEveryDeadlineIsPublished(t *testing.T) {
+	k, published := keeperAmong("a", "b", "archive")
+	want := func(when string, deadline time.Duration) {
+		t.Helper()
+		if *published != deadline || k.Until() != deadline {
+			t.Errorf("%s: published %v, lease until %v, want %v", when, *published, k.Until(), deadline)
+		}
+	}
+	want("without grants", 0)
+	k.recordGrant("a", time.Hour, lan)
+	written := k.ArchivePromised("archive")
+	written(time.Minute)
+	want("with the archive's grant", time.Minute)
+	k.Strike("archive")
+	want("after its removal", 0)
+	written(2 * time.Minute)
+	want("after a write that the removal has overtaken", 0)
+	k.ArchivePromised("archive")(3 * time.Minute)
+	want("with a new grant", 3*time.Minute)
+	k.Resign()
+	want("after the resignation", 0)
+
+	k, published = keeperAmong("a")
+	k.Resign()
+	if *published != lease.Forever || k.Lease().Valid() {
+		t.Errorf("a sole voter has resigned: published %v, valid %t", *published, k.Lease().Valid())
+	}
+}
+
+func TestLeaseLastsAsGrantedFromTheRequest(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		began := clock.Now()
+		k := NewAdaptiveKeeper(3, "a", func() lease.Timing { return wan }, slog.New(slog.DiscardHandler),
+			func(context.Context, string, time.Duration) (time.Duration, error) {
+				if clock.Now() > began {
+					return lan.Lease, ErrPromised
+				}
+				time.Sleep(lan.Renewal)
+				return lan.Lease, nil
+			})
+		voters := []string{"a", "b", "c"}
+		k.SetMembers(func() ([]string, bool) { return voters, true }, voters)
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		if k.AwaitValid(canceled) == nil || k.AwaitFresh(canceled, "b") == nil {
+			t.Error("a wait succeeds without a grant")
+		}
+		go k.Run(t.Context())
+		if err := k.AwaitValid(t.Context()); err != nil || !errors.Is(k.AwaitLost(canceled), context.Canceled) {
+			t.Fatalf("the lease is not held: %v", err)
+		}
+		err := k.AwaitLost(t.Context())
+		want := lan.Lease - wan.Shortened(lan.Lease).Margin
+		if lasted := clock.Now() - began; !errors.Is(err, ErrLeaseLost) || lasted != want || k.Lease().Valid() {
+			t.Errorf("%v after %v, want %v; valid: %t", err, lasted, want, k.Lease().Valid())
+		}
+	})
+}
+
+func TestOnlyAQuorumOfOtherVotersCountsAsContact(t *testing.T) {
+	k, _ := keeperAmong("a", "b", "c", "d", "e")
+	assumed := k.HeardOther() - lan.Lease
+	k.Unheard(time.Hour)
+	now := clock.Now()
+	for _, node := range []string{"a", "replica", "b", "c"} {
+		if got := k.HeardOther(); got != assumed {
+			t.Errorf("before the grant of %s: contact at %v, want %v", node, got, assumed)
+		}
+		k.recordGrant(node, now, lan)
+	}
+	if got := k.HeardOther(); got != now {
+		t.Errorf("contact at %v, want %v", got, now)
+	}
+}

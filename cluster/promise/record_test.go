@@ -1,6 +1,9 @@
 package promise
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -121,5 +124,32 @@ func TestKeeperPublishesMarginAndMeasuresStall(t *testing.T) {
 	renew(3*time.Second, wan)
 	if _, stalled := k.Stall(); stalled {
 		t.Error("a deadline from before the level fell counts as a stall")
+	}
+}
+
+// A write that reports an error may have replaced the file nevertheless.
+func TestRecordIsRewrittenAfterAFailedWrite(t *testing.T) {
+	dir := t.TempDir()
+	v, path := openWith(t, dir, lan), filepath.Join(dir, promiseFile)
+	if err := errors.Join(v.StoreRecord(wan.Lease), os.Remove(path), os.Mkdir(path, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if v.StoreRecord(lan.Lease) == nil {
+		t.Fatal("the write did not fail")
+	}
+	if err := errors.Join(os.Remove(path), v.StoreRecord(wan.Lease)); err != nil || openWith(t, dir, lan).Record() != wan.Lease {
+		t.Errorf("the longer lease is not on disk: %v", err)
+	}
+}
+
+func TestLongerOfTwoStoredRecordsApplies(t *testing.T) {
+	long, _ := json.Marshal(newPromise(1, record{wan.Lease, true}))
+	short, _ := json.Marshal(newPromise(2, record{}))
+	for _, lines := range [][2][]byte{{long, short}, {short, long}} {
+		var p promises
+		err := p.parse(fmt.Appendf(nil, "%-*s\n%-*s\n", promiseLine-1, lines[0], promiseLine-1, lines[1]))
+		if err != nil || p.record.lease != wan.Lease || !p.needsRewrite {
+			t.Errorf("%s: got %+v, %v", lines, p, err)
+		}
 	}
 }

@@ -7,11 +7,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
 
 func open(t *testing.T, dir string) *Voter {
@@ -130,6 +133,9 @@ func TestTornPromise(t *testing.T) {
 	if err := os.WriteFile(path, []byte("{\n  \"version\": 1,\n  \"epoch\": 5\n}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	if got := open(t, dir).Promised(); got != 5 {
+		t.Errorf("version 1: promised %d", got)
+	}
 	for epoch := uint64(6); epoch < 120; epoch += 19 {
 		before, _ := os.ReadFile(path)
 		v := open(t, dir)
@@ -176,5 +182,57 @@ func TestFileOfLaterVersion(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%v does not say %q", err, text)
 		}
+	}
+}
+
+func TestVoteWaitsUntilThePrimaryCannotWrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile func(*Voter)
+		alone     bool
+		want      time.Duration
+	}{
+		"deposed":    {(*Voter).Deposed, false, time.Second + lan.Lease},
+		"fenced":     {func(v *Voter) { v.Fenced(2) }, false, time.Second},
+		"sole voter": {func(v *Voter) { v.Fenced(2) }, true, 0},
+	} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			v, began := openWith(t, t.TempDir(), lan), time.Now()
+			v.BecomePrimary(2)
+			time.AfterFunc(time.Second, func() { c.meanwhile(v) })
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if err := v.Ask(ctx, 3, 2, c.alone); err != nil || time.Since(began) != c.want {
+				t.Errorf("voted after %v, want %v: %v", time.Since(began), c.want, err)
+			}
+		})
+	}
+}
+
+func TestVoteAndRecordAreFsynced(t *testing.T) {
+	durabletest.CheckFsyncs(t, func(dir string) func() error {
+		v := openWith(t, dir, lan)
+		return func() error { return errors.Join(v.StoreRecord(wan.Lease), v.Ask(t.Context(), 7, 0, false)) }
+	}, ".promise.json.#.tmp", ". [promise.json]", "promise.json")
+}
+
+// Concurrent votes can reach the disk out of order.
+func TestStoredEpochNeverFalls(t *testing.T) {
+	dir := t.TempDir()
+	v := open(t, dir)
+	if err := errors.Join(v.save(7), v.save(6), v.save(5), v.StoreRecord(wan.Lease)); err != nil {
+		t.Fatal(err)
+	}
+	if got := open(t, dir).Promised(); got != 7 {
+		t.Errorf("promised %d", got)
+	}
+}
+
+func TestUnreadablePromiseFileIsRefused(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, promiseFile), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := OpenVoter(dir, lan); !errors.Is(err, syscall.EISDIR) {
+		t.Errorf("got error %v", err)
 	}
 }

@@ -28,6 +28,9 @@ func TestPresent(t *testing.T) {
 		"handed over":                  {"ab", func(r *Record) { r.Asked(2, timeline("a")) }, 0, true},
 		"followed and asked":           {"bb", func(r *Record) { r.Granted(1, true); r.Asked(2, timeline("b")) }, 0, true},
 		"asked after an absence":       {"bb", func(r *Record) { r.Asked(2, timeline("b")) }, 1, false},
+		"a late grant for an old term": {"bb", func(r *Record) { r.Granted(2, true); r.Granted(1, true) }, 2, true},
+		"followed an earlier term":     {"bb", func(r *Record) { r.Granted(1, true) }, 2, false},
+		"a candidate was sustained":    {"bb", func(r *Record) { r.Granted(2, true) }, 9, true},
 		"away for a brief term":        {"ab", func(*Record) {}, 1, true},
 		"away for a long term":         {"ab", func(*Record) {}, 2, false},
 	} {
@@ -51,5 +54,24 @@ func TestBriefTermsAddUp(t *testing.T) {
 	}
 	if got := witness.Sustained(); got != 2+BriefGrants {
 		t.Errorf("epoch %d is sustained", got)
+	}
+}
+
+func TestRunningWitnessSustainsOnlyWhatItGrants(t *testing.T) {
+	var witness Record
+	for range BriefGrants + 1 {
+		witness.Granted(2, false)
+	}
+	witness.Asked(3, timeline("a"))
+	for range BriefGrants + 1 {
+		witness.Granted(1, true)
+	}
+	for range BriefGrants {
+		witness.Granted(2, true)
+	}
+	witness.Granted(3, true)
+	witness.Asked(4, timeline("abb"))
+	if got := witness.Sustained(); got != 2 {
+		t.Errorf("epoch %d is sustained, want 2", got)
 	}
 }
