@@ -33,6 +33,7 @@ func TestEveryDeletionRereadsTheOwner(t *testing.T) {
 			o.Recovered = 3
 			n.record(o)
 		}),
+		"a failed request":     deletes(false, func(n *testNode) { n.store().Inject(store.Fault{Kind: store.KindDelete, Err: errOutage}) }),
 		"no record":            deletes(false, func(n *testNode) { dbtest.Must(n.t, n.store().Delete(n.ctx, layout.ClusterKey)) }),
 		"an unreadable record": deletes(false, func(n *testNode) { n.store().Inject(store.Fault{Kind: store.KindGet, Err: errOutage}) }),
 	}, testURL+"?conditional-writes=false")

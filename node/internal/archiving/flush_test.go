@@ -3,6 +3,7 @@ package archiving
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
 func TestStopMayOmitOnlyASchemaRenewal(t *testing.T) {
@@ -44,6 +46,22 @@ func TestFlushReportsCommitsThatAreNotArchived(t *testing.T) {
 			n.wantRefusal("some commits of app exist only in this node's files", func() error { return n.a.FlushOnShutdown(0) })
 			if names := n.a.Unarchived(n.session); !slices.Equal(names, []string{"app"}) {
 				t.Errorf("unarchived: %v", names)
+			}
+		},
+		"a stop with many databases": func(t *testing.T, n *testNode) {
+			n.lead().commit(dbtest.At(5, 7))
+			n.session.Archiver.Database("app")
+			for i := range maxFinalChecks {
+				_, err := n.catalog.Get(fmt.Sprint("idle", i))
+				dbtest.Must(t, err)
+			}
+			wantError(t, n.a.FlushOnShutdown(0), "some commits of app exist")
+		},
+		"the stop of one of several voters is not recorded": func(t *testing.T, n *testNode) {
+			n.otherVoters = true
+			dbtest.Must(t, errors.Join(n.lead().claim(), n.a.FlushOnShutdown(0)))
+			if n.owner().Term.Stopped {
+				t.Error("the cluster is recorded as stopped")
 			}
 		},
 		"a clean stop is recorded": func(t *testing.T, n *testNode) {
@@ -100,6 +118,11 @@ func TestOnlyCommitsOfAQuorumAreArchived(t *testing.T) {
 			n.deposed.Store(true)
 			want(n, dbfile.ErrDeposed)
 		},
+		"the log cannot be fsynced": func(t *testing.T, n *testNode) {
+			n.lead().commit(dbtest.At(5, 7))
+			dbtest.Must(t, n.a.TXLog.Close())
+			want(n, txlog.ErrClosed)
+		},
 		"the log is in a successor's epoch": func(t *testing.T, n *testNode) {
 			n.lead().commit(dbtest.At(6, 7))
 			want(n, dbfile.ErrDeposed)
@@ -118,4 +141,17 @@ func TestOnlyCommitsOfAQuorumAreArchived(t *testing.T) {
 			}
 		},
 	}, testURL)
+}
+
+func TestStopSkipsOnlyADatabaseThatEveryDestinationHas(t *testing.T) {
+	last := dbtest.At(2, 6)
+	for name, other := range map[string]archiver.Status{
+		"an earlier commit with the same content": {TXID: 4, Checksum: last.Checksum},
+		"other content":    {TXID: 6, Checksum: last.Checksum + 1},
+		"a pending upload": {TXID: 6, Checksum: last.Checksum, Since: time.Now()},
+	} {
+		if recordedAsArchived([]archiver.Status{{TXID: 6, Checksum: last.Checksum}, other}, last, nil) {
+			t.Errorf("%s counts as archived", name)
+		}
+	}
 }

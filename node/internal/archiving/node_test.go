@@ -70,6 +70,8 @@ type testNode struct {
 	// onCall answers the requests to other nodes.
 	onCall func(method string) (any, error)
 
+	otherVoters bool // the node is not the sole voter
+
 	beyond    uint64          // the argument of GoBeyond
 	origin    *cluster.Origin // the argument of Bootstrap
 	confirmed bool            // ConfirmRotation was called
@@ -244,7 +246,7 @@ func (n *testNode) Address() string               { return ownAddress }
 func (n *testNode) Tokens() []secure.Token        { return n.tokens }
 func (n *testNode) State() *state.State           { return n.state }
 func (n *testNode) Changed() <-chan struct{}      { return nil }
-func (n *testNode) SoleVoter() bool               { return true }
+func (n *testNode) SoleVoter() bool               { return !n.otherVoters }
 func (n *testNode) LivedThrough(time.Time) bool   { return false }
 func (n *testNode) CheckRecovery(context.Context) {}
 func (n *testNode) Session() *role.Session        { return n.session }

@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
@@ -139,4 +141,74 @@ func TestRecoveryWithPartlyStalledDestination(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestBootstrapClaimsOnlyWhatItsTokenOwns(t *testing.T) {
+	find := func(n *testNode) (*Ownership, error) {
+		return FindOwnership(n.ctx, OwnershipOptions{URLs: n.a.Config.Archives(), Key: n.a.Keys()[0], Logger: n.a.Logger,
+			Open: n.a.OpenStore, Gone: func(context.Context, owner.Owner) bool { return true }})
+	}
+	found := func(n *testNode) *Ownership {
+		p, err := find(n)
+		dbtest.Must(n.t, err)
+		return p
+	}
+	refused := func(n *testNode, text string) { n.t.Helper(); _, err := find(n); wantError(n.t, err, text) }
+	otherKey, saved := secure.NewToken().ArchiveKey(), func() error { return nil }
+	// foreignBackup puts a backup with the given owner at the second destination.
+	foreignBackup := func(n *testNode, id string, key []byte) {
+		n.record(termRecord(4, ownAddress))
+		dbtest.Must(n.t, owner.Claim(n.ctx, n.stores[secondURL], id, key))
+		archivetest.Build(n.t, n.stores[secondURL], "app", "epoch 1\nsnapshot 1")
+		refused(n, secondURL)
+	}
+	cases(t, map[string]func(*testing.T, *testNode){
+		"the same ID with another token": func(_ *testing.T, n *testNode) { foreignBackup(n, "c", otherKey) },
+		"another ID with the same token": func(_ *testing.T, n *testNode) { foreignBackup(n, "other", n.a.Keys()[0]) },
+		"a claim without backups": func(t *testing.T, n *testNode) {
+			dbtest.Must(t, owner.Claim(n.ctx, n.store(), "other", otherKey))
+			if p := found(n); p.Cluster != "" || len(p.Owned) > 0 {
+				t.Errorf("continues cluster %q from %v", p.Cluster, p.Owned)
+			}
+			n.store().Inject(store.Fault{Kind: store.KindList, Err: errOutage})
+			refused(n, errOutage.Error())
+			n.store().Inject()
+			for _, key := range []string{layout.TasksKey, "unrelated"} {
+				dbtest.Must(t, n.store().Put(n.ctx, key, store.Bytes(nil), nil))
+			}
+			refused(n, "holds no backup")
+		},
+		"the token cannot be saved": func(_ *testing.T, n *testNode) {
+			n.wantRefusal("disk full", func() error {
+				_, err := found(n).Claim(n.ctx, func() error { return errors.New("disk full") })
+				return err
+			})
+		},
+		"another cluster claims it first": func(t *testing.T, n *testNode) {
+			p := found(n)
+			dbtest.Must(t, owner.Claim(n.ctx, n.store(), "other", otherKey))
+			n.wantRefusal(owner.ErrForeign.Error(), func() error { _, err := p.Claim(n.ctx, saved); return err })
+		},
+		"a primary writes meanwhile": func(t *testing.T, n *testNode) {
+			n.record(termRecord(4, ownAddress))
+			dbtest.Must(t, owner.Claim(n.ctx, n.stores[secondURL], "c", n.a.Keys()[0]))
+			p := found(n)
+			if got := p.HighestEpoch(); got != 4 {
+				t.Errorf("the highest epoch is %d", got)
+			}
+			n.record(termRecord(5, rivalAddress))
+			n.wantRefusal(store.ErrChanged.Error(), func() error { return p.Renew(n.ctx, 100) })
+		},
+		"the only destination that it owns is slow": func(t *testing.T, n *testNode) {
+			n.record(termRecord(4, ownAddress))
+			dbtest.Must(t, owner.Claim(n.ctx, n.stores[secondURL], "other", otherKey))
+			n.store().Inject(store.Fault{Delay: time.Minute})
+			p := found(n)
+			ctx, cancel := context.WithTimeout(n.ctx, 5*time.Minute)
+			defer cancel()
+			if silent := p.awaitSilent(ctx, p.RestoreSources()); silent != nil {
+				t.Errorf("the bootstrap continues without %v", silent)
+			}
+		},
+	}, testURL, secondURL)
 }

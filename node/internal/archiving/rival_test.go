@@ -1,6 +1,8 @@
 package archiving
 
 import (
+	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -8,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
@@ -57,6 +60,53 @@ func TestPrimaryWritesOnlyToItsOwnArchive(t *testing.T) {
 			if n.beyond != 0 {
 				t.Errorf("moved beyond epoch %d", n.beyond)
 			}
+		},
+		"a term that has ended, or is not the state's": func(t *testing.T, n *testNode) {
+			n.record(termRecord(9, ownAddress))
+			n.wantRefusal(dbfile.ErrDeposed.Error(), n.claim)
+			n.lead().state.Primary.Epoch = 6
+			n.wantRefusal(dbfile.ErrDeposed.Error(), n.claim)
+		},
+		"a confirmation needs this very term": func(t *testing.T, n *testNode) {
+			dbtest.Must(t, n.lead().claim())
+			for what, change := range map[string]func(*owner.Owner){
+				"cluster":   func(o *owner.Owner) { o.Cluster = "other" },
+				"floor":     func(o *owner.Owner) { o.Floor = 2 },
+				"epoch":     func(o *owner.Owner) { o.Epoch++ },
+				"promotion": func(o *owner.Owner) { o.Term.Since = time.Unix(6, 0) },
+			} {
+				o := n.owner()
+				change(&o)
+				if n.a.isWriter(o) {
+					t.Errorf("a record with another %s counts as this node's", what)
+				}
+			}
+		},
+		"a refusal lasts only as long as its record": func(t *testing.T, n *testNode) {
+			archivetest.Build(t, n.store(), "app", "epoch 1\nsnapshot 1")
+			n.wantRefusal("that this cluster lacks", n.lead().claim)
+			n.record(termRecord(4, ownAddress))
+			dbtest.Must(t, n.claim())
+		},
+		"a disk image discards the record of migrations that it has not run": func(t *testing.T, n *testNode) {
+			n.record(termRecord(9, ownAddress))
+			dbtest.Must(t, n.store().Put(n.ctx, layout.TasksKey, store.Bytes(nil), nil))
+			n.wantRefusal("move beyond", n.lead().claim)
+			if slices.Contains(n.store().Keys(), layout.TasksKey) {
+				t.Error("the record remains")
+			}
+		},
+		"a member at an earlier address is no rival": func(t *testing.T, n *testNode) {
+			n.record(unrelatedRecord())
+			n.startRival()
+			check := func(life string) error {
+				n.onCall = func(string) (any, error) { return member.PingAnswer{Life: life}, nil }
+				return n.a.checkMembersDown(n.ctx, n.dest().claimant(n.state), n.owner())
+			}
+			dbtest.Must(t, check("own"))
+			n.state.Nodes["m"] = state.Node{ID: "m", Address: "127.0.0.3:7400"}
+			dbtest.Must(t, check("peer"))
+			wantError(t, check(""), "is running at") // two unknown processes are not the same one
 		},
 		"a disk image first moves beyond the archive's epoch": func(t *testing.T, n *testNode) {
 			n.record(termRecord(9, ownAddress))
@@ -133,6 +183,38 @@ func TestAdoptFlagTakesOnlyAnArchiveThatNoClusterNeeds(t *testing.T) {
 				t.Errorf("the record is %+v", o)
 			}
 		},
+		"epochs that the record omits": func(t *testing.T, n *testNode) {
+			n.record(termRecord(9, rivalAddress))
+			archivetest.Build(t, n.store(), "app", "epoch 900000000000\nsnapshot 1")
+			for _, kind := range []store.Kind{store.KindGet, store.KindList, store.KindPut} {
+				n.store().Inject(store.Fault{Kind: kind, Err: errOutage})
+				wantError(t, reclaim(n)(), errOutage.Error())
+			}
+			n.store().Inject()
+			dbtest.Must(t, reclaim(n)())
+			if o := n.owner(); o.Epoch <= 9e11 {
+				t.Errorf("the record is %+v", o)
+			}
+		},
+		"only with the flag, and in a cluster that has a primary": func(t *testing.T, n *testNode) {
+			start := func(adopt bool, want string) {
+				t.Helper()
+				n.record(owner.Owner{Cluster: "other"})
+				ctx, cancel := context.WithTimeout(n.ctx, time.Minute)
+				defer cancel()
+				n.a.Config.Adopt = adopt
+				n.a.applyAdoptFlag(ctx, n.dest())
+				dbtest.WantOutput(t, n.owner().Cluster, want)
+			}
+			start(true, "other")
+			n.a.primaryVerdicts.Store(&verdicts{at: time.Now().Add(-verdictTTL)})
+			start(true, "other")
+			n.lead()
+			start(true, "c")
+			start(false, "other")
+			start(false, "other")
+			start(true, "c")
+		},
 		"a running rival": func(t *testing.T, n *testNode) {
 			n.record(termRecord(9, rivalAddress))
 			n.startRival()
@@ -198,6 +280,26 @@ func TestRotationWaitsForEveryDestination(t *testing.T) {
 			time.AfterFunc(time.Second, func() { n.deposed.Store(true) })
 			dbtest.Must(t, n.a.renewProofsOnce(n.ctx))
 			want(n, false, false)
+		},
+		"the rotation changes during the request": func(t *testing.T, n *testNode) {
+			rotate(n)
+			was := *n.state.Rotation()
+			for _, now := range []*state.Rotation{nil, {To: "other", Phase: was.Phase}, {To: was.To, Phase: state.RotationRetire}} {
+				n.state.Tokens.Rotation = now
+				_, err := n.a.renewProof(n.ctx, &was, n.dest())
+				dbtest.Must(t, err)
+				want(n, false, false)
+			}
+		},
+		"the old token counts until it is retired": func(t *testing.T, n *testNode) {
+			rotate(n)
+			for _, counts := range []bool{true, false} {
+				dbtest.Must(t, n.a.renewProofsOnce(n.ctx))
+				if n.owner().ProvedBy(n.a.Keys()[0]) != counts {
+					t.Errorf("the old token proves ownership: %t", !counts)
+				}
+				n.state.Tokens.Rotation.Phase = state.RotationRetire
+			}
 		},
 		"a copy does not lock out the original": func(t *testing.T, n *testNode) {
 			rotate(n)

@@ -85,6 +85,15 @@ func TestOnlyDescendantsWriteToArchive(t *testing.T) {
 		"own: copy while original is down": {func(x *trial) { x.refusedAt, x.o.Epoch, x.o.Term.Stopped = 7, 7, true }, refuse, take},
 		"own: displaced while running":     {func(x *trial) { x.o.Epoch, x.held = 7, true }, refuse, take},
 		"own: just taken back":             {func(x *trial) { x.refusedAt, x.o.Epoch, x.o.Term.Node = 7, 1e6, "" }, overtake(1e6), overtake(1e6)},
+		"own: in its first epoch":          {func(x *trial) { x.FirstEpoch = 4 }, admit, admit},
+		"own: a member's forgotten term": {func(x *trial) {
+			x.FirstEpoch, x.o.Term.Node, x.Nodes = 3, "m", map[string]state.Node{"m": {}}
+		}, admit, admit},
+		"own: reset of all hosts":        {func(x *trial) { x.address, x.peers, x.o.Epoch = "b", []string{"a"}, 7 }, reset(7), reset(7)},
+		"own: copy with another epoch":   {func(x *trial) { x.address, x.o.Term.Since = "b", time.Unix(5, 0) }, refuse, take},
+		"own: moved with other voters":   {func(x *trial) { x.address, x.sole = "b", false }, admit, admit},
+		"own: moved while running":       {func(x *trial) { x.address, x.held = "b", true }, admit, admit},
+		"own: copy after lsnode recover": {func(x *trial) { x.refusedAt, x.Recovered = 4, 1e6 }, admit, admit},
 		"own: long after it was taken back": {func(x *trial) {
 			x.refusedAt, x.o.Epoch, x.o.Term.Node, x.Primary.Epoch = 7, 1e6, "", 1e6+101
 		}, admit, admit},
@@ -123,6 +132,22 @@ func TestOnlyDescendantsWriteToArchive(t *testing.T) {
 			x.recoveredFrom(position(4, 40))
 			x.restored, x.o.Epoch, x.o.Term = true, 2e6, owner.Term{Began: 1}
 		}, refuse, take},
+
+		"recovery long after the floor was set": {func(x *trial) { x.recoveredFrom(position(4, 40)); x.o.Floor = 1 }, ifGone, ifGone},
+		"rehearsal with the original's node ID": {func(x *trial) {
+			x.recoveredFrom(position(4, 39))
+			x.History[0].Node = "n"
+		}, unrelated, unrelated},
+		"another cluster with the same node ID": {func(x *trial) { x.startedEmpty(); x.History[0].Node = "n" }, refuse, unrelated},
+		"another cluster that skips the name":   {func(x *trial) { x.startedEmpty(); x.Unregistered = []string{"app"} }, refuse, unrelated},
+		"a sibling's shorter history": {func(x *trial) {
+			x.o, x.FirstEpoch, x.app.manifests[0].Node, x.app.head = owner.Owner{}, 4, "sibling", position(4, 30)
+		}, unrelated, unrelated},
+		"record deleted, own newer commits": {func(x *trial) {
+			x.o, x.FirstEpoch, x.app.highest, x.app.head = owner.Owner{}, 4, 5, position(5, 50)
+		}, admit, admit},
+		"record deleted at a destination that lagged": {func(x *trial) { x.recoveredFrom(position(6, 50)); x.o = owner.Owner{} }, admit, admit},
+		"no manifest at a destination that lagged":    {func(x *trial) { x.recoveredFrom(position(6, 50)); x.app.manifests = nil }, ifGone, ifGone},
 
 		"empty cluster":                 {(*trial).startedEmpty, refuse, unrelated},
 		"empty cluster, no record":      {func(x *trial) { x.startedEmpty(); x.o = owner.Owner{} }, unrelated, unrelated},
