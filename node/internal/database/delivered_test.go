@@ -17,9 +17,10 @@ func TestDeliveredCommitsAreNotQuarantined(t *testing.T) {
 		differ walstream.Checksum
 		want   int
 	}{
-		"all delivered": {},
-		"one unsent":    {unsent: "INSERT INTO t VALUES(4);", want: 1},
-		"other content": {differ: 1, want: 1},
+		"all delivered":              {},
+		"one unsent":                 {unsent: "INSERT INTO t VALUES(4);", want: 1},
+		"two unsent that cancel out": {unsent: "UPDATE t SET a=9 WHERE a=3; UPDATE t SET a=3 WHERE a=9;", want: 2},
+		"other content":              {differ: 1, want: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

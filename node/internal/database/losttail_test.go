@@ -1,6 +1,7 @@
 package database
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -25,8 +26,10 @@ func TestSoleVoterRestoresCommitsThatRecoveryDropped(t *testing.T) {
 	truncate := func(t *testing.T, path string) {
 		dbtest.Must(t, os.Truncate(path+"-wal", sqlitefile.FrameOffset(4, 4096)))
 	}
-	damage := func(t *testing.T, path string) {
-		dbtest.Run(t, "sh", "-c", `printf x | dd of="$0"-wal bs=1 seek=15000 conv=notrunc`, path) // in frame 4
+	damage := func(suffix string, offset int64) func(*testing.T, string) {
+		return func(t *testing.T, path string) {
+			dbtest.Run(t, "sh", "-c", `printf damaged | dd of="$0" bs=1 seek="$1" conv=notrunc`, path+suffix, fmt.Sprint(offset))
+		}
 	}
 	for name, c := range map[string]struct {
 		unlogged  string // SQL that runs after the node's death
@@ -34,12 +37,15 @@ func TestSoleVoterRestoresCommitsThatRecoveryDropped(t *testing.T) {
 		rows      string
 		warns     bool
 	}{
-		"untouched":       {rows: "1 2 3 4"},
-		"unlogged commit": {unlogged: "INSERT INTO t VALUES(5);", rows: "1 2 3 4 5"},
-		"read since":      {meanwhile: crashAfter("SELECT * FROM t;"), rows: "1 2 3 4"},
-		"committed since": {meanwhile: crashAfter("INSERT INTO t VALUES(9);"), rows: "1 9", warns: true},
-		"frames missing":  {meanwhile: truncate, rows: "1", warns: true},
-		"frame damaged":   {meanwhile: damage, rows: "1", warns: true},
+		"untouched":               {rows: "1 2 3 4"},
+		"unlogged commit":         {unlogged: "INSERT INTO t VALUES(5);", rows: "1 2 3 4 5"},
+		"read since":              {meanwhile: crashAfter("SELECT * FROM t;"), rows: "1 2 3 4"},
+		"committed since":         {meanwhile: crashAfter("INSERT INTO t VALUES(9);"), rows: "1 9", warns: true},
+		"unlogged commit damaged": {unlogged: "INSERT INTO t VALUES(5);", meanwhile: damage("-wal", sqlitefile.FrameOffset(5, 4096)+2000), rows: "1 2 3 4"},
+		"main file changed":       {meanwhile: damage("", 2000), rows: "1", warns: true},
+		"frame of another WAL":    {meanwhile: damage("-wal", sqlitefile.FrameOffset(4, 4096)+8), rows: "1", warns: true},
+		"frames missing":          {meanwhile: truncate, rows: "1", warns: true},
+		"frame damaged":           {meanwhile: damage("-wal", sqlitefile.FrameOffset(4, 4096)+2000), rows: "1", warns: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

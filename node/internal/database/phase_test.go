@@ -2,9 +2,13 @@ package database
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
@@ -140,5 +144,72 @@ func TestEndOfTermTakesOnlySpareLocks(t *testing.T) {
 	dbtest.Must(t, p.Fence(t.Context(), false))
 	if lock, ok := p.take(s.d); lock != nil || ok {
 		t.Errorf("after Fence: got lock %v, %t", lock, ok)
+	}
+}
+
+func TestFencingWaitsForDatabasesThatAreOpening(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			from       stage
+			transition string
+			begin      func(*Phase) func()
+			waits      bool
+		}{
+			{switching, "BeginFence", (*Phase).beginUnfencing, true},
+			{switching, "BeginFence", (*Phase).beginAdding, true},
+			{held, "Close", (*Phase).beginUnfencing, true},
+			{held, "Close", (*Phase).beginAdding, false},
+		} {
+			p := phaseAt(c.from, true)
+			opening := time.AfterFunc(time.Second, c.begin(p))
+			dbtest.Must(t, phaseMethods[c.transition](p))
+			if waited := !opening.Stop(); waited != c.waits {
+				t.Errorf("%s has waited: %t", c.transition, waited)
+			}
+		}
+		p := phaseAt(switching, false)
+		p.beginAdding()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if p.BeginFence(ctx) == nil {
+			t.Error("fencing begins during a registration")
+		}
+	})
+}
+
+func TestOnlyAnAwaitedDatabaseOpensDuringAHandover(t *testing.T) {
+	for _, c := range []struct {
+		stage         stage
+		awaited, want bool
+	}{{serving, false, true}, {fencing, false, false}, {fencing, true, true}, {closed, true, false}} {
+		for _, valid := range []bool{true, false} {
+			r := &Primary{Session: &Session{Valid: func() bool { return valid }}}
+			r.Session.Phase.now.Store(int32(c.stage))
+			r.added = r.Session.Phase.beginAdding()
+			if !c.awaited {
+				r.endAdding()
+			}
+			if got := r.mayUnfence(); got != (c.want && valid) {
+				t.Errorf("%+v, with a lease: %t: got %t", c, valid, got)
+			}
+			if c.stage != serving && !errors.Is(r.register(t.Context(), "app"), dbfile.ErrDeposed) {
+				t.Errorf("a database is registered in stage %s", c.stage)
+			}
+		}
+	}
+}
+
+func TestReleaseOfLocksLeavesTheFence(t *testing.T) {
+	t.Parallel()
+	s := newTestNode(t)
+	dbtest.CreateTable(t, s.path)
+	term := &Session{Epoch: 1, Valid: always, AfterSwitchover: true, Sole: func() bool { return false }}
+	s.leadAs(term)
+	p := &term.Phase
+	dbtest.Must(t, errors.Join(p.BeginSwitchover(), p.Drain(t.Context(), []*Database{s.d}), p.BeginFence(t.Context())))
+	dbtest.Must(t, s.d.FenceHeld(t.Context(), p.locks[s.d])) // as if another database had failed
+	err := p.ReleaseLocks()
+	if marked, _ := s.d.HasFenceMark(); !marked || !errors.Is(err, dbfile.ErrDeposed) {
+		t.Errorf("fenced: %t, error: %v", marked, err)
 	}
 }

@@ -2,15 +2,18 @@ package guard
 
 import (
 	"errors"
+	"log/slog"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/apply"
+	"golang.org/x/sys/unix"
 )
 
 // newJob returns the state needed to test making the database at path read-only.
@@ -66,5 +69,107 @@ func TestClosedTargetsAreForgotten(t *testing.T) {
 	g.syncTargets(view{})
 	if len(g.closing) != 1 || g.closing["closing"] == nil {
 		t.Errorf("the guard remembers %v", g.closing)
+	}
+}
+
+// newGuard returns a guard in this process that has opened the given databases. Its node is an idle child process.
+func newGuard(t *testing.T, paths ...string) (g *guard, publish func(paths ...string) view) {
+	t.Helper()
+	var pidfd int
+	idle := exec.Command("sleep", "600")
+	idle.SysProcAttr = &syscall.SysProcAttr{PidFD: &pidfd}
+	dbtest.Must(t, idle.Start())
+	node, shared := newTestPage(t)
+	g = &guard{page: shared, node: process{idle.Process.Pid, pidfd}, dataDir: t.TempDir(), log: slog.New(slog.DiscardHandler),
+		targets: map[string]*target{}, closing: map[string]chan struct{}{}, opening: make(chan struct{}, maxPrepares),
+		restorePriority: func() {}}
+	t.Cleanup(func() {
+		g.syncTargets(view{})
+		for _, closed := range g.closing {
+			<-closed
+		}
+		for _, w := range g.linger {
+			w.close()
+		}
+		_, _, _ = idle.Process.Kill(), idle.Wait(), unix.Close(pidfd)
+	})
+	var writer tableWriter
+	publish = func(paths ...string) view {
+		v := view{slot: slot{epoch: 3}}
+		for _, path := range paths {
+			v.table.Databases = append(v.table.Databases, Database{Name: path, Path: path})
+		}
+		dbtest.Must(t, writer.writeSlot(node, &v.slot, v.table))
+		node.put(v.slot)
+		return v
+	}
+	g.maintainTargets(0, publish(paths...))
+	for _, target := range g.targets {
+		testenv.Eventually(t, "the guard opens the database", target.idle)
+	}
+	return g, publish
+}
+
+func newDatabase(t *testing.T) string {
+	path := filepath.Join(t.TempDir(), "app.db")
+	dbtest.CreateTable(t, path)
+	return path
+}
+
+// After the notification, the voters elect another primary without waiting for the lease.
+func TestVotersAreNotifiedOnlyIfEveryDatabaseIsFenced(t *testing.T) {
+	for other, notified := range map[string]bool{
+		"idle": true, "missing": true, "a directory": false, "left to the node": false, "left to the next process": false,
+	} {
+		first, second := newDatabase(t), newDatabase(t)
+		switch other {
+		case "missing":
+			second += ".gone"
+		case "a directory":
+			second = t.TempDir()
+		case "left to the node", "left to the next process":
+			dbtest.NewApplication(t, second).Run("BEGIN IMMEDIATE;")
+		}
+		g, publish := newGuard(t, first, second)
+		switch other {
+		case "left to the node":
+			publish(first)
+		case "left to the next process":
+			dbtest.Must(t, errors.Join(g.node.kill(), os.WriteFile(filepath.Join(g.dataDir, "lock"), nil, 0o600)))
+		}
+		var log strings.Builder
+		g.log = slog.New(slog.NewTextHandler(&log, nil))
+		g.fenceAll(view{})
+		g.notifications.Wait()
+		if strings.Contains(log.String(), "guard notified the voters") != notified {
+			t.Errorf("one database is %s:\n%s", other, &log)
+		}
+		if got := dbtest.TrySQLite(first, "INSERT INTO t VALUES(1)"); !strings.Contains(got, readonly) && !g.node.dead() {
+			t.Errorf("one database is %s, and a write to the other gets %q", other, got)
+		}
+	}
+}
+
+// Only blocked writers justify waiting for a renewal after the lease's end.
+func TestWritersCountAsHeldOnlyWithEveryLock(t *testing.T) {
+	busy := newDatabase(t)
+	app := dbtest.NewApplication(t, busy)
+	app.Run("BEGIN IMMEDIATE;")
+	g, _ := newGuard(t, newDatabase(t), busy)
+	if g.held() {
+		t.Error("held without a lock")
+	}
+	for _, target := range g.targets {
+		target.hold()
+	}
+	if g.held() {
+		t.Error("held during a transaction")
+	}
+	app.Run("COMMIT;")
+	testenv.Eventually(t, "the guard has both locks", g.held)
+	g.release()
+	app.Insert(1)
+	if g.held() {
+		t.Error("held after the release")
 	}
 }

@@ -1,6 +1,8 @@
 package guard
 
 import (
+	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -24,4 +26,30 @@ func TestResealKeepsCommitsWithoutChecksums(t *testing.T) {
 		t.Error("the marker remains after the repair")
 	}
 	dbtest.WantRows(t, path, "1 2 3")
+}
+
+func TestResealLeavesAWALThatIsInUse(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for a lock")
+	}
+	t.Parallel()
+	path := newDatabase(t)
+	app := dbtest.NewApplication(t, path)
+	app.Insert(1, 2, 3)
+	dbtest.Unseal(t, path, 2)
+	g := &guard{dataDir: t.TempDir(), log: slog.New(slog.DiscardHandler), runID: "an earlier process"}
+	marker := filepath.Join(g.dataDir, "state", "app", UnsealedFile)
+	dbtest.Must(t, errors.Join(os.MkdirAll(filepath.Dir(marker), 0o700), os.WriteFile(marker, nil, 0o600)))
+	want := func(when string, resealed bool) {
+		g.resealAll([]Database{{Name: "app", Path: path}})
+		if _, err := os.Stat(marker); (err != nil) != resealed {
+			t.Fatalf("%s: resealed: %t", when, !resealed)
+		}
+	}
+	want("after the node's restart", false)
+	g.runID = g.currentRunID()
+	app.Run("BEGIN IMMEDIATE;")
+	want("during a transaction", false)
+	app.Kill()
+	want("after the application's death", true)
 }
