@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"time"
+
+	"github.com/lsnode/lsnode/cluster/state"
 )
 
 // ForgetInRaft performs only the first half of removing a member: it removes the member from the Raft
@@ -20,3 +22,21 @@ func (c *Cluster) Followed() bool { return c.presence.Present(c.State().Line(), 
 
 // SetExpiry shortens the silence after which the primary removes an ephemeral replica.
 func SetExpiry(c *Config, expiry time.Duration) { c.expiry = expiry }
+
+// PresentIn reports whether this node counts as present in another node's term.
+func (c *Cluster) PresentIn(epoch uint64) bool {
+	return c.presence.Present(state.Line{Terms: []state.Term{{Epoch: epoch}}}, 0)
+}
+
+// RequestLease asks a node for one lease.
+func (c *Cluster) RequestLease(ctx context.Context, node string, epoch uint64) error {
+	_, err := c.renew(epoch)(ctx, node, c.Timing().Lease)
+	return err
+}
+
+// RequestSustained returns the sustained epoch that a candidate takes from a node's response.
+func (c *Cluster) RequestSustained(ctx context.Context, node string) (uint64, error) {
+	d := &candidate{c: c}
+	_, err := d.requestPositions(ctx, node)
+	return d.sustained.Load(), err
+}

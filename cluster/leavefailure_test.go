@@ -28,6 +28,8 @@ func TestNodeThatCannotLeaveStaysAMember(t *testing.T) {
 		wantMember(follower, "a voter's departure", follower.c.Depart(ctx), cluster.ErrInvalid)
 		err := follower.c.Call(ctx, primary.id, "cluster.depart", member.IDRequest{ID: follower.id}, nil)
 		wantMember(follower, "a voter's request to depart", err, cluster.ErrInvalid)
+		stranded := errors.New("a tenant is only on this node")
+		wantMember(follower, "leaving after a failed check", follower.c.LeaveIf(ctx, func() error { return stranded }), stranded)
 
 		for _, n := range w.others(primary) {
 			n.data.mu.Lock()

@@ -46,6 +46,9 @@ func TestVoteAndLeaseExcludeEachOther(t *testing.T) {
 		if err := vote(3, time.Minute); err != nil {
 			t.Fatal(err)
 		}
+		if _, err := c.answerPosition(t.Context(), positionRequest{Epoch: 2}, false); err == nil || c.PresentIn(2) {
+			t.Errorf("a rejected candidacy counts as presence: %v", err)
+		}
 		_, remote := c.grant(renewRequest{Epoch: 1, Lease: length})
 		_, own := c.renew(1)(t.Context(), c.Self(), length)
 		for name, err := range map[string]error{"another node's lease": remote, "its own lease": own, "a vote": vote(2, time.Minute)} {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -247,5 +248,42 @@ func TestStoredChoiceDoesNotCostTheName(t *testing.T) {
 		if a.Current() != last || a.settled != settled {
 			t.Errorf("after %s: got %q, settled %v", last, a.Current(), a.settled)
 		}
+	}
+}
+
+func TestDialBackCountsOnlyTheAskingProcess(t *testing.T) {
+	token := secure.NewToken()
+	a, peer, other := open(t, token, "a"), open(t, token, "b"), open(t, token, "c")
+	got := a.askAll(t.Context(), []string{a.Initial, peer.Initial}, []string{a.Initial, other.Initial})
+	if len(got) != 1 || got[0].Source != "" || !slices.Equal(got[0].Reached, []string{a.Initial}) {
+		t.Errorf("got %+v", got)
+	}
+	oversized := request{Life: "a", Addresses: []string{a.Initial, strings.Repeat("x", maxMessage)}}
+	if r, err := a.ask(t.Context(), peer.Initial, oversized); err == nil {
+		t.Errorf("an oversized request got %+v", r)
+	}
+}
+
+func TestAddressMovesOnlyOnEvidence(t *testing.T) {
+	a := open(t, secure.NewToken(), "a")
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for ctx, reached := range map[context.Context][]string{t.Context(): nil, canceled: {gateway}} {
+		if a.choose(ctx, func([]string) []response { return []response{{Source: gateway, Reached: reached}} }) || a.Current() != a.Initial {
+			t.Errorf("moved to %q after %v was reached (%v)", a.Current(), reached, ctx.Err())
+		}
+	}
+}
+
+func TestReplicasHaveNoSayAmongVoters(t *testing.T) {
+	token := secure.NewToken()
+	a, replica, down := open(t, token, "a"), open(t, token, "r"), open(t, secure.NewToken(), "v")
+	a.config.Peers = func() []string { return []string{replica.Initial} }
+	replicas := []string{mux.At("r", replica.Initial)}
+	if a.check(t.Context(), []string{mux.At("v", down.Initial)}, replicas) {
+		t.Error("a replica has confirmed the address in place of a voter")
+	}
+	if !a.check(t.Context(), nil, replicas) || a.settledAddress() != "" {
+		t.Errorf("without voters, the choice is not provisional: %+v", a.stored)
 	}
 }
