@@ -65,6 +65,7 @@ type testNode struct {
 	expired atomic.Bool // the lease
 	lagging atomic.Bool // no voter acknowledges a commit
 	exiting atomic.Bool // no voter stays
+	opening atomic.Bool // not all databases are writable yet
 	awaited atomic.Bool // the last announcement to the voters
 
 	// A test sets these fields before it calls the coordinator.
@@ -73,6 +74,7 @@ type testNode struct {
 	onCall   func(method string) error
 	adopting func() []string
 	stranded error
+	orphan   string
 	removal  error
 
 	successorHas map[string]walstream.Position
@@ -124,7 +126,7 @@ func newTestNode(t *testing.T) *testNode {
 		n.endTerm()
 		archives.Close()
 		for _, d := range n.All() {
-			dbtest.Must(t, d.Close(context.Background()))
+			_ = d.Close(context.Background()) // fails if the test has closed the log
 		}
 		dbtest.Must(t, errors.Join(publisher.Close(), broker.Close(), watcher.Close(), log.Close()))
 	})
@@ -190,6 +192,12 @@ func (n *testNode) create(name string) {
 	testenv.Eventually(n.t, "capture", func() bool { return d.Progress.State() == api.StatePrimary })
 }
 
+// createSlowly adds a database that the new primary takes a second to open.
+func (n *testNode) createSlowly(name string) {
+	n.opening.Store(true)
+	time.AfterFunc(time.Second, func() { n.create(name); n.opening.Store(false) })
+}
+
 func (n *testNode) change(do func(*state.State)) {
 	s := *n.State()
 	do(&s)
@@ -253,11 +261,11 @@ func (n *testNode) Changed() <-chan struct{}         { return n.changed.Next() }
 func (n *testNode) Notify()                          { n.changed.Notify() }
 func (n *testNode) Role() cluster.Role               { return n.Current() }
 func (n *testNode) Session() *role.Session           { return n.term }
-func (n *testNode) Opened() bool                     { return true }
+func (n *testNode) Opened() bool                     { return !n.opening.Load() }
 func (n *testNode) LivePermanentPeers() []string     { return nil }
 func (n *testNode) Names() []string                  { return slices.Clone(n.State().Databases) }
 func (n *testNode) ArchivedName(string) string       { return "" }
-func (n *testNode) Orphaned(string) bool             { return false }
+func (n *testNode) Orphaned(name string) bool        { return name == n.orphan }
 
 func (n *testNode) StepDown(ctx context.Context) error { return n.stepDown(ctx) }
 func (n *testNode) AnnounceReturn(_ context.Context, _ uint64, awaited bool) {

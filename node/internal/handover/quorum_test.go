@@ -79,6 +79,12 @@ func TestWritersAreHeldWithoutAQuorum(t *testing.T) {
 			n.loseQuorum()
 			n.wantArchived()
 		},
+		"a database is still being opened": func(_ *testing.T, n *testNode) {
+			n.createSlowly("slow")
+			n.loseQuorum()
+			n.wantWrite("slow", blocked)
+			n.wantArchived()
+		},
 		"it returns after the lease": func(t *testing.T, n *testNode) {
 			n.loseQuorum()
 			n.expired.Store(true)

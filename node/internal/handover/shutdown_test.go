@@ -3,6 +3,7 @@ package handover
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"testing"
@@ -12,6 +13,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
 // elect begins another node's term at the positions that the successor has.
@@ -103,11 +106,33 @@ func TestStopWithoutSuccessorArchives(t *testing.T) {
 			dbtest.Must(t, n.stop())
 			n.wantArchived()
 		},
+		"no voter responds": func(t *testing.T, n *testNode) {
+			n.stepDown = func(context.Context) error { return cluster.ErrUnreachable }
+			n.bucket.Inject(store.Fault{Kind: store.KindPut, Delay: stepDownBudget / 2, Times: 1}) // needs the time that retries would take
+			dbtest.Must(t, n.stop())
+		},
+		"a database is still being opened": func(t *testing.T, n *testNode) {
+			n.createSlowly("slow")
+			dbtest.Must(t, n.stop())
+			n.wantWrite("slow", fenced)
+		},
+		"a long transaction blocks no other database": func(t *testing.T, n *testNode) {
+			n.create("other")
+			commit := n.beginWrite("app")
+			time.AfterFunc(time.Second, func() { n.wantWrite("other", accepted); commit() })
+			dbtest.Must(t, n.stop())
+		},
 		"a sole voter": func(t *testing.T, n *testNode) {
 			n.voters.Store(&[]string{"n1"})
 			dbtest.Must(t, n.stop())
 			n.wantArchived()
 			n.wantWrite("app", accepted)
+		},
+		"a sole voter commits after its last upload": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			_, err := n.Known("app").Flush(t.Context())
+			n.endTerm()
+			dbtest.Must(t, errors.Join(err, n.h.checkDelivered()))
 		},
 	})
 }
@@ -146,6 +171,32 @@ func TestStopReportsWhatItLeavesBehind(t *testing.T) {
 		"a transaction stays open": func(t *testing.T, n *testNode) {
 			n.beginWrite("app")
 			wantError(t, n.stop(), "cannot confirm", "transaction on app was open", "fence database app")
+		},
+		"the log cannot be fsynced": func(t *testing.T, n *testNode) {
+			_, err := n.Known("app").Flush(t.Context())
+			dbtest.Must(t, errors.Join(err, n.h.TXLog.Close()))
+			if behind, err := n.h.replicateTail(t.Context(), n.term); len(behind) != 1 || !errors.Is(err, txlog.ErrClosed) {
+				t.Errorf("%v are behind: %v", behind, err)
+			}
+		},
+		"a handover has missed a new database": func(t *testing.T, n *testNode) {
+			n.lagging.Store(true)
+			dbtest.Must(t, n.h.Handover(t.Context(), "n2"))
+			d, err := n.Get("late")
+			dbtest.Must(t, errors.Join(err, n.term.Register(t.Context(), "late"), n.h.TXLog.Base(&walstream.Header{Database: "late",
+				Kind: walstream.KindBase, Time: time.Now(), PageSize: 512, PageCount: 1, Post: dbtest.At(1, 1)})))
+			n.change(func(s *state.State) {
+				s.History = []state.Term{{Epoch: 1, Start: map[string]state.Position{"app": {}, "late": {}}}}
+			})
+			want := func(names string) {
+				t.Helper()
+				dbtest.WantOutput(t, fmt.Sprint(slices.Sorted(maps.Keys(n.h.backlogOf(n.term).unreplicated))), names)
+			}
+			want("[]") // its file is gone
+			dbtest.CreateTable(t, d.Path)
+			want("[late]")
+			n.orphan = "app"
+			want("[app late]")
 		},
 		"a tenant is stranded": func(t *testing.T, n *testNode) {
 			n.stranded = errors.New("shop is stranded")

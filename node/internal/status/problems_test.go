@@ -63,6 +63,7 @@ func TestClusterProblems(t *testing.T) {
 		"unreachable archive voter": {func(all nodes) { all["n2"].Archive.Vote = &api.ArchiveVote{State: api.VoteUnreachable} }, "archive n2?"},
 		"refused database":          {func(all nodes) { all["n1"].Databases[1].State = api.StateRefused }, "database n1?"},
 		"announced stall":           {func(all nodes) { all["n1"].Nodes[1].Problem = api.ProblemNotReady }, "database n2?"},
+		"full disk, only announced": {func(all nodes) { all["n1"].Nodes[1].DiskFull = true }, "disk n2?"},
 		"announced full disk":       {func(all nodes) { all["n1"].Nodes[1].DiskFull, all["n2"].Disks[0].FreeBytes = true, 0 }, "disk n2"},
 		"quarantine":                {func(all nodes) { all["n2"].Databases[0].Quarantined, all["n2"].Databases[1].Quarantined = 1, 2 }, "quarantine n2"},
 		"damage":                    {func(all nodes) { all["r"].Databases[1].DamagedPages = 1 }, "damage r"},
@@ -166,6 +167,42 @@ func TestMissingPrimaryHasItsCause(t *testing.T) {
 		}
 		if got := Combine(*all["n1"], responses); len(got) != 1 || !strings.Contains(fmt.Sprint(got), want) {
 			t.Errorf("got %+v, want %q", got, want)
+		}
+	}
+}
+
+func TestReportsOnOthersAreListedOnce(t *testing.T) {
+	disk := func(node, message string) api.Finding {
+		return api.Finding{Kind: health.KindDisk, Node: node, Message: message}
+	}
+	listed := []api.Finding{disk("n2", "full"), disk("", "full")}
+	for report, added := range map[api.Finding]bool{
+		disk("n2", "in other words"):            false,
+		disk("n3", "full"):                      true,
+		disk("", "full"):                        false,
+		disk("", "another fault"):               true,
+		{Kind: health.KindDatabase, Node: "n2"}: true,
+		{Kind: health.KindNode, Node: "n2"}:     false,
+		{Kind: health.KindUnknown, Node: "n2"}:  false,
+	} {
+		for _, replica := range []bool{false, true} {
+			got := withReportsOnOthers(listed, []api.Node{{Name: "n1", ReadReplica: replica}},
+				map[string]api.NodeOverview{"n1": {Problems: []api.Finding{report}}})
+			if (len(got) > len(listed)) != (added && !replica) {
+				t.Errorf("%+v, from a read replica: %t: got %+v", report, replica, got)
+			}
+		}
+	}
+}
+
+func TestNoHostMayFailWhileAnotherCannotReachTheVotingArchive(t *testing.T) {
+	for vote, want := range map[*api.ArchiveVote]int{{State: api.VoteReady}: 1, {State: api.VoteUnreachable}: 0} {
+		all := healthyStatuses()
+		all["n1"].Voters.MayFail, all["n1"].Archive.Vote, all["n2"].Archive.Vote = 1, &api.ArchiveVote{MayFail: 1}, vote
+		st := combined(*all["n1"], []api.NodeOverview{{Name: "n1", Role: api.RolePrimary},
+			{Name: "n2", Problems: Problems(*all["n2"], health.Situation{}, time.Now())}})
+		if st.Voters.MayFail != want || st.Archive.Vote.MayFail != want {
+			t.Errorf("the vote is %s on n2, and %d hosts may fail", vote.State, st.Voters.MayFail)
 		}
 	}
 }

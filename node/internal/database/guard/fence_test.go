@@ -159,9 +159,20 @@ func TestWritersCountAsHeldOnlyWithEveryLock(t *testing.T) {
 	if g.held() {
 		t.Error("held without a lock")
 	}
-	for _, target := range g.targets {
-		target.hold()
+	hold := func() {
+		for _, target := range g.targets {
+			target.hold()
+		}
 	}
+	hold()
+	g.targets[busy].op.stop()
+	testenv.Eventually(t, "the attempt fails", g.targets[busy].idle)
+	if g.held() {
+		t.Error("held after a failed attempt")
+	}
+	g.targets[busy].retryOpen(bootTime() + reopenInterval)
+	testenv.Eventually(t, "the guard opens the database again", g.targets[busy].idle)
+	hold()
 	if g.held() {
 		t.Error("held during a transaction")
 	}
@@ -171,5 +182,38 @@ func TestWritersCountAsHeldOnlyWithEveryLock(t *testing.T) {
 	app.Insert(1)
 	if g.held() {
 		t.Error("held after the release")
+	}
+}
+
+func TestRenewalEndsTheWaitForALock(t *testing.T) {
+	path := newDatabase(t)
+	app := dbtest.NewApplication(t, path)
+	app.Run("BEGIN IMMEDIATE;")
+	g, _ := newGuard(t, path)
+	g.targets[path].hold()
+	g.release()
+	app.Run("COMMIT;")
+	testenv.Eventually(t, "the attempt ends", g.targets[path].idle)
+	if g.held() {
+		t.Error("the guard blocks the writers of a primary that has its lease")
+	}
+}
+
+func TestFenceOutwaitsAnApplicationAndSparesTheNode(t *testing.T) {
+	path := newDatabase(t)
+	app := dbtest.NewApplication(t, path)
+	app.Run("BEGIN IMMEDIATE;")
+	g, _ := newGuard(t, path)
+	w, ended := newFenceRound(g, view{}), make(chan outcome, 1) // without a lease, the node counts as hung immediately
+	go func() { ended <- w.run() }()
+	for range 3 {
+		before := g.page.beat()
+		testenv.Eventually(t, "the guard checks the node", func() bool { return g.page.beat() != before })
+	}
+	open := bootTime()
+	app.Run("COMMIT;")
+	end := <-ended
+	if at, _ := w.blockedAt(); end != fencedAll || at < open || g.node.dead() {
+		t.Errorf("outcome %d, %v after the commit; the node was killed: %t", end, at-open, g.node.dead())
 	}
 }

@@ -5,9 +5,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestResealKeepsCommitsWithoutChecksums(t *testing.T) {
@@ -52,4 +54,17 @@ func TestResealLeavesAWALThatIsInUse(t *testing.T) {
 	want("during a transaction", false)
 	app.Kill()
 	want("after the application's death", true)
+}
+
+func TestGuardResealsWhenASoleVoterDies(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, "sole")
+	dbtest.CreateTable(t, s.path)
+	app := dbtest.NewApplication(t, s.path)
+	app.Insert(1, 2, 3)
+	app.Kill()
+	dbtest.Unseal(t, s.path, 2)
+	s.signal(syscall.SIGKILL)
+	testenv.Eventually(t, "the guard exits", func() bool { return len(s.guards()) == 0 })
+	dbtest.WantRows(t, s.path, "1 2 3")
 }

@@ -159,8 +159,60 @@ func TestTenantIsNeverLeftBehindSilently(t *testing.T) {
 			n.poll()
 			n.signUp()
 			n.start(true)
+			n.want(stranded, stranded)
+		},
+		"a signup whose hour ends after the start": func(_ *testing.T, n *testNode) {
+			n.BeginTerm(1)()
+			n.poll()
+			n.signUp()
+			n.start(true)
 			n.age()
 			n.want(stranded, stranded)
+			n.log(1)
+			n.want(stranded, stranded)
+		},
+		"a write that changes no timestamp": func(t *testing.T, n *testNode) {
+			n.BeginTerm(1)()
+			dbtest.CreateTable(t, n.path())
+			n.want(safe, safe)
+			before, err := os.Stat(n.path())
+			dbtest.Must(t, err)
+			n.signUp()
+			dbtest.Must(t, os.Chtimes(n.path(), time.Time{}, before.ModTime()))
+			n.want(stranded, stranded)
+		},
+		"a file that is empty at the start": func(t *testing.T, n *testNode) {
+			dbtest.Must(t, os.WriteFile(n.path(), nil, 0o600))
+			n.start(true)
+			n.poll()
+			n.BeginTerm(1)()
+			n.signUp()
+			n.want(stranded, stranded)
+		},
+		"the status keeps an error while it matters": func(t *testing.T, n *testNode) {
+			want := func(is api.State, want string) {
+				t.Helper()
+				n.poll()
+				st := api.Status{Databases: []api.Database{{Name: "shop", Path: n.path(), State: is, Error: "rejected"}}}
+				n.Report(&st)
+				if len(st.Databases) != min(len(want), 1) || !strings.Contains(fmt.Sprint(st.Databases), want) {
+					t.Errorf("got %+v, want %q", st.Databases, want)
+				}
+			}
+			n.BeginTerm(1)()
+			n.signUp()
+			want(api.StateRefused, "rejected")
+			want(api.StateUnmade, "only on this node")
+			dbtest.Must(t, os.Remove(n.path()))
+			want(api.StateRefused, "")
+			end := n.BeginTerm(2)
+			want(api.StateRefused, "rejected")
+			end()
+			n.setState(state.State{Databases: []string{"shop"}})
+			want(api.StateRefused, "rejected")
+			n.setState(state.State{})
+			n.log(2)
+			want(api.StateRefused, "rejected")
 		},
 		"a signup after the exit": func(t *testing.T, n *testNode) {
 			n.BeginTerm(1)()
@@ -179,6 +231,8 @@ func TestTenantIsNeverLeftBehindSilently(t *testing.T) {
 		},
 		"a follower's own file": func(t *testing.T, n *testNode) {
 			n.signUp()
+			n.poll()
+			n.start(true)
 			n.behind = true
 			n.want(safe, unknown)
 			n.BeginTerm(1)()
@@ -213,7 +267,7 @@ func TestTenantIsNeverLeftBehindSilently(t *testing.T) {
 			n.want(safe, safe)
 		},
 		"logged in this node's term": func(t *testing.T, n *testNode) {
-			n.signUp()
+			dbtest.CreateTable(t, n.path()) // the log may have rows that the file lacks
 			n.poll()
 			end := n.BeginTerm(2)
 			n.log(2)

@@ -1,6 +1,8 @@
 package volume
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestAbsentVolumeIsRecognized(t *testing.T) {
 	const (
@@ -32,6 +34,7 @@ func TestAbsentVolumeIsRecognized(t *testing.T) {
 		"container, new named volume":     {container + at("8:1 /v/a/_data"), container + at("8:1 /v/b/_data"), false},
 		"container, late host volume":     {container + at("8:2 /"), container + at("8:1 /mnt"), true},
 		"container, directory of it":      {container + at("8:2 /app"), container + at("8:1 /mnt/app"), true},
+		"the same path on another disk":   {root + at("8:2 /srv/my\\040site"), root, true},
 		"out of a container":              {container + at("8:1 /srv/my\\040site"), root, false},
 	} {
 		was := parse(tt.before).volumeOf(path)
