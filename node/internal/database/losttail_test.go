@@ -39,6 +39,7 @@ func TestSoleVoterRestoresCommitsThatRecoveryDropped(t *testing.T) {
 	}{
 		"untouched":               {rows: "1 2 3 4"},
 		"unlogged commit":         {unlogged: "INSERT INTO t VALUES(5);", rows: "1 2 3 4 5"},
+		"open transaction":        {unlogged: "PRAGMA cache_size=1; BEGIN; INSERT INTO t VALUES(zeroblob(200000));", rows: "1 2 3 4"},
 		"read since":              {meanwhile: crashAfter("SELECT * FROM t;"), rows: "1 2 3 4"},
 		"committed since":         {meanwhile: crashAfter("INSERT INTO t VALUES(9);"), rows: "1 9", warns: true},
 		"unlogged commit damaged": {unlogged: "INSERT INTO t VALUES(5);", meanwhile: damage("-wal", sqlitefile.FrameOffset(5, 4096)+2000), rows: "1 2 3 4"},

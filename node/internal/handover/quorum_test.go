@@ -152,7 +152,7 @@ func TestVoterAnnouncesItsExitUntilAPrimaryResponds(t *testing.T) {
 	}
 	cases(t, map[string]func(*testing.T, *testNode){
 		"a voter":                     announces,
-		"a voter before its demotion": func(t *testing.T, n *testNode) { n.h.Config.Nonvoter = true; announces(t, n) },
+		"a voter before its demotion": func(t *testing.T, n *testNode) { n.endTerm(); n.h.Config.Nonvoter = true; announces(t, n) },
 		"a silent primary has just counted on it": func(t *testing.T, n *testNode) {
 			n.exiting.Store(true)
 			n.h.notice.stay("n2")
