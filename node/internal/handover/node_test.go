@@ -213,6 +213,7 @@ const (
 
 func (n *testNode) wantWrite(name, want string) {
 	n.t.Helper()
+	synctest.Wait() // capture may hold the lock briefly
 	got := dbtest.TrySQLite(n.Known(name).Path, "PRAGMA busy_timeout=0; INSERT INTO t VALUES(1); SELECT 'accepted'")
 	if !strings.Contains(got, want) {
 		n.t.Errorf("a write to %s: got %q, want %q", name, got, want)

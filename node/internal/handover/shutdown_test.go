@@ -108,8 +108,10 @@ func TestStopWithoutSuccessorArchives(t *testing.T) {
 		},
 		"no voter responds": func(t *testing.T, n *testNode) {
 			n.stepDown = func(context.Context) error { return cluster.ErrUnreachable }
-			n.bucket.Inject(store.Fault{Kind: store.KindPut, Delay: stepDownBudget / 2, Times: 1}) // needs the time that retries would take
 			dbtest.Must(t, n.stop())
+			if n.h.deadline.left() <= shutdownBudget-stepDownBudget {
+				t.Error("the search for a successor has used up the time for the archive")
+			}
 		},
 		"a database is still being opened": func(t *testing.T, n *testNode) {
 			n.createSlowly("slow")
