@@ -60,10 +60,8 @@ func (v *Voter) Record() time.Duration { return v.record }
 // Call the method for each renewal that this node receives or sends. It remembers the uncapped duration, so
 // that [Voter.NextRecord] can propose a higher maximum.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
-	covered := min(lease, v.record)
 	v.need(now, lease)
-	v.need(now, covered)
-	return covered
+	return min(lease, v.record)
 }
 
 // NextRecord computes a new maximum lease duration for the caller to save to disk. A restarted voter waits that
