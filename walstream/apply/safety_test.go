@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 	"golang.org/x/sys/unix"
@@ -372,5 +373,79 @@ func TestReplicaThatCannotReclaimTheLockIsNotFenced(t *testing.T) {
 	r.c.SyncLog = func(context.Context) error { return r.files.Wal.Truncate(0) }
 	if err := r.lendWriteLock(t.Context()); err == nil || r.Fenced() {
 		t.Errorf("fenced: %t, error: %v", r.Fenced(), err)
+	}
+}
+
+// nextEpoch returns a transaction that needs no write to the WAL, so that only the Replica's own checks can reject it.
+func nextEpoch(r *Replica) *walstream.Txn {
+	h := walstream.Header{Kind: walstream.KindEpoch, Pre: r.Applied(), Post: r.Applied()}
+	h.Post.Epoch++
+	return &walstream.Txn{Header: h, Pages: walstream.NoPages}
+}
+
+func TestNothingIsAppliedWithoutACompleteFence(t *testing.T) {
+	unlocked, stillClean := openSettled(t, t.TempDir()), openStopped(t, t.TempDir())
+	must(t, errors.Join(unlocked.releaseLocked(), os.Remove(stillClean.c.StatePath)))
+	_ = stillClean.Fence(t.Context()) // gets the lock, but cannot clear the record of the clean stop
+	for _, r := range []*Replica{unlocked, stillClean} {
+		for _, err := range []error{r.Apply(t.Context(), nextEpoch(r)), r.Repair(t.Context(), nextEpoch(r))} {
+			if !errors.Is(err, ErrNotFenced) {
+				t.Errorf("has the lock: %t, error: %v", r.Fenced(), err)
+			}
+		}
+	}
+}
+
+func TestApplyMovesTheTableButClearsNoDoubt(t *testing.T) {
+	r := openSettled(t, t.TempDir())
+	r.Distrust()
+	for range 2 {
+		var at walstream.Position
+		must(t, r.c.Table.FlushCurrent(func(pos walstream.Position) error { at = pos; return nil }))
+		if at != r.Applied() || r.Doubt() != DoubtAll {
+			t.Errorf("the replica is at %s, its table at %s, with doubt %d", r.Applied(), at, r.Doubt())
+		}
+		must(t, r.Apply(t.Context(), nextEpoch(r)))
+	}
+}
+
+func TestFailedCommitIsReportedAndKeepsThePosition(t *testing.T) {
+	r := openSettled(t, t.TempDir())
+	defer failWith(t, r.files.Wal, r.files.Wal.Name())()
+	shrink := nextEpoch(r)
+	shrink.Kind, shrink.PageSize, shrink.PageCount = walstream.KindPages, r.files.PageSize, 1
+	shrink.Post.Checksum = r.c.Table.Begin(1, nil).Checksum()
+	for _, err := range []error{r.Apply(t.Context(), shrink), r.Retire()} {
+		if !errors.Is(err, unix.EBADF) || r.Applied() != shrink.Pre {
+			t.Errorf("at %s, error: %v", r.Applied(), err)
+		}
+	}
+}
+
+// Callers take ErrRevoked as proof that no client can write.
+func TestFailedRevocationIsNotReportedAsALockout(t *testing.T) {
+	r := openWritable(t, t.TempDir())
+	e := NewEmergencyFence(r.c.DB.Path())
+	defer e.Close()
+	must(t, e.Open(t.Context()))
+	defer failWith(t, r.files.Shm, r.files.Shm.Name())()
+	defer failWith(t, e.db.Shm(), r.files.Shm.Name())()
+	for _, err := range []error{r.Fence(t.Context()), e.Fence(t.Context())} {
+		if err == nil || errors.Is(err, sqlitefile.ErrRevoked) {
+			t.Errorf("got %v", err)
+		}
+	}
+}
+
+func TestConfiguredModeCoversTheWALAndItsIndex(t *testing.T) {
+	r := openWritable(t, t.TempDir())
+	r.c.FileMode = 0o640
+	r = reopened(t, r)
+	for _, f := range []*os.File{r.files.Main, r.files.Wal, r.files.Shm} {
+		info, err := f.Stat()
+		must(t, err)
+		if info.Mode() != r.c.FileMode {
+			t.Errorf("%s has the mode %o", f.Name(), info.Mode())
+		}
 	}
 }

@@ -62,7 +62,7 @@ func TestClaimReportsEachFailedStep(t *testing.T) {
 		after time.Duration
 		fault store.Fault
 	}{
-		"probe":        {0, store.Fault{Kind: store.KindGet, Skip: 1, Times: 1, Err: broken}}, // the first request reads the record
+		"probe":        {0, store.Fault{Kind: store.KindDelete, Err: broken}}, // only the probe deletes
 		"write":        {0, store.Fault{Kind: store.KindPut, Key: layout.ClusterKey, Err: broken}},
 		"confirmation": {time.Hour + 2*time.Second, store.Fault{Key: layout.ClusterKey, Times: 1, Err: broken}},
 	} {

@@ -1,0 +1,127 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+	"golang.org/x/sys/unix"
+)
+
+// redirect makes f a read-only descriptor of path. A device also fails every fsync.
+func redirect(t *testing.T, f *os.File, path string) {
+	other, err := os.Open(path)
+	dbtest.Must(t, err)
+	dbtest.Must(t, errors.Join(unix.Dup3(int(other.Fd()), int(f.Fd()), unix.O_CLOEXEC), other.Close()))
+}
+
+func TestFenceThatCannotBeWrittenIsReported(t *testing.T) {
+	for name, fence := range map[string]func(*Database, context.Context) error{
+		"Fence":               (*Database).Fence,
+		"fenceWithin":         func(d *Database, ctx context.Context) error { return d.fenceWithin(ctx, 1<<50) },
+		"fenceWithin forever": func(d *Database, ctx context.Context) error { return d.fenceWithin(ctx, 0) },
+	} {
+		d := newLoggedWAL(t).Database
+		dbtest.Must(t, d.replica.ExpectWriters()) // as a primary does
+		redirect(t, d.File.Wal(), d.Path+"-wal")
+		if err := fence(d, t.Context()); !errors.Is(err, unix.EBADF) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
+// After a crash, a fenced file without that record would count as an unmodified replica.
+func TestWritableFileIsRecordedAsModifiedBeforeItIsFenced(t *testing.T) {
+	for _, recordable := range []bool{true, false} {
+		w := newLoggedWAL(t)
+		if !recordable {
+			dbtest.Must(t, os.RemoveAll(w.Dir))
+		}
+		err := w.openAndFence(t.Context())
+		if (err == nil) != recordable || w.replica.Record().Open != recordable || w.replica.Fenced() != recordable {
+			t.Errorf("%+v, fenced: %t, error: %v", w.replica.Record(), w.replica.Fenced(), err)
+		}
+	}
+}
+
+func TestMarkInTheWALAloneCountsOnlyForAModifiedFile(t *testing.T) {
+	d := openEmptyTable(t)
+	for _, want := range []bool{false, true} {
+		fenced, err := d.markCounts(sqlitefile.MarkFenced)
+		if writable, _ := d.markCounts(sqlitefile.MarkWAL); fenced != want || writable || err != nil {
+			t.Errorf("the mark counts: %t, its absence counts: %t, error: %v", fenced, writable, err)
+		}
+		dbtest.Must(t, d.replica.Suspect())
+	}
+}
+
+func TestUnfenceNeedsTheLeaseAndAWritableWAL(t *testing.T) {
+	for want, lease := range map[error]bool{nil: true, ErrDeposed: false, unix.EBADF: true} {
+		d := openEmptyTable(t)
+		dbtest.Must(t, errors.Join(d.fenceOpenFile(t.Context()), d.Close(t.Context()), d.Open(t.Context(), false)))
+		_, lifted, err := d.Unfence(t.Context(), func() bool {
+			if want == unix.EBADF {
+				redirect(t, d.File.Wal(), d.Path+"-wal")
+			}
+			return lease && d.replica.Fenced()
+		})
+		marked, _ := d.HasFenceMark()
+		if !errors.Is(err, want) || lifted != (want == nil) || marked == lifted || d.Unfenced() != lifted {
+			t.Errorf("got %v, want %v; lifted: %t, marked: %t, unfenced: %t", err, want, lifted, marked, d.Unfenced())
+		}
+	}
+}
+
+func TestOnlyFsyncedAndCapturedFilesCountAsDurable(t *testing.T) {
+	w := newLoggedWAL(t)
+	if at, err := w.SyncForTrim(t.Context()); !at.IsZero() || err != nil {
+		t.Errorf("without a capture, the file may lack logged commits, but got %s, %v", at, err)
+	}
+	dbtest.Must(t, errors.Join(w.SyncFiles(t.Context()), w.fenceOpenFile(t.Context())))
+	w.replica.Settle(w.last.Post)
+	redirect(t, w.File.Wal(), os.DevNull)
+	if at, err := w.SyncForTrim(t.Context()); !at.IsZero() || err == nil || w.SyncFiles(t.Context()) == nil {
+		t.Errorf("a failed fsync is ignored: %s, %v", at, err)
+	}
+	_ = w.Close(t.Context()) // its fsync fails too
+	if at, _ := w.SyncForTrim(t.Context()); !at.IsZero() || !errors.Is(w.SyncFiles(t.Context()), ErrAbsent) {
+		t.Errorf("closed files count as synced, up to %s", at)
+	}
+}
+
+// The state decides whether a file that replaces the database is fenced too.
+func TestStateFollowsTheFenceOfAFileThatWasAlreadyWritable(t *testing.T) {
+	d := openEmptyTable(t)
+	if _, lifted, err := d.Unfence(t.Context(), func() bool { return true }); lifted || err != nil || !d.Unfenced() {
+		t.Errorf("lifted: %t, unfenced: %t, error: %v", lifted, d.Unfenced(), err)
+	}
+	if err := d.Fence(t.Context()); err != nil || d.Unfenced() {
+		t.Errorf("unfenced: %t, error: %v", d.Unfenced(), err)
+	}
+}
+
+func TestUnfenceDoesNotSucceedWhileAFailedFenceHoldsTheLock(t *testing.T) {
+	d := openEmptyTable(t)
+	redirect(t, d.File.Wal(), d.Path+"-wal")
+	_ = d.fenceOpenFile(t.Context())
+	if _, _, err := d.Unfence(t.Context(), func() bool { return true }); !errors.Is(err, unix.EBADF) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestUnexplainedPagesStayRecordedWhenTheFenceIsLifted(t *testing.T) {
+	d := openEmptyTable(t)
+	for _, want := range []bool{false, true} {
+		dbtest.Must(t, d.fenceOpenFile(t.Context()))
+		if want {
+			d.state.note(reconcile.Unexplained)
+		}
+		if _, err := d.liftFence(t.Context()); err != nil || d.replica.Record().Odd != want {
+			t.Errorf("unexplained: %t, but got %+v, %v", want, d.replica.Record(), err)
+		}
+	}
+}
