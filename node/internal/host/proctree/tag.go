@@ -44,6 +44,9 @@ func Origin(pid int) (group int) {
 // StartedBy returns the members and the daemons of a command. After a crash the two are indistinguishable, because the
 // members have lost their parent too.
 func (t Table) StartedBy(group int) Table {
+	if group == 0 { // the origin of every unrelated process, which callers would kill
+		return Table{}
+	}
 	tagged := maps.Clone(t)
 	maps.DeleteFunc(tagged, func(pid int, _ Process) bool { return Origin(pid) != group })
 	return t.Members(group, tagged)
