@@ -16,8 +16,7 @@ import (
 // transactions needs the parent. The link exists only in memory, and has no checksum.
 func (s *Source) bridge(ctx context.Context, c Chain) (bool, error) {
 	m := &c.last().Manifest
-	// The history before a reset to a disk image may have been abandoned; see [Source.planAbandoned].
-	if m.Parent != 0 || m.Start.IsZero() || series.MayBeReset(m.Start.Epoch, m.Epoch) {
+	if m.Parent != 0 || m.Start.IsZero() {
 		return m.Parent != 0, nil
 	}
 	s = s.scoped(c.last().scope)
@@ -28,6 +27,10 @@ func (s *Source) bridge(ctx context.Context, c Chain) (bool, error) {
 	for _, epoch := range slices.Backward(epochs) {
 		if epoch >= m.Epoch || epoch > m.Start.Epoch || !s.scope.Spans(epoch) {
 			continue
+		}
+		// A reset to a disk image may have abandoned any history since the last recovery; see [Source.planAbandoned].
+		if series.MayBeReset(m.Start.Epoch, m.Epoch) && series.Same(epoch, m.Epoch) {
+			break
 		}
 		f, err := s.folderUnlessEmpty(ctx, epoch)
 		if absent(err) {

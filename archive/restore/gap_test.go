@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/walstream"
@@ -93,6 +94,26 @@ func TestGapIsNotBridgedToAnotherHistory(t *testing.T) {
 		epoch 2000100 after 1 branch 3
 		snapshot 6`)
 	got, _, err := restoreTo(t, st, restore.NewSource(st, "app"), restore.Target{TXID: 5, Before: true}, restore.FileOptions{})
+	if err != nil || !bytes.Equal(got, w.At(1, 3)) {
+		t.Errorf("restore returned another database, or none: %v", err)
+	}
+}
+
+// A recovered cluster has used another archive for a while, and is then reset to a disk image from that time.
+func TestResetKeepsHistoryBeforeRecovery(t *testing.T) {
+	st := store.NewMemory(nil)
+	w := archivetest.Build(t, st, "app", `epoch 1
+		snapshot 1
+		raw 2-3
+		epoch 1000100 after 1 branch 3
+		epoch 1000101 after 1000100 branch 7
+		snapshot 8
+		epoch 1000202 after 1000100 branch 6
+		snapshot 7`)
+	if err := st.Delete(t.Context(), layout.EpochFolder("app", 1000100, false).Manifest()); err != nil {
+		t.Fatal(err)
+	}
+	got, _, err := restoreTo(t, st, restore.NewSource(st, "app"), restore.Target{TXID: 3}, restore.FileOptions{})
 	if err != nil || !bytes.Equal(got, w.At(1, 3)) {
 		t.Errorf("restore returned another database, or none: %v", err)
 	}
