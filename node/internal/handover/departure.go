@@ -47,6 +47,11 @@ func (s shutdown) giveUpRole(ctx context.Context) error {
 	if cause == cluster.ErrSoleVoter {
 		return h.archiveAsSoleVoter(ctx, r)
 	}
+	if h.Cluster.SoleVoter() { // The successor has lost its vote during the handover, so this node is elected again.
+		electing, cancel := context.WithTimeout(ctx, handoverTimeout)
+		defer cancel()
+		return errors.Join(s.awaitSoleTerm(electing), s.giveUpRole(ctx))
+	}
 	if cause == nil || h.Transferred(r) {
 		d.announce(nil)
 		if cause == nil {

@@ -124,6 +124,14 @@ func TestStopWithoutSuccessorArchives(t *testing.T) {
 			time.AfterFunc(time.Second, func() { n.wantWrite("other", accepted); commit() })
 			dbtest.Must(t, n.stop())
 		},
+		"the successor loses its vote during the handover": func(t *testing.T, n *testNode) {
+			n.stepDown = func(context.Context) error {
+				n.voters.Store(&[]string{"n1"})
+				return nil
+			}
+			dbtest.Must(t, n.stop())
+			n.wantArchived()
+		},
 		"a sole voter": func(t *testing.T, n *testNode) {
 			n.voters.Store(&[]string{"n1"})
 			dbtest.Must(t, n.stop())
