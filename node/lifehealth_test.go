@@ -296,3 +296,20 @@ func TestWitnessDoesNotAdviseRecoveryEarly(t *testing.T) {
 		}
 	})
 }
+
+// Raft announces a new member sooner than gossip does.
+func TestJoiningHostIsNotReportedAsDown(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{}, Config{})
+		l.pass(11 * time.Second)
+		l.addHost(Config{})
+		for range 100 {
+			time.Sleep(2 * time.Millisecond)
+			for _, p := range h[1].node().Status(t.Context()).Problems {
+				if p.Kind == health.KindNode {
+					l.fail("%s reports %+v", h[1], p)
+				}
+			}
+		}
+	})
+}

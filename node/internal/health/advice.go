@@ -14,7 +14,7 @@ const RecoverAfter = 20 * time.Second
 // them, so that no two messages disagree.
 type Situation struct {
 	Down    []string // the voters that this node counts as down
-	Unheard []string // the members that do not count as down yet, because this node has only just started
+	Unheard []string // the members that do not count as down yet, because they or this node have only just started
 	// Majority means that the other voters are a majority. An archive that votes counts unless it is known to fail.
 	Majority bool
 	MayFail  int // how many more hosts may fail

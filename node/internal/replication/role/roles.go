@@ -137,13 +137,16 @@ func (r *Roles) WithoutPrimary() time.Duration {
 // gossipTime is how long gossip may take to discover the live members, or to spread a change.
 const gossipTime = 10 * time.Second
 
-// Unheard returns the names of the members of which this node knows nothing yet, because it has only just started or joined.
+// Unheard returns the names of the members of which this node knows nothing yet, because it has only just started, or
+// either node has only just joined.
 func (r *Roles) Unheard() (names []string) {
-	joined := r.Cluster.State().Nodes[r.Cluster.Self()].Joined
-	if time.Since(r.started) > gossipTime && time.Since(joined).Abs() > gossipTime {
-		return nil
-	}
-	for _, m := range r.Cluster.State().Members() {
+	recent := func(t time.Time) bool { return time.Since(t).Abs() <= gossipTime }
+	s := r.Cluster.State()
+	starting := recent(r.started) || recent(s.Nodes[r.Cluster.Self()].Joined)
+	for _, m := range s.Members() {
+		if !starting && !recent(m.Joined) {
+			continue
+		}
 		if _, heard := r.Cluster.Gossip(m.ID); !heard && !r.Cluster.Alive(m.ID) {
 			names = append(names, m.Name)
 		}
