@@ -125,16 +125,18 @@ func TestStopWithoutSuccessorArchives(t *testing.T) {
 			dbtest.Must(t, n.stop())
 		},
 		"the successor loses its vote during the handover": func(t *testing.T, n *testNode) {
-			n.stepDown = func(context.Context) error {
+			n.stepDown = func(ctx context.Context) error {
 				n.voters.Store(&[]string{"n1"})
-				return nil
+				_, err := n.Known("app").Flush(ctx)
+				return err
 			}
 			dbtest.Must(t, n.stop())
 			n.wantArchived()
 		},
 		"a sole voter": func(t *testing.T, n *testNode) {
 			n.voters.Store(&[]string{"n1"})
-			dbtest.Must(t, n.stop())
+			_, err := n.Known("app").Flush(t.Context())
+			dbtest.Must(t, errors.Join(err, n.stop()))
 			n.wantArchived()
 			n.wantWrite("app", accepted)
 		},
