@@ -191,14 +191,11 @@ func TestUnreachableAddressesAreReported(t *testing.T) {
 	})
 }
 
-// A rolling upgrade replaces the public addresses only if they do not work. LSNODE_RELEASED_BIN names a binary of a
-// release that advertises them, which saves compiling it.
+// A rolling upgrade replaces the public addresses only if they do not work. It starts from the last release that
+// advertises them.
 func TestUpgradeKeepsOnlyWorkingAddresses(t *testing.T) {
 	t.Parallel()
-	older := os.Getenv("LSNODE_RELEASED_BIN")
-	if older == "" {
-		older = fromCommit(t, "7c9b20a9")[oldVersion]
-	}
+	older := fromCommit(t, "7c9b20a9")[oldVersion]
 	for name, after := range map[string]networkLayout{"closed": privateLayout, "open": {host: publicNetwork, address: "10.88.0.#"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
