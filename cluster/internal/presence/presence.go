@@ -10,8 +10,8 @@
 //   - Its current process was asked in the election, and the node was present in the preceding term. Without the second
 //     condition, a primary that restarts and dies again would lose its earlier commits.
 //
-// A witness has sustained an epoch if it has granted more than a few leases for it, or cannot know because it has
-// restarted since. A successor that dies at its promotion therefore blocks no election.
+// A witness has sustained an epoch if it has granted more than a few leases for it and later ones, or cannot know because
+// it has restarted since. A successor that dies at its promotion therefore blocks no election.
 //
 // No synced commit depends on these rules.
 package presence
@@ -32,10 +32,10 @@ type Record struct {
 	Node string // this node's ID
 
 	mu        sync.Mutex
-	present   uint64 // the newest epoch in which this process was present; guarded by mu
-	sustained uint64 // valid once asked is set; guarded by mu
-	asked     bool   // guarded by mu
-	grants    int    // for epochs after sustained; guarded by mu
+	present   uint64   // the newest epoch in which this process was present; guarded by mu
+	sustained uint64   // valid once asked is set; guarded by mu
+	asked     bool     // guarded by mu
+	grants    []uint64 // the epochs of the last BriefGrants grants, oldest first; guarded by mu
 }
 
 // Asked records that the candidate of an epoch, which continues the given timeline, has asked for this node's positions.
@@ -48,7 +48,7 @@ func (r *Record) Asked(epoch uint64, timeline state.Line) {
 		r.present = max(r.present, epoch)
 	}
 	if !r.asked { // an earlier process may have sustained any term so far
-		r.asked, r.sustained, r.grants = true, max(r.sustained, timeline.Newest()), 0
+		r.asked, r.sustained = true, max(r.sustained, timeline.Newest())
 	}
 }
 
@@ -59,11 +59,10 @@ func (r *Record) Granted(epoch uint64, promoted bool) {
 	if promoted {
 		r.present = max(r.present, epoch)
 	}
-	if epoch > r.sustained {
-		r.grants++
-	}
-	if r.grants > BriefGrants {
-		r.sustained, r.grants = epoch, 0
+	r.grants = append(r.grants, epoch)
+	if len(r.grants) > BriefGrants {
+		r.sustained = max(r.sustained, r.grants[0])
+		r.grants = slices.Delete(r.grants, 0, 1)
 	}
 }
 

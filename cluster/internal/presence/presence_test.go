@@ -52,8 +52,28 @@ func TestBriefTermsAddUp(t *testing.T) {
 		}
 		witness.Granted(2+epoch, false)
 	}
-	if got := witness.Sustained(); got != 2+BriefGrants {
-		t.Errorf("epoch %d is sustained", got)
+	if got := witness.Sustained(); got != 2 {
+		t.Errorf("epoch %d is sustained, want 2", got)
+	}
+}
+
+func TestEarlierGrantsDoNotSustainASuccessor(t *testing.T) {
+	for earlier := 1; earlier <= 2*BriefGrants; earlier++ {
+		var witness Record
+		witness.Asked(2, timeline("a"))
+		for range earlier {
+			witness.Granted(2, true)
+		}
+		for range BriefGrants {
+			witness.Granted(3, false)
+		}
+		if got := witness.Sustained(); got != 2 {
+			t.Errorf("after %d earlier grants, epoch %d is sustained, want 2", earlier, got)
+		}
+		witness.Granted(3, true)
+		if got := witness.Sustained(); got != 3 {
+			t.Errorf("after %d earlier grants, epoch %d is sustained, want 3", earlier, got)
+		}
 	}
 }
 
