@@ -25,7 +25,7 @@ var errPaused = errors.New("failover is paused, so there is no primary until thi
 func (s shutdown) giveUpRole(ctx context.Context) error {
 	h := s.Coordinator
 	if h.Cluster.Role() != cluster.RolePrimary {
-		return nil
+		return h.missedUpload()
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -35,7 +35,7 @@ func (s shutdown) giveUpRole(ctx context.Context) error {
 	}()
 	r, err := h.Role.Serving(ctx)
 	if err != nil {
-		return nil // the term has ended
+		return h.missedUpload() // the term has ended
 	}
 	r.Phase.Lock()
 	r.Phase.Depart()

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
@@ -228,10 +229,19 @@ func (n *testNode) beginWrite(name string) (commit func()) {
 	return func() { shell.Run("COMMIT;") }
 }
 
+// wantArchived checks that a restore of each database has as many rows as its file.
 func (n *testNode) wantArchived() {
 	n.t.Helper()
-	if names := n.h.Archives().Unarchived(n.term); names != nil {
-		n.t.Errorf("the archive lacks commits of %v", names)
+	const count = "SELECT count(*) FROM t"
+	for _, d := range n.All() {
+		plan, err := restore.NewSource(n.bucket, d.Name).Plan(n.t.Context(), restore.Target{})
+		dbtest.Must(n.t, err)
+		restored := filepath.Join(virtualtest.TempDir(n.t), "restored.db")
+		_, err = restore.File(n.t.Context(), n.bucket, plan, restored, restore.FileOptions{})
+		dbtest.Must(n.t, err)
+		if got, want := dbtest.TrySQLite(restored, count), dbtest.TrySQLite(d.Path, count); got != want {
+			n.t.Errorf("a restore of %s has %q rows, want %q", d.Name, got, want)
+		}
 	}
 }
 
@@ -261,7 +271,6 @@ func (n *testNode) Removal() error                   { return n.removal }
 func (n *testNode) Changed() <-chan struct{}         { return n.changed.Next() }
 func (n *testNode) Notify()                          { n.changed.Notify() }
 func (n *testNode) Role() cluster.Role               { return n.Current() }
-func (n *testNode) Session() *role.Session           { return n.term }
 func (n *testNode) Opened() bool                     { return !n.opening.Load() }
 func (n *testNode) LivePermanentPeers() []string     { return nil }
 func (n *testNode) Names() []string                  { return slices.Clone(n.State().Databases) }
@@ -277,6 +286,13 @@ func (n *testNode) Serving(context.Context) (*role.Session, error)            { 
 func (n *testNode) Adopting(context.Context, ...string) []string              { return n.adopting() }
 func (n *testNode) CheckExit(context.Context) error                           { return n.stranded }
 func (n *testNode) AwaitReceived(ctx context.Context, id string) error        { return n.SyncWith(ctx, id) }
+
+func (n *testNode) Session() *role.Session {
+	if n.term.Ctx.Err() != nil {
+		return nil
+	}
+	return n.term
+}
 
 func (n *testNode) Current() cluster.Role {
 	if n.term.Ctx.Err() != nil {

@@ -118,12 +118,8 @@ func (s shutdown) stopApplication(ctx context.Context) error {
 // awaitSoleTerm lets a sole voter that has just started become primary, so that it can archive the commits that
 // applications have made in its absence.
 func (s shutdown) awaitSoleTerm(ctx context.Context) error {
-	if !s.Cluster.SoleVoter() || s.Archives().Config.Archive == "" {
-		return nil
-	}
-	if s.Databases.Await(ctx, s.Role.Opened); errors.Is(ctx.Err(), context.DeadlineExceeded) && s.Role.Session() == nil {
-		return errors.New("archive the last commits before stopping: this node has not become primary; " +
-			"they are archived when it starts again")
+	if s.archivesAlone() {
+		s.Databases.Await(ctx, s.Role.Opened) // giveUpRole reports a missing term
 	}
 	return nil
 }

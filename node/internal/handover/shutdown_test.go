@@ -125,18 +125,16 @@ func TestStopWithoutSuccessorArchives(t *testing.T) {
 			dbtest.Must(t, n.stop())
 		},
 		"the successor loses its vote during the handover": func(t *testing.T, n *testNode) {
-			n.stepDown = func(ctx context.Context) error {
+			n.stepDown = func(context.Context) error {
 				n.voters.Store(&[]string{"n1"})
-				_, err := n.Known("app").Flush(ctx)
-				return err
+				return nil
 			}
 			dbtest.Must(t, n.stop())
 			n.wantArchived()
 		},
 		"a sole voter": func(t *testing.T, n *testNode) {
 			n.voters.Store(&[]string{"n1"})
-			_, err := n.Known("app").Flush(t.Context())
-			dbtest.Must(t, errors.Join(err, n.stop()))
+			dbtest.Must(t, n.stop())
 			n.wantArchived()
 			n.wantWrite("app", accepted)
 		},
@@ -179,6 +177,16 @@ func TestStopReportsWhatItLeavesBehind(t *testing.T) {
 			n.voters.Store(&[]string{"n1"})
 			n.bucket.Inject(store.Fault{Err: errDown})
 			wantError(t, n.stop(), "archive the last commits")
+		},
+		"the term of a sole voter ends before its upload": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.endTerm()
+			wantError(t, n.stop(), "archive the last commits")
+		},
+		"the term of a sole voter ends while it waits for the scans": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.endTerm()
+			wantError(t, n.h.archiveAsSoleVoter(t.Context(), n.term), "has lost that role")
 		},
 		"a transaction stays open": func(t *testing.T, n *testNode) {
 			n.beginWrite("app")

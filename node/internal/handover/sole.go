@@ -19,7 +19,26 @@ func (h *Coordinator) archiveAsSoleVoter(ctx context.Context, r *role.Session) e
 			return errors.Join(err, flushErr)
 		}
 	}
-	return h.Archives().FlushOnShutdown(h.deadline.transferLeft())
+	err := h.Archives().FlushOnShutdown(h.deadline.transferLeft())
+	if err == nil && r.Ctx.Err() != nil { // without a term, the flush does nothing
+		return h.missedUpload()
+	}
+	return err
+}
+
+// archivesAlone reports whether there is an archive, and no other node can take over to upload this node's commits.
+func (h *Coordinator) archivesAlone() bool {
+	return h.Cluster.SoleVoter() && h.Archives().Config.Archive != ""
+}
+
+// missedUpload returns the error of a stop that finds no term in which to upload, or nil if no upload is due. A sole
+// voter's files stay writable between its terms, so an empty backlog proves nothing.
+func (h *Coordinator) missedUpload() error {
+	if !h.archivesAlone() {
+		return nil
+	}
+	return errors.New("archive the last commits before stopping: this node has not become primary, or has lost that role; " +
+		"they are archived when it starts again")
 }
 
 func (h *Coordinator) awaitScans(ctx context.Context) error {
