@@ -66,6 +66,8 @@ type fumbleArchive struct {
 type fumbleCluster struct {
 	token     string
 	mayRewind bool // it was reset to an image, or started with --adopt-archive
+	// announced holds the archives for which an earlier process reported a rewind, but exited before its first upload.
+	announced map[*fumbleArchive]bool
 }
 
 // fumbleServer has a life of its own, because a life allows only one primary.
@@ -75,7 +77,8 @@ type fumbleServer struct {
 	cluster *fumbleCluster
 	image   diskImage
 	imageOf *fumbleCluster
-	logRead int // length of its log when it last started or rewound an archive
+	logRead int  // length of its log when it was last halted
+	changed bool // it has changed the newest commit in its archive since then
 }
 
 func newFumble(t *testing.T, r *rand.Rand) *fumble {
@@ -153,6 +156,10 @@ func (f *fumble) halt(s *fumbleServer) {
 	}
 	s.awaitExit()
 	f.audit(s)
+	if !s.changed && s.uses != nil && s.reportedRewind() {
+		s.cluster.announced[s.uses] = true
+	}
+	s.logRead, s.changed = len(s.logText()), false
 }
 
 func (f *fumble) wipe(s *fumbleServer, token string) {
@@ -160,7 +167,7 @@ func (f *fumble) wipe(s *fumbleServer, token string) {
 	f.note("wipe %s, token: %v", s, token != "")
 	dbtest.Must(f.t, os.RemoveAll(s.dir))
 	dbtest.Must(f.t, os.MkdirAll(s.cfg.DBDir, 0o755))
-	s.cluster = &fumbleCluster{token: token}
+	s.cluster = &fumbleCluster{token: token, announced: map[*fumbleArchive]bool{}}
 }
 
 func (f *fumble) start(s *fumbleServer, a *fumbleArchive, adopt bool) {
@@ -169,7 +176,7 @@ func (f *fumble) start(s *fumbleServer, a *fumbleArchive, adopt bool) {
 		a = f.archives[0]
 	}
 	f.note("%s uses %s, adopt: %v", s, a.name, adopt)
-	s.uses, s.life.archive, s.life.term, s.logRead = a, a.Memory, nil, len(s.logText())
+	s.uses, s.life.archive, s.life.term = a, a.Memory, nil
 	s.cfg.Archive, s.cfg.Adopt, s.cfg.Token = "s3://bucket/"+a.name, adopt, s.cluster.token
 	s.cluster.mayRewind = s.cluster.mayRewind || adopt
 	s.lifeHost.start()
@@ -300,7 +307,8 @@ func (f *fumble) audit(s *fumbleServer) {
 		s = f.servers[i]
 		f.note("%s has rewound %s", s, a.name)
 	}
-	a.newest, a.writers[s.cluster] = now, true
+	a.newest, a.writers[s.cluster], s.changed = now, true, true
+	delete(s.cluster.announced, a)
 }
 
 // mayHaveRewound reports whether the server is entitled to drop commits from an archive, and has reported doing so.
@@ -310,6 +318,6 @@ func (s *fumbleServer) mayHaveRewound(a *fumbleArchive) bool {
 
 func (s *fumbleServer) reportedRewind() bool {
 	log := s.logText()[s.logRead:]
-	return strings.Contains(log, "the archive is ahead of this cluster") ||
+	return s.cluster.announced[s.uses] || strings.Contains(log, "the archive is ahead of this cluster") ||
 		strings.Contains(log, "the archive has commits that this cluster lacks")
 }
