@@ -138,6 +138,21 @@ func TestStopWithoutSuccessorArchives(t *testing.T) {
 			n.wantArchived()
 			n.wantWrite("app", accepted)
 		},
+		"a sole voter is still opening a database": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.createSlowly("slow")
+			dbtest.Must(t, n.stop())
+			if !n.Opened() {
+				t.Error("the stop has not waited for the database")
+			}
+			n.wantArchived()
+		},
+		"a sole voter without an archive needs no term": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.endTerm()
+			n.h.Archives().Config.Archive = ""
+			dbtest.Must(t, n.stop())
+		},
 		"a sole voter commits after its last upload": func(t *testing.T, n *testNode) {
 			n.voters.Store(&[]string{"n1"})
 			_, err := n.Known("app").Flush(t.Context())
