@@ -45,7 +45,11 @@ func (s shutdown) giveUpRole(ctx context.Context) error {
 	cause := d.handOverToAny(ctx)
 	stopWatching()
 	if cause == cluster.ErrSoleVoter {
-		return h.archiveAsSoleVoter(ctx, r)
+		err := h.archiveAsSoleVoter(ctx, r)
+		if h.Transferred(r) && !h.Cluster.SoleVoter() { // a pending switchover has passed the upload to a successor
+			return nil
+		}
+		return err
 	}
 	if h.Cluster.SoleVoter() { // The successor has lost its vote during the handover, so this node is elected again.
 		electing, cancel := context.WithTimeout(ctx, handoverTimeout)

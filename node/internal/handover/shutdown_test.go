@@ -57,6 +57,17 @@ func TestStopHandsOver(t *testing.T) {
 			failFor(n, n.Timing().Lease/2, cluster.ErrUnreachable)
 			handsOver(t, n)
 		},
+		"when a pending switchover interrupts a sole voter's upload": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.duringLastUpload(func() {
+				n.voters.Store(&[]string{"n1", "n2"})
+				if err := n.switchOver(t.Context()); err != nil {
+					t.Error(err)
+				}
+				n.endTerm()
+			})
+			handsOver(t, n)
+		},
 		"after a long transaction": func(t *testing.T, n *testNode) {
 			failFor(n, stepDownBudget+time.Second, WritersError{errDown})
 			handsOver(t, n)
