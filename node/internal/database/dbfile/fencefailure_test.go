@@ -4,10 +4,16 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/database/guard"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 	"golang.org/x/sys/unix"
 )
@@ -122,6 +128,130 @@ func TestUnexplainedPagesStayRecordedWhenTheFenceIsLifted(t *testing.T) {
 		}
 		if _, err := d.liftFence(t.Context()); err != nil || d.replica.Record().Odd != want {
 			t.Errorf("unexplained: %t, but got %+v, %v", want, d.replica.Record(), err)
+		}
+	}
+}
+
+// newGuardClient returns the client of a guard whose process does not run.
+func newGuardClient(t *testing.T, d *Database) *guard.Client {
+	c, err := guard.Open(guard.Config{Command: []string{"none"}, Node: "a", Timing: member.TimingLAN(), Logger: d.Logger})
+	dbtest.Must(t, err)
+	return c
+}
+
+// unfenceGuarded makes the database writable as a primary does.
+func (w *loggedWAL) unfenceGuarded() {
+	c := newGuardClient(w.t, w.Database)
+	w.t.Cleanup(func() { dbtest.Must(w.t, errors.Join(w.Close(context.Background()), c.Close())) })
+	w.Guard = c
+	_, _, err := w.Unfence(w.t.Context(), func() bool { return true })
+	dbtest.Must(w.t, errors.Join(err, w.replica.ExpectWriters()))
+}
+
+func TestGuardKeepsADatabaseUntilItsFenceIsDurable(t *testing.T) {
+	for name, c := range map[string]struct {
+		happen                   func(*loggedWAL)
+		fails, guarded, lockHeld bool
+	}{
+		"marked":         {happen: func(*loggedWAL) {}},
+		"unwritable WAL": {func(w *loggedWAL) { redirect(w.t, w.File.Wal(), w.Path+"-wal") }, true, true, true},
+		"removed WAL":    {func(w *loggedWAL) { dbtest.Must(w.t, os.Remove(w.Path+"-wal")) }, false, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newLoggedWAL(t)
+			w.Quarantine.Path = t.TempDir()
+			w.unfenceGuarded()
+			c.happen(w)
+			err := w.Fence(t.Context())
+			listed := w.Guard.Databases()
+			if (err != nil) != c.fails || w.Unfenced() != c.fails || (len(listed) == 1) != c.guarded ||
+				c.guarded && listed[0].Locked != c.lockHeld {
+				t.Errorf("the guard has %+v; unfenced: %t, error: %v", listed, w.Unfenced(), err)
+			}
+		})
+	}
+}
+
+func TestDatabaseStaysGuardedAndOpenWhileATransactionBlocksTheFence(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newLoggedWAL(t)
+		w.unfenceGuarded()
+		app := dbtest.NewApplication(t, w.Path)
+		dbtest.WantOutput(t, app.Run("BEGIN IMMEDIATE;"), "")
+		err := w.fenceWithin(t.Context(), 10*time.Millisecond)
+		if listed := w.Guard.Databases(); !errors.Is(err, context.DeadlineExceeded) || len(listed) != 1 || listed[0].Locked {
+			t.Errorf("the guard has %+v, error: %v", listed, err)
+		}
+		if err := w.CloseDisplaced(t.Context()); err != nil || !w.IsOpen() {
+			t.Errorf("during the transaction: open: %t, error: %v", w.IsOpen(), err)
+		}
+		app.Run("COMMIT;")
+		if err := w.CloseDisplaced(t.Context()); err != nil || w.IsOpen() {
+			t.Errorf("after the transaction: open: %t, error: %v", w.IsOpen(), err)
+		}
+	})
+}
+
+func TestDisplacedDatabaseWithoutItsWALStaysOpenForTheLockout(t *testing.T) {
+	w := newLoggedWAL(t)
+	dbtest.Must(t, os.Remove(w.Path+"-wal"))
+	if err := w.CloseDisplaced(t.Context()); err != nil || !w.IsOpen() {
+		t.Errorf("open: %t, error: %v", w.IsOpen(), err)
+	}
+}
+
+func TestShutdownFencesTheFileOrReportsThatItIsWritable(t *testing.T) {
+	w := newLoggedWAL(t)
+	dbtest.Must(t, w.CloseFenced(t.Context()))
+	if out := dbtest.TrySQLite(w.Path, "INSERT INTO t VALUES(4)"); !strings.Contains(out, "readonly") {
+		t.Errorf("a write returned %q", out)
+	}
+	dbtest.Must(t, os.Truncate(w.Path, 0))
+	if err := w.CloseFenced(t.Context()); !errors.Is(err, sqlitedb.ErrEmptied) {
+		t.Errorf("with an empty file: got %v", err)
+	}
+}
+
+func TestFenceStaysIfTheGuardCannotBeNotified(t *testing.T) {
+	d := openEmptyTable(t)
+	dbtest.Must(t, d.fenceOpenFile(t.Context()))
+	d.Guard = newGuardClient(t, d)
+	dbtest.Must(t, d.Guard.Close())
+	if _, lifted, err := d.Unfence(t.Context(), func() bool { return true }); lifted || err == nil || !d.replica.Fenced() {
+		t.Errorf("lifted: %t, error: %v", lifted, err)
+	}
+}
+
+func TestUnfenceForgetsTheLastSwitchover(t *testing.T) {
+	d := openEmptyTable(t)
+	dbtest.Must(t, d.fenceOpenFile(t.Context()))
+	d.handover.Store(new(handoverRecord))
+	_, _, err := d.Unfence(t.Context(), func() bool { return true })
+	if err != nil || d.handover.Load() != nil || d.ClosedAt.Load() == 0 {
+		t.Errorf("switchover %+v, closed at %d, error: %v", d.handover.Load(), d.ClosedAt.Load(), err)
+	}
+}
+
+func TestFenceRejectsAForeignFileButNotAMissingOne(t *testing.T) {
+	d := openEmptyTable(t)
+	dbtest.Must(t, errors.Join(d.Close(t.Context()), os.RemoveAll(d.Dir)))
+	dbtest.SQLite(t, d.Path, "INSERT INTO t VALUES(1)")
+	if err := d.Fence(t.Context()); !errors.Is(err, ErrForeign) {
+		t.Errorf("got %v", err)
+	}
+	dbtest.Must(t, errors.Join(os.Remove(d.Path), d.Fence(t.Context())))
+}
+
+func TestShutdownStopsWritersOfRemovedFiles(t *testing.T) {
+	for _, suffix := range []string{"", "-wal"} {
+		w := newLoggedWAL(t)
+		w.Quarantine.Path = t.TempDir()
+		app := dbtest.NewApplication(t, w.Path)
+		app.Insert(4)
+		dbtest.Must(t, os.Remove(w.Path+suffix))
+		dbtest.Must(t, w.closeNow(t.Context(), w.observeFence(reconcile.Shutdown)))
+		if app.Run("INSERT INTO t VALUES(5);") == "" {
+			t.Errorf("a commit succeeded without app.db%s", suffix)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package dbfile
 
 import (
+	"context"
 	"errors"
 	"os"
 	"testing"
@@ -122,4 +123,19 @@ func TestLoggedCommitIsRecognizedByItsPlaceAndPages(t *testing.T) {
 			t.Errorf("%s: got %t", name, got)
 		}
 	}
+}
+
+func TestLostTailIsNotRestoredWithoutTheWriteLock(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newLoggedWAL(t)
+		w.crash(2)
+		dbtest.WantOutput(t, dbtest.NewApplication(t, w.Path).Run("BEGIN IMMEDIATE;"), "")
+		ctx, cancel := context.WithCancel(t.Context())
+		whileBlocked(func() {
+			if lost, err := w.restoreLostTail(ctx, w.last); !lost || !errors.Is(err, context.Canceled) {
+				t.Errorf("lost: %t, error: %v", lost, err)
+			}
+		}, cancel)
+		dbtest.WantRows(t, w.Path, "1")
+	})
 }
