@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"bytes"
 	"errors"
 	"log/slog"
 	"os"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 func TestResealKeepsCommitsWithoutChecksums(t *testing.T) {
@@ -67,4 +69,26 @@ func TestGuardResealsWhenASoleVoterDies(t *testing.T) {
 	s.signal(syscall.SIGKILL)
 	testenv.Eventually(t, "the guard exits", func() bool { return len(s.guards()) == 0 })
 	dbtest.WantRows(t, s.path, "1 2 3")
+}
+
+// New checksums would turn the frames of another WAL into valid commits.
+func TestResealLeavesAWALThatDiffersFromItsIndex(t *testing.T) {
+	path := newDatabase(t)
+	app := dbtest.NewApplication(t, path)
+	app.Insert(1, 2, 3)
+	app.Kill()
+	dbtest.Unseal(t, path, 2)
+	wal, err := os.ReadFile(path + "-wal")
+	dbtest.Must(t, err)
+	wal[sqlitefile.FrameOffset(1, 4096)+8]++ // the salt
+	marker := filepath.Join(t.TempDir(), UnsealedFile)
+	dbtest.Must(t, errors.Join(os.WriteFile(path+"-wal", wal, 0o600), os.WriteFile(marker, nil, 0o600)))
+	if err := reseal(path, marker); !errors.Is(err, sqlitefile.ErrWALDiffers) {
+		t.Errorf("got %v", err)
+	}
+	if now, err := os.ReadFile(path + "-wal"); err != nil || !bytes.Equal(now, wal) {
+		t.Errorf("the WAL has changed (%v)", err)
+	}
+	_, err = os.Stat(marker)
+	dbtest.Must(t, err)
 }
