@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 	"golang.org/x/sys/unix"
 )
@@ -26,6 +27,36 @@ func TestWALShrinksOnlyAfterTheDatabaseIsFsynced(t *testing.T) {
 				return unix.EIO // the error is only logged
 			}
 			return nil
+		}
+	}, "db")
+}
+
+// A commit does not cancel the shrinking of a very large file, so the background fsync does not cover that commit.
+func TestForcedShrinkFsyncsCommitsSinceItsPreparation(t *testing.T) {
+	const inflated = 9 << 20
+	durabletest.CheckFsyncs(t, func(dir string) func() error {
+		path := filepath.Join(dir, "db")
+		if err := os.Rename(newDatabase(t), path); err != nil {
+			t.Fatal(err)
+		}
+		w := newFixture(t, path)
+		w.newCapture(func(c *capture.Config) { c.ForceFrames = 1000 })
+		w.stop = w.c.Close
+		_, err := w.c.Rebase(t.Context())
+		w.must(err)
+		w.c.PrepareShrink()
+		run, _ := openShell(t, path)
+		run("pragma synchronous=off; insert into log default values;")
+		_, err = capture.Step(w.c, t.Context())
+		w.must(err)
+		run("pragma wal_checkpoint;")
+		w.must(w.db.Wal().Truncate(inflated))
+		return func() error {
+			err := w.c.FinishShrink(t.Context())
+			if size, _ := w.db.WALBytes(); err != nil && size != inflated {
+				t.Errorf("the WAL shrank to %d bytes despite the error %v", size, err)
+			}
+			return err
 		}
 	}, "db")
 }
