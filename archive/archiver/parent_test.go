@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -30,5 +31,31 @@ func TestGapAtStartOfTermKeepsEarlierRestorePoints(t *testing.T) {
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 		w.wantRestored(restore.Target{Time: then}, before)
 		w.wantRestored(restore.Target{TXID: before + 1}, before+1)
+	})
+}
+
+func TestSearchForTheParentReportsAbandonedCommits(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, d := w.idleArchiver() // epoch 2 ends with transaction 2
+		for name, c := range map[string]struct {
+			epoch    walstream.Epoch
+			start    walstream.TXID
+			statErr  error
+			reported walstream.Epoch
+		}{
+			"archive is ahead":       {3, 1, nil, 2},
+			"own epoch":              {2, 1, nil, 0},
+			"reset lost nothing":     {200, 2, nil, 0},
+			"segment cannot be read": {200, 2, errTest, 0},
+		} {
+			var reported walstream.Epoch
+			a.cfg.Epoch, a.cfg.OnAbandoned = c.epoch, func(_ string, e walstream.Epoch) { reported = e }
+			a.cfg.Start = func(string) walstream.Position { return walstream.Position{TXID: c.start} }
+			w.store.Inject(store.Fault{Kind: store.KindHead, Err: c.statErr})
+			_, err := a.findEndInFolder(w.t.Context(), w.store, d, 2, Report{})
+			if reported != c.reported || !errors.Is(err, c.statErr) {
+				w.t.Errorf("%s: reported epoch %d, error: %v", name, reported, err)
+			}
+		}
 	})
 }
