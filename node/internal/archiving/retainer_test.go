@@ -2,9 +2,11 @@ package archiving
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
@@ -121,6 +123,92 @@ func TestNothingExpiresUntilTheRetentionIsKnown(t *testing.T) {
 			n.wantExpiry(settled, 2*time.Minute)
 			n.recordRetention(9*day, "n")
 			n.wantExpiry(2*time.Minute, 9*day)
+		},
+	}, testURL)
+}
+
+// newRetainer begins a term whose retainer runs only when the test calls it.
+func (n *testNode) newRetainer(members ...settings.Member) *retainer {
+	n.members = members
+	dbtest.Must(n.t, n.lead().claim())
+	r := &retainer{dest: n.dest(), term: n.session, archiver: n.session.Archiver.At(0)}
+	n.dest().retainer.Store(r)
+	return r
+}
+
+func TestRetainerNeverExpiresHistoryEarly(t *testing.T) {
+	oneLevel := archiver.Policy{Compaction: []time.Duration{time.Hour}}
+	cases(t, map[string]func(*testing.T, *testNode){
+		"a shorter retention restarts the grace period": func(t *testing.T, n *testNode) {
+			wantAge := func(want time.Duration) {
+				t.Helper()
+				if got := time.Since(n.archiverNode().RetentionSince()); got != want {
+					t.Errorf("the grace period began %s ago, want %s", got, want)
+				}
+			}
+			wantAge(0)
+			r := n.newRetainer(asks("n", 9*day))
+			wantAge(0)
+			dbtest.Must(t, r.load(n.ctx))
+			time.Sleep(time.Hour)
+			r.decide()
+			wantAge(time.Hour)
+			n.members[0] = asks("n", 2*day)
+			r.decide()
+			wantAge(0)
+		},
+		"a longer retention applies and is recorded despite rejected intervals": func(t *testing.T, n *testNode) {
+			r := n.newRetainer(asks("n", 2*day))
+			dbtest.Must(t, errors.Join(r.load(n.ctx), r.save(n.ctx)))
+			n.a.SetPolicy(oneLevel)
+			n.members[0] = asks("n", 90*day)
+			r.decide()
+			n.wantExpiry(0, 90*day)
+			dbtest.Must(t, r.save(n.ctx))
+			if got, _, err := retention.Read(n.ctx, n.store()); err != nil || got.Periods.Retention() != 90*day {
+				t.Errorf("the record is %+v, %v", got, err)
+			}
+		},
+		"the archiver has accepted no policy": func(t *testing.T, n *testNode) {
+			r := n.newRetainer(asks("n", 90*day))
+			n.a.SetPolicy(oneLevel)
+			dbtest.Must(t, r.load(n.ctx))
+			n.wantExpiry(0, 0)
+		},
+		"a late write of a shorter retention": func(t *testing.T, n *testNode) {
+			n.recordRetention(90*day, "n")
+			r := n.newRetainer(asks("n", 0))
+			dbtest.Must(t, r.load(n.ctx))
+			n.recordRetention(2*day, "n")
+			dbtest.Must(t, r.load(n.ctx))
+			n.wantExpiry(0, 90*day)
+		},
+		"no record is written before the first decision": func(t *testing.T, n *testNode) {
+			r := n.newRetainer(settings.Member{ID: "m", Name: "m", Promotable: true})
+			dbtest.Must(t, errors.Join(r.load(n.ctx), r.save(n.ctx)))
+			if _, version, err := retention.Read(n.ctx, n.store()); version != "" || err != nil {
+				t.Errorf("the record has version %q, %v", version, err)
+			}
+		},
+		"a damaged record is replaced only with a hold": func(t *testing.T, n *testNode) {
+			r := n.newRetainer(asks("n", 0))
+			archivetest.Build(t, n.store(), "app", "epoch 1\nsnapshot 1")
+			n.recordRetention(90*day, "n")
+			n.store().Corrupt(layout.RetentionKey, []byte("damaged"))
+			n.store().Inject(store.Fault{Kind: store.KindList, Err: errOutage, Times: 1})
+			wantError(t, r.load(n.ctx), errOutage.Error())
+			dbtest.Must(t, errors.Join(r.load(n.ctx), r.save(n.ctx)))
+			if got, _, err := retention.Read(n.ctx, n.store()); err != nil || got.Hold != 5 {
+				t.Errorf("the record is %+v, %v", got, err)
+			}
+		},
+		"the owner cannot be checked": func(t *testing.T, n *testNode) {
+			r := n.newRetainer(asks("n", 2*day))
+			dbtest.Must(t, r.load(n.ctx))
+			time.Sleep(2 * ownershipTTL)
+			n.store().Inject(store.Fault{Key: layout.ClusterKey, Err: errOutage})
+			wantError(t, r.load(n.ctx), errOutage.Error())
+			wantError(t, r.save(n.ctx), errOutage.Error())
 		},
 	}, testURL)
 }

@@ -52,6 +52,9 @@ func TestDecide(t *testing.T) {
 		"recovered, and a replica asks":     {"- r1 = 30 old"},
 		"recovered, until it is set":        {"- = 30 old", "- - = 30 old", "90 ? = 90 old", "90 - = 90 old", "90 90 = 90", "- - = 90"},
 		"recovered with an explicit period": {"7 = 7"},
+		"recovered, and a member is new":    {"7 ? = 0 held old", "7 7 = 7"},
+		"recovered, and none can lead":      {"r- = 30 old"},
+		"the default applies only at first": {"7 = 7", "- = 7"},
 	} {
 		var r Record
 		if strings.HasPrefix(name, "recovered") {
@@ -130,5 +133,68 @@ func TestRecordIsReadBackOrRejected(t *testing.T) {
 		if _, _, err := Read(t.Context(), st); !errors.Is(err, wantErr) {
 			t.Errorf("%q: %v", damaged, err)
 		}
+	}
+}
+
+// A record that differs is written, and one that shortens restarts the grace period.
+func TestChangesOfARecordAreDetected(t *testing.T) {
+	was := Record{Periods: Periods{9 * day, day}, Hold: 5}
+	for name, c := range map[string]struct {
+		change   func(*Record)
+		shortens bool
+	}{
+		"longer retention":  {func(r *Record) { r.Periods[0]++ }, false},
+		"shorter retention": {func(r *Record) { r.Periods[0]-- }, true},
+		"shorter detail":    {func(r *Record) { r.Periods[1]-- }, true},
+		"hold lifted":       {func(r *Record) { r.Hold = 0 }, true},
+		"overruled":         {func(r *Record) { r.Overruled[0] = day }, false},
+		"since":             {func(r *Record) { r.Since = time.Unix(1, 0) }, false},
+		"new member":        {func(r *Record) { r.Members = map[string]Periods{"1": {}} }, false},
+	} {
+		r := was
+		if c.change(&r); r.Equal(was) || r.Shortens(was) != c.shortens {
+			t.Errorf("%s: equal: %t, shortens: %t", name, r.Equal(was), r.Shortens(was))
+		}
+	}
+}
+
+// An unreadable record is replaced, so an outage must not look like one.
+func TestReadTellsAnUnreadableRecordFromAnOutage(t *testing.T) {
+	st, outage := store.NewMemory(nil), errors.New("the store is down")
+	for fault, want := range map[error]error{
+		store.ErrNotFound: nil, store.ErrSealed: ErrUnreadable, store.ErrDamaged: ErrUnreadable, outage: outage,
+	} {
+		st.Inject(store.Fault{Err: fault})
+		if _, _, err := Read(t.Context(), st); !errors.Is(err, want) {
+			t.Errorf("%v: got %v, want %v", fault, err, want)
+		}
+	}
+}
+
+func TestInvalidRecordWithAValidChecksumIsRejected(t *testing.T) {
+	for record, want := range map[string]error{
+		`{"periods":{"retention":"1h","detail":[]}}`:            nil,
+		`{"periods":{"retention":"1h","detail":[]},"hold":"x"}`: ErrUnreadable,
+		`{"periods":{"detail":[]}}`:                             ErrUnreadable,
+	} {
+		text := fmt.Appendf(nil, `{"version":1,"record":%s,"crc32c":%d}`, record, checksum([]byte(record)))
+		if _, err := decode(text); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", record, err, want)
+		}
+	}
+}
+
+func TestWriteDoesNotReplaceARecordThatItHasNotRead(t *testing.T) {
+	st := store.NewMemory(nil)
+	for i, asks := range []string{"365", "7"} {
+		if _, err := Write(t.Context(), st, Decide(Record{}, members(asks), Periods{}).Record, ""); (err == nil) != (i == 0) {
+			t.Errorf("write %d: got %v", i+1, err)
+		}
+	}
+}
+
+func TestZeroDetailPeriodIsUnlimited(t *testing.T) {
+	if got := PeriodsOf(day, []time.Duration{0})[1]; got != unlimited {
+		t.Errorf("got %v", got)
 	}
 }
