@@ -297,7 +297,9 @@ func (r *recovery) indexRecord(seg *segment, f frame, record *walstream.Record) 
 		// gives the database's position.
 		p = format.Partial{Parts: uint32(record.Part)}
 	case !known || int(p.Parts) != record.Part:
-		delete(r.partial, name)
+		if record.Last { // until then, the entry keeps later records from counting as the case above
+			delete(r.partial, name)
+		}
 		return nil
 	}
 	if p.Parts++; !record.Last {

@@ -136,10 +136,10 @@ func TestTransactionThatLacksARecordIsNotRecovered(t *testing.T) {
 	m := newMemLog(t, func(o *Options) { o.SegmentSize = 8 << 20 })
 	want := fill(t, m.Log, m.rnd, "a", 1)
 	from, size := int(m.tailLocked().end), 0
-	m.must(errors.Join(m.Append(txn(m.rnd, "a", m.Last("a"), 600), nil), m.Sync(t.Context())))
+	m.must(errors.Join(m.Append(txn(m.rnd, "a", m.Last("a"), 2200), nil), m.Sync(t.Context())))
 	image := m.syncedImage()
 	f := image.files[segmentName(1)]
-	for range 2 { // finds the second of three records
+	for range 2 { // finds the second record, which several more follow
 		from += size
 		var err error
 		size, err = walstream.RecordSize(f.data[from:])
