@@ -229,9 +229,12 @@ func (n *testNode) beginWrite(name string) (commit func()) {
 	return func() { shell.Run("COMMIT;") }
 }
 
-// wantArchived checks that a restore of each database has as many rows as its file.
+// wantArchived checks that no upload is pending, and that a restore of each database has as many rows as its file.
 func (n *testNode) wantArchived() {
 	n.t.Helper()
+	if names := n.h.Archives().Unarchived(n.term); names != nil {
+		n.t.Errorf("the archive lacks commits of %v", names)
+	}
 	const count = "SELECT count(*) FROM t"
 	for _, d := range n.All() {
 		plan, err := restore.NewSource(n.bucket, d.Name).Plan(n.t.Context(), restore.Target{})
@@ -239,7 +242,7 @@ func (n *testNode) wantArchived() {
 		restored := filepath.Join(virtualtest.TempDir(n.t), "restored.db")
 		_, err = restore.File(n.t.Context(), n.bucket, plan, restored, restore.FileOptions{})
 		dbtest.Must(n.t, err)
-		if got, want := dbtest.TrySQLite(restored, count), dbtest.TrySQLite(d.Path, count); got != want {
+		if got, want := dbtest.SQLite(n.t, restored, count), dbtest.SQLite(n.t, d.Path, count); got != want {
 			n.t.Errorf("a restore of %s has %q rows, want %q", d.Name, got, want)
 		}
 	}

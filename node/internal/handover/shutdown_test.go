@@ -214,6 +214,17 @@ func TestStopReportsWhatItLeavesBehind(t *testing.T) {
 			n.endTerm()
 			wantError(t, n.h.archiveAsSoleVoter(t.Context(), n.term), "has lost that role")
 		},
+		"a switchover interrupts a sole voter's upload, but elects no successor": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.duringLastUpload(func() {
+				n.voters.Store(&[]string{"n1", "n2"})
+				if err := n.h.Handover(t.Context(), "n2"); err != nil {
+					t.Error(err)
+				}
+				n.endTerm()
+			})
+			wantError(t, n.stop(), "app are not archived")
+		},
 		"a transaction stays open": func(t *testing.T, n *testNode) {
 			n.beginWrite("app")
 			wantError(t, n.stop(), "cannot confirm", "transaction on app was open", "fence database app")
