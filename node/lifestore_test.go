@@ -220,6 +220,15 @@ func TestUploadOutweighsAWriteTestThatTimesOut(t *testing.T) {
 	})
 }
 
+// checkSuccessor waits until the first host has a successor, and checks which host that is.
+func (l *life) checkSuccessor(want *lifeHost) {
+	l.t.Helper()
+	l.await("a successor", func() bool { return l.primary != nil && l.primary != l.hosts[0] })
+	if l.primary != want {
+		l.fail("%s is primary, want %s", l.primary, want)
+	}
+}
+
 func TestArchivingDoesNotElectAHostWithoutTheProxy(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		l := newSlipLife(t, 1)
@@ -230,10 +239,7 @@ func TestArchivingDoesNotElectAHostWithoutTheProxy(t *testing.T) {
 		l.settle()
 		l.awaitAll("n3 cannot archive", func(st api.Status) bool { return st.Settings != nil && len(st.Settings.CannotArchive) == 1 })
 		l.hosts[0].crash(true)
-		l.await("a successor", func() bool { return l.primary != nil && l.primary != l.hosts[0] })
-		if l.primary != preferred {
-			l.fail("%s is primary, want %s", l.primary, preferred)
-		}
+		l.checkSuccessor(preferred)
 	})
 }
 
@@ -255,10 +261,7 @@ func TestArchivingDoesNotElectAHostWhoseApplicationIsDown(t *testing.T) {
 		l.awaitAll("n3 cannot archive", func(st api.Status) bool { return st.Settings != nil && len(st.Settings.CannotArchive) == 1 })
 		l.pass(8 * time.Second) // until n3 has the result of n2's check
 		l.hosts[0].crash(true)
-		l.await("a successor", func() bool { return l.primary != nil && l.primary != l.hosts[0] })
-		if l.primary != preferred {
-			l.fail("%s is primary, want %s", l.primary, preferred)
-		}
+		l.checkSuccessor(preferred)
 	})
 }
 
@@ -274,10 +277,7 @@ func TestSwitchoverPrefersTheProxyToTheArchive(t *testing.T) {
 		l.settle()
 		l.pass(5 * time.Second) // until the primary has the new report
 		l.hosts[0].terminate()
-		l.await("a successor", func() bool { return l.primary != nil && l.primary != l.hosts[0] })
-		if l.primary != preferred {
-			l.fail("%s is primary, want %s", l.primary, preferred)
-		}
+		l.checkSuccessor(preferred)
 	})
 }
 
@@ -316,10 +316,7 @@ func TestCrashElectsAHostThatCanArchive(t *testing.T) {
 		l.settle()
 		l.awaitAll("n3 cannot archive", func(st api.Status) bool { return st.Settings != nil && len(st.Settings.CannotArchive) == 1 })
 		l.hosts[0].crash(true)
-		l.await("a successor", func() bool { return l.primary != nil && l.primary != l.hosts[0] })
-		if l.primary != able {
-			l.fail("%s is primary, want %s", l.primary, able)
-		}
+		l.checkSuccessor(able)
 	})
 }
 
@@ -333,9 +330,6 @@ func TestCrashDoesNotPreferAHostWithArchiveOff(t *testing.T) {
 		l.settle()
 		l.awaitAll("n3 cannot archive", func(st api.Status) bool { return st.Settings != nil && len(st.Settings.CannotArchive) == 1 })
 		l.hosts[0].crash(true)
-		l.await("a successor", func() bool { return l.primary != nil && l.primary != l.hosts[0] })
-		if l.primary != preferred {
-			l.fail("%s is primary, want %s", l.primary, preferred)
-		}
+		l.checkSuccessor(preferred)
 	})
 }
