@@ -87,3 +87,34 @@ func (l *life) restartSoleVoterAfterPowerFailure(sole *lifeHost) {
 	before := l.databases[0].last()
 	l.await("a commit after the power failure", func() bool { return l.databases[0].last() != before })
 }
+
+// Only the WAL proves that a commit that the log lacks belongs to the database, so it must outlast the wait for a quorum.
+func TestReelectedPrimaryKeepsUnloggedCommitAfterALongWait(t *testing.T) {
+	t.Parallel()
+	for name, meanwhile := range map[string]func(*lifeHost){
+		"running":   func(*lifeHost) {},
+		"restarted": func(h *lifeHost) { h.terminate(); h.start() },
+		"crashed":   func(h *lifeHost) { h.crash(true); h.start() },
+	} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			l, h := startLife(t, Config{NoPromote: true}, Config{NoPromote: true})
+			app := l.databases[0]
+			h[1].crash(true)
+			h[2].crash(true)
+			if !l.use(app, h[0]) {
+				l.fail("%s rejects a write within its lease", h[0])
+			}
+			unlogged := app.last()
+			h[0].crash(true)
+			h[0].start()
+			l.pass(5 * time.Second) // until the idle checkpoint has run
+			meanwhile(h[0])
+			l.pass(5 * time.Second)
+			l.repair()
+			if !app.last().includes(unlogged) {
+				l.fail("the history lacks commit %d", unlogged.id)
+			}
+			l.audit()
+		})
+	}
+}

@@ -179,6 +179,10 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 	if err != nil {
 		return false, err
 	}
+	if r.mustRetainWAL() {
+		r.noteCheckpoint(time.Since(start), false, false)
+		return false, r.files.SyncMain()
+	}
 	restarted, pause := false, idle || r.walFrames() >= 4*r.c.CheckpointFrames
 	// The WAL can restart only when all its frames are in the database file. If the checkpoint above left many
 	// frames uncopied, a long-running reader is probably in the way, so do not try.
@@ -191,6 +195,19 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 		return blocked, err
 	}
 	return blocked, r.recordPosition(ctx, false)
+}
+
+// mustRetainWAL reports whether the WAL may hold commits by applications that the caller has yet to compare with its log.
+// Only the WAL proves that those commits continue the log, so it must not restart. The exception is a WAL that a restart
+// would truncate, because a full disk may need that space.
+func (r *Replica) mustRetainWAL() bool {
+	if !r.Record().Open || !r.Applied().IsZero() {
+		return false
+	}
+	r.apply.Lock()
+	defer r.apply.Unlock()
+	wal, err := r.files.Wal.Stat()
+	return err == nil && wal.Size() <= r.walSizeLimit()
 }
 
 // needsFullVerify reports whether the replica has a known position that cannot be trusted until every page has

@@ -49,7 +49,8 @@
 //
 // The state file also records that the database was unfenced, and Start reports this. Applications may then
 // have written to the file, so the saved position no longer describes it. The caller must consult its own
-// transaction log, in which it captured those commits.
+// transaction log, in which it captured those commits. Until it has called [Replica.Settle] or [Replica.Forget], Run
+// restarts the WAL only to truncate it.
 //
 // The state file applies only to the file that it was written for. A replica that was replaced by another file
 // starts without a position.

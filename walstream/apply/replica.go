@@ -13,6 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -168,7 +169,7 @@ type Replica struct {
 	c     Config
 	files sqlitefile.Files
 	start Start
-	kick  chan struct{} // wakes Run after an Apply or Fence
+	kick  chan struct{} // wakes Run after an Apply, Fence, Settle or Forget
 
 	// fenced is true while the Replica keeps applications from writing by holding SQLite's write lock. It is
 	// atomic so that the Fenced method never blocks.
@@ -325,6 +326,7 @@ func (r *Replica) Settle(pos walstream.Position) {
 	r.c.Table.Begin(r.c.Table.PageCount(), nil).Commit(pos)
 	r.apply.doubt = DoubtNothing
 	r.setApplied(pos)
+	nudge.Send(r.kick) // Run may have retained the WAL until now
 }
 
 func (r *Replica) setApplied(pos walstream.Position) {
