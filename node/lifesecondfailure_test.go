@@ -27,9 +27,13 @@ func TestPrimaryWithoutLeaseDeniesNoCommit(t *testing.T) {
 			t.Fatalf("with a lease: %+v, %v", latest, err)
 		}
 		expired := promise.NewKeeper(1, h[0].id, lease.LevelLAN.Timing(), slog.New(slog.DiscardHandler), nil).Lease()
-		roles.SetLease(&expired)
+		endTerm := roles.SetLease(&expired)
 		if latest, err := roles.HandleLatest(t.Context(), "", "app"); !errors.Is(err, api.ErrNotPrimary) {
 			t.Errorf("without a lease: %+v, %v", latest, err)
+		}
+		endTerm() // package cluster changes the role only afterward
+		if latest, err := roles.HandleLatest(t.Context(), "", "app"); !errors.Is(err, api.ErrNotPrimary) {
+			t.Errorf("after the term: %+v, %v", latest, err)
 		}
 	})
 }

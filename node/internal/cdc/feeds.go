@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/internal/vtime"
@@ -208,7 +207,7 @@ func (f feedSource) Fate(at walstream.Position, asked time.Time) fate.Fate {
 	n := f.feeds
 	view := fate.View{Database: f.name}
 	if d := n.Databases.Known(f.name); d != nil {
-		view.Current = d.Progress.CurrentSince(asked) || d.Progress.State() == api.StatePrimary && n.Current() == cluster.RolePrimary
+		view.Current = d.Progress.CurrentSince(asked) || d.Progress.State() == api.StatePrimary && n.HoldsLease()
 	}
 	view.Line, view.Has = n.Cluster.State().Line(), n.Shared.TXLog.Last(f.name)
 	return view.Of(at)

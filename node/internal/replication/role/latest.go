@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
@@ -36,7 +35,7 @@ func (r *Roles) askPrimary(ctx context.Context, name string) (latest Latest, err
 
 // HandleLatest handles [MethodLatest]. The lease proves that no other node has become primary.
 func (r *Roles) HandleLatest(_ context.Context, _, name string) (Latest, error) {
-	if r.Current() != cluster.RolePrimary {
+	if !r.HoldsLease() {
 		return Latest{}, r.NotPrimary()
 	}
 	s := r.Cluster.State()

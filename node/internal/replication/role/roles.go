@@ -79,6 +79,13 @@ func (r *Roles) Current() cluster.Role {
 	return role
 }
 
+// HoldsLease reports whether this node is primary under a valid lease, which proves that it has no successor.
+// [Roles.Current] does not prove that, because it also returns RolePrimary while a term starts or ends.
+func (r *Roles) HoldsLease() bool {
+	lease := r.lease.Load()
+	return lease != nil && lease.Valid() && r.Current() == cluster.RolePrimary
+}
+
 // Reported returns the role that users and load balancers see.
 //
 // A new primary appears as a candidate until its databases are writable. Otherwise, an application might open a
