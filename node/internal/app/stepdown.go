@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"time"
 
@@ -130,13 +131,30 @@ func (a *Supervisor) CheckPromotable(ctx context.Context) error {
 		return nil
 	}
 	for _, route := range a.Config.Proxies {
-		conn, err := network.From(ctx).Dial(ctx, net.Dialer{Timeout: statusTimeout}, route.Target)
-		if err != nil {
+		if err := checkAccepting(ctx, route.Target); err != nil {
 			return fmt.Errorf("its application does not respond: %w", err)
 		}
-		conn.Close()
 	}
 	return nil
+}
+
+// checkAccepting returns an error unless a server handles a new connection. The kernel completes connections even for a
+// process that hangs, so checkAccepting closes its own side and waits for the server to react. It sends no request.
+func checkAccepting(ctx context.Context, address string) error {
+	conn, err := network.From(ctx).Dial(ctx, net.Dialer{Timeout: statusTimeout}, address)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	if half, ok := conn.(interface{ CloseWrite() error }); ok {
+		// These calls fail only if the connection has ended, which Read reports too.
+		_, _ = half.CloseWrite(), conn.SetReadDeadline(time.Now().Add(statusTimeout))
+		if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
+			return fmt.Errorf("%s has not handled a connection within %v", address, statusTimeout)
+		}
+	}
+	return ctx.Err()
 }
 
 // promotable reports whether an application runs, or is stopped until its node becomes primary.
