@@ -104,9 +104,10 @@ func TestUnexplainedPagesAreNotReplicated(t *testing.T) {
 		if s.electAlone() || !s.d.Unexplained() {
 			t.Fatal("the pages are not unexplained")
 		}
-		// An election can take long enough for this. Lifting the fence then changes the WAL's salts.
+		// A client may empty the WAL during the election. Lifting the fence then changes the WAL's salts.
 		if !becomesSole && !testenv.Quick() {
-			s.until("the idle replica empties its WAL", func() bool { return s.d.Replica().Stats().Frames == 0 })
+			dbtest.SQLite(t, s.path, "PRAGMA busy_timeout=60000; PRAGMA wal_checkpoint(TRUNCATE)")
+			s.until("the WAL is empty", func() bool { return s.d.Replica().Stats().Frames == 0 })
 		}
 		var sole, asked atomic.Bool
 		stop = s.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: sole.Load,
@@ -130,6 +131,28 @@ func TestUnexplainedPagesAreNotReplicated(t *testing.T) {
 		}
 		_, saved := s.quarantineEntry()
 		wantPaid(t, saved, 2)
+	}
+}
+
+// After a checkpoint, readers get the pages of unlogged commits from the main file, where no stored checksum covers them.
+func TestCandidateChecksCheckpointedPagesOfUnloggedCommits(t *testing.T) {
+	t.Parallel()
+	for name, quarantined := range map[string]int{"intact": 0, "damaged": 1} {
+		t.Run(name, func(t *testing.T) {
+			s, app := deposed(t)
+			app.Insert(4)
+			testenv.Must(t, s.d.Fence(t.Context()))
+			_, err := s.d.File.Checkpoint(s.d.Replica().Stats().Frames)
+			testenv.Must(t, err)
+			if name == "damaged" {
+				_, err := s.d.File.Main().WriteAt([]byte("damaged!"), int64(s.d.File.PageSize())+1000)
+				testenv.Must(t, err)
+			}
+			s.electAlone()
+			if got := s.counted().quarantined; got != quarantined {
+				t.Errorf("quarantined %d commits, want %d", got, quarantined)
+			}
+		})
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 
@@ -115,6 +116,31 @@ func (in *inspector) mismatchedPages(ctx context.Context, pages uint32) ([]uint3
 		return nil, err
 	}
 	return capture.Below(ctx, in.file, header.MaxFrame, in.table, pages)
+}
+
+// checkpointIntact reports whether the main file still has the pages that a complete checkpoint copied from the frames after
+// the given one. The stored checksums do not cover those pages. Without such a checkpoint it returns true, because readers
+// then use the WAL. The database must be fenced.
+func (in *inspector) checkpointIntact(ctx context.Context, after uint32) (bool, error) {
+	header, err := in.file.Header(ctx)
+	if err != nil || in.file.Index().Backfill() != header.MaxFrame {
+		return err == nil, err
+	}
+	size, seen := in.file.PageSize(), map[uint32]bool{}
+	want, got := make([]byte, size), make([]byte, size)
+	for frame := header.MaxFrame; frame > after && ctx.Err() == nil; frame-- {
+		no := in.file.Index().PageNo(frame)
+		if no == 0 || no > header.PageCount || seen[no] {
+			continue
+		}
+		seen[no] = true
+		_, walErr := in.file.Wal().ReadAt(want, sqlitefile.FrameOffset(frame, size)+sqlitefile.FrameHeaderSize)
+		_, mainErr := in.file.Main().ReadAt(got, int64(no-1)*int64(size))
+		if err := errors.Join(walErr, mainErr); err != nil || pagesum.Page(no, got) != pagesum.Page(no, want) {
+			return false, ignore(err, io.EOF)
+		}
+	}
+	return ctx.Err() == nil, ctx.Err()
 }
 
 // firstPageMatches reports whether page 1 matches the checksum table. It returns true if table is nil.

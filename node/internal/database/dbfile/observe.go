@@ -161,8 +161,10 @@ func (d *Database) observeWritten(ctx context.Context, s *observation, record ap
 			}
 		}
 		if s.CapturedIntact = len(wrong) == 0; s.CapturedIntact && commits > 0 {
-			s.commits = commits
-			return nil
+			if s.CapturedIntact, err = d.inspect.checkpointIntact(ctx, place.Frame); s.CapturedIntact || err != nil {
+				s.commits = commits
+				return err
+			}
 		}
 		if s.CapturedIntact {
 			if s.CapturedIntact, err = d.inspect.firstPageMatches(ctx, table); s.CapturedIntact || err != nil {

@@ -77,7 +77,7 @@ type Observation struct {
 	// checksums prove this.
 	WALContinues bool
 	// CapturedIntact is set if a check of the already logged pages found no damage. The check compares pages
-	// with their checksums as of the last logged commit, and skips pages that newer commits changed.
+	// with their checksums as of the last logged commit, or with the WAL if newer commits changed them.
 	//
 	// The check may cover only a sample. If the checksums are lost, the pages are assumed to be intact.
 	CapturedIntact bool
