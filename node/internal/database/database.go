@@ -66,7 +66,7 @@ var ErrNoSource = errors.New("no other reachable node has the database")
 var ErrLost = errors.New("no node that answers has a copy of it; start a node that has a replica; " +
 	"if none is left, remove the lost hosts (lsnode remove), run lsnode unregister, " +
 	"put a backup at the database's path on the primary " +
-	"(lsnode restore creates one from an archive), and run lsnode register")
+	"(lsnode restore creates one from an archive, but lsnode quarantine list may show a newer copy), and run lsnode register")
 
 // LogSynced reports whether a sync in the given epoch has confirmed every logged commit, and capture is healthy. It
 // does not check the WAL for newer commits.
