@@ -147,9 +147,9 @@ func checkAccepting(ctx context.Context, address string) error {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if half, ok := conn.(interface{ CloseWrite() error }); ok {
+	if tcp, ok := conn.(*net.TCPConn); ok {
 		// These calls fail only if the connection has ended, which Read reports too.
-		_, _ = half.CloseWrite(), conn.SetReadDeadline(time.Now().Add(statusTimeout))
+		_, _ = tcp.CloseWrite(), conn.SetReadDeadline(time.Now().Add(statusTimeout))
 		if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
 			return fmt.Errorf("%s has not handled a connection within %v", address, statusTimeout)
 		}
