@@ -435,6 +435,9 @@ func (l *life) loseFiles(h *lifeHost, databases ...*lifeDatabase) {
 	if !h.running() {
 		h.awaitExit()
 	}
+	if l.examiner != nil {
+		l.examiner.lastTrue[h.cfg.Name+" has lost a file"] = time.Now()
+	}
 	for _, d := range databases {
 		l.note("%s loses its file of %s", h, d.name)
 		for _, suffix := range []string{"", "-wal", "-shm"} {

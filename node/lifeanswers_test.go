@@ -347,7 +347,7 @@ func (e *examiner) explained(p api.Finding) bool {
 		return e.recently(p.Node + " is down")
 	case health.KindDatabase, health.KindSink:
 		return e.reportsPowerFailure(p) || e.reportsStranded(p) || e.strayFiles ||
-			e.recently("no primary", "a link is cut", "a host is not ready")
+			e.recently("no primary", "a link is cut", "a host is not ready", p.Node+" has lost a file")
 	case health.KindQuarantine:
 		return slices.ContainsFunc(e.hosts, func(h *lifeHost) bool { return h.cfg.Name == p.Node && e.hasQuarantine(h) })
 	}
