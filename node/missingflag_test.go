@@ -22,7 +22,9 @@ func TestPrimaryWithoutItsPredecessorsFlagIsAProblemAtOnce(t *testing.T) {
 		}
 		l.awaitProblems()
 
+		l.syncLastCommit(former) // a commit in quarantine would be another problem
 		former.crash(false)
+		l.readOnly = false
 		l.await("a failover", func() bool { return l.primary != nil && l.primary != former })
 		if problems := l.primary.node().Status(t.Context()).Problems; !slices.ContainsFunc(problems, missing) {
 			l.fail("problems = %+v, want the missing flag", problems)
