@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"math"
 	"slices"
 
@@ -126,21 +127,40 @@ func (in *inspector) checkpointIntact(ctx context.Context, after uint32) (bool, 
 	if err != nil || in.file.Index().Backfill() != header.MaxFrame {
 		return err == nil, err
 	}
-	size, seen := in.file.PageSize(), map[uint32]bool{}
+	size := in.file.PageSize()
 	want, got := make([]byte, size), make([]byte, size)
-	for frame := header.MaxFrame; frame > after && ctx.Err() == nil; frame-- {
-		no := in.file.Index().PageNo(frame)
-		if no == 0 || no > header.PageCount || seen[no] {
+	for no, offset := range in.newestImages(header, after) {
+		if ctx.Err() != nil {
+			break
+		}
+		if no == 0 {
 			continue
 		}
-		seen[no] = true
-		_, walErr := in.file.Wal().ReadAt(want, sqlitefile.FrameOffset(frame, size)+sqlitefile.FrameHeaderSize)
+		_, walErr := in.file.Wal().ReadAt(want, offset)
 		_, mainErr := in.file.Main().ReadAt(got, int64(no-1)*int64(size))
 		if err := errors.Join(walErr, mainErr); err != nil || pagesum.Page(no, got) != pagesum.Page(no, want) {
 			return false, ignore(err, io.EOF)
 		}
 	}
 	return ctx.Err() == nil, ctx.Err()
+}
+
+// newestImages yields the number of each page in the frames after the given one, and the WAL offset of its newest image.
+// It omits pages beyond the end of the database. Number 0 means that the WAL index does not cover a frame.
+func (in *inspector) newestImages(header sqlitefile.IndexHeader, after uint32) iter.Seq2[uint32, int64] {
+	return func(yield func(uint32, int64) bool) {
+		seen := map[uint32]bool{}
+		for frame := header.MaxFrame; frame > after; frame-- {
+			no := in.file.Index().PageNo(frame)
+			if no > header.PageCount || seen[no] {
+				continue
+			}
+			seen[no] = true
+			if !yield(no, sqlitefile.FrameOffset(frame, in.file.PageSize())+sqlitefile.FrameHeaderSize) {
+				return
+			}
+		}
+	}
 }
 
 // firstPageMatches reports whether page 1 matches the checksum table. It returns true if table is nil.

@@ -147,16 +147,14 @@ func (d *Database) linkWAL() {
 // walLogged reports whether the newest image of each page in the WAL is known to equal the logged one.
 func (in *inspector) walLogged(ctx context.Context) bool {
 	header, err := in.file.Header(ctx)
-	size, seen := in.file.PageSize(), map[uint32]bool{}
-	page := make([]byte, size)
-	for frame := header.MaxFrame; frame > 0 && err == nil; frame-- {
-		if no := in.file.Index().PageNo(frame); !seen[no] && no <= header.PageCount {
-			seen[no] = true
-			_, err = in.file.Wal().ReadAt(page, sqlitefile.FrameOffset(frame, size)+sqlitefile.FrameHeaderSize)
-			if pagesum.Page(no, page) != in.table.Get(no) {
-				return false
-			}
+	if err != nil {
+		return false
+	}
+	page := make([]byte, in.file.PageSize())
+	for no, offset := range in.newestImages(header, 0) {
+		if _, err := in.file.Wal().ReadAt(page, offset); err != nil || pagesum.Page(no, page) != in.table.Get(no) {
+			return false
 		}
 	}
-	return err == nil
+	return true
 }
