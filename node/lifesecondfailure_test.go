@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -34,6 +35,32 @@ func TestPrimaryWithoutLeaseDeniesNoCommit(t *testing.T) {
 		endTerm() // package cluster changes the role only afterward
 		if latest, err := roles.HandleLatest(t.Context(), "", "app"); !errors.Is(err, api.ErrNotPrimary) {
 			t.Errorf("after the term: %+v, %v", latest, err)
+		}
+	})
+}
+
+// A consumer may resume from a commit of the successor. A snapshot would replace its rows with older ones.
+func TestPrimaryWithoutLeaseResetsNoConsumer(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := newLife(t, time.Millisecond)
+		l.base.Changes = []string{"app"}
+		h := l.addHost(Config{})
+		l.repair()
+		l.pass(2 * time.Second) // the feed starts at its next poll
+		n := h.node()
+		next := n.shared.TXLog.Last("app")
+		next.Epoch, next.TXID = next.Epoch+1, next.TXID+10
+		errSnapshot := errors.New("received a snapshot")
+		resume := func() error {
+			return n.Changes(t.Context(), "app", next.Bookmark(), nil, func(api.Change) error { return errSnapshot })
+		}
+		if err := resume(); !errors.Is(err, errSnapshot) {
+			t.Errorf("with a lease: got %v, want a snapshot", err)
+		}
+		defer n.roles.SetLease(n.roles.Lease())
+		n.roles.SetLease(nil)
+		if err := resume(); !errors.Is(err, changelog.ErrStalled) {
+			t.Errorf("after the term: got %v, want %v", err, changelog.ErrStalled)
 		}
 	})
 }
