@@ -2,7 +2,6 @@ package capture
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -15,7 +14,7 @@ import (
 )
 
 // errFrames is wrapped by errors about WAL frames that do not match the wal-index.
-var errFrames = errors.New("the WAL does not match the wal-index")
+var errFrames = fmt.Errorf("the %w", sqlitefile.ErrWALDiffers)
 
 // walPoint is a location in the WAL, between two frames. The salt changes with each WAL restart, so it
 // identifies the WAL to which the frame number refers.

@@ -339,7 +339,14 @@ func (c *Capture) resealLocked() error {
 
 // readLocked reads the commits that were added to the WAL since the last capture. The argument is the current
 // wal-index header. It returns an error if the page size has changed or commits may have been missed.
-func (c *Capture) readLocked(h sqlitefile.IndexHeader) (*batch, error) {
+func (c *Capture) readLocked(h sqlitefile.IndexHeader) (_ *batch, err error) {
+	defer func() {
+		// No retry can help: the read lock keeps the frames from changing, and another file at the path may share
+		// the wal-index.
+		if errors.Is(err, errFrames) || err != nil && c.db.Mixed() {
+			err = fmt.Errorf("%w: %w", ErrReplaced, err)
+		}
+	}()
 	if h.PageSize != 0 && h.PageSize != c.db.PageSize() {
 		return nil, fmt.Errorf("%w: from %d to %d", ErrPageSize, c.db.PageSize(), h.PageSize)
 	}

@@ -19,8 +19,8 @@ import (
 
 // Run captures commits until ctx is done, in which case it returns nil, or until an error occurs. The read
 // lock on the WAL stays held, so Run may be called again, for example after a Sink error. Other errors
-// include [ErrNotResumed], [ErrFenced], [ErrReplaced], [ErrRewritten], [ErrPageSize], [ErrDiscontinuous], WAL
-// frames that contradict the wal-index, and SQLite or I/O errors.
+// include [ErrNotResumed], [ErrFenced], [ErrReplaced], [ErrRewritten], [ErrPageSize], [ErrDiscontinuous],
+// and SQLite or I/O errors.
 func (c *Capture) Run(ctx context.Context) (err error) {
 	if !c.resumed {
 		return ErrNotResumed

@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream/capture"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // handOverWithin is the default for [Session.HandOverWithin]: how long a primary that has lost its database
@@ -32,6 +33,9 @@ func displaced(err error) bool {
 // if capture can resume.
 func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reason error) error {
 	d := r.Database
+	if errors.Is(reason, sqlitefile.ErrWALDiffers) {
+		d.NoteDamagedWAL()
+	}
 	wrong, rewritten := errors.AsType[*capture.Rewritten](reason)
 	switch reconcile.DecidePrimary(d.ObserveCaptureError(reason), r.Session.Sole()) {
 	case reconcile.ReportDamage:
@@ -65,7 +69,7 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 	}
 	// The database file or its WAL was removed or replaced, but this node still has the originals open. A
 	// switchover must read the last commits from them. If they are damaged, step down immediately instead.
-	if d.File.Check() != nil {
+	if errors.Is(reason, sqlitefile.ErrWALDiffers) || d.File.Check() != nil {
 		return r.refuse(reason)
 	}
 	return r.stepDown(ctx, c, r.refuse(reason))

@@ -34,7 +34,7 @@ func (d *Database) LostWAL() bool {
 //     appears to have changed too, because an operator may have put a backup in place.
 //   - Make the database writable again, if the callback confirms that this node may still act as primary.
 func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
-	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers)
+	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers) || d.damagedWAL.Load() == d.File
 	if err := d.lockOut(ctx); err != nil {
 		return err
 	}
