@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -52,6 +53,9 @@ func TestDatabaseRecreatedRepeatedly(t *testing.T) {
 		// database open.
 		testenv.Must(t, os.Remove(path))
 		mode := []string{"delete", "wal"}[i%2]
+		if mode == "wal" { // SQLite would use the old wal-index for as long as another process holds it
+			n1.waitFor("the release of the wal-index", func() bool { return !slices.Contains(openFiles(path), path+"-shm") })
+		}
 		made := dbtest.TrySQLite(path, fmt.Sprintf("PRAGMA journal_mode=%s; CREATE TABLE u(a); INSERT INTO u VALUES(%d)", mode, i))
 		if made != mode {
 			t.Fatalf("run %d makes its database: %q", i, made)
