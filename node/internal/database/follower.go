@@ -105,14 +105,18 @@ type Follower struct {
 
 	repairMu       sync.Mutex
 	pendingRepairs []repairRequest // repair requests not yet started; guarded by repairMu
-	// activeRepairs has one channel per repair request in progress. Each is closed once the replica is repaired
-	// and has caught up. Guarded by repairMu.
-	activeRepairs []chan struct{}
+	// activeRepairs has one channel per repair request in progress. Guarded by repairMu.
+	activeRepairs []chan error
+	// repairErr is the outcome of the latest repair or seed. Catching up does not imply success, because replication
+	// resumes after a failed comparison. Only [Follower.Run] uses it.
+	repairErr error
+	stopped   chan struct{} // closed when Run returns
 }
 
 // NewFollower returns a Follower that replicates d from upstream t.
 func NewFollower(d *Database, t *Upstream) *Follower {
-	return &Follower{Database: d, Upstream: t, inbox: newInbox(d.Name, &t.Live), repairRequested: make(chan struct{}, 1)}
+	return &Follower{Database: d, Upstream: t, inbox: newInbox(d.Name, &t.Live),
+		repairRequested: make(chan struct{}, 1), stopped: make(chan struct{})}
 }
 
 // Offer queues a message that the primary pushed over NATS, without blocking. If the queue is full, the message
@@ -141,6 +145,7 @@ func (f *Follower) Nudge() { f.inbox.missAll() }
 // Once this node takes part in electing a new primary, it must reject the old primary's transactions. Run then
 // stops retrying and just waits until ctx is done.
 func (f *Follower) Run(ctx context.Context) {
+	defer close(f.stopped)
 	defer f.inbox.close()
 	defer f.Database.failures.Store(0)
 	defer f.Database.lost.Store(false)
@@ -219,8 +224,9 @@ func (f *Follower) runOnce(ctx context.Context) error {
 		// and download a new replica.
 		repair, err = true, f.Database.replaceUnopenable(ctx, err)
 	}
+	absent := errors.Is(err, dbfile.ErrAbsent)
 	switch {
-	case errors.Is(err, dbfile.ErrAbsent):
+	case absent:
 		f.Database.Progress.SetState(api.StateSeeding, nil)
 		if err = f.Database.CreatePlaceholder(); err == nil {
 			err = f.seed(ctx)
@@ -238,6 +244,9 @@ func (f *Follower) runOnce(ctx context.Context) error {
 		}
 	case err == nil:
 		err = f.Database.finishMerge(ctx)
+	}
+	if repair || absent {
+		f.repairErr = err
 	}
 	if err != nil {
 		return err

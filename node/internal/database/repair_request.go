@@ -13,24 +13,41 @@ import (
 // repairRequest asks for a replica to be repaired even if it appears healthy.
 type repairRequest struct {
 	found *dbfile.Report // the damaged pages; nil to compare all pages
-	done  chan struct{}
+	done  chan error
 }
 
 // RequestRepair requests that the replica be compared with the primary page by page, or fetched in full if
-// it cannot be opened. The returned channel is closed once the replica has caught up again.
-func (f *Follower) RequestRepair() <-chan struct{} { return f.RequestPageRepair(nil) }
+// it cannot be opened. Pass the result to [Follower.AwaitRepair].
+func (f *Follower) RequestRepair() <-chan error { return f.RequestPageRepair(nil) }
 
 // RequestPageRepair requests that the pages listed as damaged in the report be fetched from the primary. A
-// nil report requests a comparison of all pages. The returned channel is closed once the replica has caught
-// up again.
-func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan struct{} {
-	done := make(chan struct{})
+// nil report requests a comparison of all pages. The returned channel receives the outcome once the replica has
+// caught up again, and nothing if the follower stops first.
+func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan error {
+	done := make(chan error, 1)
 	f.repairMu.Lock()
 	f.pendingRepairs = append(f.pendingRepairs, repairRequest{found, done})
 	f.repairMu.Unlock()
 	nudge.Send(f.repairRequested)
 	return done
 }
+
+// AwaitRepair returns the outcome of a requested repair. It fails if the follower stops first.
+func (f *Follower) AwaitRepair(ctx context.Context, done <-chan error) error {
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-f.stopped:
+		if len(done) > 0 {
+			return <-done
+		}
+		return errRepairAbandoned
+	}
+}
+
+var errRepairAbandoned = errors.New("replication from this primary has ended")
 
 // errRepairRequested interrupts streaming so that a requested repair can start.
 var errRepairRequested = errors.New("repairing the replica on request")
@@ -50,13 +67,13 @@ func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 	return fmt.Errorf("open %s: %w", d.Path, dbfile.ErrAbsent)
 }
 
-// finishRepairs tells the callers that requested a repair that the replica is repaired and has caught up.
+// finishRepairs reports the outcome to the callers that requested a repair, once the replica has caught up.
 // Requests that arrived after the repair began are not completed; they need another repair.
 func (f *Follower) finishRepairs() {
 	f.repairMu.Lock()
 	defer f.repairMu.Unlock()
 	for _, done := range f.activeRepairs {
-		close(done)
+		done <- f.repairErr
 	}
 	f.activeRepairs = nil
 }

@@ -318,7 +318,8 @@ func TestOutdatedDamageReport(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); f.Run(ctx) }()
-	dbtest.Within(t, repaired, "the repair")
+	s.until("the repair", func() bool { return len(repaired) > 0 })
+	testenv.Must(t, <-repaired)
 	cancel()
 	<-done
 	dbtest.WantRows(t, s.path, "1")

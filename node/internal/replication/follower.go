@@ -142,29 +142,29 @@ func (r *Follower) mayMerge(db string) bool {
 const MethodReseed = "node.reseed"
 
 // HandleReseed compares this follower's replicas with the primary's files and fetches the pages that differ. It
-// blocks until all replicas have caught up or ctx is done.
+// blocks until all replicas have caught up, a repair fails, or ctx is done.
 func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, error) {
 	l := r.current.Load()
 	if l == nil {
 		return nil, errors.New("the node is not currently a follower; only a follower's replicas can be reseeded")
 	}
-	var waits []<-chan struct{}
-	l.Each(func(f *database.Follower) { waits = append(waits, f.RequestRepair()) })
-	for _, done := range waits {
-		select {
-		case <-done:
-		case <-ctx.Done():
+	repairs := map[*database.Follower]<-chan error{}
+	l.Each(func(f *database.Follower) { repairs[f] = f.RequestRepair() })
+	for f, done := range repairs {
+		if err := f.AwaitRepair(ctx, done); ctx.Err() != nil {
 			return nil, fmt.Errorf("wait for the replicas to catch up: %w", ctx.Err())
+		} else if err != nil {
+			return nil, fmt.Errorf("repair %s: %w; run lsnode reseed again", f.Database.Name, err)
 		}
 	}
 	return nil, nil
 }
 
-// RepairPages starts repairing the damaged pages that a check found in d. The returned channel is closed when
-// the repair is finished. It is nil if this node is not currently replicating d.
+// RepairPages starts repairing the damaged pages that a check found in d. The returned channel receives
+// the outcome. It is nil if this node is not currently replicating d.
 //
 // The boolean reports whether this node is following a primary.
-func (r *Follower) RepairPages(d *database.Database, found *dbfile.Report) (done <-chan struct{}, follows bool) {
+func (r *Follower) RepairPages(d *database.Database, found *dbfile.Report) (done <-chan error, follows bool) {
 	l := r.current.Load()
 	if l == nil {
 		return nil, false
