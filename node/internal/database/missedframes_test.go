@@ -67,6 +67,30 @@ func TestSoleVoterResumesCaptureAfterMissedFrames(t *testing.T) {
 	}
 }
 
+// The frame that survives the cut has only row 1, and must not be replayed over the checkpointed rows.
+func TestSoleVoterLosesNothingWithCheckpointedFrames(t *testing.T) {
+	t.Parallel()
+	const cut = `truncate -s 4152 $1-wal` // the header and one frame
+	for name, c := range map[string]struct{ script, rows string }{
+		"WAL emptied":           {`: >$1-wal`, "1 2"},
+		"WAL cut":               {cut, "1 2"},
+		"commits after the cut": {cut + `; sqlite3 $1 'INSERT INTO t VALUES(3); CREATE TABLE u(a)'`, "1 2 3"},
+		"backup copied":         {`: >$1-wal; sqlite3 $2 'INSERT INTO t VALUES(77)'; cp $2 $1`, "77"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, _ := missFrames(t, true, c.script)
+			s.until("a refusal", func() bool { return s.status().State == api.StateRefused })
+			s.until("capture", func() bool { return s.status().State == api.StatePrimary })
+			dbtest.WantRows(t, s.path, c.rows)
+			s.wantQuarantined("")
+			replica := newTestNode(t)
+			replica.follow(s, 1, timelineOf(), s.d.TXLog.Last("app"))
+			dbtest.WantRows(t, replica.path, c.rows)
+		})
+	}
+}
+
 func TestPrimaryStepsDownAfterMissedFrames(t *testing.T) {
 	t.Parallel()
 	for name, script := range missedFrames {

@@ -35,7 +35,7 @@ func (d *Database) health() (reconcile.Health, error) {
 		reason = errors.Join(reason, err)
 	} else if err := d.replica.Check(); err != nil {
 		reason = fmt.Errorf("%w: %w", reason, err)
-	} else if d.damagedWAL.Load() == d.File {
+	} else if d.hasDamagedWAL() {
 		reason = fmt.Errorf("%w: %w", reason, sqlitefile.ErrWALDiffers)
 	} else {
 		return reconcile.Usable, nil
@@ -44,14 +44,6 @@ func (d *Database) health() (reconcile.Health, error) {
 		return reconcile.BrokenWAL, reason
 	}
 	return reconcile.Replaced, reason
-}
-
-// NoteDamagedWAL records that capture has read frames that contradict the wal-index. The WAL then counts as broken until
-// the database is closed. The usual check can miss such damage, because it reads only two frames, and no checkpointed ones.
-func (d *Database) NoteDamagedWAL() {
-	if replaced, _ := d.File.Replaced(); !replaced {
-		d.damagedWAL.Store(d.File)
-	}
 }
 
 // checkClosed returns an error if the wal-index of a closed, replicated database prevents reopening it:

@@ -31,26 +31,33 @@ func (d *Database) LostWAL() bool {
 // WAL. The steps are:
 //   - Lock out existing connections. Applications must reconnect.
 //   - Restore the missing commits from the transaction log. This step is skipped if the main database file
-//     appears to have changed too, because an operator may have put a backup in place.
+//     appears to have changed too, because an operator may have put a backup in place. It is unnecessary if
+//     only checkpointed frames were lost.
 //   - Make the database writable again, if the callback confirms that this node may still act as primary.
 func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
-	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers) || d.damagedWAL.Load() == d.File
+	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers) || d.hasDamagedWAL()
 	if err := d.lockOut(ctx); err != nil {
 		return err
 	}
-	d.state.note(reconcile.LostWAL)
 	// Complete the recovery even during a shutdown. Stopping halfway could leave the database read-only or
 	// without its latest commits.
 	ctx = context.WithoutCancel(ctx)
-	intact := d.onlyWALChanged(ctx, truncated)
-	if err := d.Close(ctx); err != nil {
+	var restore bool
+	var err error
+	if d.salvageWAL() {
+		err = errors.Join(d.AwaitReplacement(ctx), d.closeUnusable(ctx, nil))
+	} else {
+		d.state.note(reconcile.LostWAL)
+		restore = d.onlyWALChanged(ctx, truncated)
+		err = d.Close(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	if err := d.Open(ctx, true); err != nil {
 		return err
 	}
-	var err error
-	if intact {
+	if restore {
 		if err = d.repairSole(ctx); err == nil {
 			d.state.note(reconcile.NoFinding)
 		}
