@@ -35,7 +35,7 @@ func (d *Database) LostWAL() bool {
 //     only checkpointed frames were lost.
 //   - Make the database writable again, if the callback confirms that this node may still act as primary.
 func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
-	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers) || d.hasDamagedWAL()
+	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers)
 	if err := d.lockOut(ctx); err != nil {
 		return err
 	}
@@ -44,11 +44,11 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	ctx = context.WithoutCancel(ctx)
 	var restore bool
 	var err error
-	if d.salvageWAL() {
+	if !truncated && d.salvageWAL() { // a last checkpoint may have copied from a truncated WAL
 		err = errors.Join(d.AwaitReplacement(ctx), d.closeUnusable(ctx, nil))
 	} else {
 		d.state.note(reconcile.LostWAL)
-		restore = d.onlyWALChanged(ctx, truncated)
+		restore = d.onlyWALChanged(ctx, truncated || d.hasDamagedWAL())
 		err = d.Close(ctx)
 	}
 	if err != nil {
