@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -71,7 +72,7 @@ func startFounders(t *testing.T, rows ...int) *founders {
 
 func (f *founders) start(i int) {
 	var err error
-	if f.nodes[i], err = Start(context.WithoutCancel(f.t.Context()), f.configs[i]); err != nil {
+	if f.nodes[i], err = Start(context.WithoutCancel(virtualtest.Context(f.t)), f.configs[i]); err != nil {
 		f.t.Error(err)
 	}
 }
@@ -119,7 +120,7 @@ func (f *founders) choose(i int, rows string, renamed int) {
 	f.t.Helper()
 	client, err := api.LocalClient(f.configs[0].DataDir)
 	testenv.Must(f.t, err)
-	client.Token = f.configs[0].Token
+	client.Token, client.HTTP = f.configs[0].Token, virtualtest.HTTPClient(f.t)
 	_, err = client.Switchover(f.t.Context(), f.configs[i].Name, dbtest.Soon)
 	testenv.Must(f.t, err)
 	f.wantEverywhere(rows, renamed)
@@ -140,43 +141,46 @@ func (f *founders) wantEverywhere(rows string, renamed int) {
 }
 
 func TestBootstrapWithEqualFiles(t *testing.T) {
-	t.Parallel()
-	startFounders(t, 1, 1, 1).wantEverywhere("1", 0)
+	virtualtest.Run(t, func(t *testing.T) {
+		startFounders(t, 1, 1, 1).wantEverywhere("1", 0)
+	})
 }
 
 // If two hosts start with equal database files and the third with a different one, the cluster waits for the
 // operator to choose a file. It keeps waiting while the third host is down, even if another host restarts.
 func TestBootstrapWithDifferentFiles(t *testing.T) {
 	testenv.Extended(t, "runs a long scenario")
-	t.Parallel()
-	f := startFounders(t, 1, 1, 2)
-	f.awaitConflict()
-	// The other two hosts are a majority only once all three vote.
-	for _, n := range f.nodes {
-		(&testNode{t: t}).waitFor("three voters", func() bool {
-			return !slices.ContainsFunc(n.Status(t.Context()).Nodes, func(m api.Node) bool { return !m.Voter })
-		})
-	}
-	f.stop(2)
-	f.stop(1)
-	f.start(1)
-	f.await("the absent host", func(d api.Database) bool { return strings.Contains(d.Error, "node n2: ") })
-	f.start(2)
-	f.awaitConflict()
-	f.choose(2, "1 2", 2)
+	virtualtest.Run(t, func(t *testing.T) {
+		f := startFounders(t, 1, 1, 2)
+		f.awaitConflict()
+		// The other two hosts are a majority only once all three vote.
+		for _, n := range f.nodes {
+			(&testNode{t: t}).waitFor("three voters", func() bool {
+				return !slices.ContainsFunc(n.Status(t.Context()).Nodes, func(m api.Node) bool { return !m.Voter })
+			})
+		}
+		f.stop(2)
+		f.stop(1)
+		f.start(1)
+		f.await("the absent host", func(d api.Database) bool { return strings.Contains(d.Error, "node n2: ") })
+		f.start(2)
+		f.awaitConflict()
+		f.choose(2, "1 2", 2)
+	})
 }
 
 // If two hosts bootstrap a cluster with different database files, the operator chooses which file the cluster
 // uses. The choice works whether or not the chosen host is already the primary.
 func TestBootstrapChoiceOfTwo(t *testing.T) {
-	t.Parallel()
-	for _, primary := range []bool{true, false} {
-		f := startFounders(t, 2, 3)
-		f.awaitConflict()
-		i := 0
-		if (f.nodes[1].Status(t.Context()).Primary == "n1") == primary {
-			i = 1
+	virtualtest.Run(t, func(t *testing.T) {
+		for _, primary := range []bool{true, false} {
+			f := startFounders(t, 2, 3)
+			f.awaitConflict()
+			i := 0
+			if (f.nodes[1].Status(t.Context()).Primary == "n1") == primary {
+				i = 1
+			}
+			f.choose(i, fmt.Sprint("1 ", i+2), 1)
 		}
-		f.choose(i, fmt.Sprint("1 ", i+2), 1)
-	}
+	})
 }
