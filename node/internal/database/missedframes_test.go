@@ -14,15 +14,20 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// Each script commits row 3 and leaves a wal-index whose newest frames are checkpointed, but absent from the open WAL.
+const cutWAL = `truncate -s 4152 $1-wal` // leaves the header and one frame
+
+// Each script commits row 3 and leaves a wal-index with uncaptured frames that the open WAL lacks.
 var missedFrames = map[string]string{
 	"database recreated": `rm $1; sqlite3 $1 'PRAGMA journal_mode=wal; CREATE TABLE t(a); INSERT INTO t VALUES(3)'`,
 	"WAL removed":        `rm $1-wal; sqlite3 $1 'INSERT INTO t VALUES(3); PRAGMA wal_checkpoint'`,
 	"WAL emptied":        `sqlite3 $1 'INSERT INTO t VALUES(3); PRAGMA wal_checkpoint'; : >$1-wal`,
+	// Frame 2 is checkpointed. Frame 4 is the only image of the new table's page.
+	"frames zeroed around the checkpoint": `sqlite3 $1 'CREATE TABLE u(a); INSERT INTO t VALUES(3)'
+		for n in 2 4; do dd if=/dev/zero of=$1-wal bs=8 seek=$((4+(n-1)*515)) count=515 conv=notrunc status=none; done`,
 }
 
 // missFrames starts a primary that logs row 1. A late lease then holds up its capture while row 2 is committed and the
-// script runs.
+// script runs. The script finds the initial main file at $1.first.
 func missFrames(t *testing.T, sole bool, script string) (s *testNode, ended func() error) {
 	s = newTestNode(t)
 	dbtest.CreateTable(t, s.path)
@@ -35,6 +40,7 @@ func missFrames(t *testing.T, sole bool, script string) (s *testNode, ended func
 	ended = sync.OnceValue(ended)
 	t.Cleanup(func() { cancel(); _ = ended() }) // the tests check the outcome
 	s.until("capture", func() bool { return s.status().State == api.StatePrimary })
+	dbtest.Run(t, "cp", s.path, s.path+".first")
 	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(1)")
 	s.reach(2)
 	late.Store(true)
@@ -49,14 +55,22 @@ func missFrames(t *testing.T, sole bool, script string) (s *testNode, ended func
 	return s, ended
 }
 
+// awaitReopened waits until the primary has reopened its database.
+func (s *testNode) awaitReopened() {
+	s.t.Helper()
+	s.until("a refusal", func() bool { // it is brief for a recreated database, which then gets a transaction
+		return s.status().State == api.StateRefused || s.d.TXLog.Last("app").TXID > 2
+	})
+	s.until("capture", func() bool { return s.status().State == api.StatePrimary })
+}
+
 func TestSoleVoterResumesCaptureAfterMissedFrames(t *testing.T) {
 	t.Parallel()
 	for name, script := range missedFrames {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, _ := missFrames(t, true, script)
-			s.until("a refusal", func() bool { return s.status().State == api.StateRefused })
-			s.until("capture", func() bool { return s.status().State == api.StatePrimary })
+			s.awaitReopened()
 			next := s.d.TXLog.Last("app").TXID + 1
 			dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(4)")
 			s.reach(next)
@@ -70,18 +84,16 @@ func TestSoleVoterResumesCaptureAfterMissedFrames(t *testing.T) {
 // The frame that survives the cut has only row 1, and must not be replayed over the checkpointed rows.
 func TestSoleVoterLosesNothingWithCheckpointedFrames(t *testing.T) {
 	t.Parallel()
-	const cut = `truncate -s 4152 $1-wal` // the header and one frame
 	for name, c := range map[string]struct{ script, rows string }{
 		"WAL emptied":           {`: >$1-wal`, "1 2"},
-		"WAL cut":               {cut, "1 2"},
-		"commits after the cut": {cut + `; sqlite3 $1 'INSERT INTO t VALUES(3); CREATE TABLE u(a)'`, "1 2 3"},
+		"WAL cut":               {cutWAL, "1 2"},
+		"commits after the cut": {cutWAL + `; sqlite3 $1 'INSERT INTO t VALUES(3); CREATE TABLE u(a)'`, "1 2 3"},
 		"backup copied":         {`: >$1-wal; sqlite3 $2 'INSERT INTO t VALUES(77)'; cp $2 $1`, "77"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, _ := missFrames(t, true, c.script)
-			s.until("a refusal", func() bool { return s.status().State == api.StateRefused })
-			s.until("capture", func() bool { return s.status().State == api.StatePrimary })
+			s.awaitReopened()
 			dbtest.WantRows(t, s.path, c.rows)
 			s.wantQuarantined("")
 			replica := newTestNode(t)
@@ -89,6 +101,24 @@ func TestSoleVoterLosesNothingWithCheckpointedFrames(t *testing.T) {
 			dbtest.WantRows(t, replica.path, c.rows)
 		})
 	}
+}
+
+func TestSoleVoterAcceptsBackupWithItsWALAfterMissedFrames(t *testing.T) {
+	t.Parallel()
+	t.Run("another WAL", func(t *testing.T) {
+		s, _ := missFrames(t, true,
+			`sqlite3 $2 'PRAGMA journal_mode=wal; INSERT INTO t VALUES(77)' ".shell cp $2 $1; cp $2-wal $1-wal"`)
+		s.awaitReopened()
+		dbtest.WantRows(t, s.path, "77")
+		if got := s.status().Warning; !strings.Contains(got, "rollback app") {
+			t.Errorf("warning = %q, want the rollback command", got)
+		}
+	})
+	t.Run("an earlier state of the same WAL", func(t *testing.T) {
+		s, _ := missFrames(t, true, `cp $1.first $1; `+cutWAL)
+		s.awaitReopened()
+		dbtest.WantRows(t, s.path, "1")
+	})
 }
 
 func TestPrimaryStepsDownAfterMissedFrames(t *testing.T) {

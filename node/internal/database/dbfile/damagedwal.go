@@ -4,9 +4,11 @@ package dbfile
 // its first damaged frame. If a checkpoint has passed that frame, the replay puts older pages over newer ones.
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -20,28 +22,50 @@ func (d *Database) NoteDamagedWAL() {
 
 func (d *Database) hasDamagedWAL() bool { return d.IsOpen() && d.damagedWAL.Load() == d.File }
 
-// replayWouldRevert reports whether the damaged WAL must be deleted before the database is reopened.
-func (d *Database) replayWouldRevert() bool {
-	if !d.hasDamagedWAL() {
+// salvageWAL reports whether a single voter with a damaged WAL can reopen its files without help from the log. That is so
+// if an operator has copied a backup over them. It is also so if only checkpointed frames are damaged: salvageWAL then
+// completes the checkpoint and deletes the WAL. Clients must be locked out.
+func (d *Database) salvageWAL(ctx context.Context) bool {
+	if !d.hasDamagedWAL() || d.AwaitReplacement(ctx) != nil {
 		return false
 	}
 	header, ok := d.File.Index().Header()
-	return ok && !d.inspect.framesIntact(header, 0, d.File.Index().Backfill())
-}
-
-// salvageWAL completes the checkpoint of a WAL in which only checkpointed frames are damaged, and reports whether it has.
-// The main file then has every commit. Clients must be locked out.
-func (d *Database) salvageWAL() bool {
-	header, ok := d.File.Index().Header()
+	if !ok {
+		return false
+	}
+	if d.inspect.copiedOver(ctx, header) {
+		d.state.note(reconcile.LostWAL) // makes the status warn of lost commits
+		return true
+	}
+	// A partial checkpoint skips the pages that have later frames, so the main file is whole only with all of those.
 	copied := d.File.Index().Backfill()
-	if !ok || !d.replayWouldRevert() || !d.inspect.framesIntact(header, copied, header.MaxFrame) {
+	if d.inspect.framesIntact(header, 0, copied) || !d.inspect.framesIntact(header, copied, header.MaxFrame) {
 		return false
 	}
 	err := d.copyFrames(header, copied)
+	if err == nil {
+		err = d.File.RemoveOwnWAL()
+	}
 	if err != nil {
 		d.Logger.Warn("cannot checkpoint the intact part of the WAL", "database", d.Name, "error", err)
 	}
 	return err == nil
+}
+
+// copiedOver reports whether the open files were overwritten with others. Either the WAL has another WAL's valid header, or
+// the main file is at an earlier commit despite a complete checkpoint.
+func (in *inspector) copiedOver(ctx context.Context, header sqlitefile.IndexHeader) bool {
+	raw := make([]byte, sqlitefile.WALHeaderSize)
+	if _, err := in.file.Wal().ReadAt(raw, 0); err == nil {
+		if wal, err := sqlitefile.ParseWALHeader(raw); err == nil && wal.Salt != header.Salt {
+			return true
+		}
+	}
+	if in.file.Index().Backfill() != header.MaxFrame {
+		return false
+	}
+	sum, err := in.mainFileChecksum(ctx)
+	return err == nil && sum != in.log.Last(in.name).Checksum && in.history.hasChecksum(sum)
 }
 
 // copyFrames copies the frames after the given one into the main file. Unlike a checkpoint, it does not yield to readers.

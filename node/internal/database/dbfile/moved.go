@@ -53,18 +53,24 @@ func (in *inspector) hasWALOf(ctx context.Context, p walstream.Place) (bool, err
 
 // mainFileLogged reports whether the main file, without its WAL, has the content of a logged commit.
 func (in *inspector) mainFileLogged(ctx context.Context) (bool, error) {
+	sum, err := in.mainFileChecksum(ctx)
+	return err == nil && in.history.hasChecksum(sum), err
+}
+
+// mainFileChecksum returns the checksum of the main file without its WAL.
+func (in *inspector) mainFileChecksum(ctx context.Context) (walstream.Checksum, error) {
 	sum, page := walstream.ChecksumFlag, make([]byte, in.file.PageSize())
 	for no := uint32(1); ctx.Err() == nil; no++ {
 		if _, err := in.file.Main().ReadAt(page, int64(no-1)*int64(len(page))); errors.Is(err, io.EOF) {
-			return in.history.hasChecksum(sum), nil
+			return sum, nil
 		} else if err != nil {
-			return false, fmt.Errorf("read page %d of %s: %w", no, in.path, err)
+			return 0, fmt.Errorf("read page %d of %s: %w", no, in.path, err)
 		}
 		if no != sqlitefile.LockBytePage(uint32(len(page))) {
 			sum = sum.XOR(pagesum.Page(no, page))
 		}
 	}
-	return false, ctx.Err()
+	return 0, ctx.Err()
 }
 
 // isCopiedReplica reports whether the closed file at the path is fenced and has the content of a logged commit.

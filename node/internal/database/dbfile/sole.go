@@ -44,8 +44,8 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	ctx = context.WithoutCancel(ctx)
 	var restore bool
 	var err error
-	if !truncated && d.salvageWAL() { // a last checkpoint may have copied from a truncated WAL
-		err = errors.Join(d.AwaitReplacement(ctx), d.closeUnusable(ctx, nil))
+	if !truncated && d.salvageWAL(ctx) { // a last checkpoint may have copied from a truncated WAL
+		err = d.closeUnusable(ctx, nil)
 	} else {
 		d.state.note(reconcile.LostWAL)
 		restore = d.onlyWALChanged(ctx, truncated || d.hasDamagedWAL())
