@@ -57,7 +57,8 @@ func TestPrimaryWithoutLeaseResetsNoConsumer(t *testing.T) {
 		if err := resume(); !errors.Is(err, errSnapshot) {
 			t.Errorf("with a lease: got %v, want a snapshot", err)
 		}
-		defer n.roles.SetLease(n.roles.Lease())
+		held := n.roles.Lease()
+		defer func() { n.roles.SetLease(held) }()
 		n.roles.SetLease(nil)
 		if err := resume(); !errors.Is(err, changelog.ErrStalled) {
 			t.Errorf("after the term: got %v, want %v", err, changelog.ErrStalled)
