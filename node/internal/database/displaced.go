@@ -34,7 +34,7 @@ func displaced(err error) bool {
 func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reason error) error {
 	d := r.Database
 	if errors.Is(reason, sqlitefile.ErrWALDiffers) {
-		d.NoteDamagedWAL()
+		d.WALDamage.Note(d.File)
 	}
 	wrong, rewritten := errors.AsType[*capture.Rewritten](reason)
 	switch reconcile.DecidePrimary(d.ObserveCaptureError(reason), r.Session.Sole()) {

@@ -7,49 +7,59 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"sync/atomic"
 
-	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// NoteDamagedWAL records that capture has read frames that contradict the wal-index. The WAL then counts as broken until
+// WALDamage remembers that capture has read frames that contradict the wal-index. The WAL then counts as broken until
 // the database is closed. The usual check can miss such damage, because it reads only two frames, and no checkpointed ones.
-func (d *Database) NoteDamagedWAL() {
-	if replaced, _ := d.File.Replaced(); !replaced {
-		d.damagedWAL.Store(d.File)
+type WALDamage struct{ file atomic.Pointer[sqlitedb.DB] }
+
+// Note records the damage, unless one of the database's files was replaced instead.
+func (w *WALDamage) Note(file *sqlitedb.DB) {
+	if replaced, _ := file.Replaced(); !replaced {
+		w.file.Store(file)
 	}
 }
 
-func (d *Database) hasDamagedWAL() bool { return d.IsOpen() && d.damagedWAL.Load() == d.File }
+func (w *WALDamage) affects(open *sqlitedb.DB) bool { return w.file.Load() == open }
 
-// salvageWAL reports whether a single voter with a damaged WAL can reopen its files without help from the log. That is so
-// if an operator has copied a backup over them. It is also so if only checkpointed frames are damaged: salvageWAL then
-// completes the checkpoint and deletes the WAL. Clients must be locked out.
-func (d *Database) salvageWAL(ctx context.Context) bool {
-	if !d.hasDamagedWAL() || d.AwaitReplacement(ctx) != nil {
-		return false
-	}
-	header, ok := d.File.Index().Header()
+// salvage is the outcome of salvageWAL.
+type salvage int
+
+const (
+	needsLog     salvage = iota // the missing commits must be restored from the log
+	backupCopied                // an operator has copied a backup over the files
+	checkpointed                // the main file has every commit, and the WAL is deleted
+)
+
+// salvageWAL completes the checkpoint of a single voter's WAL and deletes it, if only checkpointed frames are damaged.
+// Clients must be locked out.
+func salvageWAL(ctx context.Context, in *inspector, logger *slog.Logger) salvage {
+	header, ok := in.file.Index().Header()
 	if !ok {
-		return false
+		return needsLog
 	}
-	if d.inspect.copiedOver(ctx, header) {
-		d.state.note(reconcile.LostWAL) // makes the status warn of lost commits
-		return true
+	if in.copiedOver(ctx, header) {
+		return backupCopied
 	}
 	// A partial checkpoint skips the pages that have later frames, so the main file is whole only with all of those.
-	copied := d.File.Index().Backfill()
-	if d.inspect.framesIntact(header, 0, copied) || !d.inspect.framesIntact(header, copied, header.MaxFrame) {
-		return false
+	copied := in.file.Index().Backfill()
+	if in.framesIntact(header, 0, copied) || !in.framesIntact(header, copied, header.MaxFrame) {
+		return needsLog
 	}
-	err := d.copyFrames(header, copied)
+	err := copyFrames(in, header, copied)
 	if err == nil {
-		err = d.File.RemoveOwnWAL()
+		err = in.file.RemoveOwnWAL()
 	}
 	if err != nil {
-		d.Logger.Warn("cannot checkpoint the intact part of the WAL", "database", d.Name, "error", err)
+		logger.Warn("cannot checkpoint the intact part of the WAL", "database", in.name, "error", err)
+		return needsLog
 	}
-	return err == nil
+	return checkpointed
 }
 
 // copiedOver reports whether the open files were overwritten with others. Either the WAL has another WAL's valid header, or
@@ -69,13 +79,13 @@ func (in *inspector) copiedOver(ctx context.Context, header sqlitefile.IndexHead
 }
 
 // copyFrames copies the frames after the given one into the main file. Unlike a checkpoint, it does not yield to readers.
-func (d *Database) copyFrames(header sqlitefile.IndexHeader, after uint32) error {
-	f := d.File.Files()
+func copyFrames(in *inspector, header sqlitefile.IndexHeader, after uint32) error {
+	f := in.file.Files()
 	if after == header.MaxFrame {
 		return f.SyncMain()
 	}
 	page := make([]byte, f.PageSize)
-	for no, offset := range d.inspect.newestImages(header, after) {
+	for no, offset := range in.newestImages(header, after) {
 		if _, err := f.Wal.ReadAt(page, offset); err != nil {
 			return fmt.Errorf("read page %d: %w", no, err)
 		}

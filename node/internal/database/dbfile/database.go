@@ -195,8 +195,7 @@ type Parts struct {
 
 	walLink     string // temporary name from [Database.linkWAL], which Close removes
 	walRetained bool   // the WAL has a permanent second name, because quarantining failed
-	// damagedWAL equals File if capture has found that its WAL was damaged in place. See [Database.NoteDamagedWAL].
-	damagedWAL atomic.Pointer[sqlitedb.DB]
+	WALDamage   WALDamage
 }
 
 // New returns an unopened database that stores its state in dir. The moved callback runs whenever the position

@@ -35,7 +35,7 @@ func (d *Database) health() (reconcile.Health, error) {
 		reason = errors.Join(reason, err)
 	} else if err := d.replica.Check(); err != nil {
 		reason = fmt.Errorf("%w: %w", reason, err)
-	} else if d.hasDamagedWAL() {
+	} else if d.WALDamage.affects(d.File) {
 		reason = fmt.Errorf("%w: %w", reason, sqlitefile.ErrWALDiffers)
 	} else {
 		return reconcile.Usable, nil

@@ -42,13 +42,19 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	// Complete the recovery even during a shutdown. Stopping halfway could leave the database read-only or
 	// without its latest commits.
 	ctx = context.WithoutCancel(ctx)
+	damaged, outcome := d.WALDamage.affects(d.File), needsLog
+	if damaged && !truncated && d.AwaitReplacement(ctx) == nil { // a last checkpoint may have copied from a truncated WAL
+		outcome = salvageWAL(ctx, d.inspect, d.Logger)
+	}
+	if outcome != checkpointed {
+		d.state.note(reconcile.LostWAL) // makes the status warn of lost commits
+	}
 	var restore bool
 	var err error
-	if !truncated && d.salvageWAL(ctx) { // a last checkpoint may have copied from a truncated WAL
+	if outcome != needsLog {
 		err = d.closeUnusable(ctx, nil)
 	} else {
-		d.state.note(reconcile.LostWAL)
-		restore = d.onlyWALChanged(ctx, truncated || d.hasDamagedWAL())
+		restore = d.onlyWALChanged(ctx, truncated || damaged)
 		err = d.Close(ctx)
 	}
 	if err != nil {
