@@ -30,7 +30,7 @@ func (c *restoreCmd) follow(a *app) error {
 		return err
 	}
 	requests := metrics.NewRequests()
-	name, places, err := c.followSources(a, open.Options{Keys: keys, Observer: requests.Count})
+	name, places, err := c.followSources(a, open.Options{Keys: keys, Observer: requests.Count, Logger: a.logger()})
 	if err != nil {
 		return err
 	}

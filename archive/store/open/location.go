@@ -3,6 +3,7 @@ package open
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"path"
 	"strings"
 
@@ -80,6 +81,7 @@ type Options struct {
 	// exists on that disk. While that object is missing, the store returns [store.ErrNotMounted] instead of
 	// reporting other objects as missing or creating its directory. An empty Anchor disables the check.
 	Anchor string
+	Logger *slog.Logger // reports failed renewals of S3 credentials; may be nil
 }
 
 // Open returns the store at l without contacting it.
@@ -106,7 +108,7 @@ func (l Location) openRaw(ctx context.Context, o Options) (store.Store, error) {
 	case "s3":
 		st, err := s3.New(ctx, s3.Options{
 			Bucket: l.Bucket, Prefix: l.Path, Endpoint: l.Endpoint, Region: l.Region, PathStyle: l.PathStyle,
-			Attempts: o.Attempts, Own: layout.IsSegment, Observer: o.Observer, Unconditional: l.Unconditional,
+			Attempts: o.Attempts, Own: layout.IsSegment, Observer: o.Observer, Logger: o.Logger, Unconditional: l.Unconditional,
 		})
 		if err != nil || !l.Unconditional {
 			return st, err

@@ -3,59 +3,23 @@ package s3
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
-
-	"github.com/lsnode/lsnode/archive/store"
 )
 
-// credentialReloader is a credentials provider that picks up rotated credentials. The SDK alone would miss
+// credentialReloader picks up rotated credentials. The SDK alone would miss
 // them, because it reads its files only once. When the server rejects a request's credentials, the reloader
 // reads the credentials again. If they have changed, the request is retried.
 type credentialReloader struct {
-	load     func(context.Context) (aws.Config, error)
-	renewing chan struct{} // admits one call of renew; unlike mu, it is held across requests
-
-	mu      sync.Mutex
-	source  aws.CredentialsProvider // guarded by mu
-	renewal int                     // number of times the credentials have changed; guarded by mu
-	last    time.Time               // time of the last change; guarded by renewing
-	failed  bool                    // the last request to source has yielded no credentials; guarded by mu
-	reread  time.Time               // when a failed source was last replaced; guarded by mu
-}
-
-// Retrieve implements [aws.CredentialsProvider]. If no credentials are available, the error lists the ways
-// to provide them.
-func (k *credentialReloader) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	c, err := k.chooseSource(ctx).Retrieve(ctx)
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.failed = err != nil && ctx.Err() == nil; k.failed {
-		err = fmt.Errorf("%w: no credentials (AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a shared credentials file or a role): %w",
-			store.ErrDenied, err)
-	}
-	return c, err
-}
-
-// chooseSource returns the source of credentials. After a failure, it reads the SDK's files again, at most once per
-// second, because a credentials file may have appeared.
-func (k *credentialReloader) chooseSource(ctx context.Context) aws.CredentialsProvider {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.failed && time.Since(k.reread) >= time.Second {
-		k.reread = time.Now()
-		if cfg, err := k.load(ctx); err == nil { // a file may be half written
-			k.source = cfg.Credentials
-			k.failed = false
-		}
-	}
-	return k.source
+	source   *keySource
+	renewing chan struct{} // admits one call of renew, and is held across requests
+	renewal  atomic.Int64  // number of times that renew has changed the credentials
+	last     time.Time     // time of the last change; guarded by renewing
 }
 
 // renewEvery is the minimum interval between switches to new credentials.
@@ -64,47 +28,26 @@ func (k *credentialReloader) chooseSource(ctx context.Context) aws.CredentialsPr
 // every time. The interval keeps a forbidden request from being retried over and over.
 const renewEvery = time.Minute
 
-func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.source, k.renewal
-}
-
 // renew tries to get new credentials after the server has rejected a request, and reports whether the request
 // should be retried. The renewal argument identifies the credentials that the request used.
 //
 // If another request has already replaced those credentials, renew returns true immediately. Otherwise it
 // reloads the credentials and reports whether they changed. It switches credentials at most once per
 // renewEvery.
-func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
+func (k *credentialReloader) renew(ctx context.Context, renewal int64) bool {
 	select {
 	case k.renewing <- struct{}{}:
 		defer func() { <-k.renewing }()
 	case <-ctx.Done():
 		return false
 	}
-	source, latest := k.current()
-	if latest != renewal {
+	if k.renewal.Load() != renewal {
 		return true
 	}
-	if time.Since(k.last) < renewEvery {
+	if time.Since(k.last) < renewEvery || !k.source.reload(ctx) {
 		return false
 	}
-	cfg, err := k.load(ctx)
-	if err != nil {
-		return false
-	}
-	// Ignore this error. If the current credentials are unavailable, any reloaded ones count as new.
-	old, _ := source.Retrieve(ctx)
-	now, err := cfg.Credentials.Retrieve(ctx)
-	if err != nil || now.AccessKeyID == old.AccessKeyID && now.SecretAccessKey == old.SecretAccessKey &&
-		now.SessionToken == old.SessionToken {
-		return false
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.source = cfg.Credentials
-	k.renewal++
+	k.renewal.Add(1)
 	k.last = time.Now()
 	return true
 }
@@ -117,7 +60,7 @@ func (k *credentialReloader) install(stack *middleware.Stack) error {
 
 func (k *credentialReloader) attempt(ctx context.Context, in middleware.FinalizeInput,
 	next middleware.FinalizeHandler) (middleware.FinalizeOutput, middleware.Metadata, error) {
-	_, renewal := k.current()
+	renewal := k.renewal.Load()
 	out, metadata, err := next.HandleFinalize(ctx, in)
 	if r, ok := in.Request.(*smithyhttp.Request); err != nil && ok && isCredentialsError(r.Method, err) &&
 		k.renew(ctx, renewal) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
@@ -65,6 +66,7 @@ type Options struct {
 	Own func(key string) bool
 
 	Observer store.Observer // may be nil
+	Logger   *slog.Logger   // reports failed renewals of the credentials; may be nil
 }
 
 const (
@@ -77,6 +79,7 @@ func (o Options) withDefaults() Options {
 	o.MaxBackoff = cmp.Or(o.MaxBackoff, exchange.MaxBackoff)
 	o.Timeout = cmp.Or(o.Timeout, exchange.Timeout)
 	o.PartSize = cmp.Or(o.PartSize, exchange.PartSize)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return o
 }
 
@@ -116,7 +119,7 @@ func New(ctx context.Context, o Options) (*Store, error) {
 		return nil, fmt.Errorf("open S3: %w", err)
 	}
 	o = o.withDefaults()
-	// All requests wait for one renewal of the credentials, which the SDK neither cancels nor limits.
+	// The SDK neither cancels nor limits a request for credentials.
 	renewals := awshttp.NewBuildableClient().WithTransportOptions(httpclient.EnablePings).WithTimeout(o.Timeout / 2)
 	load := func(ctx context.Context) (aws.Config, error) {
 		return config.LoadDefaultConfig(ctx,
@@ -134,8 +137,9 @@ func New(ctx context.Context, o Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load AWS configuration: %w", err)
 	}
-	keys := &credentialReloader{load: load, source: cfg.Credentials, renewing: make(chan struct{}, 1)}
-	cfg.Credentials = keys
+	source := &keySource{load: load, logger: o.Logger.With("bucket", o.Bucket), provider: cfg.Credentials}
+	keys := &credentialReloader{source: source, renewing: make(chan struct{}, 1)}
+	cfg.Credentials = source
 	google := &google{}
 	template := cfg.HTTPClient.(*awshttp.BuildableClient).WithTimeout(0) // a transfer continues while it makes progress
 	pool := &httpclient.Pool{New: func() httpclient.Doer { return template.Freeze() }}

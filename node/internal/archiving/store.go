@@ -21,6 +21,7 @@ func (a *Archives) OpenWith(ctx context.Context, url string, options opener.Opti
 	if a.inherited { // the path may name another disk on this host, where no second archive must appear
 		options.Anchor = layout.ClusterKey
 	}
+	options.Logger = a.Logger
 	return opener.Open(ctx, url, options)
 }
 
