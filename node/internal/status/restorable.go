@@ -47,11 +47,26 @@ func (c restorableCache) refresh(names []string, archive api.Archive, retention 
 	for _, db := range archive.Databases {
 		versions[db.Name] = archiveVersion{archive.URL, db.TXID, db.At, db.Error}
 	}
+	relist := func(name string) (requests int) {
+		r, requests := list(name)
+		c[name] = listing{r, time.Now(), versions[name]}
+		return requests
+	}
+	queue := slices.SortedStableFunc(slices.Values(names), func(a, b string) int { return c[a].at.Compare(c[b].at) })
+	// An outage of the store fails many listings, and repeating them all takes minutes. So each round first repeats one.
+	// If that succeeds, the other errors may be outdated too, and those ranges are unknown until their turn.
+	retried := 0
+	if i := slices.IndexFunc(queue, c.failed); i >= 0 {
+		retried = relist(queue[i])
+		if !c.failed(queue[i]) {
+			maps.DeleteFunc(c, func(name string, _ listing) bool { return c.failed(name) })
+		}
+		queue = slices.Delete(queue, i, i+1)
+	}
 	began, spent := time.Now(), 0
-	for _, name := range slices.SortedStableFunc(slices.Values(names), func(a, b string) int { return c[a].at.Compare(c[b].at) }) {
+	for _, name := range queue {
 		if spent < roundRequests && time.Since(began) < roundTime && c[name].due(versions[name], retention) {
-			r, requests := list(name)
-			c[name] = listing{r, time.Now(), versions[name]}
+			requests := relist(name)
 			if spent == 0 { // The first listing may have waited for a hung destination, which the others skip.
 				began = time.Now()
 			}
@@ -66,5 +81,8 @@ func (c restorableCache) refresh(names []string, archive api.Archive, retention 
 			known = append(known, l.Restorable)
 		}
 	}
-	return known, max(roundTime, time.Duration(spent)*requestSpacing)
+	return known, max(roundTime, time.Duration(retried+spent)*requestSpacing)
 }
+
+// failed reports whether the last listing of a database has failed.
+func (c restorableCache) failed(name string) bool { return c[name].Error != "" }

@@ -82,3 +82,40 @@ func TestSlowFirstListingDoesNotEndTheRound(t *testing.T) {
 		}
 	})
 }
+
+func TestErrorsOfARepairedStoreDisappearInOneRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var names []string
+		for i := range 200 {
+			names = append(names, fmt.Sprint("t", i))
+		}
+		cache := restorableCache{}
+		round := func(fails func(name string) bool) (failed []string) {
+			known, pause := cache.refresh(names, api.Archive{}, time.Hour, func(name string) (api.Restorable, int) {
+				if fails(name) {
+					return api.Restorable{Database: name, Error: "denied"}, 1
+				}
+				return api.Restorable{Database: name, To: time.Now()}, 7
+			})
+			time.Sleep(pause)
+			for _, r := range known {
+				if r.Error != "" {
+					failed = append(failed, r.Database)
+				}
+			}
+			return failed
+		}
+		if failed := round(func(string) bool { return true }); len(failed) != roundRequests {
+			t.Fatalf("%d errors during the outage, want %d", len(failed), roundRequests)
+		}
+		damaged := func(name string) bool { return name == "t5" }
+		if failed := round(damaged); len(failed) > 1 {
+			t.Errorf("errors after the repair: %v, want at most that of t5", failed)
+		}
+		for i := range 20 {
+			if failed := round(damaged); fmt.Sprint(failed) != "[t5]" {
+				t.Fatalf("errors in later round %d: %v, want that of the damaged archive t5", i, failed)
+			}
+		}
+	})
+}
