@@ -89,4 +89,15 @@ func TestHeadlineLeadsWithTheState(t *testing.T) {
 	if labels != "n1 promoted" {
 		t.Errorf("the chart labels a change of primary with %q", labels)
 	}
+	crossed := eval[[]string](s, `(() => {
+		const svg = document.getElementById("plot");
+		const marks = [280, 270, 20, 10, 5].map((ago) => ({ago, text: "promoted " + ago + " s ago"}));
+		drawLag(svg, [{name: "n2", color: "", step: 150000, values: [100, 0, 100]}], marks);
+		const lines = [...svg.querySelectorAll("line, .series")].map((e) => e.getBBox());
+		const overlap = (a, b) => a.x <= b.x + b.width && b.x <= a.x + a.width && a.y <= b.y + b.height && b.y <= a.y + a.height;
+		return [...svg.querySelectorAll("text.label")].filter((e) => lines.some((l) => overlap(l, e.getBBox()))).map((e) => e.textContent);
+	})()`)
+	if len(crossed) > 0 {
+		t.Errorf("the chart's lines cross the labels %q", crossed)
+	}
 }

@@ -90,10 +90,15 @@ function nice(n) {
 // means no sample. Each element of marks is a change of primary, oldest first: {ago, text}, with ago in seconds.
 function drawLag(svg, series, marks) {
   svg.replaceChildren();
-  const width = Math.max(280, svg.clientWidth || 480), height = 250;
+  const span = 300;
+  const recent = marks.filter((m) => m.ago <= span);
+  // The labels are above the chart, clear of its lines. Each has its own row, because changes can be seconds apart.
+  const labeled = recent.slice(-5), rowHeight = 16;
+  const top = 14 + rowHeight * labeled.length;
+  const width = Math.max(280, svg.clientWidth || 480), height = top + 236;
   svg.setAttribute("viewBox", `0 0 ${width} ${height}`);
   svg.style.height = height + "px";
-  const left = 58, right = width - 8, top = 14, bottom = height - 26, span = 300;
+  const left = 58, right = width - 8, bottom = height - 26;
   let most = 0;
   for (const s of series) for (const v of s.values) most = Math.max(most, v);
   const max = nice(Math.max(most, 20));
@@ -108,13 +113,14 @@ function drawLag(svg, series, marks) {
     const anchor = m === 0 ? "end" : m === 5 ? "start" : "middle";
     draw(svg, "text", { class: "soft", x: x(m * 60), y: height - 8, "text-anchor": anchor }, m === 0 ? "now" : `−${m} min`);
   }
-  marks.filter((m) => m.ago <= span).reverse().forEach(({ ago, text }, row) => {
-    const at = x(Math.max(0, ago)), onLeft = at > (left + right) / 2, baseline = top + 14 + 16 * row;
+  for (const { ago, text } of recent) {
+    const at = x(Math.max(0, ago));
     draw(draw(svg, "line", { class: "mark", x1: at, x2: at, y1: top, y2: bottom }), "title", {}, text);
-    // Each label has its own row, because changes can be seconds apart.
-    if (baseline < (top + bottom) / 2 - 16) {
-      draw(svg, "text", { class: "soft label", x: at + (onLeft ? -5 : 5), y: baseline, "text-anchor": onLeft ? "end" : "start" }, text);
-    }
+  }
+  labeled.reverse().forEach(({ ago, text }, row) => {
+    const at = x(Math.max(0, ago)), onLeft = at > (left + right) / 2, baseline = rowHeight * (row + 1);
+    draw(svg, "path", { class: "tip warn", d: `M${at - 4},${baseline - 7} h8 l-4,7 Z` });
+    draw(svg, "text", { class: "soft label", x: at + (onLeft ? -8 : 8), y: baseline, "text-anchor": onLeft ? "end" : "start" }, text);
   });
   for (const s of series) {
     let d = "", pen = "M";
