@@ -9,6 +9,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/vtime"
@@ -266,13 +267,22 @@ func (r *Replica) setOwner() error {
 	return nil
 }
 
+// setOwner changes a file's mode and group where they differ; 0 keeps the current value. The file may belong to the
+// application's user, and the kernel denies other users even a change to the same value.
 func setOwner(f *os.File, mode os.FileMode, group int) error {
-	if group != 0 {
+	if mode == 0 && group == 0 {
+		return nil
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return fmt.Errorf("check mode and group: %w", err)
+	}
+	if group != 0 && int(info.Sys().(*syscall.Stat_t).Gid) != group {
 		if err := f.Chown(-1, group); err != nil {
 			return fmt.Errorf("set group: %w", err)
 		}
 	}
-	if mode != 0 {
+	if mode != 0 && info.Mode() != mode {
 		if err := f.Chmod(mode); err != nil {
 			return fmt.Errorf("set mode: %w", err)
 		}
