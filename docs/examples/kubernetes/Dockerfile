@@ -6,6 +6,8 @@ FROM ${LSNODE} AS lsnode
 
 FROM ${BASE}
 COPY --from=lsnode /usr/local/bin/lsnode /usr/local/bin/lsnode
+# Root certificates for the store, which some base images lack.
+COPY --from=lsnode /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/lsnode-roots.crt
 WORKDIR /app
 COPY app.py ./
 COPY migrations migrations
