@@ -13,6 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -154,9 +155,9 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 		return usagef("the entry does not record the database's path; pass --with PATH")
 	}
 	var text strings.Builder
-	out := sqldiff.NewOut(a.out)
+	out := sqlscript.NewWriter(a.out)
 	if c.JSON {
-		out = sqldiff.NewOut(&text)
+		out = sqlscript.NewWriter(&text)
 	}
 	defer func() { err = errors.Join(err, out.Flush()) }()
 	out.Comment("quarantine %s: database %s of node %s, epoch %d, after transaction %s to %s: %s commits, made %s",

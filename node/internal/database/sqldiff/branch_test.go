@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -27,7 +28,7 @@ func threeWayDiff(t *testing.T, before, lost, later string) (now, sql string, re
 func compareFrom(t *testing.T, branch, kept, now string, report *Report) *string {
 	t.Helper()
 	var out bytes.Buffer
-	w := NewOut(&out)
+	w := sqlscript.NewWriter(&out)
 	var err error
 	*report, err = Compare(t.Context(), kept, now, w, Options{Branch: func(_, path string) (bool, error) {
 		if branch == "" {
@@ -145,18 +146,6 @@ func TestUnknownBranchPointOnlyAdds(t *testing.T) {
 	}
 	sqlite(t, now, sql)
 	if got := sqlite(t, now, "SELECT group_concat(v||n,' ') FROM (SELECT v, count(*) AS n FROM t GROUP BY v)"); got != "a1 b1 later391 lost1" {
-		t.Errorf("%s after\n%s", got, sql)
-	}
-}
-
-// The generated UPDATE and DELETE statements do nothing if the values that they would replace have changed
-// since the SQL was generated.
-func TestChangedMeanwhile(t *testing.T) {
-	t.Parallel()
-	now, sql, _ := threeWayDiff(t, "CREATE TABLE t(id PRIMARY KEY, v); INSERT INTO t VALUES(1,'a'),(2,'b')", "UPDATE t SET v='lost' WHERE id=1; DELETE FROM t WHERE id=2", "")
-	sqlite(t, now, "UPDATE t SET v='meanwhile'")
-	sqlite(t, now, sql)
-	if got := sqlite(t, now, "SELECT group_concat(v) FROM t"); got != "meanwhile,meanwhile" {
 		t.Errorf("%s after\n%s", got, sql)
 	}
 }

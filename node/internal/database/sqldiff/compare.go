@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 )
 
 // Options configures [Compare].
@@ -64,7 +66,7 @@ func (r Report) Equal() bool { return r.Schema == 0 && len(r.Tables) == 0 }
 //
 // If a single table cannot be compared, Compare lists it in the report and continues with the others. Other
 // failures, such as an unreadable database, make it return an error.
-func Compare(ctx context.Context, kept, now string, out Out, o Options) (report Report, err error) {
+func Compare(ctx context.Context, kept, now string, out *sqlscript.Writer, o Options) (report Report, err error) {
 	o.Limit = cmp.Or(o.Limit, 100)
 	if o.Dir == "" && os.Getenv("TMPDIR") == "" {
 		if info, err := os.Stat("/var/tmp"); err == nil && info.IsDir() {
@@ -106,7 +108,7 @@ type comparison struct {
 	// The three compared databases: the quarantined copy (kept), the cluster's current database (now), and
 	// their last common state (branch). If that state is unavailable, branch == now.
 	kept, branch, now *side
-	out               Out
+	out               *sqlscript.Writer
 	limit             int
 	// branchUnknown is set if the attempt to reconstruct the last shared state of the two compared databases
 	// failed.
@@ -117,6 +119,8 @@ type comparison struct {
 	tables   []*Table
 	notes    []string // comments about differences that no statement resolves
 	steps    []*step
+	// commentedRows is set if a differing row has a comment instead of a statement, even if it is no known conflict.
+	commentedRows bool
 	// The generated SQL restores rows from the quarantined copy of the database. This map holds the keys of
 	// rows that cannot be restored, for example because an unrelated row now has the key. The SQL skips their
 	// child rows too, to avoid a wrong or missing parent. The key of a child whose insert is skipped also goes

@@ -2,12 +2,12 @@ package sqldiff
 
 import (
 	"bytes"
-	"math"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -38,7 +38,7 @@ func pair(t *testing.T, both, kept, now string) (keptPath, nowPath string) {
 func compare(t *testing.T, kept, now string, limit int) (Report, string) {
 	t.Helper()
 	var out bytes.Buffer
-	w := NewOut(&out)
+	w := sqlscript.NewWriter(&out)
 	report, err := Compare(t.Context(), kept, now, w, Options{Limit: limit})
 	if err == nil {
 		err = w.Flush()
@@ -125,7 +125,7 @@ func TestLimitCountsTheRest(t *testing.T) {
 	if len(report.Tables) != 1 || report.Tables[0] != want {
 		t.Fatalf("found %+v, want %+v", report.Tables, want)
 	}
-	if n := strings.Count(sql, ";\n"); n != 25+2 || !strings.Contains(sql, "85 more rows") {
+	if n := strings.Count(sql, `INSERT INTO "t"`) + strings.Count(sql, `UPDATE "t"`); n != 25 || !strings.Contains(sql, "85 more rows") {
 		t.Errorf("%d statements: %s", n, sql)
 	}
 }
@@ -150,28 +150,5 @@ func TestDamagedTable(t *testing.T) {
 	report, sql := compare(t, kept, now, 0)
 	if len(report.Tables) != 2 || report.Tables[0].Err == nil || report.Tables[1].Now != 1 {
 		t.Errorf("%+v\n%s", report, sql)
-	}
-}
-
-func TestLiteral(t *testing.T) {
-	for _, tt := range []struct {
-		value any
-		want  string
-	}{
-		{nil, "NULL"}, {int64(math.MinInt64), "-9223372036854775808"}, {1.0, "1.0"}, {1e300, "1e+300"}, {math.Inf(-1), "-9e999"},
-		{"", "''"}, {"it's", "'it''s'"}, {"a\nb", "('a' || char(10) || 'b')"}, {"\x1b", "char(27)"}, {"\xff", "CAST(X'FF' AS TEXT)"},
-		{[]byte{}, "X''"}, {[]byte{0, 255}, "X'00FF'"},
-	} {
-		if got := literal(tt.value); got != tt.want {
-			t.Errorf("literal(%#v) = %s, want %s", tt.value, got, tt.want)
-		}
-	}
-}
-
-func TestRoundTripsIgnoresSign(t *testing.T) {
-	for v, want := range map[float64]bool{1.23456789012345: true, 1.234567890123456: false} {
-		if roundTrips(v) != want || roundTrips(-v) != want {
-			t.Errorf("±%v: %t and %t, want %t", v, roundTrips(v), roundTrips(-v), want)
-		}
 	}
 }

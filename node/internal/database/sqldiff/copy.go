@@ -25,7 +25,7 @@ func copyDatabase(ctx context.Context, from, to string, immutable bool) (err err
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	db, err := sql.Open("sqlite3", fileName(to, "_synchronous=0"))
+	db, err := sql.Open("sqlite3", URI(to, "_synchronous=0"))
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,9 @@
 // parent's key.
 //
 // Deletes run before updates and inserts, to free unique values. Updates and deletes match on the old values
-// that they replace, so they do nothing if those values have changed in the meantime.
+// that they replace, and the whole transaction fails if those values have changed in the meantime. It also fails
+// if the definition or the triggers of a written table have changed. Each row has one plain statement, which a
+// reviewer can remove.
 //
 // Triggers are dropped while the SQL runs, because their effects are already among the rows. Triggers that
 // maintain a virtual table, such as a full-text index, stay active.

@@ -1,18 +1,32 @@
 package sqldiff
 
-// These functions let other generators of SQL for an operator follow this package's rules.
+import (
+	"io"
+	"math"
+	"strconv"
+	"strings"
 
-// Literal returns an SQL expression for a value from the database driver, without terminal control characters.
-func Literal(value any) string { return literal(value) }
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
+)
 
-// RoundTrips reports whether every version of SQLite parses the [Literal] of value back to the same value.
-func RoundTrips(value any) bool { return roundTrips(value) }
+// Out is a [sqlscript.Writer].
+type Out = *sqlscript.Writer
 
-// Join joins expressions with an operator, within SQLite's limit on the depth of an expression.
-func Join(parts []string, operator string) string { return joinExprs(parts, operator) }
+// NewOut calls [sqlscript.NewWriter].
+func NewOut(w io.Writer) Out { return sqlscript.NewWriter(w) }
 
-// SafeToPrint reports whether a statement can be shown on a terminal.
-func SafeToPrint(sql string) bool { return safeToPrint(sql) }
+// Literal calls [sqlscript.Literal].
+func Literal(value any) string { return sqlscript.Literal(value) }
 
-// URI returns the name with which the driver opens a path.
-func URI(path, query string) string { return fileName(path, query) }
+// RoundTrips reports whether value is anything but a float with more than 15 digits.
+func RoundTrips(value any) bool {
+	v, ok := value.(float64)
+	mantissa, _, _ := strings.Cut(strconv.FormatFloat(math.Abs(v), 'e', -1, 64), "e")
+	return !ok || len(mantissa) <= len("1.23456789012345")
+}
+
+// Join calls [sqlscript.Join].
+func Join(parts []string, operator string) string { return sqlscript.Join(parts, operator) }
+
+// SafeToPrint calls [sqlscript.SafeToPrint].
+func SafeToPrint(sql string) bool { return sqlscript.SafeToPrint(sql) }

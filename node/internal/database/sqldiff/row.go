@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
@@ -60,8 +61,10 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 		}
 	case kept == nil:
 		s.phase, s.sql = deletes, t.delete(key, was)
+		s.match = t.unchanged(key, nil, was)
 	default:
 		s.phase, s.sql = updates, t.update(key, kept, was)
+		s.match = t.unchanged(key, kept, was)
 		if t.allColumns {
 			s.split = func() (string, string) { return t.delete(key, was), t.insert(key, kept) }
 		}
@@ -72,6 +75,7 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 // reportConflict adds an SQL comment about a row that is unsafe to change automatically, so that an operator
 // can review its values.
 func (t *tableDiff) reportConflict(key, kept, was, now []any) {
+	t.commentedRows = true
 	if !t.baseUnknown {
 		t.stats.Conflicts++
 	}
@@ -116,7 +120,7 @@ func (t *tableDiff) row(key []any) reference {
 	if len(key) != 1 || t.implicitRowid {
 		return reference{}
 	}
-	return reference{sqltext.Fold(t.stats.Name), literal(key[0])}
+	return reference{sqltext.Fold(t.stats.Name), sqlscript.Literal(key[0])}
 }
 
 // parents returns the rows that the given row references through foreign keys. It considers only single-column
@@ -124,7 +128,7 @@ func (t *tableDiff) row(key []any) reference {
 func (t *tableDiff) parents(row []any) (all []reference) {
 	for i, c := range t.columns {
 		if parent := t.foreignKeys[sqltext.Fold(c)]; parent != "" && row != nil && row[i] != nil {
-			all = append(all, reference{parent, literal(row[i])})
+			all = append(all, reference{parent, sqlscript.Literal(row[i])})
 		}
 	}
 	return all
@@ -135,8 +139,8 @@ func (t *tableDiff) parents(row []any) (all []reference) {
 func (t *tableDiff) assignments(a, b []any) (ofA, ofB []string) {
 	for i, c := range t.columns {
 		if !same(a[i], b[i]) {
-			ofA = append(ofA, sqltext.QuoteName(c)+" = "+literal(a[i]))
-			ofB = append(ofB, sqltext.QuoteName(c)+" = "+literal(b[i]))
+			ofA = append(ofA, sqltext.QuoteName(c)+" = "+sqlscript.Literal(a[i]))
+			ofB = append(ofB, sqltext.QuoteName(c)+" = "+sqlscript.Literal(b[i]))
 		}
 	}
 	return ofA, ofB
@@ -145,12 +149,11 @@ func (t *tableDiff) assignments(a, b []any) (ofA, ofB []string) {
 func (t *tableDiff) update(key, kept, was []any) string {
 	set, _ := t.assignments(kept, was)
 	return fmt.Sprintf("UPDATE%s %s SET %s WHERE %s", t.orAbort, sqltext.QuoteName(t.stats.Name), strings.Join(set, ", "),
-		t.where(key, t.unchangedConditions(was, func(i int) bool { return !same(kept[i], was[i]) })...))
+		t.unchanged(key, kept, was))
 }
 
 func (t *tableDiff) delete(key, was []any) string {
-	return fmt.Sprintf("DELETE FROM %s WHERE %s", sqltext.QuoteName(t.stats.Name),
-		t.where(key, t.unchangedConditions(was, func(int) bool { return true })...))
+	return fmt.Sprintf("DELETE FROM %s WHERE %s", sqltext.QuoteName(t.stats.Name), t.unchanged(key, nil, was))
 }
 
 // insert returns an INSERT statement for the given row. If the table's rows are identified by rowid instead of
@@ -163,7 +166,7 @@ func (t *tableDiff) insert(key, row []any) string {
 	}
 	texts := make([]string, len(values))
 	for i, v := range values {
-		texts[i] = literal(v)
+		texts[i] = sqlscript.Literal(v)
 	}
 	return fmt.Sprintf("INSERT%s INTO %s(%s) VALUES(%s)", t.orAbort, sqltext.QuoteName(t.stats.Name), strings.Join(columns, ", "),
 		strings.Join(texts, ", "))
@@ -173,22 +176,26 @@ func (t *tableDiff) insert(key, row []any) string {
 func (t *tableDiff) where(key []any, more ...string) string {
 	tests := make([]string, len(key), len(key)+len(more))
 	for i, v := range key {
-		tests[i] = t.key[i] + " IS " + literal(v)
+		tests[i] = t.key[i] + " IS " + sqlscript.Literal(v)
 	}
-	return joinExprs(append(tests, more...), " AND ")
+	return sqlscript.Join(append(tests, more...), " AND ")
 }
 
-// unchangedConditions returns SQL conditions that check that a row still has the given values. The callback
-// selects the columns to check.
-//
-// Key columns are skipped, as are floats that SQLite may not parse back exactly. The check can also miss a
-// change of case in a NOCASE column.
-func (t *tableDiff) unchangedConditions(was []any, matters func(i int) bool) (tests []string) {
-	for i, c := range t.columns {
-		inKey := slices.ContainsFunc(t.key, func(k string) bool { return sqltext.Fold(k) == sqltext.Fold(sqltext.QuoteName(c)) })
-		if matters(i) && !inKey && roundTrips(was[i]) {
-			tests = append(tests, sqltext.QuoteName(c)+" IS "+literal(was[i]))
+// unchanged returns a condition that matches the row with the given key if it still has the values of was that kept
+// replaces. A nil kept replaces all values.
+func (t *tableDiff) unchanged(key, kept, was []any) string {
+	var tests []string
+	for i, name := range quoted(t.columns) {
+		if kept != nil && same(kept[i], was[i]) {
+			continue
+		}
+		test := name + " IS " + sqlscript.Literal(was[i])
+		inKey := slices.ContainsFunc(t.key, func(k string) bool { return sqltext.Fold(k) == sqltext.Fold(name) })
+		if _, isText := was[i].(string); isText && t.collated {
+			tests = append(tests, test+" COLLATE BINARY")
+		} else if !inKey {
+			tests = append(tests, test)
 		}
 	}
-	return tests
+	return t.where(key, tests...)
 }

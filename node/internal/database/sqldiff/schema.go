@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream/rows"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
@@ -104,12 +105,45 @@ func (c *comparison) selectSuspendedTriggers() {
 		}
 	}
 	for _, o := range c.now.schema {
-		written := slices.ContainsFunc(c.steps, func(s *step) bool {
-			return s.stats != nil && sqltext.Fold(s.stats.Name) == sqltext.Fold(o.table)
-		})
 		keeps := slices.ContainsFunc(virtual, func(name *regexp.Regexp) bool { return name.MatchString(sqltext.Fold(o.sql)) })
-		if o.kind == "trigger" && written && !keeps && safeToPrint(o.sql) {
+		if o.kind == "trigger" && c.writes(o.table) && !keeps && sqlscript.SafeToPrint(o.sql) {
 			c.suspendedTriggers = append(c.suspendedTriggers, o)
 		}
+	}
+}
+
+// writes reports whether the generated SQL changes rows of a table.
+func (c *comparison) writes(table string) bool {
+	return slices.ContainsFunc(c.steps, func(s *step) bool {
+		return s.stats != nil && sqltext.Fold(s.stats.Name) == sqltext.Fold(table)
+	})
+}
+
+// triggerTargets returns the folded names in the bodies of the triggers that the generated SQL may fire, directly or
+// through other triggers. They include every table that those triggers write.
+func (c *comparison) triggerTargets() map[string]bool {
+	names := map[string]bool{}
+	for before := -1; before != len(names); {
+		before = len(names)
+		for _, o := range c.now.schema {
+			if o.kind != "trigger" || slices.Contains(c.suspendedTriggers, o) {
+				continue
+			}
+			if names[sqltext.Fold(o.table)] || c.writes(o.table) {
+				o.addBodyNames(names)
+			}
+		}
+	}
+	return names
+}
+
+// addBodyNames adds the folded names in a trigger's body to a set.
+func (o object) addBodyNames(names map[string]bool) {
+	inBody := false
+	for token := range sqltext.Tokens(o.sql) {
+		if inBody && token.IsName() {
+			names[sqltext.Fold(token.Value())] = true
+		}
+		inBody = inBody || token.Is("BEGIN")
 	}
 }

@@ -26,7 +26,7 @@ func openSide(ctx context.Context, path string, immutable bool) (*side, error) {
 	if immutable {
 		query += "&immutable=1"
 	}
-	db, err := sql.Open("sqlite3", fileName(path, query))
+	db, err := sql.Open("sqlite3", URI(path, query))
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
@@ -41,9 +41,9 @@ func openSide(ctx context.Context, path string, immutable bool) (*side, error) {
 	return s, nil
 }
 
-// fileName returns the SQLite URI for a path. It omits the "//" authority prefix so that relative paths
+// URI returns the SQLite URI for a path. It omits the "//" authority prefix so that relative paths
 // stay relative.
-func fileName(path, query string) string {
+func URI(path, query string) string {
 	return "file:" + (&url.URL{Path: path}).EscapedPath() + "?" + query
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mattn/go-sqlite3"
 
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
@@ -30,6 +31,8 @@ type step struct {
 	phase    int
 	about    string
 	sql      string
+	match    string                  // the WHERE condition of an UPDATE or DELETE, or ""
+	checked  bool                    // the script checks match before it changes any row
 	fallback string                  // alternative to try if sql is rejected, or ""
 	split    func() (string, string) // For an UPDATE, returns an equivalent DELETE and INSERT. May be nil.
 	row      reference
@@ -73,7 +76,7 @@ func (c *comparison) dryRun(ctx context.Context, scratch string) (err error) {
 		return nil
 	}
 	slices.SortStableFunc(c.steps, func(a, b *step) int { return a.phase - b.phase })
-	db, err := sql.Open("sqlite3", fileName(scratch, "_foreign_keys=0"))
+	db, err := sql.Open("sqlite3", URI(scratch, "_foreign_keys=0"))
 	if err != nil {
 		return fmt.Errorf("test the statements: %w", err)
 	}
@@ -182,11 +185,16 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 // If no statement is usable, the "rejected" result says why. Other failures, such as I/O errors, are returned
 // in err. A statement that needs an SQLite extension that lsnode lacks is assumed to work.
 func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
-	if !safeToPrint(s.sql) {
+	if !sqlscript.SafeToPrint(s.sql) {
 		return errors.New("a name contains unprintable characters"), nil
 	}
 	for {
-		_, err := t.conn.ExecContext(ctx, s.sql)
+		result, err := t.conn.ExecContext(ctx, s.sql)
+		if err == nil && s.match != "" {
+			if n, _ := result.RowsAffected(); n == 0 { // Such a statement would fail the whole script.
+				return errors.New("SQL cannot match a value of this row exactly"), nil
+			}
+		}
 		var of sqlite3.Error
 		switch {
 		case err == nil || errors.As(err, &of) && missingExtension.MatchString(of.Error()):
@@ -212,7 +220,7 @@ var missingExtension = regexp.MustCompile("no such (module|function|collation|to
 func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error) {
 	var reinserts []*step
 	for _, s := range left {
-		if s.split == nil || !safeToPrint(s.sql) {
+		if s.split == nil || !sqlscript.SafeToPrint(s.sql) {
 			return nil, nil
 		}
 		gone, made := s.split()
@@ -235,46 +243,4 @@ func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error
 	}
 	_, err = t.conn.ExecContext(ctx, "RELEASE swap")
 	return done, err
-}
-
-// write outputs the comments, and then the generated SQL statements as one transaction.
-func (c *comparison) write() (Report, error) {
-	report := Report{Schema: c.schema, Compared: c.compared}
-	for _, note := range c.notes {
-		c.out.Comment("%s", note)
-	}
-	for _, f := range c.tables {
-		name := sqltext.QuoteName(f.Name)
-		if f.Err != nil {
-			c.out.Comment("table %s could not be compared completely: %v", name, f.Err)
-		}
-		if f.LeftOut > 0 {
-			c.out.Comment("%d more rows of %s differ", f.LeftOut, name)
-		}
-		c.out.Comment("table %s: %d rows only in quarantine, %d only now, %d different", name, f.Kept, f.Now, f.Changed)
-		report.Tables = append(report.Tables, *f)
-	}
-	if len(c.steps) == 0 {
-		return report, c.out.err()
-	}
-	// Disable foreign keys in the generated script, so that its deletes do not cascade to child rows that were
-	// added later.
-	if c.mayHaveForeignKeys() {
-		c.out.statement("PRAGMA foreign_keys=OFF")
-	}
-	c.out.statement("BEGIN IMMEDIATE")
-	for _, o := range c.suspendedTriggers {
-		c.out.statement("DROP TRIGGER " + sqltext.QuoteName(o.name))
-	}
-	for _, s := range c.steps {
-		if s.about != "" {
-			c.out.Comment("%s", s.about)
-		}
-		c.out.statement(s.sql)
-	}
-	for _, o := range c.suspendedTriggers {
-		c.out.statement(o.sql)
-	}
-	c.out.statement("COMMIT")
-	return report, c.out.err()
 }

@@ -35,7 +35,8 @@ type tableDiff struct {
 	// orAbort is the text that follows the INSERT or UPDATE keyword. It is " OR ABORT" if the table may have an
 	// ON CONFLICT clause, which could silently replace a row or skip a change. Otherwise it is empty, because
 	// OR ABORT would break triggers that rely on their own conflict handling.
-	orAbort string
+	orAbort  string
+	collated bool // a column may have a collation under which different texts are equal
 	// statements counts the rows that need an SQL statement, including rows omitted because of Options.Limit.
 	statements int
 	// The number of differing rows that get an SQL comment instead of a statement, for example because both
@@ -65,6 +66,7 @@ func (t *tableDiff) run(ctx context.Context) error {
 	if strings.Contains(sqltext.Fold(target.sql), "conflict") {
 		t.orAbort = " OR ABORT"
 	}
+	t.collated = strings.Contains(sqltext.Fold(target.sql), "collate")
 	_, was := find(t.branch.schema, "table", t.stats.Name)
 	t.dropped, t.baseUnknown = !there, t.comparison.branchUnknown || !was
 	before := t.branch

@@ -1,13 +1,12 @@
 package dump
 
 import (
-	"bytes"
 	"encoding/hex"
-	"math"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
@@ -17,37 +16,13 @@ func appendValue(to []byte, v any) []byte {
 	case int64:
 		return strconv.AppendInt(to, v, 10)
 	case float64:
-		return appendReal(to, v)
+		return sqlscript.AppendFloat(to, v)
 	case string:
 		return appendText(to, v)
 	case []byte:
 		return append(hex.AppendEncode(append(to, "X'"...), v), '\'')
 	}
 	return append(to, "NULL"...)
-}
-
-// appendReal appends an SQL expression for the floating-point value f. SQLite's parser does not always round
-// correctly, so the shortest representation can load as a neighboring value. Writing 19 digits instead of the
-// usual 17 prevents that, except for very small and very large magnitudes. Those are scaled by a power of
-// two, which is exact.
-func appendReal(to []byte, f float64) []byte {
-	const digits, scale = 19, 1 << 62
-	switch size := math.Abs(f); {
-	case math.IsInf(f, 1):
-		return append(to, "9e999"...)
-	case math.IsInf(f, -1):
-		return append(to, "-9e999"...)
-	case size > 1e80:
-		return strconv.AppendInt(append(appendReal(to, f/scale), '*'), scale, 10)
-	case size < 1e-80 && size > 0:
-		return strconv.AppendInt(append(appendReal(to, f*scale), '/'), scale, 10)
-	}
-	start := len(to)
-	to = strconv.AppendFloat(to, f, 'g', digits, 64)
-	if !bytes.ContainsAny(to[start:], ".e") {
-		to = append(to, ".0"...)
-	}
-	return to
 }
 
 // appendText appends an SQL expression for the string s. It escapes line breaks, because the sqlite3 shell
