@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// Lines for each part of a summary, so that it fits on about one screen. Every table gets at least one restore point,
-// and every dropped table or column is shown.
+// Lines for each part of a summary, so that it fits on about one screen. Every table gets its total and at least one
+// restore point, and every dropped table or column is shown.
 const (
 	deletedLines = 18
 	updatedLines = 10
@@ -74,13 +74,11 @@ func writeRankings(b *strings.Builder, title string, s *replay.Summary, lines in
 		return
 	}
 	fmt.Fprintln(b, title)
-	each := lines/len(tables) - 1
+	each := max(lines/len(tables)-1, 1)
 	for _, t := range tables {
 		r := of(t)
-		if each > 0 { // Otherwise the command has to name the table.
-			fmt.Fprintf(b, "  %s: %d in %s, transactions %d-%d\n", printable(t.Name), r.Rows, pluralize(r.Points, "restore point"), r.First, r.Last)
-		}
-		for _, peak := range r.Largest[:min(len(r.Largest), max(each, 1))] {
+		fmt.Fprintf(b, "  %s: %d in %s, transactions %d-%d\n", printable(t.Name), r.Rows, pluralize(r.Points, "restore point"), r.First, r.Last)
+		for _, peak := range r.Largest[:min(len(r.Largest), each)] {
 			fmt.Fprintf(b, "    %s %8d  %s\n", peak.Time.Local().Format(time.DateTime), peak.Rows, printable(peak.Undo))
 		}
 	}
