@@ -67,6 +67,27 @@ func TestRenameUnderLegacyAlterTable(t *testing.T) {
 	}
 }
 
+func TestAlterTableReturnsNoColumns(t *testing.T) {
+	c := newClient(t)
+	c.want("", "CREATE TABLE u(v)", "INSERT INTO u VALUES(5)")
+	for sql, want := range map[string]int{
+		"ALTER TABLE u ALTER v SET NOT NULL":         0,
+		"ALTER TABLE u ADD CHECK(v > 0)":             0,
+		"ALTER TABLE u ADD w DEFAULT 1 CHECK(w > 0)": 0,
+		"EXPLAIN ALTER TABLE u ADD x":                8,
+	} {
+		results, err := c.pipeline(hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQL: &sql}})
+		testenv.Must(t, err)
+		if results[0].Error != nil {
+			t.Fatalf("%s: %v", sql, results[0].Error)
+		}
+		if cols := results[0].Response.Result.(*hrana.StmtResult).Cols; len(cols) != want {
+			t.Errorf("%s returns the columns %v, want %d", sql, cols, want)
+		}
+	}
+	c.fails("SQLITE_CONSTRAINT", "constraint failed", "ALTER TABLE u ADD CHECK(v > 9)")
+}
+
 func TestTextThatIsNotUTF8(t *testing.T) {
 	c := newClient(t)
 	c.fails("SQLITE_MISMATCH", "CAST(... AS BLOB)", "SELECT CAST(x'e9' AS TEXT)")

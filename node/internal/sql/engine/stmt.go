@@ -213,6 +213,11 @@ func optional(text *C.char) *string {
 }
 
 func (s *stmt) readCols() {
+	// A schema change returns no rows. For ALTER TABLE, SQLite reports the columns of its internal constraint check.
+	if s.kind == sqltext.Schema {
+		s.cols = []hrana.Col{}
+		return
+	}
 	s.cols = make([]hrana.Col, C.sqlite3_column_count(s.s))
 	for i := range s.cols {
 		s.cols[i] = hrana.Col{Name: C.GoString(C.sqlite3_column_name(s.s, C.int(i))),
