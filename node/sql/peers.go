@@ -118,6 +118,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		open := v.Get("open") == "true"
 		claim := &budget.Claim{Budget: s.Bodies, Urgent: open}
 		defer claim.Release()
+		claim.Queue(r.Context(), r.ContentLength, 1)
 		body, err := claim.ReadAll(r.Body, r.ContentLength)
 		if errors.Is(err, budget.ErrExhausted) {
 			_, _ = io.Copy(io.Discard, r.Body) // otherwise the sender may see only a broken connection

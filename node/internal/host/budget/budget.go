@@ -1,5 +1,6 @@
 // Package budget limits the memory that the bodies of concurrent requests occupy together. It never waits for memory,
-// because a stalled client can hold its share indefinitely.
+// because a stalled client can hold its share indefinitely. A request can first wait for a limited time in
+// [Claim.Queue].
 package budget
 
 import (
@@ -20,6 +21,7 @@ const (
 type Budget struct {
 	limit      int64
 	converting *semaphore.Weighted // see Claim.Convert
+	queue      *semaphore.Weighted // see Claim.Queue
 
 	mu   sync.Mutex
 	used int64 // guarded by mu
@@ -27,7 +29,7 @@ type Budget struct {
 
 // New returns a budget of limit bytes.
 func New(limit int64) *Budget {
-	return &Budget{limit: limit, converting: semaphore.NewWeighted(maxConverting)}
+	return &Budget{limit: limit, converting: semaphore.NewWeighted(maxConverting), queue: semaphore.NewWeighted(limit / 2)}
 }
 
 // Claim is one request's share of a budget. Its methods are safe for concurrent use.
@@ -36,6 +38,7 @@ type Claim struct {
 	Urgent bool // the claim may use the budget's last quarter regardless of its size
 
 	size     int64 // guarded by Budget.mu
+	turn     int64 // weight held in Budget.queue; guarded by Budget.mu
 	released bool  // guarded by Budget.mu
 }
 
@@ -72,4 +75,8 @@ func (c *Claim) Release() {
 	c.Budget.used -= c.size
 	c.size = 0
 	c.released = true
+	if c.turn > 0 {
+		c.Budget.queue.Release(c.turn)
+		c.turn = 0
+	}
 }
