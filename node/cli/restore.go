@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -108,23 +109,35 @@ func (c *restoreCmd) Run(a *app) error {
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target, exact bool,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)
-	p, err := f.findOne(a, named, target)
-	if err != nil {
-		return "", nil, r, err
-	}
-	if point, err = p.plan(a.ctx, target); err != nil {
-		return "", nil, r, err
-	}
-	onFallback := func(why error) { a.messagef("trying another archive destination after an error: %v\n", why) }
-	err = point.Use(a.ctx, onFallback, func(from *restore.Point) (err error) {
+	name, point, err = f.restoreWith(a, named, target, func(ctx context.Context, from *restore.Point, with restore.Options) (err error) {
 		if err := from.Plan.RequireExact(); exact && err != nil {
 			return err
 		}
-		bar := newBar(a.err)
-		defer bar.finish()
-		point, o.Progress = from, bar.show
-		r, err = restore.File(a.ctx, from.Store, from.Plan, path, o)
+		o.Progress = with.Progress
+		r, err = restore.File(ctx, from.Store, from.Plan, path, o)
 		return err
 	})
-	return p.name, point, r, err
+	return name, point, r, err
+}
+
+// restoreFunc restores a database from one archive destination.
+type restoreFunc func(context.Context, *restore.Point, restore.Options) error
+
+// restoreWith finds a database's restore point, and calls write with a progress bar until an archive destination works.
+func (f *archiveFlags) restoreWith(a *app, named string, target restore.Target, write restoreFunc) (name string, point *restore.Point, err error) {
+	p, err := f.findOne(a, named, target)
+	if err != nil {
+		return "", nil, err
+	}
+	if point, err = p.plan(a.ctx, target); err != nil {
+		return "", nil, err
+	}
+	onFallback := func(why error) { a.messagef("trying another archive destination after an error: %v\n", why) }
+	err = point.Use(a.ctx, onFallback, func(from *restore.Point) error {
+		bar := newBar(a.err)
+		defer bar.finish()
+		point = from
+		return write(a.ctx, from, restore.Options{Progress: bar.show})
+	})
+	return p.name, point, err
 }

@@ -30,21 +30,38 @@ func (p pages) Page(no uint32) ([]byte, error) {
 
 func (p pages) offset(no uint32) int64 { return int64(no-1) * int64(p.size) }
 
-// transition is the effect of one object on the database file. As rows.Pages, it is the state before that object.
-type transition struct {
+// overlay implements rows.Pages for a state that differs from a file in some pages, which are in a journal.
+type overlay struct {
 	pages
-	journal pages             // the overwritten pages
+	journal pages
 	saved   map[uint32]uint32 // maps a page of the database to its page in the journal
-	written []uint32
-	delta   walstream.Checksum // XOR of the database's checksums before and after
 }
 
-// Page reads the old version of a page.
-func (t *transition) Page(no uint32) ([]byte, error) {
-	if slot, ok := t.saved[no]; ok {
-		return t.journal.Page(slot)
+func newOverlay(base pages, journal TempFile) overlay {
+	return overlay{pages: base, journal: pages{file: journal.File, size: base.size}, saved: map[uint32]uint32{}}
+}
+
+// Page reads a page from the journal, or else from the file.
+func (o *overlay) Page(no uint32) ([]byte, error) {
+	if slot, ok := o.saved[no]; ok {
+		return o.journal.Page(slot)
 	}
-	return t.pages.Page(no)
+	return o.pages.Page(no)
+}
+
+// save appends a page to the journal.
+func (o *overlay) save(no uint32, page []byte) error {
+	o.journal.count++
+	o.saved[no] = o.journal.count
+	_, err := o.journal.file.WriteAt(page, o.offset(o.journal.count))
+	return err
+}
+
+// transition is the effect of one object on the database file. As rows.Pages, it is the state before that object.
+type transition struct {
+	overlay // the journal has the overwritten pages
+	written []uint32
+	delta   walstream.Checksum // XOR of the database's checksums before and after
 }
 
 // apply writes an object's pages to the database file. It does not truncate the file, because the old state needs
@@ -80,11 +97,9 @@ func (t *transition) write(no uint32, page []byte) error {
 		if err != nil || bytes.Equal(old, page) {
 			return err
 		}
-		t.journal.count++
-		if _, err := t.journal.file.WriteAt(old, t.offset(t.journal.count)); err != nil {
+		if err := t.save(no, old); err != nil {
 			return err
 		}
-		t.saved[no] = t.journal.count
 		t.delta ^= pagesum.Page(no, old)
 	}
 	t.delta ^= pagesum.Page(no, page)

@@ -184,7 +184,7 @@ func (p *Player) apply(ctx context.Context, d *download) error {
 		p.now = pages{file: p.now.file, size: int(h.PageSize)}
 		p.checksum = 0
 	}
-	p.before = &transition{pages: p.now, journal: pages{file: p.journal.File, size: p.now.size}, saved: map[uint32]uint32{}}
+	p.before = &transition{overlay: newOverlay(p.now, p.journal)}
 	if err := p.before.apply(r); err != nil {
 		return err
 	}
