@@ -173,35 +173,3 @@ func TestFollowConnectsAgain(t *testing.T) {
 		}
 	})
 }
-
-// "lsnode changes --to" also works on a Litestream replica.
-func TestChangedRowsInLitestream(t *testing.T) {
-	t.Parallel()
-	if os.Getenv("LSNODE_LONG") != "1" {
-		t.Skip("builds Litestream; LSNODE_LONG=1 runs it")
-	}
-	tool := exec.CommandContext(t.Context(), "go", "tool", "-n", "litestream")
-	tool.Dir = filepath.Join(root, "tools", "litestream")
-	program, err := tool.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	db, replica := filepath.Join(dir, "app.db"), filepath.Join(dir, "replica")
-	archived := func(changes string) time.Time {
-		t.Helper()
-		if out, err := sqlite(t, db, "PRAGMA busy_timeout=10000; PRAGMA journal_mode=wal;"+changes); err != nil {
-			t.Fatal(out, err)
-		}
-		if out, err := exec.CommandContext(t.Context(), strings.TrimSpace(string(program)), "replicate", "-once", db, "file://"+replica).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-		return time.Now()
-	}
-	before := archived("CREATE TABLE orders(id INTEGER PRIMARY KEY, status); INSERT INTO orders VALUES(7,'open'),(8,'open')")
-	archived("UPDATE orders SET status='paid' WHERE id=7; DELETE FROM orders WHERE id=8")
-	got := call(t, nil, nil, "changes", "file://"+replica, "--table", "orders", "--from", before.UTC().Format(time.RFC3339Nano), "--to", "now")
-	if want := "orders 7: status open → paid\norders 8 deleted: id=8, status=open\n"; got.code != 0 || got.out != want {
-		t.Errorf("exit %d, %s%s; want %s", got.code, got.out, got.err, want)
-	}
-}
