@@ -29,6 +29,7 @@ func newLitestreamDatabase(t *testing.T) litestreamDatabase {
 	tool.Dir = filepath.Join(root, "tools", "litestream")
 	binary, err := tool.Output()
 	testenv.Must(t, err)
+	t.Parallel() // only now, so that the tests do not compile Litestream concurrently
 	dir := t.TempDir()
 	return litestreamDatabase{t, strings.TrimSpace(string(binary)), filepath.Join(dir, "app.db"), "file://" + filepath.Join(dir, "replica")}
 }
@@ -46,7 +47,6 @@ func (d litestreamDatabase) commit(sql string) {
 
 // "lsnode changes --to" also works on a Litestream replica.
 func TestChangedRowsInLitestream(t *testing.T) {
-	t.Parallel()
 	d := newLitestreamDatabase(t)
 	d.commit("CREATE TABLE orders(id INTEGER PRIMARY KEY, status); INSERT INTO orders VALUES(7,'open'),(8,'open')")
 	before := time.Now()
@@ -58,7 +58,6 @@ func TestChangedRowsInLitestream(t *testing.T) {
 }
 
 func TestFindAndUndoInLitestream(t *testing.T) {
-	t.Parallel()
 	d := newLitestreamDatabase(t)
 	d.commit(`CREATE TABLE orders(id INTEGER PRIMARY KEY, status);
 		CREATE TABLE items(id INTEGER PRIMARY KEY, order_id REFERENCES orders ON DELETE CASCADE);
