@@ -8,7 +8,24 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promote"
+	"github.com/lsnode/lsnode/cluster/state"
 )
+
+// Successors returns the other members that may become primary, in the order in which [Cluster.Switchover] prefers
+// them. Members that do not respond come last. A switchover can still reject a listed member, for example if it has no
+// vote yet. Successors returns nil unless this node is the primary.
+func (c *Cluster) Successors(ctx context.Context) (hosts []state.Node) {
+	t, err := c.currentTerm()
+	if err != nil {
+		return nil
+	}
+	for _, m := range slices.Concat(t.successors(ctx)...) {
+		if n, known := c.State().Nodes[m.ID]; known {
+			hosts = append(hosts, n)
+		}
+	}
+	return hosts
+}
 
 // successorSearch selects the target of one switchover, on the primary.
 type successorSearch struct {

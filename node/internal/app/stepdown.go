@@ -1,7 +1,6 @@
 package app
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/child"
@@ -54,7 +52,7 @@ func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
 		if s.BackingOff && !s.Since.Equal(handled) {
 			handled = s.Since
 			if keepsFailing(s, a.epoch(), a.deployEpoch.Load()) {
-				switch err := handovers.try(func() error { return a.stepDown(ctx) }); {
+				switch err := handovers.try(func() error { return a.StepDown(ctx) }); {
 				case errors.Is(err, errDeposed): // There is no role left to hand over.
 				case err != nil:
 					a.Shared.Logger.Error("the application keeps failing, but this node stays primary", "reason", err)
@@ -88,20 +86,18 @@ func (c *cooldown) try(handOver func() error) error {
 	return nil
 }
 
-// stepDown hands the primary role to another voter. It skips voters whose own application is failing or still
-// starting.
-func (a *Supervisor) stepDown(ctx context.Context) error {
+// StepDown hands the primary role to another voter, in the order of a switchover. It skips voters whose own application
+// is failing or still starting.
+func (a *Supervisor) StepDown(ctx context.Context) error {
 	s := a.Cluster.State()
 	if s.Paused != nil {
 		return errors.New("failover is paused")
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
-	candidates := s.Members()
-	slices.SortStableFunc(candidates, func(a, b state.Node) int { return cmp.Compare(b.Priority, a.Priority) })
 	err := errors.New("no other voter has a working application")
-	for _, m := range candidates {
-		if m.ID == a.Cluster.Self() || m.NoPromote || !slices.Contains(a.Cluster.Voters(), m.ID) || !a.worksOn(ctx, m.ID) {
+	for _, m := range a.Cluster.Successors(ctx) {
+		if !slices.Contains(a.Cluster.Voters(), m.ID) || !a.worksOn(ctx, m.ID) {
 			continue
 		}
 		if a.epoch() != s.Primary.Epoch { // The primary has already changed, so a switchover now would depose another node.
@@ -110,6 +106,9 @@ func (a *Supervisor) stepDown(ctx context.Context) error {
 		if err = a.Cluster.Switchover(ctx, m.ID); err == nil {
 			return nil
 		}
+	}
+	if a.epoch() != s.Primary.Epoch {
+		return errDeposed
 	}
 	return err
 }

@@ -196,9 +196,7 @@ func (e *Exchange) Run(ctx context.Context, checkApplication func(context.Contex
 		e.learn(nil)
 		e.probeApplication(ctx, checkApplication)
 		e.mu.Lock()
-		if e.own.CannotArchive != (e.writeError() != "") {
-			e.composeLocked()
-		}
+		e.refreshWriteErrorLocked()
 		own, due := e.own, time.Since(e.responseAt) >= reportInterval
 		e.mu.Unlock()
 		p := e.roles.Cluster.State().Primary

@@ -3,31 +3,78 @@ package settings
 import (
 	"context"
 	"slices"
+	"time"
 )
 
 // CannotArchive returns the IDs of the members that rank lower as a primary, because they could not continue the archive.
 // A follower knows only about itself.
-func (e *Exchange) CannotArchive() (ids []string) {
+func (e *Exchange) CannotArchive() []string {
 	yielding, self := e.yieldingMembers(), e.roles.Cluster.Self()
-	for _, m := range e.Members() {
-		// Only a switchover judges other members, and it avoids any whose write test fails.
-		if m.Current && (slices.Contains(yielding, m.ID) || m.ID != self && m.Report.CannotArchive) {
-			ids = append(ids, m.ID)
+	var ids []string
+	if e.roles.Session() != nil {
+		successors := slices.DeleteFunc(e.Members(), func(m Member) bool { return m.ID == self || !m.Promotable })
+		ids = avoided(successors, yielding)
+	}
+	if slices.Contains(yielding, self) {
+		ids = append(ids, self)
+	}
+	return ids
+}
+
+// avoided returns the IDs of the successors that a switchover ranks lower: those that yield or fail their write test, and
+// with each of them the successors that serve less of the application. A host thus never falls behind one that serves
+// less, but does fall behind one that serves as much and can archive.
+func avoided(successors []Member, yielding []string) (ids []string) {
+	var avoid func(Member)
+	avoid = func(m Member) {
+		if slices.Contains(ids, m.ID) {
+			return
+		}
+		ids = append(ids, m.ID)
+		for _, other := range successors {
+			if m.Current && other.Report != nil && other.Report.servesLessThan(*m.Report) {
+				avoid(other)
+			}
+		}
+	}
+	for _, m := range successors {
+		failedTest := m.Current && m.Report.CannotArchive
+		if failedTest || slices.Contains(yielding, m.ID) {
+			avoid(m)
 		}
 	}
 	return ids
 }
 
-// yieldingMembers returns the primary's latest result of [yielding]. Every node retains it, including a former primary,
-// because an election needs it when there is no primary. An older primary sends none, so no member yields.
+// yieldingMembers returns the primary's latest result of [yielding]. Every node retains it, because an election needs it
+// when there is no primary. An older primary sends none, so no member yields.
 func (e *Exchange) yieldingMembers() []string {
 	primary, archives := e.roles.Session() != nil, e.ClusterArchives()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if primary {
-		e.yielding = yielding(e.membersLocked(), archives)
+	// A former primary has the reports until its successor is promoted, and may itself have to yield in that election.
+	former := e.roles.Cluster.State().Primary.Node == e.roles.Cluster.Self() && len(e.reportsLocked()) > 0
+	if !primary && !former {
+		return e.yielding
 	}
-	return e.yielding
+	e.refreshWriteErrorLocked()
+	members := e.membersLocked()
+	ids := yielding(members, archives)
+	// A new primary may hand over before the members have reported, so its predecessor's result still counts.
+	for _, m := range members {
+		if m.Report == nil && time.Since(e.responseAt) < TTL && slices.Contains(e.yielding, m.ID) {
+			ids = append(ids, m.ID)
+		}
+	}
+	e.yielding = ids
+	return ids
+}
+
+// refreshWriteErrorLocked updates Report.CannotArchive in this node's report.
+func (e *Exchange) refreshWriteErrorLocked() {
+	if e.own.CannotArchive != (e.writeError() != "") {
+		e.composeLocked()
+	}
 }
 
 // yielding returns the IDs of the members that should leave the primary role to others, because backups would stop on them.
@@ -56,10 +103,10 @@ func (r Report) servesLessThan(other Report) bool {
 }
 
 // probeApplication updates Report.ApplicationDown on a follower. The check may connect to the application, so it runs only
-// while its result can affect an election.
+// while its result can affect the choice of a successor.
 func (e *Exchange) probeApplication(ctx context.Context, check func(context.Context) error) {
 	e.mu.Lock()
-	matters := len(e.yielding) > 0 || e.applicationDown
+	matters := len(e.yielding) > 0 || len(e.response.CannotArchive) > 0 || e.applicationDown
 	e.mu.Unlock()
 	down := matters && e.roles.Session() == nil && check(ctx) != nil
 	e.mu.Lock()

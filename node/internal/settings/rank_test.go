@@ -44,3 +44,27 @@ func TestHostYieldsOnlyToWorkingApplications(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedWriteTestNeverRanksAHostBehindOneThatServesLess(t *testing.T) {
+	unable := Report{CannotArchive: true}
+	for name, c := range map[string]struct {
+		reports []*Report
+		want    string
+	}{
+		"all can archive":           {[]*Report{{}, {NoExec: true}}, ""},
+		"b serves as much":          {[]*Report{&unable, {}}, "a"},
+		"b has not reported":        {[]*Report{&unable, nil}, "a"},
+		"b has no application":      {[]*Report{&unable, {NoExec: true}}, "ab"},
+		"b's application is down":   {[]*Report{&unable, {ApplicationDown: true}}, "ab"},
+		"c has neither defect":      {[]*Report{&unable, {NoExec: true}, {}}, "ab"},
+		"a also has no application": {[]*Report{{CannotArchive: true, NoExec: true}, {}}, "a"},
+	} {
+		var successors []Member
+		for i, r := range c.reports {
+			successors = append(successors, Member{ID: string(rune('a' + i)), Report: r, Current: r != nil})
+		}
+		if got := strings.Join(avoided(successors, nil), ""); got != c.want {
+			t.Errorf("%s: avoided() = %q, want %q", name, got, c.want)
+		}
+	}
+}

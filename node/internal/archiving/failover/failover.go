@@ -9,7 +9,6 @@
 package failover
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,10 +34,10 @@ const (
 
 // Cluster is the part of [cluster.Cluster] that this package uses.
 type Cluster interface {
-	Self() string
 	State() *state.State
 	IsVoter(node string) bool
 	SoleVoter() bool
+	Successors(ctx context.Context) []state.Node
 	FailOverArchive(ctx context.Context, node string) error
 }
 
@@ -78,7 +77,7 @@ func (w *Watcher) due() bool { return mayMove(w.Cluster.State()) && w.Stalled() 
 // failOver runs one round of tests, and switches over if they call for it.
 func (w *Watcher) failOver(ctx context.Context) error {
 	s := w.Cluster.State()
-	successor, err := w.findSuccessor(ctx, w.hosts(s))
+	successor, err := w.findSuccessor(ctx, w.hosts(ctx))
 	if err != nil {
 		return err
 	}
@@ -99,15 +98,12 @@ func (w *Watcher) failOver(ctx context.Context) error {
 	return nil
 }
 
-// hosts returns the members to which a switchover is possible, highest priority first. The second of two hosts receives
-// its vote during the switchover.
-func (w *Watcher) hosts(s *state.State) []state.Node {
-	hosts := slices.DeleteFunc(s.Members(), func(n state.Node) bool {
-		votes := w.Cluster.IsVoter(n.ID) || w.Cluster.SoleVoter()
-		return n.ID == w.Cluster.Self() || n.Nonvoter || n.Witness || n.NoPromote || !votes
+// hosts returns the members to which a switchover is possible, best first. The second of two hosts receives its vote
+// during the switchover.
+func (w *Watcher) hosts(ctx context.Context) []state.Node {
+	return slices.DeleteFunc(w.Cluster.Successors(ctx), func(n state.Node) bool {
+		return !w.Cluster.IsVoter(n.ID) && !w.Cluster.SoleVoter()
 	})
-	slices.SortStableFunc(hosts, func(a, b state.Node) int { return cmp.Compare(b.Priority, a.Priority) })
-	return hosts
 }
 
 // findSuccessor tests the hosts concurrently, and returns the first in the list that passes.

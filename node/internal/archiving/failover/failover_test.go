@@ -22,10 +22,14 @@ type stuckCluster struct {
 	joining []string // the members that do not vote yet
 }
 
-func (c *stuckCluster) Self() string             { return "a" }
 func (c *stuckCluster) State() *state.State      { return new(c.state) }
 func (c *stuckCluster) IsVoter(node string) bool { return !slices.Contains(c.joining, node) }
 func (c *stuckCluster) SoleVoter() bool          { return !c.IsVoter("b") && !c.IsVoter("c") }
+
+// Successors prefers c to b, whatever their priorities.
+func (c *stuckCluster) Successors(context.Context) []state.Node {
+	return slices.DeleteFunc([]state.Node{c.state.Nodes["c"], c.state.Nodes["b"]}, func(n state.Node) bool { return n.ID == "" })
+}
 
 func (c *stuckCluster) FailOverArchive(_ context.Context, node string) error {
 	c.tried = append(c.tried, fmt.Sprint(node, " at ", int(time.Since(c.began).Minutes())))
@@ -38,8 +42,8 @@ func TestWatcherChoosesWhenAndWhereToMove(t *testing.T) {
 		change func(*Watcher, *state.State)
 		want   []string
 	}{
-		"each host once by priority, and then later": {func(*Watcher, *state.State) {}, both},
-		"uploads progress":                           {change: func(w *Watcher, _ *state.State) { w.Stalled = func() bool { return false } }},
+		"each host once in order, and then later": {func(*Watcher, *state.State) {}, both},
+		"uploads progress":                        {change: func(w *Watcher, _ *state.State) { w.Stalled = func() bool { return false } }},
 		"the own test passes": {change: func(w *Watcher, _ *state.State) {
 			w.AccessError = func(context.Context) error { return nil }
 		}},
@@ -75,8 +79,7 @@ func TestWatcherChoosesWhenAndWhereToMove(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := &stuckCluster{began: time.Now(), state: state.State{Primary: state.Primary{Node: "a", Epoch: 1},
-					Nodes: map[string]state.Node{"a": {ID: "a"}, "b": {ID: "b"}, "c": {ID: "c", Priority: 1},
-						"d": {ID: "d", NoPromote: true}, "e": {ID: "e", Witness: true}, "f": {ID: "f", Nonvoter: true}}}}
+					Nodes: map[string]state.Node{"a": {ID: "a"}, "b": {ID: "b", Priority: 1}, "c": {ID: "c"}}}}
 				w := &Watcher{Cluster: cluster, Logger: slog.New(slog.DiscardHandler), Stalled: func() bool { return true },
 					TestHost:    func(context.Context, string) error { return nil },
 					AccessError: func(context.Context) error { return errors.New("denied") }}
