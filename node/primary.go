@@ -92,6 +92,7 @@ func (n *Node) closeSession(current *role.Session, archiving func()) error {
 	}
 	current.Phase.Unlock()
 	err := n.endTerm()
+	n.archives().EndTerm()
 	voting := n.vote.EndTerm()
 	n.archiveTasks = append(n.archiveTasks, inBackground(archiving, current.Barrier.Close, voting))
 	n.awaitArchiveTasks(archiverGrace)

@@ -36,11 +36,11 @@ type destination struct {
 	url      string
 	index    int // index in the list of configured destinations
 
-	retainer   atomic.Pointer[retainer] // set while this node is primary
-	replaced   atomic.Bool              // a new disk needs the retention record
-	restored   atomic.Bool              // see claimant.restored
-	reading    atomic.Pointer[reading]  // what this node found here while another is primary; may be nil
-	unwritable atomic.Bool              // a write test has failed, so the periodic probe is due
+	retainer atomic.Pointer[retainer] // set while this node is primary
+	replaced atomic.Bool              // a new disk needs the retention record
+	restored atomic.Bool              // see claimant.restored
+	reading  atomic.Pointer[reading]  // what this node found here while another is primary; may be nil
+	tests    storeTests
 
 	mu             vtime.Mutex
 	store          store.Store // nil until opened; guarded by mu

@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sealed"
-	"github.com/lsnode/lsnode/cluster/aligned"
-	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -21,18 +18,6 @@ import (
 // The primary's verdict describes the store that the primary writes to. Equal URLs do not show that another node
 // reaches that store, and neither does the cluster's ID, because archives get copied. A node therefore adopts the
 // verdict only after it has read the primary's epoch and newest upload at its own destination.
-
-const (
-	// While the primary uploads, the pause between two readings doubles from verdictPollInterval to vouchBusy.
-	// Otherwise a reading is repeated after vouchIdle.
-	vouchBusy = time.Minute
-	vouchIdle = time.Hour
-	// vouchRetry is the longest pause after a reading that failed.
-	vouchRetry   = 15 * time.Second
-	vouchTimeout = 20 * time.Second
-	// probeInterval is the time between two checks that a node that may become primary can write to a destination.
-	probeInterval = 6 * time.Hour
-)
 
 // errElsewhere means that a destination lacks what the primary has written to its archive.
 var errElsewhere = errors.New("the primary does not write to this archive")
@@ -83,15 +68,6 @@ func (r *reading) qualify(v verdict, epoch uint64) verdict {
 	return v
 }
 
-// claimFor returns what this node should find at a destination. It returns false unless another node is primary
-// and reports that it writes there.
-func (a *Archives) claimFor(dest *destination) (claim, bool) {
-	primary := a.Cluster.State().Primary
-	v := a.primaryVerdicts.Load().forDestination(a.Config.Archives(), dest.index, primary, time.Now())
-	c := claim{epoch: primary.Epoch, key: v.Newest}
-	return c, v.State == api.ArchiveOK || v.State == api.ArchiveLagging && c.key != ""
-}
-
 // withReportedPosition adds the most recently archived position in the replicated state to c.
 func (a *Archives) withReportedPosition(c claim, dest *destination) claim {
 	var newest archiver.Report
@@ -102,86 +78,6 @@ func (a *Archives) withReportedPosition(c claim, dest *destination) claim {
 		}
 	}
 	return c
-}
-
-// vouch keeps dest.reading up to date until ctx is done.
-func (a *Archives) vouch(ctx context.Context, dest *destination) {
-	var (
-		st       store.Store
-		last     claim
-		lastAt   time.Time
-		probedAt time.Time
-		pause    time.Duration
-		failures int
-	)
-	for backoff.Until(ctx, aligned.After(verdictPollInterval)) {
-		if a.Role.Session() != nil {
-			dest.reading.Store(nil)
-			last = claim{}
-			continue
-		}
-		c, ok := a.claimFor(dest)
-		if c.epoch != last.epoch {
-			pause, failures = 0, 0
-		}
-		if dest.unwritable.Swap(false) {
-			lastAt, probedAt = time.Time{}, time.Time{}
-		}
-		// A primary of an older version never names its uploads, so its position is read every vouchBusy.
-		if since := time.Since(lastAt); !ok || since < pause ||
-			c == last && failures == 0 && since < vouchIdle && a.primaryVerdicts.Load().NamesUploads {
-			continue
-		}
-		was := dest.reading.Load()
-		var err error
-		if st == nil {
-			st, err = a.OpenStore(ctx, dest.url)
-		}
-		if err == nil {
-			err = a.checkClaim(ctx, st, dest, c, was == nil || was.epoch != c.epoch || was.err != nil || c.key == "")
-		}
-		if err == nil && a.mayLead() && time.Since(probedAt) > probeInterval {
-			if err = checkWritable(ctx, st); err == nil {
-				probedAt = time.Now()
-			}
-		}
-		last, lastAt, pause = c, time.Now(), backoff.Double(pause, verdictPollInterval, vouchBusy)
-		now := &reading{c.epoch, err}
-		if err == nil {
-			failures = 0
-		} else if failures, pause = failures+1, backoff.Delay(verdictPollInterval, vouchRetry, failures); failures == 1 {
-			continue // the claim may be outdated, so read a newer one before reporting
-		}
-		if dest.reading.Store(now); now.mismatch() && !was.mismatch() {
-			a.Logger.Warn("this node's archive is not the one that the primary writes to; "+
-				"give all nodes the same --archive, and access to the same storage", "archive", dest.url, "reason", err)
-		} else if errors.Is(err, errUnwritable) && (was == nil || !errors.Is(was.err, errUnwritable)) {
-			a.Logger.Warn("give this node credentials that can write to the archive", "archive", dest.url, "error", err)
-		}
-	}
-}
-
-func (a *Archives) mayLead() bool { return !a.Config.Nonvoter && !a.Config.NoPromote }
-
-// checkWritable writes and deletes a probe object. The primary judges the store's other properties.
-func checkWritable(ctx context.Context, st store.Store) error {
-	ctx, cancel := context.WithTimeout(ctx, vouchTimeout)
-	defer cancel()
-	if err := store.Check(ctx, st); err != nil && !errors.Is(err, store.ErrUnconditional) {
-		return fmt.Errorf("%w: %w", errUnwritable, err)
-	}
-	return nil
-}
-
-// WriteError returns why this node could not continue the archive if it became primary. It returns "" if no reason is
-// known, and on a node that is primary or never will be.
-func (a *Archives) WriteError() string {
-	for _, dest := range a.destinations {
-		if r := dest.reading.Load(); a.mayLead() && a.Role.Session() == nil && r != nil && r.err != nil {
-			return r.err.Error()
-		}
-	}
-	return ""
 }
 
 // checkClaim returns nil if st holds what the primary claims. It skips cluster.json unless withOwner is true,

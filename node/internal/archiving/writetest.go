@@ -3,7 +3,6 @@ package archiving
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -62,16 +61,23 @@ func (a *Archives) TestWrite(ctx context.Context, newest Uploads) error {
 		if v.elsewhere {
 			return errElsewhere
 		}
-		st, err := a.OpenStore(ctx, dest.url)
-		if err != nil {
-			return err
-		}
-		// The claim names no epoch, because this primary may never have reached the store.
-		if err := a.checkClaim(ctx, st, dest, claim{key: v.Newest}, true); err != nil {
-			return err
-		}
-		return store.Check(ctx, st)
+		return dest.runWriteTest(ctx, func(ctx context.Context) error {
+			st, err := a.OpenStore(ctx, dest.url)
+			if err != nil {
+				return err
+			}
+			// The claim names no epoch, because this primary may never have reached the store.
+			if err := a.checkClaim(ctx, st, dest, claim{key: v.Newest}, true); err != nil {
+				return err
+			}
+			return store.Check(ctx, st)
+		})
 	})
+}
+
+// runWriteTest runs a test for at most WriteTestTimeout, and records its result.
+func (s *destination) runWriteTest(ctx context.Context, test func(context.Context) error) error {
+	return s.tests.record(ctx, s.tests.run(ctx, WriteTestTimeout, test))
 }
 
 // AccessError returns why no destination accepts a write from this primary. It returns nil if one does, or if one belongs
@@ -79,20 +85,25 @@ func (a *Archives) TestWrite(ctx context.Context, newest Uploads) error {
 func (a *Archives) AccessError(ctx context.Context) error {
 	uploaded := a.uploadedAt.Load()
 	err := a.anyDestination(ctx, func(ctx context.Context, dest *destination) error {
-		for attempt := 1; ; attempt++ {
-			err := dest.tryWrite(ctx)
-			if err == nil || errors.Is(err, owner.ErrForeign) || errors.Is(err, owner.ErrOutlived) {
-				return nil
-			}
-			if attempt == accessAttempts || !backoff.Sleep(ctx, accessPause) {
-				return err
-			}
-		}
+		return dest.runWriteTest(ctx, dest.checkAccess)
 	})
 	if a.uploadedAt.Load() != uploaded { // the test takes several requests, so it can time out while slow uploads succeed
 		return nil
 	}
 	return err
+}
+
+// checkAccess implements [Archives.AccessError] for one destination.
+func (s *destination) checkAccess(ctx context.Context) error {
+	for attempt := 1; ; attempt++ {
+		err := s.tryWrite(ctx)
+		if err == nil || errors.Is(err, owner.ErrForeign) || errors.Is(err, owner.ErrOutlived) {
+			return nil
+		}
+		if attempt == accessAttempts || !backoff.Sleep(ctx, accessPause) {
+			return err
+		}
+	}
 }
 
 // tryWrite creates one probe object through the store that the archiver uses.
@@ -123,33 +134,24 @@ func (s firstWrite) Put(ctx context.Context, key string, body store.Body, meta s
 	return errAccepted
 }
 
-// anyDestination runs a write test on all destinations concurrently, and returns nil as soon as one passes. It does not
-// wait for a test beyond WriteTestTimeout, because a hung mount ignores its context.
+// anyDestination runs a write test on all destinations concurrently, and returns nil as soon as one passes.
 func (a *Archives) anyDestination(ctx context.Context, test func(context.Context, *destination) error) error {
 	if len(a.destinations) == 0 {
 		return errors.New("this node has no archive")
 	}
-	ctx, cancel := context.WithTimeout(ctx, WriteTestTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan error, len(a.destinations))
 	for _, dest := range a.destinations {
-		go func() {
-			err := test(ctx, dest)
-			dest.unwritable.Store(err != nil)
-			results <- err
-		}()
+		go func() { results <- test(ctx, dest) }()
 	}
 	var errs error
 	for range a.destinations {
-		select {
-		case err := <-results:
-			if err == nil {
-				return nil
-			}
-			errs = errors.Join(errs, err)
-		case <-ctx.Done():
-			return errors.Join(errs, fmt.Errorf("the store does not respond: %w", ctx.Err()))
+		err := <-results
+		if err == nil {
+			return nil
 		}
+		errs = errors.Join(errs, err)
 	}
 	return errs
 }
