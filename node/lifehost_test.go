@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing/synctest"
 	"time"
@@ -33,7 +34,10 @@ type lifeHost struct {
 	process *lifeProcess
 	disk    *lifeDisk
 
-	readOnlyKey atomic.Bool // the archive denies its writes
+	readOnlyKey  atomic.Bool  // the archive denies its writes
+	secondDenied atomic.Bool  // the second destination denies all its requests
+	storeHangs   atomic.Bool  // its requests to the archive block whatever their context, as on a hung mount
+	probeWrites  atomic.Int32 // its attempts to create the object of a write test as a follower
 
 	lastIndex uint64 // of its Raft log, when the node last ran
 	logCut    bool   // a power failure has shortened its log since the cluster was last healthy
@@ -209,6 +213,11 @@ func (s remoteStore) URL() string { return s.url }
 // request calls do between the trips of a request and its response, either of which can be lost.
 func (s remoteStore) request(ctx context.Context, do func() error) error {
 	h := s.process.host
+	for h.storeHangs.Load() && backoff.Sleep(h.life.t.Context(), time.Second) {
+	}
+	if h.secondDenied.Load() && s.Store == h.life.second {
+		return store.ErrDenied
+	}
 	travel := func(from, to string) error {
 		if backoff.Sleep(ctx, 15*time.Millisecond) && !s.process.crashed.Load() && h.life.net.Reaches(from, to) {
 			return nil
@@ -229,6 +238,9 @@ func (s remoteStore) request(ctx context.Context, do func() error) error {
 }
 
 func (s remoteStore) Put(ctx context.Context, key string, body store.Body, meta store.Meta) error {
+	if n := s.process.node.Load(); n != nil && n.roles.Session() == nil && strings.HasPrefix(key, "lsnode-check-") {
+		s.process.host.probeWrites.Add(1)
+	}
 	if s.process.host.readOnlyKey.Load() {
 		return store.ErrDenied
 	}
