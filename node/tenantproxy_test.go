@@ -136,16 +136,18 @@ func (w *trio) wantOnMajority(primary *trioNode, db string) {
 func TestProxyWithTenants(t *testing.T) {
 	testenv.Extended(t, "starts three nodes")
 	t.Parallel()
-	w := newTenantTrio(t)
-	w.subtest("signups are durable and readable everywhere", tenantSignups)
-	w.subtest("a signup outlasts a host that hangs", signupWithHungHost)
-	w.subtest("one request syncs several tenants", severalTenantsInOneRequest)
-	w.subtest("a quiet tenant is not visited", quietTenants)
-	w.subtest("trouble affects only its tenant", troubledTenants)
-	w.subtest("an import fails no other write", tenantImports)
-	w.subtest("a failed signup frees its name", failedSignups)
-	w.subtest("bookmarks survive a switchover", tenantBookmarks)
-	w.subtest("a switchover waits for a slow write", slowWriteInSwitchover)
+	repeatIfMachineStalls(t, func() {
+		w := newTenantTrio(t)
+		w.subtest("signups are durable and readable everywhere", tenantSignups)
+		w.subtest("a signup outlasts a host that hangs", signupWithHungHost)
+		w.subtest("one request syncs several tenants", severalTenantsInOneRequest)
+		w.subtest("a quiet tenant is not visited", quietTenants)
+		w.subtest("trouble affects only its tenant", troubledTenants)
+		w.subtest("an import fails no other write", tenantImports)
+		w.subtest("a failed signup frees its name", failedSignups)
+		w.subtest("bookmarks survive a switchover", tenantBookmarks)
+		w.subtest("a switchover waits for a slow write", slowWriteInSwitchover)
+	})
 }
 
 func tenantSignups(t *testing.T, w *trio) {

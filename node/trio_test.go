@@ -222,10 +222,12 @@ func TestTrio(t *testing.T) {
 func TestTrioWithDamagedFiles(t *testing.T) {
 	testenv.Extended(t, "runs a long scenario")
 	t.Parallel()
-	w := newTrio(t)
-	w.subtest("reseed follower", reseedFollower)
-	w.subtest("page of the primary's file changed", pageChanged)
-	w.subtest("file of the primary displaced", fileDisplaced)
+	repeatIfMachineStalls(t, func() {
+		w := newTrio(t)
+		w.subtest("reseed follower", reseedFollower)
+		w.subtest("page of the primary's file changed", pageChanged)
+		w.subtest("file of the primary displaced", fileDisplaced)
+	})
 }
 
 // browser is a test client that sends requests to the nodes' proxies in turn. It checks that the row count in

@@ -1,0 +1,76 @@
+package node
+
+import (
+	"bytes"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+const (
+	stallVariable = "LSNODE_TEST_REPORT_STALLS"
+	stallMessage  = "the machine stalled"
+	// toleratedStall is the pause that a cluster must survive, so a shorter one excuses no failure.
+	toleratedStall = time.Second
+	stallAttempts  = 3
+)
+
+// repeatIfMachineStalls runs the body of a top-level test that needs real time, and that fails if the cluster holds an
+// unplanned election. Such an election is correct when the machine stalls for longer than a lease.
+//
+// The body runs in its own process, so that its nodes share no scheduler or garbage collector with the tests in virtual
+// time. A failed attempt is repeated only if that process or its disk stalled. One attempt must pass every check.
+func repeatIfMachineStalls(t *testing.T, body func()) {
+	if os.Getenv(stallVariable) != "" {
+		reportStalls(t)
+		body()
+		return
+	}
+	for attempt := 1; ; attempt++ {
+		output, err := runInOwnProcess(t)
+		// The prefix keeps tools from mistaking the attempt's results for those of this process.
+		t.Logf("attempt %d:\n| %s", attempt, bytes.ReplaceAll(output, []byte("\n"), []byte("\n| ")))
+		if err == nil {
+			return
+		}
+		if attempt == stallAttempts || !bytes.Contains(output, []byte(stallMessage)) {
+			t.Fatalf("attempt %d failed: %v", attempt, err)
+		}
+	}
+}
+
+func runInOwnProcess(t *testing.T) ([]byte, error) {
+	binary, err := os.Executable()
+	testenv.Must(t, err)
+	_, subtests, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
+	cmd := exec.CommandContext(t.Context(), binary, "-test.v", "-test.failfast", "-test.timeout=5m",
+		"-test.run=^"+t.Name()+"$/"+subtests, "-test.gocoverdir="+flag.Lookup("test.gocoverdir").Value.String())
+	cmd.Env = append(os.Environ(), stallVariable+"=1")
+	return cmd.CombinedOutput()
+}
+
+// reportStalls logs stallMessage whenever a timer and an fsync are late by more than toleratedStall, until the test ends.
+func reportStalls(t *testing.T) {
+	const interval = 250 * time.Millisecond
+	f, err := os.OpenFile(filepath.Join(t.TempDir(), "probe"), os.O_CREATE|os.O_WRONLY|os.O_SYNC, 0o600)
+	testenv.Must(t, err)
+	ended := inBackground(func() {
+		defer f.Close()
+		for running := true; running; {
+			began := time.Now()
+			running = backoff.Sleep(t.Context(), interval)
+			_, _ = f.WriteString(".") // only the duration matters
+			if late := time.Since(began) - interval; late > toleratedStall {
+				t.Logf("%s for %v", stallMessage, late)
+			}
+		}
+	})
+	t.Cleanup(func() { <-ended })
+}
