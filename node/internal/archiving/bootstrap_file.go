@@ -62,11 +62,11 @@ func (r *bootstrapRestore) planFile(ctx context.Context, d *database.Database, p
 		}
 	}
 	return 0, errors.Join(fmt.Errorf("%s: the file already exists and differs from the archive, which has the database up to "+
-		"commit %d at %s; if lsnode has run with this file before, the file may have newer commits, and the likely cause is that "+
-		"the data directory %s was lost because it is not on the database's volume; to keep the file's rows, put --data-dir on "+
-		"that volume and start with another archive, such as an empty prefix (see docs/one-container.md), or another database name "+
-		"(--db NAME=PATH); only to continue from the archive without those rows, stop the application, "+
-		"and move the file away or pass --replace, which renames it",
+		"commit %d at %s. If installing the application created this file, stop the application and pass --replace, "+
+		"which renames the file and restores the archive. If lsnode has run with this file before, do not pass --replace, because "+
+		"the file may have newer commits. The likely cause is then that the data directory %s was lost because it is not on the "+
+		"database's volume; to keep the file's rows, put --data-dir on that volume and start with another archive, such as an "+
+		"empty prefix (see docs/one-container.md), or another database name (--db NAME=PATH)",
 		d.Path, uint64(p.Position.TXID), p.Time.Local().Format("2006-01-02 15:04:05.000"), r.bootstrap.Config.DataDir), err)
 }
 

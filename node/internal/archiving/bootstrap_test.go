@@ -194,6 +194,10 @@ func TestBootstrapDropsNoDataSilently(t *testing.T) {
 			other := databaseAt(3)
 			path := n.occupyPath(other)
 			n.wantRefusal("differs from the archive", n.bootstrap)
+			first, _, _ := strings.Cut(n.bootstrap().Error(), "another archive")
+			if !strings.Contains(first, "stop the application and pass --replace") || !strings.Contains(first, "do not pass --replace") {
+				t.Errorf("the advice starts with %q, want both situations", first)
+			}
 			if now, err := os.ReadFile(path); err != nil || !slices.Equal(now, other) {
 				t.Errorf("the file has changed: %v", err)
 			}
