@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/shellword"
@@ -67,6 +68,7 @@ func (j joinCommandLine) hostFlags() (words []string) {
 	defaults, _ := config.Config{Name: c.Name, Exec: c.Exec, Proxies: c.Proxies}.WithDefaults() // fails only for a path
 	return slices.Concat(words, repeatFlag("--proxy-always-primary", rules.AlwaysPrimary), repeatFlag("--proxy-passthrough", rules.Passthrough),
 		repeatFlag("--proxy-db", c.ProxyDatabases), repeatFlag("--proxy-trusted", rules.Trusted), switchFlag("--proxy-sync", rules.Sync),
+		waitFlag("--proxy-wait", rules.Wait, defaultProxyWait), waitFlag("--proxy-hold", rules.Hold, 0),
 		valueFlag("--exec", c.Exec, ""), valueFlag("--exec-primary", c.ExecPrimary, ""), valueFlag("--exec-dir", c.ExecDir, ""),
 		valueFlag("--exec-env-file", c.ExecEnvFile, ""), valueFlag("--exec-health", c.ExecHealth, ""),
 		valueFlag("--exec-on", c.ExecOn, defaults.ExecOn), valueFlag("--exec-restart", c.ExecRestart, defaults.ExecRestart),
@@ -83,6 +85,17 @@ func valueFlag[T comparable](name string, value, fallback T) []string {
 		return nil
 	}
 	return []string{name, fmt.Sprint(value)}
+}
+
+// defaultProxyWait is the default of --proxy-wait, which the command line always fills in.
+const defaultProxyWait = 250 * time.Millisecond
+
+// waitFlag is like valueFlag for a wait of the proxy, which a negative value disables.
+func waitFlag(name string, value, fallback time.Duration) []string {
+	if value < 0 {
+		return []string{name, "0s"}
+	}
+	return valueFlag(name, value, fallback)
 }
 
 func switchFlag(name string, set bool) []string {
@@ -110,7 +123,8 @@ func (j joinCommandLine) clusterFlags() []string {
 	}
 	return slices.Concat(repeatFlag("--archive", c.Archives()), repeatFlag("--archive-recipient", c.ArchiveRecipients),
 		repeatFlag("--archive-identity", c.ArchiveIdentities), valueFlag("--archive-retention", c.ArchivePolicy.Retention, 0),
-		repeatFlag("--archive-detail", c.ArchivePolicy.Detail), repeatFlag("--changes", c.Changes), repeatFlag("--changes-to", sinks),
+		repeatFlag("--archive-detail", c.ArchivePolicy.Detail), valueFlag("--archive-failover", c.ArchiveFailover, 0),
+		repeatFlag("--changes", c.Changes), repeatFlag("--changes-to", sinks),
 		valueFlag("--timing", c.Timing, "auto"), valueFlag("--nats", stream.PublicURL(c.NATS), ""),
 		valueFlag("--nats-credentials", c.NATSCredentials, ""), valueFlag("--nats-nkey", c.NATSNkey, ""), valueFlag("--nats-ca", c.NATSCA, ""))
 }

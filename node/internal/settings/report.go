@@ -85,6 +85,7 @@ func (r *Report) setArchive(c config.Config) {
 	leads, archives, policy := !c.Witness && !c.Nonvoter && !c.NoPromote, c.Archive != "", c.ArchivePolicy.WithDefaults()
 	r.Archives, r.Retention, r.Detail = leads && archives, c.ArchivePolicy.Retention, c.ArchivePolicy.Detail
 	r.add("archive", leads || archives, destinations(c.Archives())...)
+	r.add("archive-failover", r.Archives, fmt.Sprint(c.ArchiveFailover > 0))
 	r.add("archive-recipient", archives, recipients(c.ArchiveRecipients)...)
 	r.add("archive-retention", r.Archives || r.Retention != 0, policy.Retention.String())
 	r.add("archive-detail", r.Archives || r.Detail != nil, fmt.Sprint(policy.Detail))

@@ -109,3 +109,30 @@ func TestMissedDeployIsADifference(t *testing.T) {
 		}
 	}
 }
+
+func TestArchiveFailoverIsComparedAmongPromotableHosts(t *testing.T) {
+	const url = "s3://b/pre"
+	inheriting := func(c config.Config) *Report {
+		e := &Exchange{config: c, published: Of(c)}
+		e.UseArchive(Archive{Declaration: Declaration{URLs: []string{url}}}, func() string { return "" })
+		return e.own
+	}
+	older := inheriting(config.Config{})
+	delete(older.Digests, "archive-failover")
+	first := Member{ID: "1", Name: "n1", Report: new(Of(config.Config{Archive: url, ArchiveFailover: time.Minute}))}
+	for name, c := range map[string]struct {
+		report *Report
+		want   string
+	}{
+		"own archive":       {new(Of(config.Config{Archive: url})), "[{archive-failover [n2] [n1]}]"},
+		"inherited archive": {inheriting(config.Config{}), "[{archive-failover [n2] [n1]}]"},
+		"another duration":  {inheriting(config.Config{ArchiveFailover: time.Hour}), "[]"},
+		"unpromotable":      {inheriting(config.Config{NoPromote: true}), "[]"},
+		"witness":           {new(Of(config.Config{Witness: true})), "[]"},
+		"older version":     {older, "[]"},
+	} {
+		if got := fmt.Sprint(compare([]Member{first, {Name: "n2", Report: c.report}}, "1").Differences); got != c.want {
+			t.Errorf("%s: differences = %s, want %s", name, got, c.want)
+		}
+	}
+}
