@@ -67,7 +67,8 @@ func (n *Node) Status(context.Context) api.Status {
 	return status.Assess(report, status.Facts{
 		Now: now, ArchiveVotes: n.cluster.ArchiveVoter() != "", NoPrimary: n.roles.WithoutPrimary(), Unheard: n.roles.Unheard(),
 		ElectionError: n.cluster.ElectionError(), Stalled: n.stalledDatabases(), Unjudged: unjudged,
-		BrokenLinks: n.links.Broken(), Application: n.app.Faults(),
+		BrokenLinks: n.links.Broken(), Application: n.app.Faults(), LockedOut: n.shared.StaleIndexes.Holders(),
+		Names: n.names.Names(), Config: &n.cfg,
 	})
 }
 

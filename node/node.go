@@ -76,6 +76,7 @@ type Node struct {
 	dirty     *status.DirtySet
 	feeds     *cdc.Feeds
 	overviews *status.Overviews
+	names     *status.NameChecker
 	links     *links.Checker
 
 	verifier *verify.Verifier

@@ -20,10 +20,11 @@ const (
 )
 
 // announceProblems publishes this node's problem by gossip until ctx is done. Every node can thus pick
-// out the few replicas that need attention without querying them all.
+// out the few replicas that need attention without querying them all. It also polls for locked-out applications.
 func (n *Node) announceProblems(ctx context.Context) error {
 	var stalls health.StallDetector
 	for backoff.Until(ctx, aligned.After(problemInterval)) {
+		n.shared.StaleIndexes.Poll(func(name string) bool { return n.databases.Known(name) != nil })
 		if n.cfg.Nonvoter {
 			n.cluster.AnnounceProblem(string(n.replicaProblem()))
 		} else {

@@ -128,6 +128,7 @@ func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, er
 		OriginalMode: n.originalMode,
 		FirstTXID:    func(name string) walstream.TXID { return n.cluster.State().Deleted[name].TXID + 1 },
 		Supersedes:   func(name string) bool { return n.strays.Supersedes(name) },
+		StaleIndexes: new(dbfile.StaleIndexes),
 		ForgetSQL:    func(ctx context.Context, path string) error { return n.sql.Forget(ctx, path) },
 		VotingHosts:  func() int { return len(n.cluster.VotingHosts()) },
 		Pacing:       dbfile.Pacing{Allowed: n.mayPaceReads},
@@ -235,6 +236,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.S
 	}, n.stream)
 	n.verifier = verify.New(n.roles, n.follower)
 	n.overviews = status.NewOverviews(n.roles, n.archive, n.Status)
+	n.names = status.NewNameChecker(n.roles)
 	n.links = links.NewChecker(n.cluster.Member)
 	n.heartbeats = replication.NewHeartbeats(n.roles, n.stream, n.follower)
 	n.confirmer = replication.NewSyncer(n.roles, n.heartbeats, n.follower)
@@ -461,6 +463,7 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.feeds.Run(ctx) })
 	group.Go(func() error { return n.feeds.Send(ctx) })
 	group.Go(func() error { return n.reportQuarantined(ctx) })
+	group.Go(func() error { return n.names.Run(ctx) })
 	group.Go(func() error { return n.overviews.SampleLag(ctx) })
 	group.Go(func() error { return n.overviews.RefreshRestorable(ctx) })
 	group.Go(func() error { return n.handOverForArchive(ctx) })
@@ -505,6 +508,7 @@ func (n *Node) close() error {
 		}
 		errs = append(errs, d.Thaw(), closeDatabase(ctx))
 	}
+	n.shared.StaleIndexes.Close()
 	retained.CloseDeleted()
 	if n.shared.TXLog != nil {
 		errs = append(errs, n.shared.TXLog.Close())

@@ -13,10 +13,16 @@ const (
 	KindSink        = "sink"
 	KindApplication = "application"
 	KindPause       = "pause"
-	KindCluster     = "cluster"
+	KindCluster     = "cluster" // as a problem, only a second cluster, because it fires the alert LsnodeTwoClusters
 	KindUnknown     = "unknown"
 )
 
 // Kinds lists all kinds, in the order in which problems are reported.
 var Kinds = []string{KindPrimary, KindNode, KindNetwork, KindArchive, KindDatabase, KindQuarantine, KindDamage, KindDisk,
 	KindSink, KindApplication, KindPause, KindCluster, KindUnknown}
+
+// The codes of findings that only lsnode itself acts on. Package api has the others.
+const (
+	CodeDatabaseName = "database-name" // a --db flag has the wrong name; transient while that is undecided
+	CodeNoRestart    = "no-restart"    // nothing restarts the application after an archive failover
+)

@@ -1,5 +1,5 @@
 // Package notices derives what an operator should know about a cluster, although it does not fail the health check.
-// It needs only a status, so "lsnode status" can also apply it to the response of an older node.
+// [Of] needs only a status, so "lsnode status" can also apply it to the response of an older node.
 package notices
 
 import (
@@ -33,7 +33,12 @@ func Of(st api.Status) []api.Finding {
 }
 
 func (l *list) add(kind, remedy, format string, values ...any) {
-	l.all = append(l.all, api.Finding{Kind: kind, Remedy: remedy, Message: strings.Join(strings.Fields(fmt.Sprintf(format, values...)), " ")})
+	l.all = append(l.all, api.Finding{Kind: kind, Remedy: remedy, Message: oneLine(format, values...)})
+}
+
+// oneLine formats a message, and joins the lines of any error in it.
+func oneLine(format string, values ...any) string {
+	return strings.Join(strings.Fields(fmt.Sprintf(format, values...)), " ")
 }
 
 func (l *list) hasProblem(kind, node string) bool {
@@ -115,8 +120,11 @@ func (l *list) settings() {
 			continue
 		}
 		remedy := "use the same value on all nodes"
-		if d.Setting == "exec" || d.Setting == "exec-dir" {
+		switch d.Setting {
+		case "exec", "exec-dir":
 			remedy = "they have different releases, so deploy to all hosts"
+		case "archive-failover":
+			remedy = "backups do not fail over from a host without that flag, so set it on all hosts that can become primary"
 		}
 		l.add(health.KindCluster, remedy, "SETTINGS: --%s on %s differs from %s", d.Setting, strings.Join(d.Nodes, ", "), strings.Join(d.Others, ", "))
 	}
@@ -140,7 +148,7 @@ func MissingFlag(m api.MissingFlag) api.Finding {
 		return api.Finding{Kind: health.KindUnknown, Node: m.Node, Remedy: "upgrade it",
 			Message: fmt.Sprintf("SETTINGS: --%s is set on %s, and unknown on %s, which runs an older version", m.Setting, others, m.Node)}
 	}
-	return api.Finding{Kind: health.KindCluster, Node: m.Node, Code: api.CodeMissingFlag,
+	return api.Finding{Kind: health.KindApplication, Node: m.Node, Code: api.CodeMissingFlag,
 		Message: fmt.Sprintf("SETTINGS: %s lacks the --%s of %s, so %s while %[1]s is primary", m.Node, m.Setting, others,
 			cmp.Or(missingEffects[m.Setting], "the cluster behaves differently")),
 		Remedy: fmt.Sprintf("restart %s with --%s, or with --no-promote", m.Node, m.Setting)}
@@ -165,8 +173,38 @@ func (l *list) token() {
 	}
 }
 
+// Self returns the responding node's entry among the members, or the zero value.
+func Self(st api.Status) api.Node {
+	if i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.Name == st.Node }); i >= 0 {
+		return st.Nodes[i]
+	}
+	return api.Node{}
+}
+
+// RefusedReplicas describes the files that a read replica refuses to update, in at most one notice or problem.
+func RefusedReplicas(st api.Status) []api.Finding {
+	var refused []api.Database
+	for _, db := range st.Databases {
+		if db.State == api.StateRefused && db.Path != "" { // other rejected entries of --db-dir have no path
+			refused = append(refused, db)
+		}
+	}
+	if len(refused) == 0 {
+		return nil
+	}
+	message := oneLine("%s on %s is refused, so applications there may read old rows: %s", refused[0].Name, st.Node, refused[0].Error)
+	if len(refused) > 1 {
+		message += fmt.Sprintf(" (%d databases are affected)", len(refused))
+	}
+	final := slices.ContainsFunc(refused, func(db api.Database) bool { return db.ErrorCode == api.CodeNeedsOperator })
+	return []api.Finding{{Kind: health.KindDatabase, Node: st.Node, Transient: !final, Message: message, Remedy: "see docs/troubleshooting.md"}}
+}
+
 // local adds the notices about the responding node and its archive.
 func (l *list) local() {
+	if Self(l.Status).Ephemeral {
+		l.all = append(l.all, RefusedReplicas(l.Status)...)
+	}
 	if n := len(l.LocalFiles); n > 0 {
 		files := strings.Join(l.LocalFiles[:min(n, maxNamed)], ", ")
 		if n > maxNamed {

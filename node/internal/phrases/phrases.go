@@ -32,9 +32,11 @@ var finalRefusals = []string{
 	"it requires a newer version of SQLite",
 }
 
-// Typed returns another node's problem with the Code and Cause that an older version omits.
+// Typed returns another node's problem with the Code and Cause that an older version omits, and with this version's Kind.
 func Typed(p api.Finding) api.Finding {
 	switch {
+	case p.Code == api.CodeMissingFlag:
+		p.Kind = health.KindApplication
 	case p.Code != "" || p.Cause != "":
 	case strings.HasPrefix(p.Message, VoteUnreachable):
 		p.Code = api.CodeVoteUnreachable

@@ -41,7 +41,7 @@ func (s *Service) Await(ctx context.Context, nodeOnly bool) error {
 
 // await waits up to serviceTimeout for the lsnode service to pass checkService, and prints that check's
 // summary. It fails early if the service has stopped, if the node or the application keeps exiting, if another
-// node keeps failing to bootstrap the cluster, or if a database is refused permanently.
+// node keeps failing to bootstrap the cluster, or if a database is misnamed or refused permanently.
 // If nodeOnly is set, it does not wait for the application.
 func (s *Service) await(ctx context.Context, nodeOnly bool) error {
 	cfg, _, err := s.cli.Check(ConfigFile, s.environment.Variables())
@@ -77,6 +77,8 @@ func (s *Service) await(ctx context.Context, nodeOnly bool) error {
 			return refusal
 		case failure.Count >= failures+maxRestarts:
 			return fmt.Errorf("node %s keeps failing to start the cluster: %s", s.cli.Printable(failure.Node), s.cli.Printable(failure.Error))
+		case errors.Is(err, errDatabaseName):
+			return err
 		case errors.Is(err, errApplicationFailing):
 			return withJournal(err)
 		case !systemd.Active():
@@ -151,6 +153,7 @@ func withJournal(err error) error {
 // checkService checks once that the service works. It returns a summary, or an error for the first of these
 // checks that fails:
 //   - The node is ready.
+//   - No --db flag has another name for a database than the cluster has.
 //   - On a primary with an archive, the databases are archived.
 //   - The application and the job worker are running, unless they are not meant to run on this node at present.
 //   - If the application should be running, each proxy's target accepts connections.
@@ -165,6 +168,9 @@ func (s *Service) checkService(ctx context.Context, cfg node.Config) (summary st
 	}
 	st, err := client.Status(ctx)
 	if err != nil {
+		return "", err
+	}
+	if err := s.checkNames(st); err != nil {
 		return "", err
 	}
 	if err := checkArchived(ctx, client, st, unmade); err != nil {

@@ -26,6 +26,19 @@ func (f *findings) application(faults app.Faults) {
 	}
 }
 
+// lockedOut records the databases whose former files a process still uses. The problem is transient, because some
+// applications reconnect after an error.
+func (f *findings) lockedOut(all []api.Database, holders map[string]int) {
+	const remedy = "restart the application there, with lsnode restart-app if lsnode runs it"
+	f.databases(all, health.KindApplication, true, remedy, func(db api.Database) string {
+		pid, held := holders[db.Name]
+		if !held {
+			return ""
+		}
+		return "has locked out a process" + when(pid > 0, " (PID %d)", pid) + " that still uses the database's removed or replaced files"
+	})
+}
+
 // missingFlagGrace is how long a host may lack a flag of the others, so that a rolling change passes.
 const missingFlagGrace = 10 * time.Minute
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/app"
 	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/links"
@@ -23,6 +24,9 @@ type Facts struct {
 	Unjudged      error         // why this node cannot tell whether all its files are replicated
 	BrokenLinks   []links.Link
 	Application   app.Faults
+	LockedOut     map[string]int // by database, a process that still uses its former files; 0 if its ID is unknown
+	Names         Names
+	Config        *config.Config // may be nil
 }
 
 // Assess returns a node's status with the verdict on it: the problems, the notices, and how many hosts may fail.
@@ -49,12 +53,14 @@ func Assess(st api.Status, facts Facts) api.Status {
 	f := findings{node: st.Node, all: Problems(st, situation, facts.Now)}
 	f.all = append(f.all, Stalled(st, facts.Stalled)...)
 	f.application(facts.Application)
+	f.lockedOut(st.Databases, facts.LockedOut)
+	f.misnamed(st, facts.Names)
 	f.missingFlags(st, facts.Now)
 	if facts.Unjudged != nil {
 		f.add(health.KindUnknown, true, "see its log", "%s cannot tell whether all its databases are replicated: %v", st.Node, facts.Unjudged)
 	}
 	st.Problems = append(f.all, linkProblems(st.Nodes, broken)...)
-	st.Notices = notices.Of(st)
+	st.Notices = append(notices.Of(st), notices.NoRestart(st, facts.Config)...)
 	return st
 }
 
@@ -65,7 +71,8 @@ func combined(st api.Status, responses []api.NodeOverview) api.Status {
 	if st.Archive.Vote != nil && slices.ContainsFunc(st.Problems, func(p api.Finding) bool { return p.Code == api.CodeVoteUnreachable }) {
 		setMayFail(&st, 0)
 	}
-	st.Notices = notices.Of(st)
+	fromFlags := slices.DeleteFunc(slices.Clone(st.Notices), func(n api.Finding) bool { return n.Code != health.CodeNoRestart })
+	st.Notices = append(notices.Of(st), fromFlags...)
 	return st
 }
 

@@ -2,12 +2,15 @@ package status
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/app"
+	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/phrases"
 )
 
@@ -19,18 +22,20 @@ func TestAssessment(t *testing.T) {
 		mayFail int
 		problem string // a part of the only problem
 	}{
-		"healthy":          {mayFail: 1},
-		"paused":           {change: func(st *api.Status) { st.Paused = &api.Pause{} }},
-		"dead host":        {change: func(st *api.Status) { st.Nodes[1].Alive = false }, problem: "is down"},
-		"unreachable vote": {change: func(st *api.Status) { st.Archive.Vote.State = api.VoteUnreachable }, problem: "cannot reach it"},
-		"missed recovery":  {change: func(st *api.Status) { st.Primary, st.MissedRecovery = "", true }, problem: "recovered without n1"},
-		"failed election":  {change: func(st *api.Status) { st.Primary = "" }, facts: Facts{ElectionError: cause}, mayFail: 1, problem: "the cause"},
-		"earlier election": {facts: Facts{ElectionError: cause}, mayFail: 1},
-		"stall":            {facts: Facts{Stalled: []string{"a"}}, mayFail: 1, problem: "has stalled"},
-		"unjudged file":    {facts: Facts{Unjudged: cause}, mayFail: 1, problem: "are replicated: the cause"},
-		"failed writes":    {facts: Facts{Application: app.Faults{WritesFail: true}}, mayFail: 1, problem: "status 500"},
-		"daemon":           {facts: Facts{Application: app.Faults{Daemon: "process 7"}}, mayFail: 1, problem: "process 7"},
-		"failed hook":      {facts: Facts{Application: app.Faults{Hook: cause}}, mayFail: 1, problem: "--on-promote failed"},
+		"healthy":              {mayFail: 1},
+		"paused":               {change: func(st *api.Status) { st.Paused = &api.Pause{} }},
+		"dead host":            {change: func(st *api.Status) { st.Nodes[1].Alive = false }, problem: "is down"},
+		"unreachable vote":     {change: func(st *api.Status) { st.Archive.Vote.State = api.VoteUnreachable }, problem: "cannot reach it"},
+		"missed recovery":      {change: func(st *api.Status) { st.Primary, st.MissedRecovery = "", true }, problem: "recovered without n1"},
+		"failed election":      {change: func(st *api.Status) { st.Primary = "" }, facts: Facts{ElectionError: cause}, mayFail: 1, problem: "the cause"},
+		"earlier election":     {facts: Facts{ElectionError: cause}, mayFail: 1},
+		"stall":                {facts: Facts{Stalled: []string{"a"}}, mayFail: 1, problem: "has stalled"},
+		"unjudged file":        {facts: Facts{Unjudged: cause}, mayFail: 1, problem: "are replicated: the cause"},
+		"failed writes":        {facts: Facts{Application: app.Faults{WritesFail: true}}, mayFail: 1, problem: "status 500"},
+		"daemon":               {facts: Facts{Application: app.Faults{Daemon: "process 7"}}, mayFail: 1, problem: "process 7"},
+		"locked out":           {facts: Facts{LockedOut: map[string]int{"b": 7}}, mayFail: 1, problem: "b on n1 has locked out a process (PID 7)"},
+		"locked-out container": {facts: Facts{LockedOut: map[string]int{"a": 0, "b": 0}}, mayFail: 1, problem: "2 databases"},
+		"failed hook":          {facts: Facts{Application: app.Faults{Hook: cause}}, mayFail: 1, problem: "--on-promote failed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			observed := healthyStatuses()["n1"]
@@ -85,6 +90,90 @@ func TestMissingFlagIsAProblemOrANotice(t *testing.T) {
 			}
 			if all := append(st.Problems, st.Notices...); len(all) != 1 || !strings.Contains(all[0].Message+all[0].Remedy, c.text) {
 				t.Errorf("findings = %+v, want one with %q", all, c.text)
+			}
+		})
+	}
+}
+
+func TestMissingFlagIsListedOnceAmongMixedVersions(t *testing.T) {
+	st := *healthyStatuses()["n1"]
+	st.Settings = &api.Settings{Missing: []api.MissingFlag{{Setting: "proxy", Node: "n1", Others: []string{"n2"}, TookOver: true}}}
+	st = Assess(st, Facts{})
+	older := st.Problems[0]
+	older.Kind = health.KindCluster
+	got := Combine(st, []api.NodeOverview{{Name: "n1", Role: api.RolePrimary, Problems: st.Problems},
+		{Name: "n2", Problems: []api.Finding{phrases.Typed(older)}}})
+	if len(got) != 1 || got[0].Kind != health.KindApplication {
+		t.Errorf("problems = %+v, want one of kind application", got)
+	}
+}
+
+func TestRefusedReadReplicaIsAProblemUnlessEphemeral(t *testing.T) {
+	refused := api.Database{Name: "a", Path: "/srv/a.db", State: api.StateRefused, Error: "foreign"}
+	for name, c := range map[string]struct {
+		db                api.Database
+		ephemeral         bool
+		problems, notices int
+	}{
+		"permanent":        {db: refused, problems: 1},
+		"ephemeral":        {db: refused, ephemeral: true, notices: 1},
+		"interrupted":      {db: api.Database{Name: "a", Path: "/srv/a.db", State: api.StateCatchingUp, Error: "timeout"}},
+		"link in --db-dir": {db: api.Database{Name: "a", State: api.StateRefused, Error: "a symbolic link"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			st := *healthyStatuses()["r"]
+			st.Nodes[2].Ephemeral = c.ephemeral
+			st.Databases = slices.Repeat([]api.Database{c.db}, 3000)
+			st = Assess(st, Facts{})
+			problems := Combine(*healthyStatuses()["n1"], []api.NodeOverview{{Name: "n1", Role: api.RolePrimary, Problems: []api.Finding{}},
+				{Name: "n2", Problems: []api.Finding{}}, {Name: "r", Problems: st.Problems}})
+			if len(problems) != c.problems {
+				t.Errorf("problems = %+v, want %d", problems, c.problems)
+			}
+			if len(st.Notices) != c.notices {
+				t.Errorf("notices = %+v, want %d", st.Notices, c.notices)
+			}
+		})
+	}
+}
+
+func TestArchiveFailoverWithoutRestartIsANotice(t *testing.T) {
+	type cfg = config.Config
+	const hook, policy = "set --on-promote to", "set --exec-restart"
+	for name, c := range map[string]struct {
+		flags  cfg
+		change func(*api.Status, *cfg)
+		want   string
+	}{
+		"own service":         {want: hook},
+		"only a demote hook":  {flags: cfg{Hooks: config.Hooks{OnDemote: "x"}}, want: hook},
+		"never restarted":     {flags: cfg{Exec: "x", ExecRestart: config.RestartNever}, want: policy},
+		"restarted":           {flags: cfg{Exec: "x", ExecRestart: config.RestartPromote}},
+		"restarted if needed": {flags: cfg{Exec: "x", ExecRestart: config.RestartAuto}},
+		"only on the primary": {flags: cfg{Exec: "x", ExecOn: config.ExecPrimary}},
+		"promote hook":        {flags: cfg{Hooks: config.Hooks{OnPromote: "x"}}},
+		"change hook":         {flags: cfg{Hooks: config.Hooks{OnPrimaryChange: "x"}}},
+		"extension":           {flags: cfg{Extension: true}},
+		"embedded":            {flags: cfg{Embedded: true}},
+		"without the flag":    {change: func(_ *api.Status, c *cfg) { c.ArchiveFailover = 0 }},
+		"without an archive":  {change: func(st *api.Status, _ *cfg) { st.Archive.State = api.ArchiveOff }},
+		"read replica":        {change: func(st *api.Status, _ *cfg) { st.Node = "r" }},
+		"beside a witness":    {change: func(st *api.Status, _ *cfg) { st.Nodes[1].NoPromote = true }},
+		"single host":         {change: func(st *api.Status, _ *cfg) { st.Nodes = st.Nodes[:1] }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			st := healthyStatuses()["n1"]
+			c.flags.ArchiveFailover = time.Minute
+			if c.change != nil {
+				c.change(st, &c.flags)
+			}
+			got := slices.DeleteFunc(combined(Assess(*st, Facts{Config: &c.flags}), nil).Notices,
+				func(n api.Finding) bool { return n.Kind != health.KindApplication })
+			if want := min(len(c.want), 1); len(got) != want {
+				t.Fatalf("notices = %+v, want %d", got, want)
+			}
+			if c.want != "" && !strings.HasPrefix(got[0].Remedy, c.want) {
+				t.Errorf("remedy = %q, want it to start with %q", got[0].Remedy, c.want)
 			}
 		})
 	}

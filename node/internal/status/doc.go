@@ -2,6 +2,7 @@
 //
 //   - [Assess] gives the verdict on one node's observations, and [Combine] merges the problems of all nodes.
 //   - [Overviews] gathers the state that each node reports, for the status page.
+//   - [NameChecker] compares the names in this node's --db flags with the primary's.
 //   - [Watcher] compares successive views of the cluster and emits an event for each difference.
 //   - [DirtySet] emits commit events, at most a few times per second for each database.
 //   - [Failover], [Timing] and [TimingChange] convert replicated state to its API form.

@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/health"
+	"github.com/lsnode/lsnode/node/internal/notices"
 	"github.com/lsnode/lsnode/node/internal/phrases"
 )
 
@@ -52,12 +53,13 @@ func Problems(st api.Status, situation health.Situation, now time.Time) []api.Fi
 		p.Cause = oneLine(cause)
 	}
 	// A read replica never writes the archive, and its lag affects only itself.
-	replica := slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.Name == st.Node && n.ReadReplica })
-	if !replica {
+	if self := notices.Self(st); !self.ReadReplica {
 		f.archive(st)
 		f.databases(st.Databases, health.KindDatabase, true, "see docs/troubleshooting.md", func(db api.Database) string {
 			return when(db.Error != "" || db.State == api.StateRefused, "has an error: %s", db.Error)
 		})
+	} else if !self.Ephemeral {
+		f.all = append(f.all, notices.RefusedReplicas(st)...)
 	}
 	f.databases(st.Databases, health.KindQuarantine, false, "run lsnode quarantine list there", func(db api.Database) string {
 		return when(db.Quarantined > 0, "has commits in quarantine: %d", db.Quarantined)

@@ -62,6 +62,7 @@ type Shared struct {
 	Events       *events.Log
 	Quarantined  chan struct{} // signaled when a quarantine entry is added; may be nil
 	Volumes      *volume.Set   // may be nil
+	StaleIndexes *StaleIndexes // may be nil
 	FileMode     os.FileMode   // 0 unless the operator has set it
 	FileGroup    int
 	Embedded     bool // the application runs in this process
@@ -374,6 +375,7 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	if d.walLink != "" {
 		_ = os.Remove(d.walLink) // a leftover link only takes space
 	}
+	d.watchReplacedIndex()
 	err = errors.Join(err, d.replica.Close(ctx), d.Table.Close(), d.File.Close())
 	d.checkpointer, d.Parts = nil, Parts{}
 	d.state.setHandle(reconcile.Closed)

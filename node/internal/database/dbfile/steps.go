@@ -9,7 +9,6 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
 	"github.com/lsnode/lsnode/walstream/apply"
-	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -341,7 +340,7 @@ func (d *Database) evictUnreadable(ctx context.Context) error {
 	if err := d.Close(ctx); err != nil {
 		return err
 	}
-	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded)
+	lockout, err := d.lockOutPath(ctx)
 	if err != nil {
 		return err
 	}

@@ -151,7 +151,7 @@ func (d *Database) QuarantineForeign(ctx context.Context) error {
 		return nil
 	}
 	// Open connections would otherwise continue to read the removed rows.
-	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded)
+	lockout, err := d.lockOutPath(ctx)
 	if err != nil {
 		return err
 	}
