@@ -114,8 +114,9 @@ func longOnly(t *testing.T) {
 	}
 }
 
-// situations lists faults in a cluster with an archive, and the alerts that the nodes' metrics then fire. Package
-// testcluster has a test of the same name for the application, which needs real processes.
+// situations lists faults in a cluster with an archive, and the alerts that the nodes' metrics then fire. No other
+// critical alert may fire. Package testcluster has a test of the same name for the application, which
+// needs real processes.
 var situations = map[string]struct {
 	alerts    string
 	hold      time.Duration             // how long the last scrape is repeated, for a rule's delay
@@ -217,6 +218,17 @@ var situations = map[string]struct {
 		l.hosts[2].start()
 		l.pass(10 * time.Second)
 	}},
+	"a missing flag": {alerts: "Problem", hold: 3 * time.Minute, cause: func(l *recordedLife) {
+		withWorker := l.primary.cfg
+		withWorker.ExecPrimary = "jobs"
+		l.primary.node().settings.Publish(withWorker, "", "")
+		l.pass(5 * time.Second)
+		testenv.Must(l.t, l.switchOver(l.primary, "n2"))
+		l.await("the missing flag is a problem", func() bool {
+			return slices.ContainsFunc(l.problems(l.hosts[1]), func(f api.Finding) bool { return f.Code == api.CodeMissingFlag })
+		})
+		l.pass(2 * time.Second)
+	}},
 	"a cloned host": {alerts: "TwoPrimaries", alone: true, cause: func(l *recordedLife) {
 		h := l.primary
 		clone := &lifeHost{life: l.life, cfg: h.cfg, ip: "127.0.1.9", dir: filepath.Join(l.dir, "clone")}
@@ -255,13 +267,13 @@ var situations = map[string]struct {
 		l.awaitProblems(health.KindDatabase, health.KindDisk)
 		l.pass(2 * time.Second)
 	}},
-	"an overwritten page": {alerts: "Damage", hold: time.Minute, alone: true, cause: func(l *recordedLife) {
+	"an overwritten page": {alerts: "Damage ChecksumMismatch", hold: time.Minute, alone: true, cause: func(l *recordedLife) {
 		overwrite(l.t, l.addReplicaWithBlob().path("app"))
 		n := l.primary.node()
 		l.await("a verification", l.background(func(ctx context.Context) { _, _ = n.Verify(ctx, "app", true) })) // it reports the damage
 		l.pass(2 * time.Second)
 	}},
-	"a page overwritten during a restart": {alerts: "ChecksumMismatch", hold: time.Minute, alone: true, cause: func(l *recordedLife) {
+	"a page overwritten during a restart": {alerts: "Damage ChecksumMismatch", hold: time.Minute, alone: true, cause: func(l *recordedLife) {
 		h := l.addReplicaWithBlob()
 		l.whileStopped(h, func() { overwrite(l.t, h.path("app")) })
 		l.repair()

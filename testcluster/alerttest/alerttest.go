@@ -105,12 +105,13 @@ func (r *Recording) CheckSilent(t testing.TB, except ...string) {
 }
 
 // CheckFires fails the test unless all named alerts fire, if the nodes' last values persist for the given time.
+// It also fails if any other critical alert fires, because that would page an operator with the wrong cause.
 func (r *Recording) CheckFires(t testing.TB, hold time.Duration, alerts ...string) {
 	t.Helper()
 	length := r.end.Sub(r.start) + hold
 	step := min(max(15*time.Second, (length/60).Truncate(time.Minute)), 4*time.Minute)
 	r.evaluate(t, []schedule{{interval: step}}, step, max(step, (hold/30).Truncate(step)), hold,
-		`group by (alertname) (`+fired(`alertname=~"`+strings.Join(alerts, "|")+`"`)+`)`, alerts)
+		`group by (alertname) (`+fired(`alertname=~"`+strings.Join(alerts, "|")+`"`)+` or `+fired(`severity="critical"`)+`)`, alerts)
 }
 
 // fired returns an expression for the alerts that have ever fired.
