@@ -267,13 +267,15 @@ var situations = map[string]struct {
 		l.awaitProblems(health.KindDatabase, health.KindDisk)
 		l.pass(2 * time.Second)
 	}},
-	"an overwritten page": {alerts: "Damage ChecksumMismatch", hold: time.Minute, alone: true, cause: func(l *recordedLife) {
+	"an overwritten page": {alerts: "Damage", hold: time.Minute, alone: true, cause: func(l *recordedLife) {
+		l.recording.Tolerated = "LsnodeChecksumMismatch" // the repair may count the page too
 		overwrite(l.t, l.addReplicaWithBlob().path("app"))
 		n := l.primary.node()
 		l.await("a verification", l.background(func(ctx context.Context) { _, _ = n.Verify(ctx, "app", true) })) // it reports the damage
 		l.pass(2 * time.Second)
 	}},
-	"a page overwritten during a restart": {alerts: "Damage ChecksumMismatch", hold: time.Minute, alone: true, cause: func(l *recordedLife) {
+	"a page overwritten during a restart": {alerts: "ChecksumMismatch", hold: time.Minute, alone: true, cause: func(l *recordedLife) {
+		l.recording.Tolerated = "LsnodeDamage" // a verification may find the page before its repair
 		h := l.addReplicaWithBlob()
 		l.whileStopped(h, func() { overwrite(l.t, h.path("app")) })
 		l.repair()

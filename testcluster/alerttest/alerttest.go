@@ -26,6 +26,8 @@ const leadIn = 2 * time.Minute
 // Recording holds the scrapes of a cluster's nodes. It is not safe for concurrent use. A test in virtual time checks it
 // after leaving the bubble.
 type Recording struct {
+	Tolerated string // a critical alert that CheckFires neither requires nor rejects
+
 	t          testing.TB
 	rules      string
 	used       map[string]bool // the metrics that the rules use
@@ -110,8 +112,9 @@ func (r *Recording) CheckFires(t testing.TB, hold time.Duration, alerts ...strin
 	t.Helper()
 	length := r.end.Sub(r.start) + hold
 	step := min(max(15*time.Second, (length/60).Truncate(time.Minute)), 4*time.Minute)
+	critical := fired(`severity="critical",alertname!="` + r.Tolerated + `"`)
 	r.evaluate(t, []schedule{{interval: step}}, step, max(step, (hold/30).Truncate(step)), hold,
-		`group by (alertname) (`+fired(`alertname=~"`+strings.Join(alerts, "|")+`"`)+` or `+fired(`severity="critical"`)+`)`, alerts)
+		`group by (alertname) (`+fired(`alertname=~"`+strings.Join(alerts, "|")+`"`)+` or `+critical+`)`, alerts)
 }
 
 // fired returns an expression for the alerts that have ever fired.
