@@ -1,5 +1,5 @@
 // Package notices derives what an operator should know about a cluster, although it does not fail the health check.
-// [Of] needs only a status, so "lsnode status" can also apply it to the response of an older node.
+// It needs only a status, so "lsnode status" can also apply it to the response of an older node.
 package notices
 
 import (

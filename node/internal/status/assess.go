@@ -60,7 +60,7 @@ func Assess(st api.Status, facts Facts) api.Status {
 		f.add(health.KindUnknown, true, "see its log", "%s cannot tell whether all its databases are replicated: %v", st.Node, facts.Unjudged)
 	}
 	st.Problems = append(f.all, linkProblems(st.Nodes, broken)...)
-	st.Notices = append(notices.Of(st), notices.NoRestart(st, facts.Config)...)
+	st.Notices = append(notices.Of(st), noRestartNotice(st, facts.Config)...)
 	return st
 }
 

@@ -1,4 +1,4 @@
-package notices
+package status
 
 import (
 	"slices"
@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/health"
 )
 
-// NoRestart returns a notice if --archive-failover can promote this node while its application stays read-only. A brief
-// outage of the store would then stop all writes. The status lacks the flags, so [Of] cannot derive this notice.
-func NoRestart(st api.Status, c *config.Config) []api.Finding {
+// noRestartNotice returns a notice if --archive-failover can promote this node while its application stays read-only. A brief
+// outage of the store would then stop all writes. The status lacks the flags, so package notices cannot derive this notice.
+func noRestartNotice(st api.Status, c *config.Config) []api.Finding {
 	if c == nil || c.ArchiveFailover == 0 || st.Archive.State == api.ArchiveOff || recoversAtPromotion(c) {
 		return nil
 	}
