@@ -127,3 +127,22 @@ func TestLeaveUnrepaired(t *testing.T) {
 		t.Error("a backup counts as what it has replaced")
 	}
 }
+
+// A writable file is no interrupted seed, and may be newer than every replica.
+func TestPrimaryThatLostItsLogKeepsItsWritableFile(t *testing.T) {
+	t.Parallel()
+	s, older, app, stop := followed(t)
+	stop()
+	app.Insert(4)
+	s.close()
+	testenv.Must(t, os.RemoveAll(filepath.Join(s.dir, "log")))
+	s.open()
+	s.leadAs(&Session{
+		Epoch: 2, Valid: always, Registered: func(string) bool { return true },
+		Fetch: func(ctx context.Context, d *Database) error {
+			return d.RestoreReplica(ctx, 2, older.dial(), timelineOf())
+		},
+	})
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+	s.wantQuarantined("")
+}

@@ -129,3 +129,29 @@ func TestSoleVoterRefusesMalformedFile(t *testing.T) {
 	s.spoil(`rm -f $1-wal $1-shm; mv $2 $1`)
 	s.reach(before.TXID + 1)
 }
+
+// The log starts after the commit of row 1, so only the removed WAL has its page.
+func TestSoleVoterRescuesRemovedWALThatIsLongerThanItsLog(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{"WAL removed": `rm $1-wal`, "WAL and index removed": `rm $1-wal $1-shm`} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newTestNode(t)
+			dbtest.CreateTable(t, s.path)
+			reader := dbtest.NewApplication(t, s.path)
+			reader.Run("BEGIN; SELECT * FROM t;")
+			dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(1); CREATE TABLE grown(a)")
+			s.lead(1)
+			before := s.d.TXLog.Last("app")
+			s.spoil(script)
+			s.awaitReopened()
+			reader.Quit()
+			dbtest.WantRows(t, s.path, "1")
+			if last := s.d.TXLog.Last("app"); last != before {
+				t.Errorf("the log ends at %s, want %s", last, before)
+			}
+			dbtest.WantOutput(t, s.status().Warning, "")
+			s.wantQuarantined("")
+		})
+	}
+}

@@ -64,3 +64,13 @@ func TestRestartSyncsOnlyRecentlyChangedFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestCommitDuringAnFsyncNeedsAnotherFsync(t *testing.T) {
+	w := newLoggedWAL(t)
+	w.Unsynced.Add(w.Name)
+	onFsync(t, w.Path, func(*os.File) { w.Unsynced.Add(w.Name) })
+	testenv.Must(t, w.SyncFiles(t.Context()))
+	if w.Unsynced.Ticket(w.Name) == 0 {
+		t.Error("the commit counts as synced")
+	}
+}

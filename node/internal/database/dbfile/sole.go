@@ -3,7 +3,7 @@ package dbfile
 // In a one-voter cluster, no other node can take over as primary. So if the database file differs from the
 // transaction log, lsnode normally treats the file as correct and logs the differences. The code below handles
 // two exceptions:
-//   - If the WAL was lost, its commits are restored from the log.
+//   - If the WAL was lost, its commits are restored from its open descriptor or from the log.
 //   - If the database is corrupt, its changes are neither logged nor archived.
 
 import (
@@ -30,9 +30,9 @@ func (d *Database) LostWAL() bool {
 // RestoreLostWAL recovers from a lost WAL on the cluster's only voter. The caller must have stopped reading the
 // WAL. The steps are:
 //   - Lock out existing connections. Applications must reconnect.
-//   - Restore the missing commits from the transaction log. This step is skipped if the main database file
-//     appears to have changed too, because an operator may have put a backup in place. It is unnecessary if
-//     only checkpointed frames were lost.
+//   - Restore the missing commits from the open WAL if it is intact, and otherwise from the transaction log. This
+//     step is skipped if the main database file appears to have changed too, because an operator may have put a
+//     backup in place. It is unnecessary if only checkpointed frames were lost.
 //   - Make the database writable again, if the callback confirms that this node may still act as primary.
 func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
 	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers)
@@ -55,6 +55,11 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 		err = d.closeUnusable(ctx, nil)
 	} else {
 		restore = d.onlyWALChanged(ctx, truncated || damaged)
+		if restore && !truncated && !damaged {
+			if err := rescueRemovedWAL(d.inspect); err != nil {
+				d.Logger.Warn("cannot checkpoint the removed WAL; restoring its commits from the log", "database", d.Name, "error", err)
+			}
+		}
 		err = d.Close(ctx)
 	}
 	if err != nil {
