@@ -487,6 +487,7 @@ func (n *Node) close() error {
 	defer cancel()
 	defer n.claims.Release()
 	fence := n.handover.EndingWrites() && !n.cluster.SoleVoter()
+	stopsAsSole := n.handover.EndingWrites() && !fence
 	// This node may be reading its database files so that another node can compare them with its own. Cancel
 	// the reading now, or cluster.Close would wait for it.
 	n.initial.Close()
@@ -500,6 +501,9 @@ func (n *Node) close() error {
 	if n.archive != nil {
 		n.awaitArchiveTasks(archiveExitGrace)
 		n.archives().Close()
+	}
+	if stopsAsSole {
+		n.emptyWALs()
 	}
 	for _, d := range n.databases.All() {
 		closeDatabase := d.Close

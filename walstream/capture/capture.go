@@ -150,6 +150,9 @@ func (c *Capture) Close() error {
 	var err error
 	if c.resumed {
 		err = c.tryResealLocked(context.Background(), false)
+		if c.hold.mayRestart() {
+			c.lastFileState = c.fileStateWith(c.hold.file)
+		}
 	}
 	return errors.Join(err, c.releaseWALLocked())
 }

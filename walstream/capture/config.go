@@ -35,6 +35,10 @@ type Config struct {
 	// The Place field is the location in the WAL from which [Capture.Resume] continues reading. It lies just
 	// after the commit that brought the database to the position Config.Start. It is zero if unknown.
 	Place walstream.Place
+	// FileAtStart, if not nil, reports whether the database file is unchanged since it had the content of Start and
+	// an empty WAL. If the WAL lacks Place, [Capture.Resume] then continues from the first frame. Resume calls it
+	// under its read lock, so the WAL cannot restart after the check.
+	FileAtStart func() bool
 	// Table holds the checksum of every page as of the position Start. Capture updates it after each shipped
 	// transaction.
 	Table *pagesum.Table
@@ -93,6 +97,7 @@ func (c Config) withDefaults() Config {
 		c.Later = func(d time.Duration) time.Duration { return d }
 	}
 	c.NeedsPreviousPages, c.KeepsPreviousPages, c.Busy = orNever(c.NeedsPreviousPages), orNever(c.KeepsPreviousPages), orNever(c.Busy)
+	c.FileAtStart = orNever(c.FileAtStart)
 	c.Interval = cmp.Or(max(c.Interval, 0), 500*time.Microsecond)
 	c.Poll = cmp.Or(max(c.Poll, 0), time.Second)
 	c.RestAfter = cmp.Or(max(c.RestAfter, 0), 5*time.Second)

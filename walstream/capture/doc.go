@@ -80,7 +80,7 @@
 // commit, because changing the mask would add 80 µs to that commit's lag.
 //
 // An empty WAL does not prove that no commit was missed. Every database has an empty WAL, with zero salts,
-// after its last connection closes.
+// after its last connection closes. Only the caller can supply that proof, through Config.FileAtStart.
 //
 // # Writes that bypass SQLite
 //

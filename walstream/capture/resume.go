@@ -16,7 +16,8 @@ import (
 //
 // It first takes a read lock on the WAL and verifies that no change was missed:
 //
-//   - The last captured frame must still be in the WAL. Otherwise the error wraps a [*Discontinuity].
+//   - The last captured frame must still be in the WAL, unless Config.FileAtStart holds. Otherwise the error
+//     wraps a [*Discontinuity].
 //   - A sample of the database's pages must match their known checksums. Otherwise the error wraps a
 //     [*Rewritten].
 //
@@ -31,7 +32,10 @@ func (c *Capture) Resume(ctx context.Context) (err error) {
 	return c.start(ctx, false, func(h sqlitefile.IndexHeader, _ *sqlitedb.Snapshot) error {
 		place := c.Place()
 		if err := checkContinuity(c.db, place, h); err != nil {
-			return err
+			if c.Position() != c.cfg.Start || !c.cfg.FileAtStart() {
+				return err
+			}
+			place = walstream.Place{Salt: h.Salt}
 		}
 		c.at = pointOf(place)
 		if err := c.sampleLocked(ctx, h); err != nil {

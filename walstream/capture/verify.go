@@ -59,6 +59,21 @@ func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader
 	return err
 }
 
+// Unchanged reports whether the database is still at [Capture.Position] after [Capture.Close]: the WAL ends at the last
+// captured frame, and there is no sign of a new write that bypassed SQLite. The caller must hold the write lock.
+func (c *Capture) Unchanged() bool {
+	c.sem <- struct{}{}
+	defer c.release()
+	file, err := c.db.Stamp()
+	bypassed := c.suspect || c.tainted != nil || c.fileStateWith(file).writtenSince(c.lastFileState)
+	return err == nil && !bypassed && c.walEndsAt(c.at)
+}
+
+// fileStateWith returns the checkpoint progress of the captured WAL, with the given change time and size.
+func (c *Capture) fileStateWith(file sqlitedb.Stamp) fileState {
+	return fileState{salt: c.at.salt, attempted: c.db.Index().Attempted(), backfill: c.db.Index().Backfill(), file: file}
+}
+
 // capturedFrames returns how many frames of the WAL that h describes are captured. The caller holds c.sem.
 func (c *Capture) capturedFrames(h sqlitefile.IndexHeader) uint32 {
 	if h.Salt != c.at.salt { // the WAL has restarted

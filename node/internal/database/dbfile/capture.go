@@ -171,7 +171,8 @@ func (d *Database) Unexplained() bool { return d.state.get().Finding == reconcil
 // Resume starts copying application commits from SQLite's WAL into the transaction log. The caller passes the
 // header of the log's newest record. The database file must already contain every logged commit.
 //
-// Resume looks in the WAL for the last logged commit, and continues from there. If that commit cannot be found,
+// Resume looks in the WAL for the last logged commit, and continues from there. After [Database.EmptyWAL], it
+// continues from the WAL's first frame while the main file is unchanged. If neither is possible,
 // Resume compares all pages and replicates the differences as one transaction.
 //
 // Pages may also have been changed outside SQLite. The response depends on [reconcile.DecidePrimary]:
@@ -197,7 +198,8 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
 		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
 		OnActivity: func() { d.Nominees.Add(d.Name) }, OnUnsealed: onUnsealed,
-		OnScan: func(s *sqlitedb.Snapshot) { d.Pacer.watchScan(ctx, s, pacesRescan(w.Sole, last)) },
+		OnScan:      func(s *sqlitedb.Snapshot) { d.Pacer.watchScan(ctx, s, pacesRescan(w.Sole, last)) },
+		FileAtStart: func() bool { return w.Sole && d.emptiedAt.matches(d.File, last.Post) },
 
 		KeepsPreviousPages: sink.KeepsPreviousPages, NeedsPreviousPages: sink.NeedsPreviousPages, Busy: sink.Busy,
 	})

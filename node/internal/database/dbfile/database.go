@@ -132,6 +132,7 @@ type Database struct {
 	unsealed   unsealedMarker
 	comparison comparisonFile
 	legacy     doubtFile
+	emptiedAt  stampFile
 
 	// This mutex is held while a follower changes the database file, while the file is opened or closed, and
 	// while a snapshot starts.
@@ -193,6 +194,8 @@ type Parts struct {
 	wasIntact bool
 	// recreated is set if the file is newer than its state record was when the database was opened.
 	recreated bool
+	// endedCapture is the last capture of the open file, once it has ended. Guarded by the content mutex.
+	endedCapture *capture.Capture
 
 	walLink     string // temporary name from [Database.linkWAL], which Close removes
 	walRetained bool   // the WAL has a permanent second name, because quarantining failed
@@ -210,6 +213,7 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.unsealed = unsealedMarker{node: s, name: name, at: &d.Location}
 	d.comparison = comparisonFile(filepath.Join(dir, "comparison.json"))
 	d.legacy = doubtFile(filepath.Join(dir, "doubt"))
+	d.emptiedAt = stampFile(filepath.Join(dir, "emptied.json"))
 	d.Progress.OnStateChange = d.emitStateChange
 	d.Progress.OnAdvance = moved
 	d.state.onInvalid = func(from, to reconcile.State) {
@@ -358,9 +362,7 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	<-d.checkpointer.done
 	// Clear any checkpoint error from the status. The next failed checkpoint reports it again.
 	d.Progress.Checkpointed(nil)
-	d.longReads.SetClosing(true)
-	d.borrowers.Wait()
-	d.longReads.SetClosing(false)
+	d.awaitBorrowersLocked()
 	d.Unsynced.Remove(d.Name, d.Unsynced.Ticket(d.Name))
 	d.updateMetricsLocked()
 	d.reportedStats.replica = apply.Stats{}
@@ -381,6 +383,13 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	d.state.setHandle(reconcile.Closed)
 	d.openCount.Add(-1)
 	return err
+}
+
+// awaitBorrowersLocked ends the long reads, and waits for all users of the open file.
+func (d *Database) awaitBorrowersLocked() {
+	d.longReads.SetClosing(true)
+	d.borrowers.Wait()
+	d.longReads.SetClosing(false)
 }
 
 // IsOpen reports whether the database is open.
@@ -477,6 +486,7 @@ func (d *Database) SetCapture(c *capture.Capture) {
 	if d.capture != nil {
 		close(d.captureEnd)
 	}
+	d.endedCapture = d.capture
 	d.capture, d.reportedStats.capture, d.captureEnd = c, capture.Stats{}, make(chan struct{})
 	d.Capture.set(c, d.File)
 }

@@ -1,0 +1,39 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// emptyWALsTime is the time after which a stopping node begins no further checkpoint.
+const emptyWALsTime = 2 * time.Second
+
+// emptyWALs empties the WALs of a stopping single voter, so that SQLite does not replay them over a backup that an
+// operator copies into place. A WAL that stays loses nothing, so a failure does not fail the stop.
+func (n *Node) emptyWALs() {
+	if n.disks.Err() != nil { // an fsync could hang
+		return
+	}
+	began := time.Now()
+	var skipped atomic.Int64
+	var group errgroup.Group
+	group.SetLimit(fsyncConcurrency)
+	for _, d := range n.databases.All() {
+		group.Go(func() error {
+			if time.Since(began) >= emptyWALsTime {
+				skipped.Add(1)
+			} else if err := d.EmptyWAL(context.Background()); err != nil {
+				n.log.Warn("cannot empty the WAL before stopping; keep the -wal file with its database", "database", d.Name, "error", err)
+			}
+			return nil
+		})
+	}
+	_ = group.Wait() // the goroutines always return nil
+	if skipped.Load() > 0 {
+		n.log.Info("no time is left to empty more WALs before stopping; keep the -wal files with their databases",
+			"databases", skipped.Load())
+	}
+}

@@ -1,0 +1,92 @@
+package dbfile
+
+// SQLite's last connection checkpoints and deletes the WAL, so operators are used to copying a backup over a database that
+// nobody has open. SQLite would replay a remaining WAL over that backup, and a single voter would accept the mixture.
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+
+	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// EmptyWAL checkpoints and truncates the WAL of a stopping single voter, if the log has all its commits and no
+// application has it open. It then records the files' state, so that [Database.Resume] needs no scan. It waits for no
+// application. Capture must have ended, and the caller closes the database next.
+//
+// After an error or a crash at any point, either the WAL is complete, or the main file has all commits on disk.
+func (d *Database) EmptyWAL(ctx context.Context) (err error) {
+	if files, _ := d.health(); files != reconcile.Usable {
+		return nil
+	}
+	defer d.LockContent()()
+	if d.endedCapture == nil {
+		return nil
+	}
+	d.awaitBorrowersLocked() // Their connections would look like an application's.
+	if err := d.TXLog.Sync(ctx); err != nil {
+		return err
+	}
+	w := sqlitefile.NewWriter(d.File.Files())
+	if locked, err := w.TryAcquire(); err != nil || !locked {
+		return err
+	}
+	defer func() { err = errors.Join(err, w.Release()) }()
+	// Capture vouches for the writes to the main file so far. StillTouched reports the later ones of other processes.
+	if _, err := d.File.Touched(); err != nil || !d.mayEmptyWALLocked(ctx, w.Header()) {
+		return err
+	}
+	last := d.TXLog.Last(d.Name)
+	if now, err := stampFiles(d.File, last); err != nil || now == d.emptiedAt.read() {
+		return err
+	}
+	if emptied, err := checkpointAndTruncate(ctx, d.File, w); err != nil || !emptied {
+		return err
+	}
+	d.emptiedAt.write(d.File, last)
+	return nil
+}
+
+// mayEmptyWALLocked reports whether the files have exactly the logged content, and no application uses the WAL's frames.
+// The caller also holds the write lock.
+func (d *Database) mayEmptyWALLocked(ctx context.Context, h sqlitefile.IndexHeader) bool {
+	_, open, err := sqlitefile.Holder(d.File.Shm(), sqlitefile.LockDMS)
+	inUse := open && h.MaxFrame > 0
+	if err != nil || inUse || !d.endedCapture.Unchanged() {
+		return false
+	}
+	// A checkpoint does not verify the frames that it copies.
+	return d.File.Index().Backfill() == h.MaxFrame || d.inspect.walLogged(ctx)
+}
+
+// checkpointAndTruncate durably moves all commits from the WAL to the main file. It returns false if a connection that
+// has just been opened is in the way. w holds the write lock.
+func checkpointAndTruncate(ctx context.Context, file *sqlitedb.DB, w *sqlitefile.Writer) (bool, error) {
+	main, err := file.Written()
+	if err != nil {
+		return false, err
+	}
+	// A checkpoint that fills the disk could fail the rest of the stop.
+	if growth := int64(w.Header().PageCount)*int64(file.PageSize()) - main.Size; growth > 0 {
+		if err := space.Check(filepath.Dir(file.Main().Name()), growth); err != nil {
+			return false, err
+		}
+	}
+	if _, err := file.Checkpoint(sqlitefile.AllFrames); err != nil || file.Index().Backfill() != w.Header().MaxFrame {
+		return false, err
+	}
+	// An application may have checkpointed without an fsync. Sync also reports an earlier fsync that has failed.
+	if err := file.Sync(ctx); err != nil {
+		return false, err
+	}
+	noWait, cancel := context.WithCancel(ctx)
+	cancel()
+	if restarted, err := w.Restart(noWait, 0); err != nil || !restarted {
+		return false, err
+	}
+	return true, file.Files().SyncWAL()
+}
