@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -35,7 +37,10 @@ var fileFaults = []fileFault{
 		m.tryCommit(m.target, m.insertRow())
 		m.commitAndCheckpoint(4)
 	}},
-	{"older-copy", true, func(m *matrixRun, path string) { testenv.Must(m.t, os.WriteFile(path, m.olderCopy, 0o644)) }},
+	{"older-copy", true, func(m *matrixRun, path string) {
+		testenv.Must(m.t, os.WriteFile(path, m.olderCopy, 0o644))
+		m.backup = m.initial
+	}},
 	{"foreign-copied", true, func(m *matrixRun, path string) {
 		content, err := os.ReadFile(m.createForeign())
 		testenv.Must(m.t, err)
@@ -54,11 +59,48 @@ var fileFaults = []fileFault{
 		}
 	}},
 	{"lost-wal", true, func(m *matrixRun, path string) { testenv.Must(m.t, os.RemoveAll(path+"-wal")) }},
+	{lostLongWAL, true, func(m *matrixRun, path string) {
+		testenv.Must(m.t, os.RemoveAll(path+"-wal"))
+		if m.when == whileRunning && m.onSingleVoter() { // The end of the read would let a checkpoint save the commits.
+			m.waitUntil("the node has noticed the loss", func() bool {
+				return strings.Contains(m.target.LogTail(1<<20), "applications must reconnect")
+			})
+		}
+		m.endLongRead()
+	}},
 	{"lost-shm", false, func(m *matrixRun, path string) { testenv.Must(m.t, os.RemoveAll(path+"-shm")) }},
 	{"empty", true, func(m *matrixRun, path string) { testenv.Must(m.t, os.Truncate(path, 0)) }},
 }
 
 func (f fileFault) checkpoints() bool { return strings.HasPrefix(f.name, "checkpointed") }
+
+func (f fileFault) removesWAL() bool { return f.name == "lost-wal" || f.name == lostLongWAL }
+
+// lostLongWAL names the removal of a WAL that reaches back further than the transaction log.
+const lostLongWAL = "lost-long-wal"
+
+// outgrowLog blocks the target's checkpoints with a reader, and commits until its log has dropped a synced commit.
+func (m *matrixRun) outgrowLog() {
+	testenv.Tool(m.t, "sqlite3")
+	reader := exec.Command("sqlite3", "-cmd", ".timeout 10000", m.path(m.target))
+	in, err := reader.StdinPipe()
+	testenv.Must(m.t, err)
+	out, err := reader.StdoutPipe()
+	testenv.Must(m.t, err)
+	testenv.Must(m.t, reader.Start())
+	m.endLongRead = func() { _ = reader.Process.Kill(); _ = reader.Wait() } // Closing could checkpoint.
+	m.t.Cleanup(m.endLongRead)
+	testenv.Must(m.t, second(fmt.Fprintln(in, "BEGIN; SELECT count(*) FROM ledger;")))
+	testenv.Must(m.t, second(out.Read(make([]byte, 1))))
+	m.commitAndSync()
+	m.waitUntil("the log is trimmed twice", func() bool {
+		m.tryCommit(m.awaitWriter(), matrixCommit{sql: "DROP TABLE IF EXISTS filler; CREATE TABLE filler AS SELECT randomblob(400000)"})
+		time.Sleep(matrixPoll)
+		return strings.Count(m.target.LogTail(1<<20), "dropped old transactions") >= 2
+	})
+	m.awaitConverged()
+	m.awaitArchived()
+}
 
 // commitAndCheckpoint updates cold rows on the target, and moves them from the WAL into the database file. Closing
 // the connection does not do that while lsnode has the file open.
@@ -92,5 +134,6 @@ func (m *matrixRun) createForeign() string {
 	}
 	testenv.Must(m.t, execSQLite(path, script))
 	m.foreign = true
+	m.backup = rowSet{"ledger/-1": foreignValue}
 	return path
 }

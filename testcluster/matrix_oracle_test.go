@@ -40,6 +40,7 @@ type matrixOracle struct {
 	synced     rowSet // accepted rows that the primary had at a successful sync
 	syncedTXID string // position of the last successful sync
 	foreign    bool   // a foreign database was put at the target's path
+	backup     rowSet // the rows of the database that the fault has put at that path, if any
 	tolerated  string // a damaged value that the cluster may accept
 	lastID     int
 }
@@ -274,6 +275,19 @@ func (m *matrixRun) checkArchive() {
 	if !maps.Equal(restored, want) {
 		m.t.Errorf("the archive has %d rows that differ from the primary's %d", len(restored), len(want))
 	}
+}
+
+// checkBackupWins checks that all hosts and the archive have exactly the rows of a database that has replaced the file
+// of a cleanly stopped single voter.
+func (m *matrixRun) checkBackupWins() {
+	if m.backup == nil || !m.stoppedCleanly() {
+		return
+	}
+	replaced := *m
+	replaced.matrixOracle = matrixOracle{initial: m.backup, synced: rowSet{}}
+	replaced.awaitConverged()
+	replaced.awaitArchived()
+	replaced.checkArchive()
 }
 
 // saved returns the content of all files that lsnode has quarantined or renamed.

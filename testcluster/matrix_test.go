@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -25,6 +26,7 @@ type topology string
 
 const (
 	singleVoter topology = "single"
+	noThirdVote topology = "two" // two hosts without a third vote
 	withWitness topology = "witness"
 	withArchive topology = "archive"
 	threeHosts  topology = "three"
@@ -52,12 +54,24 @@ func (c matrixCell) String() string {
 	return fmt.Sprintf("%s.%s.%s.%s.%s", c.topology, role, others, c.when, c.fault.name)
 }
 
+// oneVoter reports whether only the primary votes, so that there are no failovers.
+func (t topology) oneVoter() bool { return t == singleVoter || t == noThirdVote }
+
+// hasThirdVote reports whether a witness or the archive lets one of two hosts take over alone.
+func (t topology) hasThirdVote() bool { return t == withWitness || t == withArchive }
+
+// onSingleVoter reports whether the fault hits a primary whose file overrides its log.
+func (c matrixCell) onSingleVoter() bool { return c.topology.oneVoter() && !c.onFollower }
+
+// stoppedCleanly reports whether lsnode has exited normally before the fault.
+func (c matrixCell) stoppedCleanly() bool { return c.when == afterStop || c.when == afterRelease }
+
 // fenced reports whether the target's file must reject commits at the time of the fault. A follower whose
 // primary is down may have taken over, if it has a quorum.
 func (c matrixCell) fenced() bool {
 	stopped := c.when == afterStop || c.when == afterKill
-	follows := c.onFollower && (!c.othersDown || c.topology == threeHosts)
-	return c.topology != singleVoter && c.when != afterRelease && (stopped || follows)
+	follows := c.onFollower && (!c.othersDown || !c.topology.hasThirdVote())
+	return !c.onSingleVoter() && c.when != afterRelease && (stopped || follows)
 }
 
 // keepsPrimary reports whether the cell leaves the primary, its file and its quorum intact.
@@ -68,7 +82,7 @@ func (c matrixCell) keepsPrimary() bool {
 // matrixCells enumerates all cells. A single voter has neither followers nor other hosts, and a fenced file has
 // no commits to checkpoint.
 func matrixCells() (cells []matrixCell) {
-	for _, topology := range []topology{singleVoter, withWitness, withArchive, threeHosts} {
+	for _, topology := range []topology{singleVoter, noThirdVote, withWitness, withArchive, threeHosts} {
 		for _, onFollower := range []bool{false, true} {
 			for _, othersDown := range []bool{false, true} {
 				if topology == singleVoter && (onFollower || othersDown) {
@@ -95,6 +109,7 @@ const sampledCells = 3
 // SQLite and a record of its own commits, and checks that:
 //   - everything that the primary had at a successful sync survives;
 //   - the replicas and the archive converge, without damaged or foreign rows, and pass integrity_check;
+//   - a backup that replaces the file of a cleanly stopped single voter yields exactly its rows;
 //   - no election follows a fault that leaves the primary intact, or follows the recovery;
 //   - any other commit, and any foreign file, survives in the cluster, in quarantine or in a renamed file.
 //
@@ -115,6 +130,14 @@ func TestFileMatrix(t *testing.T) {
 			newMatrixRun(t, cell).run()
 		})
 	}
+}
+
+// TestBackupCopiedOverStoppedSingleVoterWins runs one cell of [TestFileMatrix] regardless of the sample.
+func TestBackupCopiedOverStoppedSingleVoterWins(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "restarts a node twice")
+	olderCopy := slices.IndexFunc(fileFaults, func(f fileFault) bool { return f.name == "older-copy" })
+	newMatrixRun(t, matrixCell{topology: noThirdVote, when: afterStop, fault: fileFaults[olderCopy]}).run()
 }
 
 // TestVotingArchiveRepairsUnexplainedPage checks that a host whose file changed during a crash confirms syncs
@@ -151,8 +174,11 @@ type cellLimits struct {
 }
 
 func (c matrixCell) limits() cellLimits {
+	// A running node still has a removed WAL open. A clean stop empties the WAL, unless an application has it open.
+	walRescued := c.fault.removesWAL() && c.when == whileRunning
+	walEmptied := c.fault.name == "lost-wal" && c.stoppedCleanly()
 	return cellLimits{
-		fileWins:       c.topology == singleVoter && c.fault.destroys,
+		fileWins:       c.onSingleVoter() && c.fault.destroys && !walRescued && !walEmptied,
 		unsyncedLost:   c.fault.destroys || c.fault.name == "lost-shm" && c.when == whileRunning,
 		damageAccepted: c.when == afterRelease,
 	}
@@ -162,8 +188,9 @@ func (c matrixCell) limits() cellLimits {
 type matrixRun struct {
 	*archived
 	matrixCell
-	hosts  []*testcluster.Node // the nodes that have a replica
-	target *testcluster.Node   // the node whose file the fault hits
+	hosts       []*testcluster.Node // the nodes that have a replica
+	target      *testcluster.Node   // the node whose file the fault hits
+	endLongRead func()              // set by outgrowLog
 	matrixOracle
 }
 
@@ -172,9 +199,14 @@ func newMatrixRun(t *testing.T, cell matrixCell) *matrixRun {
 	switch cell.topology {
 	case singleVoter:
 		o.Size = 1
+	case noThirdVote:
+		o.Size = 2
 	case withArchive:
 		o = twoHostOptions()
 		o.Accounts = 1
+	}
+	if cell.fault.name == lostLongWAL {
+		o.Args = append([]string{"--log-bytes", "1048576"}, o.Args...)
 	}
 	m := &matrixRun{archived: newArchived(t, time.Minute, o), matrixCell: cell}
 	m.hosts = m.Nodes
@@ -197,11 +229,14 @@ func (m *matrixRun) run() {
 	if m.onFollower {
 		m.target = m.otherHosts()[0]
 	}
+	if m.fault.name == lostLongWAL {
+		m.outgrowLog()
+	}
 	if m.othersDown {
 		for _, n := range m.otherHosts() {
 			n.Crash()
 		}
-		if m.onFollower && m.fault.checkpoints() && m.topology != threeHosts && m.when != afterRelease {
+		if m.onFollower && m.fault.checkpoints() && m.topology.hasThirdVote() && m.when != afterRelease {
 			testenv.Must(m.t, second(m.target.WaitFor(m.ctx, "the takeover, after which it accepts commits", testcluster.IsPrimary)))
 		}
 		// This commit is only in the target's log, so that the returning hosts are behind.
@@ -216,6 +251,7 @@ func (m *matrixRun) run() {
 	}
 	m.startIfStopped(m.hosts...)
 	if m.limits().fileWins {
+		m.checkBackupWins()
 		m.restoreSingleVoter()
 	}
 	m.awaitForeignSaved()
@@ -247,6 +283,9 @@ func (m *matrixRun) startCluster() {
 	_, err := m.Nodes[0].WaitFor(m.ctx, "all voters", func(s testcluster.Status) bool {
 		if m.topology == withArchive {
 			return s.Archive.Vote.State == "ready" && s.Archive.Vote.MayFail == 1
+		}
+		if m.topology == noThirdVote {
+			return len(s.Nodes) == len(m.Nodes)
 		}
 		return s.Voters() == len(m.Nodes)
 	})
@@ -304,7 +343,8 @@ const aloneFor = 10 * time.Second
 
 // useAlone gives the target the opportunity to accept and confirm a commit while the other hosts are down.
 func (m *matrixRun) useAlone() {
-	if m.topology == threeHosts { // one of three hosts has no quorum
+	// Without a quorum, the target confirms nothing. A file that overrides the log is restored before it is used.
+	if hasQuorum := m.topology.hasThirdVote() || m.onSingleVoter(); !hasQuorum || m.limits().fileWins {
 		testenv.Must(m.t, second(m.target.WaitFor(m.ctx, "a status", func(testcluster.Status) bool { return true })))
 		return
 	}
