@@ -398,6 +398,9 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	// Whether applications may have made commits that are not in the transaction log yet.
 	written := record.Open || !record.Mine
 	last, _ := d.TXLog.LastHeader(d.Name)
+	if !r.Session.Sole() { // A single voter also accepts changes that only a full comparison finds.
+		last.Place = d.AnchoredPlace(last)
+	}
 	var err error
 	if last.Post.Epoch < r.Session.Epoch {
 		if last, err = r.openEpoch(ctx, last, written); err != nil {
@@ -432,6 +435,9 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	// Lifting the fence can restart the WAL. Unexplained pages rule out the full comparison that would follow.
 	if lifted && (!written || d.Unexplained()) {
 		last.Place = place
+	}
+	if lifted && !written {
+		d.Anchor(last.Post, place)
 	}
 	c, err := d.Resume(ctx, options, last)
 	// Durably record that applications may write to this file. Normally that is recorded earlier. But if the

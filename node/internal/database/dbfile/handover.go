@@ -115,6 +115,7 @@ func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) erro
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.inspect.tableAt(end) != nil && !d.replica.Record().Odd {
+		d.anchorAtFence(end)
 		d.replica.Settle(end)
 	}
 	d.Counts.Fences.Inc()
@@ -137,7 +138,11 @@ func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, va
 	if !valid() {
 		return fmt.Errorf("make %s writable again: %w", d.Path, ErrDeposed)
 	}
-	_, err := d.liftFence(ctx)
+	applied := d.replica.Applied()
+	place, err := d.liftFence(ctx)
+	if err == nil && !applied.IsZero() { // The WAL may have restarted while the file was fenced.
+		d.Anchor(applied, place)
+	}
 	return err
 }
 

@@ -21,7 +21,7 @@ import (
 )
 
 // inspector compares an open file with its page checksums and its log. It changes none of them, and takes no mutex of
-// the [Database]. The evidence for single subjects is in moved.go, losttail.go and unproven.go.
+// the [Database]. The evidence for single subjects is in anchor.go, moved.go, losttail.go and unproven.go.
 type inspector struct {
 	name, path string
 	file       *sqlitedb.DB
@@ -30,6 +30,7 @@ type inspector struct {
 	history    *History
 	pacer      *Pacer
 	counts     *metrics.Database
+	anchor     walAnchor
 }
 
 // tableAt returns the checksum table if it matches the given position, and nil if it was lost or is out of

@@ -144,7 +144,7 @@ func (d *Database) observeWritten(ctx context.Context, s *observation, record ap
 		return nil
 	}
 	table := d.inspect.tableAt(s.last)
-	place, err := d.inspect.currentPlace(ctx, last)
+	place, err := d.inspect.capturedPlace(ctx, last)
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (d *Database) observeWritten(ctx context.Context, s *observation, record ap
 	if proven && !s.Tampered {
 		var wrong []uint32
 		if table != nil {
-			if wrong, err = capture.Below(ctx, d.File, last.Place.Frame, table, samplePages); err != nil {
+			if wrong, err = capture.Below(ctx, d.File, place.Frame, table, samplePages); err != nil {
 				return err
 			}
 		}
