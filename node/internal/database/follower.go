@@ -245,6 +245,9 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	case err == nil:
 		err = f.Database.finishMerge(ctx)
 	}
+	if err == nil {
+		err = f.Database.CheckSeeded(ctx)
+	}
 	if repair || absent {
 		f.repairErr = err
 	}
