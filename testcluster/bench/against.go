@@ -115,7 +115,7 @@ func merge(rounds []figure) figure {
 		switch {
 		case kind == "min":
 			all.Values[kind] = slices.Min(v)
-		case kind == "max", limited && !slices.Contains([]string{"median", "ratio", "p50"}, kind):
+		case kind == "max", limited && !slices.Contains([]string{"mean", "median", "ratio", "p50"}, kind):
 			all.Values[kind] = slices.Max(v)
 		default:
 			all.Values[kind] = median(v)

@@ -273,3 +273,19 @@ func TestDamage(t *testing.T) {
 		t.Errorf("damaged pages: %v", damaged)
 	}
 }
+
+func TestReportShowsSpreadAndPeerVersions(t *testing.T) {
+	r := report{
+		Machine: machine{Versions: map[string]string{"litestream": "v0.5.1", "rqlite": "v9.0.0"}},
+		Figures: []figure{{Name: "lag", Rounds: []float64{8, 1, 7, 2, 6, 3, 5, 4, 15, 14, 13, 12, 11, 10, 9}}},
+	}
+	var out bytes.Buffer
+	if err := r.print(&out); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"1 [4 to 12] 15", "litestream v0.5.1", "rqlite v9.0.0"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in\n%s", want, &out)
+		}
+	}
+}

@@ -115,13 +115,18 @@ func (b *bench) addPeaks(c *testcluster.Cluster, bytes int64) {
 
 // lastRow returns the highest row ID in the load table of db.
 func (b *bench) lastRow(db string) (last int64, err error) {
+	return queryNumber(db, "SELECT coalesce(max(id), 0) FROM load")
+}
+
+// queryNumber runs a query that returns one integer.
+func queryNumber(db, query string) (n int64, err error) {
 	conn, err := app.Open(db, app.Settings{Busy: 5 * time.Second})
 	if err != nil {
 		return 0, err
 	}
 	defer conn.Close()
-	if err := conn.Row("SELECT coalesce(max(id), 0) FROM load", &last); err != nil {
-		return 0, fmt.Errorf("look for the last row of %s: %w", db, err)
+	if err := conn.Row(query, &n); err != nil {
+		return 0, fmt.Errorf("run %q on %s: %w", query, db, err)
 	}
-	return last, nil
+	return n, nil
 }

@@ -142,6 +142,9 @@ func countStart(db string, earlier int) error {
 	return conn.Exec(fmt.Sprintf("PRAGMA user_version = %d", earlier+1))
 }
 
+// countedStarts returns the number that countStart has committed.
+func countedStarts(db string) (int64, error) { return queryNumber(db, "PRAGMA user_version") }
+
 // litestreamContainer returns a container that runs "litestream restore" and then "litestream replicate". It counts as
 // started when replicate would run the application, which is before its first upload.
 func (b *bench) litestreamContainer(ctx context.Context, url string) (container, error) {
@@ -161,16 +164,14 @@ func (b *bench) litestreamContainer(ctx context.Context, url string) (container,
 		if err != nil {
 			return nil, err
 		}
-		logged := func(text string) error {
-			return s.until(ctx, text, func() bool { return strings.Contains(read(s.log), text) })
-		}
-		if err := logged("replicating to"); err != nil {
+		started := func() bool { return strings.Contains(read(s.log), "replicating to") }
+		if err := s.until(ctx, "Litestream's start", started); err != nil {
 			s.stop()
 			return nil, err
 		}
 		return func() error {
 			defer s.stop()
-			if err := logged("ltx file uploaded"); err != nil {
+			if err := b.awaitLitestream(ctx, url, db, countedStarts); err != nil {
 				return err
 			}
 			if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {

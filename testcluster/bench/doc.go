@@ -9,7 +9,8 @@
 //
 // A benchmark (a "part") compares its configurations ("contenders") in interleaved rounds. Each round measures
 // every configuration once and starts with a different one, so that background load affects them all equally. A
-// ratio between two configurations is the median of the per-round ratios.
+// ratio between two configurations is the median of the per-round ratios. The table also shows the spread of the
+// rounds: the lowest, the quartiles and the highest.
 //
 // The -parts flag selects from these benchmarks:
 //
@@ -21,6 +22,9 @@
 //	proxy       requests per second through a follower's proxy, against Caddy
 //	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)
 //	tenant-archive  only the archive's share of "tenants": monthly requests and disaster recovery (-tenants)
+//	tenant-join   time for two nodes to join, and for the first host failure after that (-tenants)
+//	tenant-reads  bytes read per switchover with twenty idle tenants of 10 and of 100 MB (less with -mb)
+//	tenant-stop   time for a single voter's clean stop after a commit to each of 1,000 tenants (fewer with -tenants)
 //	sql         point reads and durable inserts against rqlite, write latency, and the cost of remote readers
 //	sync        commits durable on a quorum with 1, 4 and 16 clients, against rqlite
 //	reads       reads per second on a follower, against a plain database under the same writes
@@ -38,12 +42,16 @@
 //	start       startup time with a large and with a small database
 //	cold-start  repeated starts without a volume, against litestream restore and replicate
 //	idle        CPU, memory and file descriptors for many idle databases, against Litestream
-//	quiet       wakeups and CPU of one idle host, against Litestream; traffic of an idle read replica
+//	quiet       wakeups and CPU of one idle host, against Litestream
+//	quiet-replica  traffic of an idle read replica (needs root)
 //	many        time until 100 and 1,000 databases are writable on a new primary
 //	databases, followers, sizes  lag and CPU as each of these grows
 //	slow-disk   commit times on a cheap disk during scans, snapshots and seeding; device flushes (needs root)
 //	slow-tenants  disk operations, commit times and backup delay with 200 tenants on that disk (needs root)
 //	wan         bytes per commit and read replica, the rate on a slow link, and the effect on voters (needs root)
+//
+// If the benchmark runs as root, the parts whose names start with "tenant" run their nodes as the user nobody, who needs
+// access to -dir.
 //
 // The -wan flag selects among the measurements of "wan": bytes, link, outage, fanout and lan.
 //

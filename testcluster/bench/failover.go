@@ -147,7 +147,7 @@ func (b *bench) failovers(ctx context.Context, f failure) error {
 		return err
 	}
 	logf("%s: %d commits, %d of them in quarantine, none lost", b.part, v.Committed, v.Quarantined)
-	b.add(figure{Name: f.name, Unit: "ms", Values: percentiles(took, time.Millisecond), Count: len(took), Aims: f.aims})
+	b.add(runsFigure(f.name, took, f.aims...))
 	return nil
 }
 
@@ -199,8 +199,7 @@ func (b *bench) switchover(ctx context.Context) error {
 	if v.Quarantined != 0 {
 		return fmt.Errorf("%d commits were not handed over", v.Quarantined)
 	}
-	b.add(figure{Name: "gap in writes at a switchover under load", Unit: "ms", Values: percentiles(gaps, time.Millisecond),
-		Count: len(gaps), Aims: []aim{atMost("p50", 40), atMost("p99", 150)}})
+	b.add(runsFigure("gap in writes at a switchover under load", gaps, atMost("p50", 40), atMost("p99", 150)))
 	return nil
 }
 

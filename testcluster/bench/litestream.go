@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/program"
 )
 
 // build returns the path of an external binary, such as Litestream. If the user specified a binary on the
@@ -24,12 +25,10 @@ func (b *bench) build(ctx context.Context, given, module, pkg string) (string, e
 	if path := b.built[pkg]; path != "" {
 		return path, nil
 	}
-	path := filepath.Join(b.dir, filepath.Base(pkg))
 	logf("%s: building %s, which takes a few minutes the first time", b.part, pkg)
-	cmd := exec.CommandContext(ctx, "go", "build", "-o", path, pkg)
-	cmd.Dir = module
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build %s: %w: %s", pkg, err, out)
+	path, err := program.Build(ctx, module, pkg)
+	if err != nil {
+		return "", err
 	}
 	b.built[pkg] = path
 	return path, nil
@@ -41,14 +40,20 @@ func (b *bench) litestream(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if _, ok := b.report.Machine.Versions["litestream"]; !ok {
-		out, err := exec.CommandContext(ctx, path, "version").Output()
-		if err != nil {
-			return "", fmt.Errorf("ask for Litestream's version: %w", err)
-		}
-		b.report.Machine.Versions["litestream"] = strings.TrimSpace(string(out))
+	return path, b.noteVersion(ctx, "litestream", path, "version")
+}
+
+// noteVersion adds the version that a peer's command prints to the report.
+func (b *bench) noteVersion(ctx context.Context, peer string, argv ...string) error {
+	if _, ok := b.report.Machine.Versions[peer]; ok {
+		return nil
 	}
-	return path, nil
+	out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("query the version of %s: %w: %s", peer, err, out)
+	}
+	b.report.Machine.Versions[peer] = strings.TrimSpace(string(out))
+	return nil
 }
 
 // server is a background process that runs until it is stopped.
@@ -122,6 +127,36 @@ func (b *bench) litestreamReplicate(ctx context.Context, replica, db string) (st
 		return nil, err
 	}
 	return s.stop, nil
+}
+
+// awaitLitestream waits until Litestream has uploaded the newest commit of db to url. Litestream does not report that, so
+// awaitLitestream restores repeatedly, until probe returns the same for the result as for db.
+func (b *bench) awaitLitestream(ctx context.Context, url, db string, probe func(db string) (int64, error)) error {
+	want, err := probe(db)
+	if err != nil {
+		return err
+	}
+	path, err := b.litestream(ctx)
+	if err != nil {
+		return err
+	}
+	restored := b.partPath("restored.db")
+	for limit := time.Now().Add(15 * time.Minute); ; pause(ctx, time.Second) {
+		var got int64
+		_, _, err := b.restoreWith(ctx, []string{path, "restore", "-o", restored, url})
+		if err == nil {
+			got, err = probe(restored)
+		}
+		if err := removeDatabase(restored); err != nil {
+			return err
+		}
+		if err == nil && got == want {
+			return nil
+		}
+		if ctx.Err() != nil || time.Now().After(limit) {
+			return errors.Join(fmt.Errorf("wait for Litestream's upload: a restore yields %d, want %d", got, want), ctx.Err(), err)
+		}
+	}
 }
 
 // lacks checks whether the lsnode binary supports a command and its flag. It returns "" if so, and otherwise

@@ -29,9 +29,15 @@ type machine struct {
 
 // String returns a one-line summary.
 func (m machine) String() string {
-	return fmt.Sprintf("%s: %d cores (%s), %d MB, Linux %s, %s on %s, load at the start %s; lsnode %s, SQLite %s, %s",
+	text := fmt.Sprintf("%s: %d cores (%s), %d MB, Linux %s, %s on %s, load at the start %s; lsnode %s, SQLite %s, %s",
 		m.At.Format(time.RFC3339), m.Cores, m.CPU, m.MemoryMB, m.Kernel, m.Dir, m.FS, m.Load,
 		m.Versions["lsnode"], m.Versions["sqlite"], m.Versions["go"])
+	for _, peer := range []string{"litestream", "rqlite"} {
+		if version, ok := m.Versions[peer]; ok {
+			text += ", " + peer + " " + version
+		}
+	}
+	return text
 }
 
 // describeMachine collects information about this machine. Fields that cannot be determined are left empty.

@@ -17,7 +17,7 @@ const manyRuns = 5
 // until the new primary has accepted a commit to the first database, and the time until it has accepted one to
 // every database.
 func (b *bench) failoverMany(ctx context.Context) error {
-	for _, n := range []int{100, 1000} {
+	for _, n := range []int{min(100, b.Databases), 1000} {
 		if n > b.Databases {
 			b.skip(fmt.Sprintf("%d databases", n), "-databases is lower")
 			continue

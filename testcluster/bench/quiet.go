@@ -2,27 +2,23 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/app"
 )
 
 // quiet measures what a small, mostly idle server costs: the wakeups and CPU time of one host with an archive, beside
-// Litestream, and the traffic of an idle read replica.
+// Litestream.
 func (b *bench) quiet(ctx context.Context) error {
 	if err := b.quietNode(ctx); err != nil {
 		return err
-	}
-	if testcluster.NetworkMissing() == "" {
-		if err := b.withReplicas(ctx, 1, 0, nil, func(c *testcluster.Cluster) error {
-			return b.idleTraffic(ctx, c.Nodes[1])
-		}); err != nil {
-			return err
-		}
 	}
 	program, err := b.litestream(ctx)
 	if err != nil {
@@ -63,26 +59,57 @@ func (b *bench) addWakeups(ctx context.Context, name, db string, pids []int, lim
 	settle, length := b.quietTimes()
 	pause(ctx, settle)
 	for _, rate := range []int{0, 20} {
-		wakeups, cpu := threadUsage(pids)
-		begun := time.Now()
-		if rate == 0 {
-			pause(ctx, length)
-		} else if _, err := b.runApp("insert", "--db", db, "--rate", fmt.Sprint(rate), "--for", length.String()); err != nil {
-			return err
+		wakeups, cpu, err := b.sampleThreads(ctx, db, pids, rate, length)
+		if err != nil {
+			return fmt.Errorf("measure %s: %w", name, err)
 		}
-		wakeupsNow, cpuNow := threadUsage(pids)
-		if ctx.Err() != nil || cpuNow <= cpu {
-			return fmt.Errorf("measure %s: it has ended", name)
-		}
-		seconds, prefix := time.Since(begun).Seconds(), fmt.Sprintf("%s at %d commits/s: ", name, rate)
-		f := medianFigure(prefix+"wakeups", "per second", []float64{(wakeupsNow - wakeups) / seconds})
+		prefix := fmt.Sprintf("%s at %d commits/s: ", name, rate)
+		f := meanFigure(prefix+"wakeups", "per second", wakeups)
 		if limit, ok := limits[rate]; ok {
-			f.Aims = []aim{atMost("median", limit)}
+			f.Aims = []aim{atMost("mean", limit)}
 		}
 		b.add(f)
-		b.add(medianFigure(prefix+"CPU", "ms per second", []float64{(cpuNow - cpu) / seconds}))
+		b.add(meanFigure(prefix+"CPU", "ms per second", cpu))
 	}
 	return nil
+}
+
+// sampleThreads commits at the given rate for length, which it divides into b.Rounds intervals. It returns the wakeups and
+// the milliseconds of CPU time per second in each.
+func (b *bench) sampleThreads(ctx context.Context, db string, pids []int, rate int,
+	length time.Duration) (wakeups, cpu []float64, err error) {
+	var writer *app.Child
+	if rate > 0 {
+		if writer, err = b.apps.Start("insert", "--db", db, "--rate", fmt.Sprint(rate), "--for", length.String()); err != nil {
+			return nil, nil, err
+		}
+		defer writer.Kill()
+	}
+	for range b.Rounds {
+		wakeupsBefore, cpuBefore := threadUsage(pids)
+		begun := time.Now()
+		pause(ctx, length/time.Duration(b.Rounds))
+		wakeupsNow, cpuNow := threadUsage(pids)
+		seconds := time.Since(begun).Seconds()
+		wakeups = append(wakeups, (wakeupsNow-wakeupsBefore)/seconds)
+		cpu = append(cpu, (cpuNow-cpuBefore)/seconds)
+	}
+	if ctx.Err() != nil || slices.Min(cpu) < 0 || slices.Max(cpu) == 0 {
+		return nil, nil, errors.New("it has ended")
+	}
+	if writer != nil {
+		_, err = writer.Wait()
+	}
+	return wakeups, cpu, err
+}
+
+// meanFigure returns a benchmark result with the mean of the rounds. Unlike a median, it includes rare periodic work.
+func meanFigure(name, unit string, rounds []float64) figure {
+	sum := 0.0
+	for _, v := range rounds {
+		sum += v
+	}
+	return figure{Name: name, Unit: unit, Rounds: rounds, Count: len(rounds), Values: values{"mean": sum / float64(len(rounds))}}
 }
 
 // threadUsage returns how often the threads of the processes have slept, and their CPU time in milliseconds. Unlike
@@ -98,6 +125,11 @@ func threadUsage(pids []int) (wakeups, cpu float64) {
 		}
 	}
 	return wakeups, cpu
+}
+
+// quietReplica measures the traffic of an idle read replica.
+func (b *bench) quietReplica(ctx context.Context) error {
+	return b.withReplicas(ctx, 1, 0, nil, func(c *testcluster.Cluster) error { return b.idleTraffic(ctx, c.Nodes[1]) })
 }
 
 // idleTraffic reports the bytes that a read replica sends and receives without commits.

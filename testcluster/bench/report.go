@@ -36,7 +36,7 @@ func (r *report) evaluateComparisons() {
 func (r *report) print(w io.Writer) error {
 	fmt.Fprintln(w, r.Machine)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "part\tmeasured\tvalues\tunit\tsamples\taim\t")
+	fmt.Fprintln(t, "part\tmeasured\tvalues\trounds: min [middle half] max\tunit\tsamples\taim\t")
 	for _, f := range r.Figures {
 		aims, verdict := "", ""
 		for i, a := range f.Aims {
@@ -48,10 +48,10 @@ func (r *report) print(w io.Writer) error {
 		if f.Met != nil {
 			verdict = map[bool]string{true: "met", false: "MISSED"}[*f.Met]
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n", f.Part, f.Name, f.text(), f.Unit, f.Count, aims, verdict)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", f.Part, f.Name, f.text(), f.spread(), f.Unit, f.Count, aims, verdict)
 	}
 	for _, s := range r.Skipped {
-		fmt.Fprintf(t, "%s\t%s\tskipped: %s\t\t\t\t\n", s.Part, s.What, s.Reason)
+		fmt.Fprintf(t, "%s\t%s\tskipped: %s\t\t\t\t\t\n", s.Part, s.What, s.Reason)
 	}
 	if len(r.Comparisons) > 0 {
 		fmt.Fprintf(t, "\nAgainst %s:\npart\tmeasured\tof\tthis\tother\tunit\trounds\tthis ÷ other, or ± (%.0f%% interval)\t\n",

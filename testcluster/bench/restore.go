@@ -179,30 +179,7 @@ func (b *bench) archiveWithLitestream(ctx context.Context, endpoint string) (str
 	if err := b.commitTail(db); err != nil {
 		return "", err
 	}
-	// Litestream does not report when it has caught up, so restore repeatedly until the last row is there.
-	var want int64
-	if want, err = b.lastRow(db); err != nil {
-		return "", err
-	}
-	program, err := b.litestream(ctx)
-	if err != nil {
-		return "", err
-	}
-	for limit := time.Now().Add(15 * time.Minute); ; time.Sleep(time.Second) {
-		_, _, err := b.restoreWith(ctx, []string{program, "restore", "-o", b.partPath("restored.db"), url})
-		if err == nil {
-			got, rowErr := b.lastRow(b.partPath("restored.db"))
-			if err = rowErr; err == nil && got == want {
-				return url, removeDatabase(b.partPath("restored.db"))
-			}
-		}
-		if err := removeDatabase(b.partPath("restored.db")); err != nil {
-			return "", err
-		}
-		if ctx.Err() != nil || time.Now().After(limit) {
-			return "", fmt.Errorf("wait until Litestream has archived everything: %w", errors.Join(ctx.Err(), err))
-		}
-	}
+	return url, b.awaitLitestream(ctx, url, db, b.lastRow)
 }
 
 // restoreOnce runs a restore, checks that the result is readable, and removes it. It returns the duration

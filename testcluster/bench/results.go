@@ -80,6 +80,15 @@ func (f *figure) text() string {
 	return strings.Join(parts, "  ")
 }
 
+// spread formats the lowest round, the quartiles and the highest round. It is empty for fewer than two rounds.
+func (f *figure) spread() string {
+	if len(f.Rounds) < 2 {
+		return ""
+	}
+	s := slices.Sorted(slices.Values(f.Rounds))
+	return fmt.Sprintf("%.4g [%.4g to %.4g] %.4g", s[0], quantile(s, 0.25), quantile(s, 0.75), s[len(s)-1])
+}
+
 func sortedKeys(v values) []string {
 	keys := make([]string, 0, len(v))
 	for k := range v {
@@ -105,7 +114,7 @@ func percentiles(samples []int64, unit time.Duration) values {
 }
 
 // quantile returns the nearest-rank q-quantile of sorted, or 0 if sorted is empty.
-func quantile(sorted []int64, q float64) float64 {
+func quantile[T int64 | float64](sorted []T, q float64) float64 {
 	if len(sorted) == 0 {
 		return 0
 	}
@@ -152,6 +161,14 @@ func ratioFigure(name string, of, by []float64, aims ...aim) figure {
 	return figure{
 		Name: name, Unit: "ratio", Rounds: r, Count: len(r), Aims: aims,
 		Values: values{"ratio": median(r), "min": slices.Min(r), "max": slices.Max(r)},
+	}
+}
+
+// runsFigure returns a benchmark result with the percentiles of the given durations, each of which is one round.
+func runsFigure(name string, nanoseconds []int64, aims ...aim) figure {
+	return figure{
+		Name: name, Unit: "ms", Values: percentiles(nanoseconds, time.Millisecond), Count: len(nanoseconds), Aims: aims,
+		Rounds: each(nanoseconds, func(n int64) float64 { return float64(n) / float64(time.Millisecond) }),
 	}
 }
 

@@ -26,7 +26,7 @@ func (b *bench) startRqlite(ctx context.Context) (*rqlite, error) {
 	}
 	r := &rqlite{addresses: addresses[:3]}
 	for i := range 3 {
-		s, err := b.startRqlited(i, addresses)
+		s, err := b.startRqlited(ctx, i, addresses)
 		if err != nil {
 			r.stop()
 			return nil, err
@@ -82,10 +82,13 @@ func readResponse(res *http.Response, err error) (text string, ok bool) {
 	return string(body), err == nil && res.StatusCode == http.StatusOK
 }
 
-func (b *bench) startRqlited(i int, addresses []string) (*server, error) {
+func (b *bench) startRqlited(ctx context.Context, i int, addresses []string) (*server, error) {
 	path, err := filepath.Abs(b.Rqlited)
 	if err != nil {
 		return nil, fmt.Errorf("find rqlited: %w", err)
+	}
+	if err := b.noteVersion(ctx, "rqlite", path, "-version"); err != nil {
+		return nil, err
 	}
 	argv := []string{path, "-node-id", fmt.Sprint(i + 1), "-http-addr", addresses[i], "-raft-addr", addresses[3+i]}
 	if i > 0 {

@@ -30,7 +30,7 @@ func (b *bench) slowTenants(ctx context.Context) error {
 	dir := filepath.Join(h.disk.Dir(), "tenants")
 	n.Args = append(n.Args, "--db-dir", dir, "--db-dir-nested", "--archive", "file://"+c.Dir+"/archive", "--archive-test-interval", "0")
 	writers := make([]*pausingWriter, min(b.Tenants, slowTenantCount))
-	if err := tenantApp(dir).populate(len(writers)); err != nil {
+	if err := tenantApp(dir).populate(len(writers), 0); err != nil {
 		return err
 	}
 	for i := range writers {

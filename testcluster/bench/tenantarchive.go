@@ -59,11 +59,7 @@ func (b *bench) tenantRecovery(ctx context.Context) error {
 	}
 	defer proxy.Close()
 	dir := b.partPath("recovery-tenants")
-	if err := tenantApp(dir).populate(b.Tenants); err != nil {
-		return err
-	}
-	c, err := b.cluster("recovery", testcluster.Options{Size: 1, Databases: []string{}, Env: awsEnv,
-		Args: []string{"--db-dir", dir, "--db-dir-nested", "--archive", s3server.URL(proxy.Endpoint(), "recovery")}})
+	c, err := b.tenantHost("recovery", tenantApp(dir), b.Tenants, s3server.URL(proxy.Endpoint(), "recovery"))
 	if err != nil {
 		return err
 	}
@@ -74,7 +70,7 @@ func (b *bench) tenantRecovery(ctx context.Context) error {
 	}
 	n.TokenFile = filepath.Join(c.Dir, "cluster.token")
 	if err := errors.Join(n.Terminate(time.Minute), os.Rename(filepath.Join(n.DataDir, "cluster.token"), n.TokenFile),
-		os.RemoveAll(n.DataDir), os.RemoveAll(dir), os.Mkdir(dir, 0o755)); err != nil {
+		os.RemoveAll(n.DataDir), os.RemoveAll(dir), asService(func() error { return os.Mkdir(dir, 0o755) })); err != nil {
 		return err
 	}
 	proxy.Set(s3server.Faults{Delay: recoveryLatency})

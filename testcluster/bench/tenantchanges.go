@@ -44,20 +44,13 @@ func (b *bench) tenantChanges(ctx context.Context) error {
 // changeCosts takes a site with an archive through the siteChanges, and returns the milliseconds of CPU time per tenant
 // that the nodes and guards use until all serve every tenant. A second failover then has waiting clients.
 func (b *bench) changeCosts(ctx context.Context, name string, tenants int) (costs []float64, err error) {
-	archive := b.partPath(name + "-archive")
-	if err := os.MkdirAll(archive, 0o755); err != nil {
-		return nil, err
-	}
-	s, err := b.newSite(name, tenants, "--archive", "file://"+archive)
+	s, err := b.startArchivedSite(name, tenants)
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Minute)
 	defer cancel()
-	if err := s.Nodes[0].Start(); err != nil {
-		return nil, err
-	}
 	primary, epoch, err := s.awaitServed(ctx, 0)
 	for step := 0; step < len(siteChanges) && err == nil; step++ {
 		awaitIdle(ctx, s.processes())
@@ -84,6 +77,60 @@ func (b *bench) changeCosts(ctx context.Context, name string, tenants int) (cost
 	return costs, b.failUnderLoad(ctx, s)
 }
 
+// startArchivedSite creates a site with an archive, and starts only its first node.
+func (b *bench) startArchivedSite(name string, tenants int) (*tenantSite, error) {
+	archive := b.partPath(name + "-archive")
+	if err := os.MkdirAll(archive, 0o755); err != nil {
+		return nil, err
+	}
+	s, err := b.newSite(name, tenants, 0, "--archive", "file://"+archive)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.Nodes[0].Start(); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// tenantJoin measures how long two nodes take to join, and then a host failure that is the first change of primary.
+// Any work that the new replicas have put off delays that failover.
+func (b *bench) tenantJoin(ctx context.Context) error {
+	s, err := b.startArchivedSite("site", b.Tenants)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Minute)
+	defer cancel()
+	primary, _, err := s.awaitServed(ctx, 0)
+	if err != nil {
+		return err
+	}
+	awaitArchived(ctx, primary)
+	began := time.Now()
+	for _, n := range s.followers(primary) {
+		if err := s.StartNode(n); err != nil {
+			return err
+		}
+	}
+	if _, _, err := s.awaitServed(ctx, 0); err != nil {
+		return err
+	}
+	b.add(medianFigure(fmt.Sprintf("two nodes joining, %d tenants", b.Tenants), "s", []float64{time.Since(began).Seconds()}))
+	return b.failUnderLoad(ctx, s)
+}
+
+// awaitArchived waits until the primary's archive is current, or ctx is done.
+func awaitArchived(ctx context.Context, primary *testcluster.Node) {
+	for ; ctx.Err() == nil; pause(ctx, 2*time.Second) {
+		if st, err := primary.Status(ctx); err == nil && st.Archive.State == "ok" {
+			return
+		}
+	}
+}
+
 // failUnderLoad kills the primary and its guard, and measures until the waiting clients have their responses. The
 // proxies hold them until every tenant is writable.
 func (b *bench) failUnderLoad(ctx context.Context, s *tenantSite) error {
@@ -92,11 +139,7 @@ func (b *bench) failUnderLoad(ctx context.Context, s *tenantSite) error {
 		return err
 	}
 	// The uploads that the previous failover has deferred would otherwise count toward this one.
-	for ; ctx.Err() == nil; pause(ctx, 2*time.Second) {
-		if st, err := primary.Status(ctx); err == nil && st.Archive.State == "ok" {
-			break
-		}
-	}
+	awaitArchived(ctx, primary)
 	old, before, err := s.awaitServed(ctx, 0)
 	if err != nil {
 		return err
@@ -123,6 +166,7 @@ func (b *bench) failUnderLoad(ctx context.Context, s *tenantSite) error {
 		return err
 	}
 	b.add(figure{Name: fmt.Sprintf("host failure with %d tenants and %d waiting clients", s.tenants, waitingClients), Count: 1,
+		Rounds: []float64{took.Seconds()},
 		Values: values{"seconds": took.Seconds(), "epochs": float64(after - before), "failed": float64(failed.Load())},
 		Aims:   []aim{atMost("seconds", 10), atMost("epochs", 1), atMost("failed", 0)}})
 	return nil

@@ -32,7 +32,7 @@ func (b *bench) tenants(ctx context.Context) error {
 
 // tenantRequests measures requests and signups.
 func (b *bench) tenantRequests(ctx context.Context) error {
-	single, err := b.startSite(ctx, 1)
+	single, err := b.startSite(ctx, 1, 0)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (b *bench) tenantRequests(ctx context.Context) error {
 	if single.close(); err != nil || b.Tenants < 2 {
 		return err
 	}
-	s, err := b.startSite(ctx, b.Tenants)
+	s, err := b.startSite(ctx, b.Tenants, 0)
 	if err != nil {
 		return err
 	}

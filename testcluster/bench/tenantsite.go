@@ -23,7 +23,11 @@ type tenantApp string
 
 // ServeHTTP implements [http.Handler].
 func (dir tenantApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	rows, err := dir.handle(r.Method, r.URL.Path)
+	var rows int64
+	err := asService(func() (err error) {
+		rows, err = dir.handle(r.Method, r.URL.Path)
+		return err
+	})
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		http.NotFound(w, r)
@@ -62,10 +66,15 @@ func (dir tenantApp) handle(method, tenant string) (rows int64, err error) {
 
 func tenantName(i int) string { return fmt.Sprintf("tenant%05d", i) }
 
-// populate creates the first n tenants by copying one.
-func (dir tenantApp) populate(n int) error {
+// populate creates the first n tenants by copying one. Each gets about the given number of bytes of random data.
+func (dir tenantApp) populate(n int, bytes int64) error {
 	if _, err := dir.handle(http.MethodPut, tenantName(0)); err != nil {
 		return err
+	}
+	if bytes > 0 {
+		if err := dir.grow(tenantName(0), bytes); err != nil {
+			return err
+		}
 	}
 	content, err := os.ReadFile(dir.path(tenantName(0)))
 	for i := 1; i < n && err == nil; i++ {
@@ -73,6 +82,17 @@ func (dir tenantApp) populate(n int) error {
 		err = errors.Join(os.Mkdir(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644))
 	}
 	return err
+}
+
+// grow adds a table with one row per page to a tenant.
+func (dir tenantApp) grow(tenant string, bytes int64) error {
+	conn, err := app.Open(dir.path(tenant), app.Settings{})
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return conn.Exec(fmt.Sprintf("CREATE TABLE history AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i < %d) "+
+		"SELECT randomblob(4000) FROM n", bytes/pageSize))
 }
 
 // tenantSite is a cluster of three nodes. Each runs a tenantApp behind its proxy, with --proxy-sync.
@@ -83,8 +103,8 @@ type tenantSite struct {
 	apps    []*httptest.Server
 }
 
-// newSite creates a site with the given number of tenants, without starting its nodes.
-func (b *bench) newSite(name string, tenants int, args ...string) (*tenantSite, error) {
+// newSite creates a site with the given number and size of tenants, without starting its nodes.
+func (b *bench) newSite(name string, tenants int, bytes int64, args ...string) (*tenantSite, error) {
 	addresses, err := freeAddresses(3)
 	if err != nil {
 		return nil, err
@@ -97,10 +117,13 @@ func (b *bench) newSite(name string, tenants int, args ...string) (*tenantSite, 
 	for i, n := range c.Nodes {
 		dir := tenantApp(filepath.Join(c.Dir, n.Name, "tenants"))
 		if err = errors.Join(err, os.MkdirAll(string(dir), 0o755)); i == 0 {
-			err = errors.Join(err, dir.populate(tenants))
+			err = errors.Join(err, dir.populate(tenants, bytes))
 		}
 		s.apps, s.proxies[n] = append(s.apps, httptest.NewServer(dir)), addresses[i]
 		n.Args = append(n.Args, "--db-dir", string(dir), "--db-dir-nested", "--proxy-sync", "--proxy", addresses[i]+"="+s.apps[i].URL)
+	}
+	if err == nil {
+		err = b.dropPrivileges(c)
 	}
 	if err != nil {
 		s.close()
@@ -109,9 +132,9 @@ func (b *bench) newSite(name string, tenants int, args ...string) (*tenantSite, 
 	return s, nil
 }
 
-// startSite starts a site with the given number of tenants, and waits until every node serves them.
-func (b *bench) startSite(ctx context.Context, tenants int) (*tenantSite, error) {
-	s, err := b.newSite(fmt.Sprint("tenants-", tenants), tenants)
+// startSite starts a site with the given number and size of tenants, and waits until every node serves them.
+func (b *bench) startSite(ctx context.Context, tenants int, bytes int64) (*tenantSite, error) {
+	s, err := b.newSite(fmt.Sprint("tenants-", tenants, "-", bytes), tenants, bytes)
 	if err != nil {
 		return nil, err
 	}
