@@ -3,7 +3,6 @@ package undo
 import (
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // link is a foreign key. Its ON DELETE action is irrelevant, because frameworks such as Django cascade by themselves.
@@ -49,62 +48,71 @@ func (j *job) readLinks(child *table) {
 	}
 }
 
-// refers returns a condition on the child's entry: it refers to an entry of the parent that meets the given condition.
-// Keys are compared as text, because the two columns may have different types.
-func (l link) refers(parent string) string { return l.refersIn("b#", parent) }
+// refers holds for a child's entry that refers to an entry of the parent that meets the conditions.
+func (l link) refers(parent ...condition) condition { return l.refersIn(before, parent...) }
 
-// refersIn is like [link.refers] for the given version of the child's values.
-func (l link) refersIn(version, parent string) string {
+// refersIn is like [link.refers] for the given version of the child's row.
+func (l link) refersIn(v version, parent ...condition) condition {
 	if l.parent.entries == "" {
-		return "0"
+		return never
 	}
-	const key = "iif(typeof(b#) = 'blob', b#, CAST(b# AS TEXT))"
-	from := list(l.from, strings.ReplaceAll(key, "b#", version))
-	return fmt.Sprintf("(%s) IN (SELECT %s FROM %s WHERE %s)", from, list(l.to, key), l.parent.entries, parent)
+	return conditionf("(%s) IN (SELECT %s%s)", list(l.from, asText(v)), list(l.to, asText(before)), l.parent.where(all(parent...)))
 }
 
-// cascaded returns a condition on the child's entry: the row was deleted or inserted together with such a parent.
-func (l link) cascaded(parent string) string {
-	return fmt.Sprintf("(op = 'd' AND %s OR op = 'c' AND %s)", l.refers("op = 'd' AND "+parent), l.refers("op = 'c' AND "+parent))
+// cascaded holds for a child that was deleted or inserted together with such a parent.
+func (l link) cascaded(parent condition) condition {
+	together := func(op operation) condition { return all(was(op), l.refers(was(op), parent)) }
+	return anyOf(together(deleted), together(inserted))
 }
 
-// nulled returns a condition on the child's entry: an update removed its reference to such a deleted parent.
-func (l link) nulled(parent string) string {
-	intact := every(l.from, "a# NOT NULL")
+// detached holds if the child's update removed its reference.
+func (l link) detached() condition {
 	if l.setsDefault {
-		intact = every(l.from, unchanged)
+		return changed(l.from...)
 	}
-	return fmt.Sprintf("(op = 'u' AND NOT %s AND %s)", intact, l.refers("op = 'd' AND "+parent))
+	return not(every(l.from, notNull(after)))
 }
 
-// nulledThenDeleted is like [link.nulled] for a row that a later part of the mistake deleted.
-func (l link) nulledThenDeleted(parent string) string {
-	return fmt.Sprintf("(op = 'd' AND NOT %s AND %s)", every(l.from, "b# NOT NULL"), l.refersIn("a#", "op = 'd' AND "+parent))
+// nulled holds for a child whose update removed its reference to such a deleted parent.
+func (l link) nulled(parent condition) condition {
+	return all(was(updated), l.detached(), l.refers(was(deleted), parent))
 }
 
-// restoresReference returns a condition on the child's entry: its reversal writes a reference.
-func (l link) restoresReference() string {
-	return fmt.Sprintf("(op = 'd' OR op = 'u' AND NOT %s) AND %s", every(l.from, unchanged), every(l.from, "b# NOT NULL"))
+// nulledThenDeleted is like [link.nulled] for a child that a later part of the mistake deleted.
+func (l link) nulledThenDeleted(parent condition) condition {
+	return all(was(deleted), not(l.hasReference()), l.refersIn(after, was(deleted), parent))
 }
 
-// orphaned returns a condition on the child's entry, for use after its reversal: the parent is missing.
-func (l link) orphaned(parentExists bool) string {
-	condition := l.restoresReference()
-	if !parentExists {
-		return condition
+func (l link) hasReference() condition { return every(l.from, notNull(before)) }
+
+// restoresReference holds for a child whose reversal writes a reference.
+func (l link) restoresReference() condition {
+	referenceChanged := all(was(updated), changed(l.from...))
+	return all(anyOf(was(deleted), referenceChanged), l.hasReference())
+}
+
+// needs holds for a child whose reversal writes a reference to such a parent.
+func (l link) needs(parent ...condition) condition {
+	return all(l.restoresReference(), l.refers(parent...))
+}
+
+// orphaned holds for a reversed child whose parent is missing.
+func (l link) orphaned() condition {
+	if !l.parent.present() {
+		return l.restoresReference()
 	}
+	parentMissing := not(l.parent.hasRow(conditionf("(%s) = (%s)", list(l.to, current), list(l.from, untyped(before)))))
 	// Without enforcement, a reference can have dangled all along, and then it returns as it was. That is known only
 	// if the parent's removal would have left an entry.
 	if !l.child.altered && !l.parent.altered && slices.Equal(l.to, l.parent.key()) {
-		condition += " AND " + l.refers("1")
+		return all(l.needs(always), parentMissing)
 	}
-	return fmt.Sprintf("%s AND NOT EXISTS(SELECT 1 FROM main.%s AS n WHERE (%s) = (%s))",
-		condition, l.parent.quoted(), list(l.to, "n.@"), list(l.from, "+e.b#"))
+	return all(l.restoresReference(), parentMissing)
 }
 
-// stillReferenced returns a condition on the parent's entry, for use after its reversal: a row refers to the removed key.
-func (l link) stillReferenced() string {
-	children := fmt.Sprintf("(SELECT %s FROM main.%s)", list(l.from, "@"), l.child.quoted())
-	return fmt.Sprintf("op = 'c' AND (%s) IN %s OR op = 'u' AND NOT %s AND (%s) IN %[2]s",
-		list(l.to, "+b#"), children, every(l.to, unchanged), list(l.to, "+a#"))
+// stillReferenced holds for a reversed parent if a row refers to the key that the reversal removed.
+func (l link) stillReferenced() condition {
+	references := fmt.Sprintf("SELECT %s FROM main.%s AS n", list(l.from, current), l.child.quoted())
+	referenced := func(v version) condition { return conditionf("(%s) IN (%s)", list(l.to, untyped(v)), references) }
+	return anyOf(all(was(inserted), referenced(before)), all(was(updated), changed(l.to...), referenced(after)))
 }

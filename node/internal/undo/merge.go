@@ -1,75 +1,92 @@
 package undo
 
-import (
-	"fmt"
-	"slices"
-)
+import "slices"
 
-// merge compares the picked entries with the newest state.
+// merge compares the picked entries with the newest state. The first rule that matches an entry decides.
 func (j *job) merge() {
 	for _, t := range j.selected() {
-		j.mergeTable(t)
+		if t.doubt != "" {
+			j.conflict(t, t.doubt, always)
+			continue
+		}
+		j.conflict(t, "its primary key contains NULL", not(every(t.key(), notNull(before))))
+		j.mergeInserts(t)
+		j.mergeDeletes(t)
+		j.mergeRemovedColumns(t)
+		j.mergeUpdates(t)
 	}
 	// A deleted parent that is back, for example through an earlier undo, can have its children again.
 	for _, t := range j.tables {
-		if t.entries != "" && t.present() && !t.keyless() && slices.ContainsFunc(j.links, func(l link) bool { return l.parent == t && l.child.selected }) {
-			j.set(t, "state = 'already'", "state = 'left' AND op IN ('d', 'x') AND "+t.current(every(t.restorable(), same("n.@", "e.b#"))))
+		isParent := slices.ContainsFunc(j.links, func(l link) bool { return l.parent == t && l.child.selected })
+		if isParent && t.entries != "" && t.present() && !t.keyless() {
+			isBack := all(anyOf(was(deleted), was(deletedLater)), t.rowIsAsRecorded(t.restorable()))
+			j.move(t, left, already, "", isBack)
 		}
 	}
 }
 
-// sameKey is the condition that the row n has the key of the entry e.
-func (t *table) sameKey() string { return every(t.key(), "n.@ = +e.b#") }
+func (j *job) mergeInserts(t *table) {
+	stillAsInserted := t.rowIsAsRecorded(t.writable())
+	keyReused := all(deletedSince, not(stillAsInserted))
 
-// current returns a condition on an entry: its key belongs to a row n that meets the given condition.
-func (t *table) current(condition string) string {
-	return fmt.Sprintf("EXISTS(SELECT 1 FROM main.%s AS n WHERE %s AND %s)", t.quoted(), t.sameKey(), condition)
+	j.alreadyReversed(t, all(was(inserted), anyOf(not(t.keyInUse()), keyReused)))
+	// An identical row may be the same one, after a rollback.
+	j.conflict(t, "the row has been deleted and inserted again since", all(was(inserted), deletedSince))
+	j.conflict(t, "the row has changed since", all(was(inserted), not(stillAsInserted)))
 }
 
-func (j *job) mergeTable(t *table) {
-	if t.doubt != "" {
-		j.conflict(t, t.doubt, "1")
-		return
-	}
-	already := func(condition string) { j.set(t, "state = 'already'", "state = 'picked' AND "+condition) }
-	isBefore := same("n.@", "e.b#")
-	j.conflict(t, "its primary key contains NULL", "NOT "+every(t.key(), "b# NOT NULL"))
+func (j *job) mergeDeletes(t *table) {
+	scriptFreesKey := t.shares(t.key(), before, all(was(inserted), is(picked)))
+	isBack := all(not(scriptFreesKey), t.rowIsAsRecorded(t.restorable()))
+	keyTaken := all(not(scriptFreesKey), t.keyInUse())
 
-	// Inserted rows. If the row was deleted since, an identical row may be the same one, after a rollback.
-	already("op = 'c' AND NOT " + t.current("1"))
-	already("op = 'c' AND live IS NULL AND NOT " + t.current(every(t.writable(), isBefore)))
-	j.conflict(t, "the row has been deleted and inserted again since", "op = 'c' AND live IS NULL")
-	j.conflict(t, "the row has changed since", "op = 'c' AND NOT "+t.current(every(t.writable(), isBefore)))
+	j.alreadyReversed(t, all(was(deleted), isBack))
+	j.conflict(t, "another row has its key now", all(was(deleted), keyTaken))
+	j.conflict(t, "the row came back, and a later transaction deleted it again; undo that transaction if it was a mistake too",
+		all(was(deleted), t.deletedAgain()))
+}
 
-	// Deleted rows. A key is also free if the script removes the row that has it.
-	stays := fmt.Sprintf("op = 'd' AND iif((%s) IN (SELECT %[1]s FROM %s WHERE op = 'c' AND state = 'picked'), 0, 1) AND ",
-		list(t.key(), "b#"), t.entries)
-	already(stays + t.current(every(t.restorable(), isBefore)))
-	j.conflict(t, "another row has its key now", stays+t.current("1"))
+// deletedAgain holds if a transaction after the mistake deleted the same row.
+func (t *table) deletedAgain() condition {
 	identity := t.key()
 	if t.reusesIDs() {
 		identity = t.restorable()
 	}
-	j.conflict(t, "the row came back, and a later transaction deleted it again; undo that transaction if it was a mistake too",
-		fmt.Sprintf("op = 'd' AND iif((%s) IN (SELECT %[1]s FROM %s WHERE op = 'x'), 1, 0)", list(identity, "quote(b#)"), t.entries))
-	for _, c := range t.removed {
-		one := []*column{c}
-		if !c.late && slices.ContainsFunc(t.columns, func(c *column) bool { return c.added }) {
-			j.conflict(t, list(one, "column @ is gone, and may have been renamed"), "op = 'd'")
-		}
-		j.conflict(t, list(one, "column @ is gone"), "op = 'u' AND NOT "+every(one, unchanged))
-	}
+	return t.shares(identity, asLiteral(before), was(deletedLater))
+}
 
-	// Updated rows. Only the columns that the mistake changed matter.
-	const untouched = "(e.b# IS e.a# AND typeof(e.b#) = typeof(e.a#)) OR "
-	already("op = 'u' AND " + every(t.writable(), unchanged))
-	already("op = 'u' AND " + t.current(every(t.writable(), untouched+isBefore+" AND typeof(n.@) = typeof(e.b#)")))
-	j.conflict(t, "the row has been deleted since", "op = 'u' AND (live IS NULL OR NOT "+t.current("1")+")")
-	j.conflict(t, "the same column has changed since",
-		"op = 'u' AND NOT "+t.current(every(t.writable(), untouched+isBefore+" OR NOT instr(e.since, '(#)') AND "+same("n.@", "e.a#"))))
-	// From here on, a picked update leads from the whole current row (a) to the whole wanted row (b).
-	j.set(t, list(t.writable(), "b# = iif("+untouched+"0, n.@, e.b#), a# = n.@")+" FROM main."+t.quoted()+" AS n",
-		"e.state = 'picked' AND e.op = 'u' AND "+t.sameKey())
+func (j *job) mergeRemovedColumns(t *table) {
+	gainedColumn := slices.ContainsFunc(t.columns, func(c *column) bool { return c.added })
+	for _, c := range t.removed {
+		if gainedColumn && !c.late {
+			j.conflict(t, "column "+columnName(c)+" is gone, and may have been renamed", was(deleted))
+		}
+		j.conflict(t, "column "+columnName(c)+" is gone", all(was(updated), changed(c)))
+	}
+}
+
+// mergeUpdates considers only the columns that the mistake changed.
+func (j *job) mergeUpdates(t *table) {
+	cancelsOut := not(changed(t.writable()...))
+	valuesAreBack := t.hasRow(t.sameKey(), t.everyChanged(identical(current, before)))
+	rowIsGone := anyOf(deletedSince, not(t.keyInUse()))
+	overwritten := not(t.hasRow(t.sameKey(), t.everyChanged(reversible)))
+
+	j.alreadyReversed(t, all(was(updated), anyOf(cancelsOut, valuesAreBack)))
+	j.conflict(t, "the row has been deleted since", all(was(updated), rowIsGone))
+	j.conflict(t, "the same column has changed since", all(was(updated), overwritten))
+
+	// From here on, a picked update leads from the whole current row (after) to the whole wanted row (before).
+	wanted := choose(unchanged, current, before)
+	j.set(t, assign(t.writable(), beforeField, wanted)+", "+assign(t.writable(), afterField, current)+" FROM main."+t.quoted()+" AS n",
+		all(is(picked), was(updated), t.sameKey()))
+}
+
+// reversible holds if writing the column's old value loses no later write.
+func reversible(c *column) condition {
+	isBack := same(current, before)(c)
+	stillMistaken := all(not(updatedSince(c)), same(current, after)(c))
+	return anyOf(isBack, stillMistaken)
 }
 
 // spreadConflicts holds back the rows that depend on a row that is not reversed. They would refer to nothing, or to
@@ -81,14 +98,15 @@ func (j *job) spreadConflicts() {
 			if !l.child.selected || l.parent.entries == "" {
 				continue
 			}
-			why := "it refers to a row of " + l.parent.quoted() + " that "
-			needs := l.restoresReference() + " AND "
-			more += j.conflict(l.child, why+"has a conflict",
-				needs+l.refers("op = 'd' AND state = 'conflict'")+" OR op = 'c' AND "+l.refers("op = 'c' AND state = 'conflict'"))
-			more += j.conflict(l.child, why+"was deleted too; pass --table for that table", needs+l.refers("op = 'd' AND state = 'left'"))
+			parentConflicts := anyOf(l.needs(was(deleted), is(conflicting)), all(was(inserted), l.refers(was(inserted), is(conflicting))))
+			parentLeft := l.needs(was(deleted), is(left))
 			// If the parent returns, the row that was deleted later had only reused its key.
-			more += j.conflict(l.child, why+"has been deleted since",
-				needs+l.refers("op = 'x' AND state = 'left'")+" AND iif("+l.refers("op = 'd'")+", 0, 1)")
+			parentDeletedSince := all(l.needs(was(deletedLater), is(left)), not(l.refers(was(deleted))))
+
+			why := "it refers to a row of " + l.parent.quoted() + " that "
+			more += j.conflict(l.child, why+"has a conflict", parentConflicts)
+			more += j.conflict(l.child, why+"was deleted too; pass --table for that table", parentLeft)
+			more += j.conflict(l.child, why+"has been deleted since", parentDeletedSince)
 		}
 	}
 }

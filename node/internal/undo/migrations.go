@@ -108,10 +108,11 @@ func (r *recorder) alter(t *table, e rows.Event) {
 			t.columns = append(t.columns, c)
 			continue
 		}
-		t.columns = append(t.columns, &column{id: next, name: def.Name, added: true, late: r.later})
+		c := &column{id: next, name: def.Name, added: true, late: r.later}
+		t.columns = append(t.columns, c)
 		if t.entries != "" {
-			r.db.exec(fmt.Sprintf("ALTER TABLE %[1]s ADD b%[2]d; ALTER TABLE %[1]s ADD a%[2]d", t.entries, next))
-			r.db.exec(fmt.Sprintf("UPDATE %s SET b%d = ?1, a%[2]d = ?1 WHERE ?1 NOT NULL", t.entries, next), driverValue(def.Default))
+			r.db.exec(fmt.Sprintf("ALTER TABLE %[1]s ADD %[2]s; ALTER TABLE %[1]s ADD %[3]s", t.entries, beforeField(c), afterField(c)))
+			r.set(t, beforeField(c)+" = ?1, "+afterField(c)+" = ?1", "?1 NOT NULL", driverValue(def.Default))
 		}
 		next++
 	}
@@ -150,9 +151,9 @@ func replaced(column string) string {
 
 // droppedColumn explains how to recover a column that the mistake dropped.
 func (r *recorder) droppedColumn(t *table, was *rows.Table, c *column) string {
-	match := "o.rowid = n.rowid"
+	match := condition("o.rowid = n.rowid")
 	if !t.keyless() {
-		match = every(t.key(), "o.@ = n.@")
+		match = every(t.key(), equal(rowAs("o"), current))
 	}
 	return fmt.Sprintf("Column %s of table %s was dropped, which is not undone. To copy its values, add the column again, and run\n"+
 		"  %s\nThen, in sqlite3 on the primary:\n  ATTACH 'before.db' AS old; UPDATE %[2]s AS n SET %[1]s = o.%[1]s FROM old.%[4]s AS o WHERE %s;",

@@ -38,7 +38,7 @@ func (j *job) record(player *replay.Player, timeline *replay.Timeline) error {
 	r.later = true
 	for _, child := range j.touched() {
 		_, references, _ := strings.Cut(sqltext.Fold(child.def.SQL), "references")
-		if (j.mayBeAsked(child) || references != "") && j.count(child, "op = 'd'") > 0 {
+		if (j.mayBeAsked(child) || references != "") && j.has(child, was(deleted)) {
 			r.watched[child] = true
 		}
 		for _, t := range j.tables {
@@ -81,34 +81,45 @@ func (r *recorder) event(_ replay.Point, e rows.Event) error {
 }
 
 // entryQueries are the statements that record a table's rows. Parameter 1 is the row's key, and the values follow.
-type entryQueries struct{ add, update, amendInsert, deleteUpdated, deleteLatest string }
+type entryQueries struct {
+	add           string // its last parameter is the operation
+	update        string // adds an update, or combines it with the row's earlier updates
+	amendInsert   string // replaces the values of an inserted row
+	cancelInsert  string // notes that an inserted row was deleted
+	deleteUpdated string // turns an update into a delete
+	noteUpdate    string // notes a later update of the column whose tag is parameter 2
+}
 
 // prepare creates the table for t's entries if necessary, and returns its statements.
 func (r *recorder) prepare(t *table) *entryQueries {
 	if t.queries != nil {
 		return t.queries
 	}
-	columns := append([]*column{t.rowid}, t.columns...)
 	if t.entries == "" {
-		t.entries = fmt.Sprintf("lsnode_undo_entries_%d", slices.Index(r.tables, t))
-		r.db.exec(fmt.Sprintf("CREATE TABLE %[1]s(%s, %s); CREATE UNIQUE INDEX %[1]s_live ON %[1]s(live, op) WHERE live NOT NULL",
-			t.entries, entryColumns, list(slices.Concat(columns, t.removed), "b#, a#")))
+		r.createEntries(t)
 	}
-	before := list(columns, "b#")
-	values := list(columns, "?")
-	// Reversed updates return to the first value. Otherwise only a nulled key can return, and needs its last value.
-	again := "a# = excluded.a#"
-	if !r.Updates {
-		again += ", b# = iif(excluded.b# IS excluded.a#, b#, excluded.b#)"
+	columns := append([]*column{t.rowid}, t.columns...)
+	fields := list(columns, beforeField)
+	values := list(columns, parameter)
+	amend := func(op operation, assignments string) string {
+		return fmt.Sprintf("UPDATE %s AS e SET %s WHERE live = ?1 AND %s", t.entries, assignments, was(op))
 	}
+	// A column whose updates are reversed keeps its first value. In another column only a nulled key can return, and
+	// needs the value that the last update replaced.
+	reversed := func(*column) condition { return when(r.Updates) }
+	newBefore := func(c *column) string { return "excluded." + beforeField(c) }
+	newAfter := func(c *column) string { return "excluded." + afterField(c) }
+	lastReplaced := choose(same(newBefore, newAfter), before, newBefore)
 	t.queries = &entryQueries{
-		add: fmt.Sprintf("INSERT INTO %s(live, %s, op) VALUES(?, %s, ?)", t.entries, before, values),
-		update: fmt.Sprintf("INSERT INTO %s(live, %s, %s, op) VALUES(?, %s, %[4]s, 'u') "+
-			"ON CONFLICT(live, op) WHERE live NOT NULL DO UPDATE SET %s", t.entries, before, list(columns, "a#"), values, list(columns, again)),
-		amendInsert:   fmt.Sprintf("UPDATE %s SET (live, %s) = (?1, %s) WHERE live = ?1 AND op = 'c'", t.entries, before, values),
-		deleteUpdated: "UPDATE " + t.entries + " SET op = 'd', live = NULL WHERE live = ? AND op = 'u'",
-		deleteLatest: fmt.Sprintf("UPDATE %s SET op = 'd', (live, %s) = (nullif(live, ?1), %s), %s WHERE live = ?1 AND op = 'u'",
-			t.entries, before, values, list(columns, "a# = b#")),
+		add: fmt.Sprintf("INSERT INTO %s(live, %s, op) VALUES(?, %s, ?)", t.entries, fields, values),
+		update: fmt.Sprintf("INSERT INTO %s AS e(live, %s, %s, op) VALUES(?, %s, %[4]s, '%s') "+
+			"ON CONFLICT(live, op) WHERE live NOT NULL DO UPDATE SET %s, %s", t.entries, fields, list(columns, afterField), values, updated,
+			assign(columns, beforeField, choose(reversed, before, lastReplaced)), assign(columns, afterField, newAfter)),
+		amendInsert:  amend(inserted, "live = ?1, "+assign(columns, beforeField, parameter)),
+		cancelInsert: amend(inserted, "live = NULL"),
+		deleteUpdated: amend(updated, fmt.Sprintf("op = '%s', live = nullif(live, ?1), %s, %s", deleted,
+			assign(columns, beforeField, choose(reversed, before, parameter)), assign(columns, afterField, before))),
+		noteUpdate: amend(updated, "since = since || ?2") + " AND NOT instr(since, ?2)",
 	}
 	return t.queries
 }
@@ -132,7 +143,7 @@ func (r *recorder) mistakenRow(t *table, e rows.Event) {
 	if e.Op != rows.Delete {
 		key := []byte(e.Table.Key(e.Rowid, e.After))
 		if e.Op == rows.Create {
-			r.db.repeat(q.add, append(arguments(key, e.Rowid, e.After), "c")...)
+			r.db.repeat(q.add, append(arguments(key, e.Rowid, e.After), string(inserted))...)
 		} else if !r.Inserts || r.db.repeat(q.amendInsert, arguments(key, e.Rowid, e.After)...) == 0 {
 			r.db.repeat(q.update, arguments(key, e.Rowid, e.Before, e.After)...)
 		}
@@ -142,13 +153,12 @@ func (r *recorder) mistakenRow(t *table, e rows.Event) {
 	recorded := false
 	if t.open {
 		key := []byte(e.Table.Key(e.Rowid, e.Before))
-		recorded = r.Inserts && r.db.repeat("UPDATE "+t.entries+" SET live = NULL WHERE live = ? AND op = 'c'", key) > 0 ||
-			r.Updates && r.db.repeat(q.deleteUpdated, key) > 0 ||
-			!r.Updates && r.db.repeat(q.deleteLatest, arguments(key, e.Rowid, e.Before)...) > 0
+		cancelsInsert := r.Inserts && r.db.repeat(q.cancelInsert, key) > 0
+		recorded = cancelsInsert || r.db.repeat(q.deleteUpdated, arguments(key, e.Rowid, e.Before)...) > 0
 		r.db.repeat("DELETE FROM "+t.entries+" WHERE live = ?", key)
 	}
 	if !recorded {
-		r.db.repeat(q.add, append(arguments(nil, e.Rowid, e.Before), "d")...)
+		r.db.repeat(q.add, append(arguments(nil, e.Rowid, e.Before), string(deleted))...)
 	}
 }
 
@@ -157,8 +167,7 @@ func (r *recorder) mistakenRow(t *table, e rows.Event) {
 func (r *recorder) laterRow(t *table, e rows.Event) {
 	for i, c := range t.columns {
 		if t.open && e.Op == rows.Update && !e.Before[i].Equal(e.After[i]) {
-			r.db.repeat("UPDATE "+t.entries+" SET since = since || ?1 WHERE live = ?2 AND op = 'u' AND NOT instr(since, ?1)",
-				fmt.Sprintf("(%d)", c.id), []byte(e.Table.Key(e.Rowid, e.After)))
+			r.db.repeat(r.prepare(t).noteUpdate, []byte(e.Table.Key(e.Rowid, e.After)), tag(c))
 		}
 	}
 	if e.Op != rows.Delete {
@@ -168,6 +177,6 @@ func (r *recorder) laterRow(t *table, e rows.Event) {
 		r.db.repeat("UPDATE "+t.entries+" SET live = NULL WHERE live = ?", []byte(e.Table.Key(e.Rowid, e.Before)))
 	}
 	if r.watched[t] {
-		r.db.repeat(r.prepare(t).add, append(arguments(nil, e.Rowid, e.Before), "x")...)
+		r.db.repeat(r.prepare(t).add, append(arguments(nil, e.Rowid, e.Before), string(deletedLater))...)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/mattn/go-sqlite3"
 
 	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
-	"github.com/lsnode/lsnode/walstream/rows"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
@@ -57,7 +56,7 @@ func (j *job) rehearse() {
 		j.db.exec("BEGIN")
 		for key, ids := range r.rejected {
 			for _, id := range ids {
-				j.db.repeat("UPDATE "+key.table.entries+" SET state = 'conflict', why = ? WHERE id = ?", key.why, id)
+				j.db.repeat("UPDATE "+key.table.entries+" SET state = ?, why = ? WHERE id = ?", conflicting, key.why, id)
 			}
 		}
 		j.db.exec("COMMIT")
@@ -73,7 +72,7 @@ func timeLimit(rehearsal time.Duration, bytes int64) time.Duration {
 
 func (r *rehearsal) run() {
 	for _, t := range r.selected() {
-		if n := r.count(t, "state = 'picked'"); n > 0 || len(t.recreate) > 0 {
+		if n := r.count(t, is(picked)); n > 0 || len(t.recreate) > 0 {
 			r.written = append(r.written, t)
 			r.all += n
 		}
@@ -86,14 +85,14 @@ func (r *rehearsal) run() {
 	r.statement(prologue)
 	suspended := r.prepareSchema()
 	// Deletes come first, to free keys and unique values.
-	r.reverse(rows.Create)
-	r.reverse(rows.Update)
+	r.reverse(inserted)
+	r.reverse(updated)
 	for _, l := range r.links {
 		r.rejectWhere(l.parent, "a row of "+l.child.quoted()+" refers to it", l.stillReferenced())
 	}
-	r.reverse(rows.Delete)
+	r.reverse(deleted)
 	for _, l := range r.links {
-		r.rejectWhere(l.child, "it refers to a missing row of "+l.parent.quoted(), l.orphaned(l.parent.present()))
+		r.rejectWhere(l.child, "it refers to a missing row of "+l.parent.quoted(), l.orphaned())
 	}
 	r.completeSchema(suspended)
 	r.checkForeignKeys()
@@ -189,37 +188,37 @@ func (r *rehearsal) checkObjects() {
 // substitute, because it would cascade a delete to later rows.
 func (r *rehearsal) checkForeignKeys() {
 	for _, l := range r.links {
-		removes := slices.Contains(r.written, l.parent) && !l.child.dropped && r.count(l.parent, "state = 'picked' AND op <> 'd'") > 0
+		removes := slices.Contains(r.written, l.parent) && !l.child.dropped && r.has(l.parent, all(is(picked), not(was(deleted))))
 		parentExists := !l.parent.dropped || slices.Contains(r.written, l.parent)
 		if !parentExists || !removes && !slices.Contains(r.written, l.child) {
 			continue
 		}
 		orphans := fmt.Sprintf("FROM %s AS c WHERE %s AND NOT EXISTS(SELECT 1 FROM %s AS p WHERE (%s) = (%s))",
-			l.child.quoted(), every(l.from, "c.@ NOT NULL"), l.parent.quoted(), list(l.to, "p.@"), list(l.from, "+c.@"))
+			l.child.quoted(), every(l.from, notNull(rowAs("c"))), l.parent.quoted(), list(l.to, rowAs("p")), list(l.from, untyped(rowAs("c"))))
 		r.check("rows", fmt.Sprintf("count(*) <= %d %s", r.db.number("SELECT count(*) "+orphans), orphans))
 	}
 }
 
 // reverse reverses the picked entries of one kind.
-func (r *rehearsal) reverse(op rows.Op) {
+func (r *rehearsal) reverse(op operation) {
 	for _, t := range r.written {
-		if r.count(t, "state = 'picked' AND op = '"+string(op)+"'") > 0 {
+		if r.has(t, all(is(picked), was(op))) {
 			r.counting(t, op, func() { r.reverseTable(t, op) })
 		}
 	}
 }
 
-func (r *rehearsal) reverseTable(t *table, op rows.Op) {
+func (r *rehearsal) reverseTable(t *table, op operation) {
 	columns := t.writable()
-	if op == rows.Delete {
+	if op == deleted {
 		columns = t.restorable()
 	}
-	values := list(columns, "b#")
-	if op == rows.Update {
-		values += ", " + list(columns, "a#")
+	values := list(columns, before)
+	if op == updated {
+		values += ", " + list(columns, after)
 	}
 	var b batch
-	r.db.each("SELECT id, "+values+" FROM "+t.entries+" WHERE state = 'picked' AND op = ? ORDER BY id", func(row []any) {
+	r.db.each("SELECT id, "+values+t.where(all(is(picked), was(op)))+" ORDER BY id", func(row []any) {
 		involved, tuple := t.tuple(op, columns, row[1:1+len(columns)], row[1+len(columns):])
 		if len(b.ids) == batchRows || b.bytes+len(tuple) > batchBytes || !slices.Equal(involved, b.columns) {
 			r.runBatch(b)
@@ -228,7 +227,7 @@ func (r *rehearsal) reverseTable(t *table, op rows.Op) {
 		b.ids = append(b.ids, row[0].(int64))
 		b.tuples = append(b.tuples, tuple)
 		b.bytes += len(tuple)
-	}, string(op))
+	})
 	r.runBatch(b)
 }
 
@@ -243,7 +242,7 @@ func (r *rehearsal) runBatch(b batch) {
 	case err == nil && n == int64(len(b.ids)):
 		r.write(b.sql(r.passed()))
 		// An INSERT fails as a whole, unless a trigger skips rows. Without a count, the reviewer can remove rows.
-		if b.op == rows.Delete && len(r.result.Active) == 0 {
+		if b.op == deleted && len(r.result.Active) == 0 {
 			r.check("rows", "changed > 0 FROM lsnode_passed")
 		} else {
 			r.check("rows", fmt.Sprintf("changed = %d FROM lsnode_passed", n))
@@ -272,9 +271,8 @@ func (r *rehearsal) reject(t *table, why string, ids ...int64) {
 
 // rejectWhere rejects the picked entries that meet a condition. After another rejection it waits for the next
 // rehearsal, because the condition may be only a consequence.
-func (r *rehearsal) rejectWhere(t *table, why, condition string) {
+func (r *rehearsal) rejectWhere(t *table, why string, c condition) {
 	if len(r.rejected) == 0 && slices.Contains(r.written, t) {
-		r.db.each("SELECT id FROM "+t.entries+" AS e WHERE state = 'picked' AND ("+condition+")",
-			func(row []any) { r.reject(t, why, row[0].(int64)) })
+		r.db.each("SELECT id"+t.where(all(is(picked), c)), func(row []any) { r.reject(t, why, row[0].(int64)) })
 	}
 }

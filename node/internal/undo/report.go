@@ -57,9 +57,10 @@ func (c Counts) String() string {
 	return strings.Join(parts, ", ")
 }
 
-func (j *job) countByOp(t *table, condition string) (c Counts) {
-	j.db.each("SELECT count(*) FILTER (WHERE op = 'd'), count(*) FILTER (WHERE op = 'u'), count(*) FILTER (WHERE op = 'c') FROM "+
-		t.entries+" WHERE "+condition, func(row []any) { c = Counts{row[0].(int64), row[1].(int64), row[2].(int64)} })
+func (j *job) countByOp(t *table, which condition) (c Counts) {
+	counts := fmt.Sprintf("SELECT count(*) FILTER (WHERE %s), count(*) FILTER (WHERE %s), count(*) FILTER (WHERE %s)",
+		was(deleted), was(updated), was(inserted))
+	j.db.each(counts+t.where(which), func(row []any) { c = Counts{row[0].(int64), row[1].(int64), row[2].(int64)} })
 	return c
 }
 
@@ -69,9 +70,9 @@ func (j *job) report() {
 	out := sqldiff.NewOut(r.conflicts)
 	for _, t := range j.touched() {
 		account := Table{Name: t.def.Name, Recreated: t.selected && len(t.recreate) > 0,
-			Reversed: j.countByOp(t, "state = 'picked'"), Already: j.countByOp(t, "state = 'already'"),
-			Left: j.countByOp(t, "state = 'left'"), Conflicts: j.countByOp(t, "state = 'conflict'")}
-		j.db.each("SELECT DISTINCT why FROM "+t.entries+" WHERE state = 'conflict'", func(row []any) {
+			Reversed: j.countByOp(t, is(picked)), Already: j.countByOp(t, is(already)),
+			Left: j.countByOp(t, is(left)), Conflicts: j.countByOp(t, is(conflicting))}
+		j.db.each("SELECT DISTINCT why"+t.where(is(conflicting)), func(row []any) {
 			account.Reasons = append(account.Reasons, text(row[0]))
 		})
 		for _, why := range account.Reasons {
@@ -100,8 +101,7 @@ func (j *job) report() {
 // updatedRowGainsChildren reports whether the script restores a reference to a row of t whose update it leaves.
 func (j *job) updatedRowGainsChildren(t *table) bool {
 	return slices.ContainsFunc(j.links, func(l link) bool {
-		return l.parent == t && l.child.selected &&
-			j.count(l.child, "state = 'picked' AND "+l.restoresReference()+" AND "+l.refers("op = 'u' AND state = 'left'")) > 0
+		return l.parent == t && l.child.selected && j.has(l.child, all(is(picked), l.needs(was(updated), is(left))))
 	})
 }
 
@@ -123,15 +123,16 @@ func (t *table) rivalKey(why string) (key []*column) {
 func (j *job) listConflicts(out sqldiff.Out, t *table, why string) {
 	now := t.writable()
 	then := slices.DeleteFunc(slices.Concat(now, t.removed), func(c *column) bool { return c.late })
-	current := "0 FROM " + t.entries + " AS e"
+	rival := "0 FROM " + t.entries + " AS e"
 	if t.present() {
-		current = fmt.Sprintf("%s, %s FROM %s AS e LEFT JOIN main.%s AS n ON %s",
-			every(t.key(), "n.@ NOT NULL"), list(now, "+n.@"), t.entries, t.quoted(), every(t.rivalKey(why), "n.@ = +e.b#"))
+		rival = fmt.Sprintf("%s, %s FROM %s AS e LEFT JOIN main.%s AS n ON %s",
+			every(t.key(), notNull(current)), list(now, untyped(current)), t.entries, t.quoted(), every(t.rivalKey(why), equal(current, untyped(before))))
 	}
-	thenNames := list(then, "@")
-	nowNames := list(now, "@")
-	j.db.each("SELECT e.op, "+list(then, "e.b#")+", "+current+" WHERE e.state = 'conflict' AND e.why = ? ORDER BY e.id", func(row []any) {
-		label := map[any]string{"d": "deleted", "u": "before the update", "c": "inserted"}[row[0]]
+	thenNames := list(then, columnName)
+	nowNames := list(now, columnName)
+	query := fmt.Sprintf("SELECT e.op, %s, %s WHERE %s AND e.why = ? ORDER BY e.id", list(then, before), rival, is(conflicting))
+	j.db.each(query, func(row []any) {
+		label := map[operation]string{deleted: "deleted", updated: "before the update", inserted: "inserted"}[operation(text(row[0]))]
 		out.Comment("CONFLICT in %s: %s\n  %s: (%s) VALUES %s", t.quoted(), why, label, thenNames, literals(row[1:1+len(then)]))
 		if rest := row[1+len(then):]; rest[0] == int64(1) {
 			out.Comment("  now: (%s) VALUES %s", nowNames, literals(rest[1:]))

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
-	"github.com/lsnode/lsnode/walstream/rows"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
@@ -57,11 +56,11 @@ func (s *script) passed() string {
 
 // counting counts the rows that the statements of write change, for their checks. SQLite's changes() would not do,
 // because a full-text index overwrites it when the next statement starts.
-func (s *script) counting(t *table, op rows.Op, write func()) {
-	verb := map[rows.Op]string{rows.Delete: "INSERT", rows.Update: "UPDATE", rows.Create: "DELETE"}[op]
+func (s *script) counting(t *table, op operation, write func()) {
+	verb := map[operation]string{deleted: "INSERT", updated: "UPDATE", inserted: "DELETE"}[op]
 	count := "changed = changed + 1"
-	if op == rows.Update { // An active trigger may update the row again, for example to set a timestamp.
-		key := strings.Join(expand(t.key(), "quote(old.@)"), " || ',' || ")
+	if op == updated { // An active trigger may update the row again, for example to set a timestamp.
+		key := strings.Join(perColumn(t.key(), asLiteral(rowAs("old"))), " || ',' || ")
 		count += ", last_key = " + key + " WHERE last_key IS NOT " + key
 	}
 	s.statement(fmt.Sprintf("\nCREATE TEMP TRIGGER lsnode_count AFTER %s ON main.%s BEGIN UPDATE lsnode_passed SET %s; END", verb, t.quoted(), count))
@@ -84,7 +83,7 @@ const (
 // batch is a run of entries that one statement reverses.
 type batch struct {
 	table   *table
-	op      rows.Op
+	op      operation
 	columns []*column // the columns to insert, to update, or to compare before a delete
 	ids     []int64
 	tuples  []string
@@ -93,8 +92,8 @@ type batch struct {
 
 // tuple returns the columns that the reversal of an entry involves, and its values for [batch.sql]. The two versions
 // have a value for each of the given columns.
-func (t *table) tuple(op rows.Op, columns []*column, before, after []any) (involved []*column, tuple string) {
-	if op != rows.Update {
+func (t *table) tuple(op operation, columns []*column, before, after []any) (involved []*column, tuple string) {
+	if op != updated {
 		return columns, literals(before)
 	}
 	var values []any
@@ -118,28 +117,31 @@ func (b *batch) sql(guard string) string {
 	if mentions(t.def.SQL, "conflict") { // ON CONFLICT REPLACE would delete a later row.
 		orAbort = " OR ABORT"
 	}
-	// The prefixes label the values for the reviewer.
-	label := func(prefix string, c *column) string { return sqltext.QuoteName(prefix + " " + c.name) }
 	switch b.op {
-	case rows.Delete:
-		return fmt.Sprintf("INSERT%s INTO %s(%s) SELECT * FROM %s WHERE %s", orAbort, t.quoted(), list(b.columns, "@"), values, guard)
-	case rows.Create:
+	case deleted:
+		return fmt.Sprintf("INSERT%s INTO %s(%s) SELECT * FROM %s WHERE %s", orAbort, t.quoted(), list(b.columns, columnName), values, guard)
+	case inserted:
 		return fmt.Sprintf("WITH lsnode_rows(%s) AS %s DELETE FROM %s WHERE (%s) IN (SELECT %s FROM lsnode_rows AS v CROSS JOIN %[3]s AS n\n"+
-			"  WHERE %[6]s AND %s) AND %s", list(b.columns, "@"), values, t.quoted(), list(t.key(), "@"), list(t.key(), "n.@"),
-			every(t.key(), "n.@ = v.@"), every(b.columns, same("n.@", "v.@")), guard)
+			"  WHERE %[6]s AND %s) AND %s", list(b.columns, columnName), values, t.quoted(), list(t.key(), columnName), list(t.key(), current),
+			every(t.key(), equal(current, rowAs("v"))), every(b.columns, same(current, rowAs("v"))), guard)
 	}
-	var names, assignments, conditions []string
+	// The prefixes label the values for the reviewer.
+	label := func(prefix string) version {
+		return func(c *column) string { return sqltext.QuoteName(prefix + " " + c.name) }
+	}
+	listed := func(prefix string) version { return func(c *column) string { return "v." + label(prefix)(c) } }
+	names := perColumn(t.key(), label("key"))
+	var conditions []string
 	for _, c := range t.key() {
-		names = append(names, label("key", c))
-		conditions = append(conditions, "n."+sqltext.QuoteName(c.name)+" = v."+label("key", c))
+		conditions = append(conditions, string(equal(current, listed("key"))(c)))
 	}
 	for _, c := range b.columns {
-		names = append(names, label("current", c), label("restored", c))
-		assignments = append(assignments, sqltext.QuoteName(c.name)+" = v."+label("restored", c))
-		conditions = append(conditions, same("n."+sqltext.QuoteName(c.name), "v."+label("current", c)))
+		names = append(names, label("current")(c), label("restored")(c))
+		conditions = append(conditions, string(same(current, listed("current"))(c)))
 	}
 	return fmt.Sprintf("WITH lsnode_rows(%s) AS %s UPDATE%s %s AS n SET %s FROM lsnode_rows AS v\n  WHERE %s AND %s",
-		strings.Join(names, ", "), values, orAbort, t.quoted(), strings.Join(assignments, ", "), sqldiff.Join(conditions, " AND "), guard)
+		strings.Join(names, ", "), values, orAbort, t.quoted(), assign(b.columns, columnName, listed("restored")),
+		sqldiff.Join(conditions, " AND "), guard)
 }
 
 // literal returns a value as SQL. A long float gets extra digits, so that an imprecise parser still rounds it correctly.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/lsnode/lsnode/walstream/rows"
 )
 
 // UnrelatedError means that the transactions made independent changes to several tables. Some are probably innocent.
@@ -32,35 +30,33 @@ func (j *job) selectEntries() {
 			j.db.fail(fmt.Errorf("the database has no table %q; check the name", name))
 		}
 	}
-	included := fmt.Sprintf("(op = 'd' OR op = 'u' AND %t OR op = 'c' AND %t)", j.includes(rows.Update), j.includes(rows.Create))
+	included := anyOf(was(deleted), all(was(updated), when(j.Updates)), all(was(inserted), when(j.Inserts)))
 	if len(j.Tables) == 0 {
 		j.requireRelated(included)
 	}
 	for _, t := range j.touched() {
 		if len(j.Tables) == 0 || t.named(j.Tables...) {
-			t.selected = j.set(t, "state = 'picked'", included) > 0 || len(t.recreate) > 0
+			t.selected = j.pick(t, included) > 0 || len(t.recreate) > 0
 		}
 	}
-	const picked = "state = 'picked'"
 	for more := true; more; {
 		more = false
 		for _, l := range j.links {
-			if l.child.touched && l.parent.selected && j.set(l.child, picked, "state = 'left' AND "+l.cascaded(picked)) > 0 {
+			if l.child.touched && l.parent.selected && j.pick(l.child, l.cascaded(is(picked))) > 0 {
 				more = true
 				l.child.selected = true
 				if l.child.dropped { // A table returns whole.
-					j.set(l.child, picked, "op = 'd'")
+					j.pick(l.child, was(deleted))
 				}
 			}
 		}
 	}
 	for _, l := range j.links {
-		if l.child.touched && l.parent.selected && j.set(l.child, picked+", only = ifnull(only, '') || ?",
-			"(state = 'left' OR only NOT NULL) AND "+l.nulled(picked), list(l.from, "(#)")) > 0 {
+		if l.child.touched && l.parent.selected && j.pickColumns(l.child, l.from, l.nulled(is(picked))) > 0 {
 			l.child.selected = true
 		}
 		if l.child.selected && l.parent.selected && !j.Updates {
-			j.set(l.child, list(l.from, "b# = a#"), picked+" AND "+l.nulledThenDeleted(picked))
+			j.set(l.child, assign(l.from, beforeField, after), all(is(picked), l.nulledThenDeleted(is(picked))))
 		}
 	}
 	for _, t := range j.selected() {
@@ -70,20 +66,20 @@ func (j *job) selectEntries() {
 
 // narrow reduces the updates that were picked for a nulled key to that key. Their other changes count as left.
 func (j *job) narrow(t *table) {
-	j.db.exec(fmt.Sprintf("INSERT INTO %[1]s(op) SELECT 'u' FROM %[1]s WHERE only NOT NULL AND NOT %s",
-		t.entries, every(t.writable(), "instr(only, '(#)') OR "+unchanged)))
-	j.set(t, list(slices.Concat(t.columns, t.removed), "b# = iif(instr(only, '(#)'), b#, a#)"), "only NOT NULL")
+	leavesChanges := all(partlyPicked, not(t.everyChanged(columnPicked)))
+	j.db.exec("INSERT INTO " + t.entries + "(op) SELECT op" + t.where(leavesChanges))
+	j.set(t, assign(slices.Concat(t.columns, t.removed), beforeField, choose(columnPicked, before, after)), partlyPicked)
 }
 
 // requireRelated fails if more than one table has included entries that follow no entry of another table. Rows decide
 // this, not the schema: sessions refer to users, but one user's logout is unrelated to another's deletion.
-func (j *job) requireRelated(included string) {
+func (j *job) requireRelated(included condition) {
 	var independent, dependent []string
 	for _, t := range j.touched() {
-		follows := []string{"0"}
+		var follows []condition
 		for _, l := range j.links {
 			if l.child == t && l.parent != t {
-				follows = append(follows, l.cascaded("1"), l.nulled("1"))
+				follows = append(follows, l.cascaded(always), l.nulled(always))
 			}
 		}
 		counts := j.countByOp(t, included)
@@ -93,7 +89,7 @@ func (j *job) requireRelated(included string) {
 		} else if counts.Total() == 0 {
 			continue
 		}
-		if counts.Total() == 0 || j.count(t, included+" AND iif("+strings.Join(follows, " OR ")+", 0, 1)") > 0 {
+		if counts.Total() == 0 || j.has(t, all(included, not(anyOf(follows...)))) {
 			independent = append(independent, line)
 		} else {
 			dependent = append(dependent, line+" (these come along with the rows that they refer to)")

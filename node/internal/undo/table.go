@@ -2,10 +2,7 @@ package undo
 
 import (
 	"slices"
-	"strconv"
-	"strings"
 
-	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
 	"github.com/lsnode/lsnode/walstream/rows"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
@@ -35,20 +32,6 @@ type table struct {
 	warnings []string // like notes, for parts of the mistake that are not undone
 	selected bool
 }
-
-// entryColumns defines the fixed columns of a table's entries:
-//
-//	op     'd', 'u' or 'c' as in rows.Op, or 'x' for a row that was deleted after the mistake
-//	live   the row's key while the row exists, and NULL after its deletion, because the key may be reused
-//	state  'left' (not selected), 'picked', 'already' (reversed by a later write) or 'conflict'
-//	only   if only some columns of an update are picked, their IDs, each in parentheses
-//	since  likewise, the columns that were updated after the mistake, even if their values are the same again
-//	why    the reason for a conflict
-//
-// Each column of the application adds two more, bID and aID, with its values before and after the mistake. An
-// inserted or deleted row has only one version, in bID. Column 0 is the rowid. If a row was updated and then deleted,
-// and updates are not reversed, aID has the values that the updates replaced, so that a nulled key can return.
-const entryColumns = "id INTEGER PRIMARY KEY, op, live, state DEFAULT 'left', only, since DEFAULT '', why"
 
 // column is a stored column, followed through its renames.
 type column struct {
@@ -115,34 +98,3 @@ func (t *table) writable() []*column {
 func (t *table) restorable() []*column {
 	return slices.DeleteFunc(t.writable(), func(c *column) bool { return c.late })
 }
-
-// expand repeats an SQL template for each column. In the template, # is the column's ID and @ its quoted name.
-func expand(columns []*column, template string) (parts []string) {
-	for _, c := range columns {
-		part := strings.ReplaceAll(template, "#", strconv.Itoa(c.id))
-		parts = append(parts, strings.ReplaceAll(part, "@", sqltext.QuoteName(c.name)))
-	}
-	return parts
-}
-
-// list expands a template to a list.
-func list(columns []*column, template string) string {
-	return strings.Join(expand(columns, template), ", ")
-}
-
-// every expands a template to a condition that holds if it is true of all the columns.
-func every(columns []*column, template string) string {
-	if len(columns) == 0 {
-		return "1"
-	}
-	if strings.Contains(template, " OR ") {
-		template = "(" + template + ")"
-	}
-	return "(" + sqldiff.Join(expand(columns, template), " AND ") + ")"
-}
-
-// same returns a condition that two expressions have the same value, whatever their affinity and collation.
-func same(a, b string) string { return "+" + a + " IS +" + b + " COLLATE BINARY" }
-
-// unchanged is the template for a column that an update did not change.
-const unchanged = "(b# IS a# AND typeof(b#) = typeof(a#))"

@@ -113,21 +113,6 @@ func (j *job) exists(o object) bool {
 	return slices.ContainsFunc(j.schema, func(other object) bool { return sameName(other.name, o.name) })
 }
 
-// count returns the number of t's entries that meet a condition, in which the entry is called e.
-func (j *job) count(t *table, condition string) int64 {
-	return j.db.number("SELECT count(*) FROM " + t.entries + " AS e WHERE " + condition)
-}
-
-// set updates t's entries that meet a condition, and returns their number.
-func (j *job) set(t *table, assignments, condition string, args ...any) int64 {
-	return j.db.exec("UPDATE "+t.entries+" AS e SET "+assignments+" WHERE "+condition, args...)
-}
-
-// conflict turns the picked entries that meet a condition into conflicts, and returns their number.
-func (j *job) conflict(t *table, why, condition string) int64 {
-	return j.set(t, "state = 'conflict', why = ?", "state = 'picked' AND ("+condition+")", why)
-}
-
 func (j *job) restoreCommand(txid walstream.TXID) string {
 	return j.Restore(fmt.Sprintf("--txid %d -o before.db", txid))
 }
