@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
@@ -41,7 +41,7 @@ func join(conditions []condition, operator string, empty condition) condition {
 	for i, c := range conditions {
 		parts[i] = string(c)
 	}
-	return condition("(" + sqldiff.Join(parts, operator) + ")")
+	return condition("(" + sqlscript.Join(parts, operator) + ")")
 }
 
 // version is one version of a row, such as [before], [after] or [current]. It returns the SQL for a column's value.

@@ -1,7 +1,6 @@
 package undo
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +9,7 @@ import (
 
 	"github.com/mattn/go-sqlite3"
 
-	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
@@ -43,14 +42,15 @@ func (j *job) rehearse() {
 		j.spreadConflicts()
 		file := j.result.script
 		j.db.fail(file.Truncate(0))
-		r := &rehearsal{job: j, script: script{w: bufio.NewWriter(io.NewOffsetWriter(file, 0))}, rejected: map[rejection][]int64{}}
+		out := sqlscript.NewWriter(io.NewOffsetWriter(file, 0))
+		r := &rehearsal{job: j, rejected: map[rejection][]int64{}}
 		began := time.Now()
 		j.db.exec("BEGIN")
-		r.run()
+		r.run(out)
 		j.db.exec("ROLLBACK")
 		if len(r.rejected) == 0 {
 			j.result.Warnings = append(j.result.Warnings, r.skipped...)
-			j.result.Time = timeLimit(time.Since(began), r.bytes)
+			j.result.Time = timeLimit(time.Since(began), out.Size())
 			return
 		}
 		j.db.exec("BEGIN")
@@ -70,7 +70,7 @@ func timeLimit(rehearsal time.Duration, bytes int64) time.Duration {
 	return min(needed.Round(time.Minute)+time.Minute, time.Hour)
 }
 
-func (r *rehearsal) run() {
+func (r *rehearsal) run(out *sqlscript.Writer) {
 	for _, t := range r.selected() {
 		if n := r.count(t, is(picked)); n > 0 || len(t.recreate) > 0 {
 			r.written = append(r.written, t)
@@ -82,7 +82,7 @@ func (r *rehearsal) run() {
 	if r.result.Empty = len(r.written) == 0; r.result.Empty {
 		return
 	}
-	r.statement(prologue)
+	r.Transaction = out.Begin(sqlscript.Options{Name: "undo", Command: "lsnode undo"})
 	suspended := r.prepareSchema()
 	// Deletes come first, to free keys and unique values.
 	r.reverse(inserted)
@@ -96,7 +96,7 @@ func (r *rehearsal) run() {
 	}
 	r.completeSchema(suspended)
 	r.checkForeignKeys()
-	r.db.fail(r.end())
+	r.db.fail(r.Commit())
 }
 
 // prepareSchema checks the schema, creates the dropped tables, and drops the triggers that must not run, which it
@@ -108,7 +108,7 @@ func (r *rehearsal) prepareSchema() (suspended []object) {
 		written := slices.ContainsFunc(r.written, func(t *table) bool { return sameName(t.def.Name, o.table) })
 		child := slices.ContainsFunc(r.written, func(t *table) bool { return o.kind == "table" && mentions(o.sql, t.def.Name) })
 		if written || child {
-			r.check("schema", "count(*) = 1 FROM sqlite_schema WHERE sql = "+literal(o.sql))
+			r.CheckSchema("count(*) = 1 FROM sqlite_schema WHERE sql = " + sqlscript.Literal(o.sql))
 		}
 		switch {
 		case !written || o.kind != "trigger":
@@ -174,14 +174,14 @@ func (r *rehearsal) define(sql string, added int) {
 
 // write adds a statement that contains the application's names or definitions.
 func (r *rehearsal) write(sql string) {
-	if _, rest := sqltext.Cut(sql); !sqldiff.SafeToPrint(sql) || !sqltext.IsEmpty(rest) {
+	if _, rest := sqltext.Cut(sql); !sqlscript.SafeToPrint(sql) || !sqltext.IsEmpty(rest) {
 		r.db.fail(fmt.Errorf("the schema has control characters or extra statements, in %.80q; use lsnode restore and copy the rows", sql))
 	}
-	r.statement(sql)
+	r.Statement(sql)
 }
 
 func (r *rehearsal) checkObjects() {
-	r.check("schema", fmt.Sprintf("count(*) = %d %s", r.objects, userObjects))
+	r.CheckSchema(fmt.Sprintf("count(*) = %d %s", r.objects, userObjects))
 }
 
 // checkForeignKeys makes the script fail if it leaves more orphans than the rehearsal did. Enforcement is no
@@ -195,7 +195,7 @@ func (r *rehearsal) checkForeignKeys() {
 		}
 		orphans := fmt.Sprintf("FROM %s AS c WHERE %s AND NOT EXISTS(SELECT 1 FROM %s AS p WHERE (%s) = (%s))",
 			l.child.quoted(), every(l.from, notNull(rowAs("c"))), l.parent.quoted(), list(l.to, rowAs("p")), list(l.from, untyped(rowAs("c"))))
-		r.check("rows", fmt.Sprintf("count(*) <= %d %s", r.db.number("SELECT count(*) "+orphans), orphans))
+		r.CheckRows(fmt.Sprintf("count(*) <= %d %s", r.db.number("SELECT count(*) "+orphans), orphans))
 	}
 }
 
@@ -240,12 +240,12 @@ func (r *rehearsal) runBatch(b batch) {
 	cause, _ := errors.AsType[sqlite3.Error](err)
 	switch {
 	case err == nil && n == int64(len(b.ids)):
-		r.write(b.sql(r.passed()))
+		r.write(b.sql(r.Passed()))
 		// An INSERT fails as a whole, unless a trigger skips rows. Without a count, the reviewer can remove rows.
 		if b.op == deleted && len(r.result.Active) == 0 {
-			r.check("rows", "changed > 0 FROM lsnode_passed")
+			r.CheckRows("changed > 0 FROM lsnode_passed")
 		} else {
-			r.check("rows", fmt.Sprintf("changed = %d FROM lsnode_passed", n))
+			r.CheckRows(fmt.Sprintf("changed = %d FROM lsnode_passed", n))
 		}
 	case err == nil:
 		r.reject(b.table, "SQL cannot match a value of this or a nearby row exactly", b.ids...)

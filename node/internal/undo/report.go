@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
 	"github.com/lsnode/lsnode/node/internal/replay"
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -67,7 +67,7 @@ func (j *job) countByOp(t *table, which condition) (c Counts) {
 // report counts the entries and lists the conflicts.
 func (j *job) report() {
 	r := j.result
-	out := sqldiff.NewOut(r.conflicts)
+	out := sqlscript.NewWriter(r.conflicts)
 	for _, t := range j.touched() {
 		account := Table{Name: t.def.Name, Recreated: t.selected && len(t.recreate) > 0,
 			Reversed: j.countByOp(t, is(picked)), Already: j.countByOp(t, is(already)),
@@ -120,7 +120,7 @@ func (t *table) rivalKey(why string) (key []*column) {
 }
 
 // listConflicts writes the conflicts that have one reason, each with both versions.
-func (j *job) listConflicts(out sqldiff.Out, t *table, why string) {
+func (j *job) listConflicts(out *sqlscript.Writer, t *table, why string) {
 	now := t.writable()
 	then := slices.DeleteFunc(slices.Concat(now, t.removed), func(c *column) bool { return c.late })
 	rival := "0 FROM " + t.entries + " AS e"
@@ -209,7 +209,7 @@ func (r *Result) Err() error {
 
 // Print writes the summary, the given advice and the conflicts as comments, and then the transaction.
 func (r *Result) Print(w io.Writer, advice string) error {
-	out := sqldiff.NewOut(w)
+	out := sqlscript.NewWriter(w)
 	out.Comment("%s%s", r.Summary(), advice)
 	if err := out.Flush(); err != nil {
 		return err
