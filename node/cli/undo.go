@@ -20,6 +20,7 @@ type undoCmd struct {
 	TXID     string   `name:"txid" help:"Reverse the restore point that contains this transaction, or a range such as 4711-4720. Find it with lsnode changes --summary." placeholder:"X"`
 	Table    []string `help:"Reverse only the changes to this table, and to the rows that referred to its rows; repeatable." placeholder:"TABLE" sep:"none"`
 	Include  []string `help:"Also reverse 'updates', 'inserts' or 'updates,inserts'. Default: only deleted rows and dropped tables return." placeholder:"KIND"`
+	Column   []string `help:"Reverse updates only in this column, which implies --include updates; repeatable." placeholder:"COLUMN" sep:"none"`
 }
 
 // Run implements "lsnode undo".
@@ -29,6 +30,7 @@ func (c *undoCmd) Run(a *app) error {
 		return err
 	}
 	o.Restore = c.commandOnSource("restore", c.Database)
+	o.Undo = c.commandOnSource("undo", c.Database)
 	timeline, name, err := c.openTimeline(a, c.Database, restore.Target{})
 	if err != nil {
 		return err
@@ -49,16 +51,24 @@ func (c *undoCmd) Run(a *app) error {
 		return err
 	}
 	defer result.Close()
-	advice := "This command has changed nothing, and there is no SQL to apply.\n"
-	if !result.Empty {
-		advice = fmt.Sprintf("This command has changed nothing. Save its output as undo.sql, review it, and apply it with:\n"+
-			"  lsnode sql %s < undo.sql\n", shellword.Arguments(name, fmt.Sprintf("--time %.0fm", result.Time.Minutes())))
-	}
+	advice := applyAdvice(result, name, timeline.Litestream())
 	if err := a.interruptible(func() error { return result.Print(a.out, advice) }); err != nil {
 		return err
 	}
 	a.messagef("%s%s", result.Summary(), advice)
 	return result.Err()
+}
+
+// applyAdvice says how to apply the SQL. A database that Litestream archives has no node that could run it.
+func applyAdvice(result *undo.Result, name string, litestream bool) string {
+	if result.Empty {
+		return "This command has changed nothing, and there is no SQL to apply.\n"
+	}
+	command := "lsnode sql " + shellword.Arguments(name, fmt.Sprintf("--time %.0fm", result.Time.Minutes()))
+	if litestream {
+		command = "sqlite3 -bail -cmd '.timeout 10000' DATABASE-FILE"
+	}
+	return "This command has changed nothing. Save its output as undo.sql, review it, and apply it with:\n  " + command + " < undo.sql\n"
 }
 
 func (c *undoCmd) options() (o undo.Options, err error) {
@@ -90,6 +100,9 @@ func (c *undoCmd) options() (o undo.Options, err error) {
 		}
 	}
 	o.Tables = c.Table
+	o.Columns = c.Column
+	o.Updates = o.Updates || len(c.Column) > 0
+	o.LookBack = !isRange
 	o.Dir = replay.TempDir()
 	return o, nil
 }

@@ -117,3 +117,7 @@ func identical(a, b version) columnTest {
 func notNull(v version) columnTest {
 	return func(c *column) condition { return conditionf("%s NOT NULL", v(c)) }
 }
+
+func isInteger(v version) columnTest {
+	return func(c *column) condition { return conditionf("typeof(%s) = 'integer'", v(c)) }
+}

@@ -1,7 +1,7 @@
 // Package undo generates SQL that reverses a range of archived transactions, called the mistake, and keeps all later
 // writes. It only reads the archive.
 //
-//	record ─▶ select ─▶ merge ─▶ rehearse ─▶ report
+//	record ─▶ select ─▶ merge ─▶ rehearse ─▶ report ─▶ look back
 //
 // Record replays the archive from the restore point before the mistake to its end. Each row that the mistake changed
 // becomes an entry in a scratch database, so the number of rows does not affect memory. The replay of later
@@ -14,7 +14,12 @@
 // Rehearse writes the script while it runs the same statements on the newest state. A row that SQLite rejects, or that
 // breaks a foreign key, becomes a conflict. So do the rows that depend on it, and the rehearsal starts again.
 //
+// Look back replays the minute before a single transaction, to find the children of restored rows that were deleted
+// first. It only warns, and does not change the script.
+//
+// The rules run in SQLite. Each is a [condition], built from the terms in entries.go and links.go.
+//
 // Invariants:
 //   - Every entry is counted as reversed, already reversed, left, or a conflict. Every conflict is listed.
-//   - The script commits entirely or not at all, even in a client that continues after errors; see [script].
+//   - The script commits entirely or not at all, even in a client that continues after errors; see package sqlscript.
 package undo

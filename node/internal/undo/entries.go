@@ -3,6 +3,8 @@ package undo
 import (
 	"fmt"
 	"slices"
+
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // This file defines how entries are stored, and the terms in which the rules refer to them.
@@ -15,19 +17,30 @@ import (
 //	only   if only some columns of an update are picked, their tags
 //	since  the tags of the columns that were updated after the mistake, even if their values are the same again
 //	why    the reason for a conflict
+//	txid   for a change before the mistake, the first transaction of its restore point
 //
 // The rowid and each column of the application add two more, for the versions [before] and [after].
-const entryColumns = "id INTEGER PRIMARY KEY, op, live, state DEFAULT '" + string(left) + "', only, since DEFAULT '', why"
+const entryColumns = "id INTEGER PRIMARY KEY, op, live, state DEFAULT '" + string(left) + "', only, since DEFAULT '', why, txid"
 
 // operation is what happened to an entry's row.
 type operation string
 
 const (
-	deleted      operation = "d"
-	updated      operation = "u"
-	inserted     operation = "c"
-	deletedLater operation = "x" // after the mistake
+	deleted  operation = "d"
+	updated  operation = "u"
+	inserted operation = "c"
+
+	// Changes outside the mistake are evidence, and are never reversed.
+	deletedLater   operation = "x"
+	insertedLater  operation = "n"
+	deletedEarlier operation = "D"
+	updatedEarlier operation = "U"
 )
+
+// reversal returns the kind of statement that reverses an operation.
+func (op operation) reversal() string {
+	return map[operation]string{deleted: "INSERT", updated: "UPDATE", inserted: "DELETE"}[op]
+}
 
 func was(op operation) condition { return conditionf("e.op = '%s'", op) }
 
@@ -43,6 +56,13 @@ const (
 
 func is(s state) condition { return conditionf("e.state = '%s'", s) }
 
+// reversed holds if the change is undone once the script has run.
+func reversed() condition { return anyOf(is(picked), is(already)) }
+
+func conflictsBecause(why string) condition {
+	return all(is(conflicting), conditionf("e.why = %s", sqltext.QuoteString(why)))
+}
+
 const (
 	// deletedSince holds if an inserted or updated row was deleted afterwards, even if its key is in use again.
 	deletedSince condition = "e.live IS NULL"
@@ -53,7 +73,7 @@ const (
 // before is the row before the mistake. It is also the only version of an inserted or deleted row.
 func before(c *column) string { return "e." + beforeField(c) }
 
-// after is an updated row after the mistake. If the mistake then deleted the row, and updates are not reversed, it has
+// after is an updated row after the mistake. If the mistake then deleted the row, it has
 // the values that the updates replaced, so that a nulled key can return.
 func after(c *column) string { return "e." + afterField(c) }
 
@@ -96,12 +116,25 @@ func (t *table) rowIsAsRecorded(columns []*column) condition {
 	return t.hasRow(t.sameKey(), every(columns, same(current, before)))
 }
 
+// valuesAreBack holds if the columns that an update changed have their old values again.
+func (t *table) valuesAreBack() condition {
+	return t.hasRow(t.sameKey(), t.everyChanged(identical(current, before)))
+}
+
 // where returns the FROM and WHERE clauses for the entries that meet a condition.
 func (t *table) where(c condition) string { return fmt.Sprintf(" FROM %s AS e WHERE %s", t.entries, c) }
 
 // shares holds if the entry has the same values as an entry that meets the condition other.
 func (t *table) shares(columns []*column, v version, other condition) condition {
 	return conditionf("(%s) IN (SELECT %[1]s%s)", list(columns, v), t.where(other))
+}
+
+// repeatedLater holds for a picked delete if a later one has the same values.
+func (t *table) repeatedLater(columns []*column) condition {
+	if !t.open { // Without an insert or update, no row can be deleted twice.
+		return never
+	}
+	return conditionf("e.id NOT IN (SELECT max(id)%s GROUP BY %s)", t.where(all(was(deleted), is(picked))), list(columns, before))
 }
 
 // createEntries creates the table for t's entries.
@@ -118,6 +151,11 @@ func (j *job) count(t *table, c condition) int64 { return j.db.number("SELECT co
 // has reports whether one of t's entries meets a condition.
 func (j *job) has(t *table, c condition) bool {
 	return t.entries != "" && j.db.number("SELECT EXISTS(SELECT 1"+t.where(c)+")") == 1
+}
+
+// reverses reports whether a change of the given kind to t is undone once the script has run.
+func (j *job) reverses(t *table, op operation) bool {
+	return t.selected && j.has(t, all(was(op), reversed()))
 }
 
 // set updates t's entries that meet a condition, and returns their number.
@@ -141,7 +179,5 @@ func (j *job) pickColumns(t *table, columns []*column, c condition) int64 {
 // alreadyReversed records that the picked entries that meet a condition need no statement.
 func (j *job) alreadyReversed(t *table, c condition) { j.move(t, picked, already, "", c) }
 
-// conflict turns the picked entries that meet a condition into conflicts, and returns their number.
-func (j *job) conflict(t *table, why string, c condition) int64 {
-	return j.move(t, picked, conflicting, why, c)
-}
+// conflict turns the picked entries that meet a condition into conflicts.
+func (j *job) conflict(t *table, why string, c condition) { j.move(t, picked, conflicting, why, c) }

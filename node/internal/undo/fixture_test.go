@@ -76,6 +76,7 @@ func (h *history) undo(o Options) (string, error) {
 	}
 	o.Dir = h.t.TempDir()
 	o.Restore = func(flags string) string { return "lsnode restore app " + flags }
+	o.Undo = func(flags string) string { return "lsnode undo app " + flags }
 	result, err := Generate(h.t.Context(), timeline, o)
 	if left, _ := os.ReadDir(o.Dir); len(left) > 0 {
 		h.t.Errorf("temporary files remain: %v", left)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/lsnode/lsnode/walstream/rows"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
@@ -38,28 +37,6 @@ func (j *job) asked(name string) bool { return len(j.Tables) == 0 || hasName(j.T
 // present reports whether the table exists, or can be created again.
 func (t *table) present() bool { return !t.dropped || len(t.recreate) > 0 }
 
-// inspectVirtual excludes a virtual table's shadow tables, which only its module may write.
-func (j *job) inspectVirtual(v object) {
-	changed := false
-	for _, t := range j.tables {
-		if t.touched && rows.IsShadowTable(v.name, v.sql, t.def.Name) {
-			changed = true
-			t.touched = false
-		}
-	}
-	maintained := slices.ContainsFunc(j.schema, func(o object) bool { return o.kind == "trigger" && mentions(o.sql, v.name) })
-	if !changed || maintained && !hasName(j.Tables, v.name) {
-		return
-	}
-	message := fmt.Sprintf("Changes to virtual table %s are not undone. Rebuild it, or copy its rows from the result of\n  %s",
-		sqltext.QuoteName(v.name), j.restoreCommand(j.result.First-1))
-	if j.asked(v.name) {
-		j.result.warn("%s", message)
-	} else {
-		j.result.Notes = append(j.result.Notes, message)
-	}
-}
-
 func (j *job) inspectTable(t *table) {
 	if !t.present() {
 		t.doubt = "the table has been dropped since, or renamed during another migration"
@@ -85,6 +62,8 @@ func (j *job) inspectTable(t *table) {
 	}, t.def.Name)
 	for _, t.rowid.name = range []string{"rowid", "_rowid_", "oid"} {
 		if !hasName(names, t.rowid.name) {
+			// A full-text index can outlive its table, and refers to rowids.
+			t.keepsRowids = t.dropped && !t.keyless() && t.def.Alias < 0 && !t.def.WithoutRowid
 			return
 		}
 	}

@@ -48,20 +48,36 @@ func (j *job) readLinks(child *table) {
 	}
 }
 
-// refers holds for a child's entry that refers to an entry of the parent that meets the conditions.
-func (l link) refers(parent ...condition) condition { return l.refersIn(before, parent...) }
-
-// refersIn is like [link.refers] for the given version of the child's row.
-func (l link) refersIn(v version, parent ...condition) condition {
-	if l.parent.entries == "" {
-		return never
+// parentsFirst orders tables so that each follows the tables that it refers to, except in a cycle.
+func (j *job) parentsFirst(tables []*table) (ordered []*table) {
+	visited := map[*table]bool{}
+	var visit func(*table)
+	visit = func(t *table) {
+		if visited[t] || !slices.Contains(tables, t) {
+			return
+		}
+		visited[t] = true
+		for _, l := range j.links {
+			if l.child == t {
+				visit(l.parent)
+			}
+		}
+		ordered = append(ordered, t)
 	}
-	return conditionf("(%s) IN (SELECT %s%s)", list(l.from, asText(v)), list(l.to, asText(before)), l.parent.where(all(parent...)))
+	for _, t := range tables {
+		visit(t)
+	}
+	return ordered
 }
 
-// cascaded holds for a child that was deleted or inserted together with such a parent.
-func (l link) cascaded(parent condition) condition {
-	together := func(op operation) condition { return all(was(op), l.refers(was(op), parent)) }
+// refers holds for a child's entry that refers to an entry of the parent that meets the conditions.
+func (l link) refers(parent ...condition) condition {
+	return matches(l.from, before, l.parents(parent...))
+}
+
+// cascaded holds for a child that was deleted or inserted together with its parent.
+func (l link) cascaded() condition {
+	together := func(op operation) condition { return all(was(op), l.refers(was(op))) }
 	return anyOf(together(deleted), together(inserted))
 }
 
@@ -80,7 +96,7 @@ func (l link) nulled(parent condition) condition {
 
 // nulledThenDeleted is like [link.nulled] for a child that a later part of the mistake deleted.
 func (l link) nulledThenDeleted(parent condition) condition {
-	return all(was(deleted), not(l.hasReference()), l.refersIn(after, was(deleted), parent))
+	return all(was(deleted), not(l.hasReference()), matches(l.from, after, l.parents(was(deleted), parent)))
 }
 
 func (l link) hasReference() condition { return every(l.from, notNull(before)) }
@@ -113,6 +129,12 @@ func (l link) orphaned() condition {
 // stillReferenced holds for a reversed parent if a row refers to the key that the reversal removed.
 func (l link) stillReferenced() condition {
 	references := fmt.Sprintf("SELECT %s FROM main.%s AS n", list(l.from, current), l.child.quoted())
+	if t := l.child; t.selected { // A restored reference means the restored parent, even if the removed one had its key.
+		restored := t.where(all(was(updated), is(picked), l.needs(was(deleted), is(picked))))
+		references += " WHERE " + string(not(conditionf("(%s) IN (SELECT %s%s)", list(t.key(), current), list(t.key(), before), restored)))
+	}
 	referenced := func(v version) condition { return conditionf("(%s) IN (%s)", list(l.to, untyped(v)), references) }
 	return anyOf(all(was(inserted), referenced(before)), all(was(updated), changed(l.to...), referenced(after)))
 }
+
+func (l link) whyReferenced() string { return "a row of " + l.child.quoted() + " refers to it" }

@@ -4,7 +4,7 @@ import "slices"
 
 // merge compares the picked entries with the newest state. The first rule that matches an entry decides.
 func (j *job) merge() {
-	for _, t := range j.selected() {
+	for _, t := range j.parentsFirst(j.selected()) {
 		if t.doubt != "" {
 			j.conflict(t, t.doubt, always)
 			continue
@@ -35,24 +35,79 @@ func (j *job) mergeInserts(t *table) {
 	j.conflict(t, "the row has changed since", all(was(inserted), not(stillAsInserted)))
 }
 
+const (
+	whyKeyTaken     = "another row has its key now"
+	whyDeletedAgain = "the row came back, and a later transaction deleted it again; undo that transaction if it was a mistake too"
+)
+
 func (j *job) mergeDeletes(t *table) {
 	scriptFreesKey := t.shares(t.key(), before, all(was(inserted), is(picked)))
 	isBack := all(not(scriptFreesKey), t.rowIsAsRecorded(t.restorable()))
 	keyTaken := all(not(scriptFreesKey), t.keyInUse())
 
 	j.alreadyReversed(t, all(was(deleted), isBack))
-	j.conflict(t, "another row has its key now", all(was(deleted), keyTaken))
-	j.conflict(t, "the row came back, and a later transaction deleted it again; undo that transaction if it was a mistake too",
-		all(was(deleted), t.deletedAgain()))
+	if t.keyless() {
+		j.mergeUniqueRows(t, keyTaken)
+	}
+	j.conflict(t, whyKeyTaken, all(was(deleted), keyTaken))
+	j.conflict(t, whyDeletedAgain, all(was(deleted), j.deletedAgain(t)))
+	if t.keepsRowids {
+		j.renumber(t, t.repeatedLater([]*column{t.rowid}))
+	}
 }
 
-// deletedAgain holds if a transaction after the mistake deleted the same row.
-func (t *table) deletedAgain() condition {
-	identity := t.key()
-	if t.reusesIDs() {
-		identity = t.restorable()
+// mergeUniqueRows handles the deleted rows of a table without a primary key that a unique index identifies, as in a
+// join table. Their rowids mean nothing, and the index keeps a second undo from duplicating them.
+func (j *job) mergeUniqueRows(t *table, rowidTaken condition) {
+	values := slices.DeleteFunc(t.restorable(), func(c *column) bool { return c == t.rowid })
+	scriptChangesRow := conditionf("%s IN (SELECT %s%s)", current(t.rowid), before(t.rowid), t.where(all(is(picked), not(was(deleted)))))
+	for _, x := range j.readIndexes(t) {
+		if !x.identifiesRows() {
+			continue
+		}
+		identified := all(was(deleted), every(x.columns, notNull(before)))
+		equalRowStays := t.hasRow(x.sameValues(), every(values, same(current, before)), not(scriptChangesRow))
+
+		j.alreadyReversed(t, all(identified, anyOf(equalRowStays, t.repeatedLater(values))))
+		j.conflict(t, whyDeletedAgain, all(identified, j.sameDeletedLater(t, values)))
+		j.renumber(t, all(identified, anyOf(rowidTaken, t.repeatedLater(t.key()))))
 	}
-	return t.shares(identity, asLiteral(before), was(deletedLater))
+}
+
+// renumber lets SQLite choose the rowids of the restored rows that meet a condition.
+func (j *job) renumber(t *table, c condition) {
+	if j.set(t, beforeField(t.rowid)+" = NULL", all(is(picked), was(deleted), c)) > 0 {
+		t.renumbers = true
+	}
+}
+
+// deletedAgain holds if a transaction after the mistake deleted the same row, rather than another row with its ID.
+func (j *job) deletedAgain(t *table) condition {
+	equalRowDeleted := j.sameDeletedLater(t, t.restorable())
+	if t.reusesIDs() {
+		return equalRowDeleted
+	}
+	insertedAgain := func(columns []*column) condition {
+		return t.shares(columns, asLiteral(before), anyOf(was(inserted), was(insertedLater)))
+	}
+	hasID := all(when(len(t.key()) == 1), every(t.key(), isInteger(before)))
+	idWentToAnotherRow := all(hasID, insertedAgain(t.key()), not(insertedAgain(t.restorable())), not(equalRowDeleted))
+	return all(j.sameDeletedLater(t, t.key()), not(idWentToAnotherRow))
+}
+
+// sameDeletedLater holds if a row with the entry's values in the given columns was deleted after the mistake. It
+// ignores the children of a row that had only reused the ID of a parent that returns.
+func (j *job) sameDeletedLater(t *table, columns []*column) condition {
+	if !j.has(t, was(deletedLater)) {
+		return never
+	}
+	var hadAnotherParent []condition
+	for _, l := range j.links {
+		if l.child == t && l.parent != t {
+			hadAnotherParent = append(hadAnotherParent, all(l.refers(was(deletedLater)), l.refers(was(deleted), is(picked))))
+		}
+	}
+	return t.shares(columns, asLiteral(before), all(was(deletedLater), not(anyOf(hadAnotherParent...))))
 }
 
 func (j *job) mergeRemovedColumns(t *table) {
@@ -68,13 +123,11 @@ func (j *job) mergeRemovedColumns(t *table) {
 // mergeUpdates considers only the columns that the mistake changed.
 func (j *job) mergeUpdates(t *table) {
 	cancelsOut := not(changed(t.writable()...))
-	valuesAreBack := t.hasRow(t.sameKey(), t.everyChanged(identical(current, before)))
 	rowIsGone := anyOf(deletedSince, not(t.keyInUse()))
-	overwritten := not(t.hasRow(t.sameKey(), t.everyChanged(reversible)))
 
-	j.alreadyReversed(t, all(was(updated), anyOf(cancelsOut, valuesAreBack)))
+	j.alreadyReversed(t, all(was(updated), anyOf(cancelsOut, t.valuesAreBack())))
 	j.conflict(t, "the row has been deleted since", all(was(updated), rowIsGone))
-	j.conflict(t, "the same column has changed since", all(was(updated), overwritten))
+	j.mergeOverwrittenColumns(t)
 
 	// From here on, a picked update leads from the whole current row (after) to the whole wanted row (before).
 	wanted := choose(unchanged, current, before)
@@ -82,31 +135,24 @@ func (j *job) mergeUpdates(t *table) {
 		all(is(picked), was(updated), t.sameKey()))
 }
 
+// mergeOverwrittenColumns finds all the columns that have conflicts. A row's conflict names the first of them.
+func (j *job) mergeOverwrittenColumns(t *table) {
+	overwritten := func(c *column) condition {
+		return all(was(updated), changed(c), not(t.hasRow(t.sameKey(), reversible(c))))
+	}
+	if !j.has(t, all(is(picked), was(updated), not(t.hasRow(t.sameKey(), t.everyChanged(reversible))))) {
+		return
+	}
+	columns := slices.DeleteFunc(t.writable(), func(c *column) bool { return !j.has(t, all(is(picked), overwritten(c))) })
+	for _, c := range columns {
+		j.conflict(t, "the same column has changed since: "+columnName(c), overwritten(c))
+		j.overwritten = append(j.overwritten, c.original)
+	}
+}
+
 // reversible holds if writing the column's old value loses no later write.
 func reversible(c *column) condition {
 	isBack := same(current, before)(c)
 	stillMistaken := all(not(updatedSince(c)), same(current, after)(c))
 	return anyOf(isBack, stillMistaken)
-}
-
-// spreadConflicts holds back the rows that depend on a row that is not reversed. They would refer to nothing, or to
-// an unrelated row that has reused the key.
-func (j *job) spreadConflicts() {
-	for more := int64(1); more > 0; {
-		more = 0
-		for _, l := range j.links {
-			if !l.child.selected || l.parent.entries == "" {
-				continue
-			}
-			parentConflicts := anyOf(l.needs(was(deleted), is(conflicting)), all(was(inserted), l.refers(was(inserted), is(conflicting))))
-			parentLeft := l.needs(was(deleted), is(left))
-			// If the parent returns, the row that was deleted later had only reused its key.
-			parentDeletedSince := all(l.needs(was(deletedLater), is(left)), not(l.refers(was(deleted))))
-
-			why := "it refers to a row of " + l.parent.quoted() + " that "
-			more += j.conflict(l.child, why+"has a conflict", parentConflicts)
-			more += j.conflict(l.child, why+"was deleted too; pass --table for that table", parentLeft)
-			more += j.conflict(l.child, why+"has been deleted since", parentDeletedSince)
-		}
-	}
 }

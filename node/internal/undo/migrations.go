@@ -72,6 +72,7 @@ func (r *recorder) drop(t *table, def *rows.Table) {
 // revive continues a dropped table with a new table of the same name.
 func (r *recorder) revive(t *table, def *rows.Table) {
 	t.dropped = false
+	t.revived = t.revived || len(t.recreate) > 0
 	t.recreate = nil
 	e := rows.Event{Op: rows.TableAltered, Table: def, Was: t.def}
 	for _, c := range def.Columns {
@@ -108,7 +109,7 @@ func (r *recorder) alter(t *table, e rows.Event) {
 			t.columns = append(t.columns, c)
 			continue
 		}
-		c := &column{id: next, name: def.Name, added: true, late: r.later}
+		c := &column{id: next, name: def.Name, original: def.Name, added: true, late: r.later}
 		t.columns = append(t.columns, c)
 		if t.entries != "" {
 			r.db.exec(fmt.Sprintf("ALTER TABLE %[1]s ADD %[2]s; ALTER TABLE %[1]s ADD %[3]s", t.entries, beforeField(c), afterField(c)))
@@ -215,7 +216,7 @@ func (r *recorder) sameTables() bool {
 
 // readSchema reads the schema at the current restore point, and returns the database's encoding.
 func (r *recorder) readSchema() (encoding string) {
-	db := openScratch(r.db.ctx, r.path, "mode=ro&immutable=1")
+	db := openScratch(r.db.ctx, r.path, readOnly)
 	r.schema = db.objects()
 	db.each("PRAGMA encoding", func(row []any) { encoding = text(row[0]) })
 	r.db.fail(db.close())

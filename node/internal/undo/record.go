@@ -18,15 +18,19 @@ type recorder struct {
 	later   bool              // the replay has passed the mistake
 	watched map[*table]bool   // tables whose later deletes matter: their rows may return, or a touched table may refer to them
 	dropped []*table          // tables dropped in the current restore point
+
+	// highestDeleted has the tables whose integer keys SQLite does not reuse, but an application or a reset can.
+	highestDeleted map[*table]int64
 }
 
 // record replays the mistake and everything after it.
 func (j *job) record(player *replay.Player, timeline *replay.Timeline) error {
-	r := &recorder{job: j, player: player, byName: map[string]*table{}, watched: map[*table]bool{}}
+	r := &recorder{job: j, player: player, byName: map[string]*table{}, watched: map[*table]bool{}, highestDeleted: map[*table]int64{}}
 	for _, def := range player.Tables() {
 		r.add(def)
 	}
 	encoding := r.readSchema()
+	counters := r.readCounters()
 	// SQLite attaches only databases with the same encoding.
 	j.db.exec("PRAGMA encoding=" + sqltext.QuoteString(encoding) + "; PRAGMA journal_mode=OFF; BEGIN")
 	visitor := replay.Visitor{Event: r.event, Done: r.done}
@@ -36,21 +40,32 @@ func (j *job) record(player *replay.Player, timeline *replay.Timeline) error {
 	}
 	j.result.Until = player.At.Time
 	r.later = true
-	for _, child := range j.touched() {
-		_, references, _ := strings.Cut(sqltext.Fold(child.def.SQL), "references")
-		if (j.mayBeAsked(child) || references != "") && j.has(child, was(deleted)) {
-			r.watched[child] = true
-		}
-		for _, t := range j.tables {
-			r.watched[t] = r.watched[t] || strings.Contains(references, sqltext.Fold(t.def.Name)) || mentions(references, t.def.Name)
-		}
-	}
+	r.findResets(counters)
+	r.watch()
 	if err := player.Play(j.db.ctx, timeline.Last(), visitor); err != nil {
 		return err
 	}
 	j.result.Newest = player.At
 	j.db.exec("COMMIT")
 	return j.db.err
+}
+
+// watch decides which changes after the mistake are recorded.
+func (r *recorder) watch() {
+	for _, child := range r.touched() {
+		_, references, _ := strings.Cut(sqltext.Fold(child.def.SQL), "references")
+		mayBeSelected := r.mayBeAsked(child) || references != ""
+		if mayBeSelected && r.has(child, was(deleted)) {
+			r.watched[child] = true
+			if key := child.key(); len(key) == 1 && !child.reusesIDs() {
+				deletedIDs := child.where(all(was(deleted), every(key, isInteger(before))))
+				r.highestDeleted[child] = r.db.number("SELECT ifnull(max(" + list(key, before) + "), 0)" + deletedIDs)
+			}
+		}
+		for _, t := range r.tables {
+			r.watched[t] = r.watched[t] || strings.Contains(references, sqltext.Fold(t.def.Name)) || mentions(references, t.def.Name)
+		}
+	}
 }
 
 // mayBeAsked reports whether the user's choice of tables includes t, or an unknown name that t may get later.
@@ -106,7 +121,7 @@ func (r *recorder) prepare(t *table) *entryQueries {
 	}
 	// A column whose updates are reversed keeps its first value. In another column only a nulled key can return, and
 	// needs the value that the last update replaced.
-	reversed := func(*column) condition { return when(r.Updates) }
+	keepsFirst := func(c *column) condition { return when(c != t.rowid && r.reversesColumn(c)) }
 	newBefore := func(c *column) string { return "excluded." + beforeField(c) }
 	newAfter := func(c *column) string { return "excluded." + afterField(c) }
 	lastReplaced := choose(same(newBefore, newAfter), before, newBefore)
@@ -114,11 +129,11 @@ func (r *recorder) prepare(t *table) *entryQueries {
 		add: fmt.Sprintf("INSERT INTO %s(live, %s, op) VALUES(?, %s, ?)", t.entries, fields, values),
 		update: fmt.Sprintf("INSERT INTO %s AS e(live, %s, %s, op) VALUES(?, %s, %[4]s, '%s') "+
 			"ON CONFLICT(live, op) WHERE live NOT NULL DO UPDATE SET %s, %s", t.entries, fields, list(columns, afterField), values, updated,
-			assign(columns, beforeField, choose(reversed, before, lastReplaced)), assign(columns, afterField, newAfter)),
+			assign(columns, beforeField, choose(keepsFirst, before, lastReplaced)), assign(columns, afterField, newAfter)),
 		amendInsert:  amend(inserted, "live = ?1, "+assign(columns, beforeField, parameter)),
 		cancelInsert: amend(inserted, "live = NULL"),
 		deleteUpdated: amend(updated, fmt.Sprintf("op = '%s', live = nullif(live, ?1), %s, %s", deleted,
-			assign(columns, beforeField, choose(reversed, before, parameter)), assign(columns, afterField, before))),
+			assign(columns, beforeField, choose(keepsFirst, before, parameter)), assign(columns, afterField, before))),
 		noteUpdate: amend(updated, "since = since || ?2") + " AND NOT instr(since, ?2)",
 	}
 	return t.queries
@@ -168,6 +183,11 @@ func (r *recorder) laterRow(t *table, e rows.Event) {
 	for i, c := range t.columns {
 		if t.open && e.Op == rows.Update && !e.Before[i].Equal(e.After[i]) {
 			r.db.repeat(r.prepare(t).noteUpdate, []byte(e.Table.Key(e.Rowid, e.After)), tag(c))
+		}
+	}
+	if highest, ok := r.highestDeleted[t]; ok && e.Op == rows.Create && !t.keyless() {
+		if id := e.After[t.def.Primary[0]]; id.Kind == rows.Integer && id.Int <= highest {
+			r.db.repeat(r.prepare(t).add, append(arguments(nil, e.Rowid, e.After), string(insertedLater))...)
 		}
 	}
 	if e.Op != rows.Delete {

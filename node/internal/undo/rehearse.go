@@ -23,6 +23,7 @@ type rehearsal struct {
 	done     int64
 	all      int64
 	skipped  []string // warnings about indexes and triggers that cannot be created again
+	notes    []string
 }
 
 type rejection struct {
@@ -50,6 +51,7 @@ func (j *job) rehearse() {
 		j.db.exec("ROLLBACK")
 		if len(r.rejected) == 0 {
 			j.result.Warnings = append(j.result.Warnings, r.skipped...)
+			j.result.Notes = append(j.result.Notes, r.notes...)
 			j.result.Time = timeLimit(time.Since(began), out.Size())
 			return
 		}
@@ -71,7 +73,7 @@ func timeLimit(rehearsal time.Duration, bytes int64) time.Duration {
 }
 
 func (r *rehearsal) run(out *sqlscript.Writer) {
-	for _, t := range r.selected() {
+	for _, t := range r.parentsFirst(r.selected()) {
 		if n := r.count(t, is(picked)); n > 0 || len(t.recreate) > 0 {
 			r.written = append(r.written, t)
 			r.all += n
@@ -84,17 +86,9 @@ func (r *rehearsal) run(out *sqlscript.Writer) {
 	}
 	r.Transaction = out.Begin(sqlscript.Options{Name: "undo", Command: "lsnode undo"})
 	suspended := r.prepareSchema()
-	// Deletes come first, to free keys and unique values.
-	r.reverse(inserted)
-	r.reverse(updated)
-	for _, l := range r.links {
-		r.rejectWhere(l.parent, "a row of "+l.child.quoted()+" refers to it", l.stillReferenced())
-	}
-	r.reverse(deleted)
-	for _, l := range r.links {
-		r.rejectWhere(l.child, "it refers to a missing row of "+l.parent.quoted(), l.orphaned())
-	}
+	r.reverseRows()
 	r.completeSchema(suspended)
+	r.notes = r.adviseReindex(r.written)
 	r.checkForeignKeys()
 	r.db.fail(r.Commit())
 }
@@ -199,26 +193,64 @@ func (r *rehearsal) checkForeignKeys() {
 	}
 }
 
-// reverse reverses the picked entries of one kind.
-func (r *rehearsal) reverse(op operation) {
+// reverseRows writes the rows in the order in which an application would, because an active trigger may read a row's
+// parent. Within a table, deletes and updates precede inserts, to free keys and unique values.
+func (r *rehearsal) reverseRows() {
+	for _, t := range slices.Backward(r.written) {
+		r.reverse(t, inserted)
+	}
 	for _, t := range r.written {
-		if r.has(t, all(is(picked), was(op))) {
-			r.counting(t, op, func() { r.reverseTable(t, op) })
+		r.reverse(t, updated)
+		r.rejectReferenced(t)
+		r.reverse(t, deleted)
+	}
+	for _, t := range r.tables {
+		if !slices.Contains(r.written, t) {
+			r.rejectReferenced(t)
+		}
+	}
+	for _, l := range r.links {
+		r.rejectWhere(l.child, "it refers to a missing row of "+l.parent.quoted(), l.orphaned())
+	}
+}
+
+// rejectReferenced rejects the removal of keys that rows of the child table refer to.
+func (r *rehearsal) rejectReferenced(child *table) {
+	for _, l := range r.links {
+		if l.child == child {
+			r.rejectWhere(l.parent, l.whyReferenced(), l.stillReferenced())
 		}
 	}
 }
 
-func (r *rehearsal) reverseTable(t *table, op operation) {
+// reverse reverses t's picked entries of one kind.
+func (r *rehearsal) reverse(t *table, op operation) {
+	if !r.has(t, all(is(picked), was(op))) {
+		return
+	}
+	r.counting(t, op, func() {
+		hasRowid := notNull(before)(t.rowid)
+		r.reverseEntries(t, op, hasRowid)
+		if t.renumbers { // These rows come last, so that they take no other row's rowid.
+			r.reverseEntries(t, op, not(hasRowid))
+		}
+	})
+}
+
+func (r *rehearsal) reverseEntries(t *table, op operation, which condition) {
 	columns := t.writable()
 	if op == deleted {
 		columns = t.restorable()
+		if t.keepsRowids {
+			columns = slices.Insert(columns, 0, t.rowid)
+		}
 	}
 	values := list(columns, before)
 	if op == updated {
 		values += ", " + list(columns, after)
 	}
 	var b batch
-	r.db.each("SELECT id, "+values+t.where(all(is(picked), was(op)))+" ORDER BY id", func(row []any) {
+	r.db.each("SELECT id, "+values+t.where(all(is(picked), was(op), which))+" ORDER BY id", func(row []any) {
 		involved, tuple := t.tuple(op, columns, row[1:1+len(columns)], row[1+len(columns):])
 		if len(b.ids) == batchRows || b.bytes+len(tuple) > batchBytes || !slices.Equal(involved, b.columns) {
 			r.runBatch(b)

@@ -26,6 +26,7 @@ type Result struct {
 	Notes        []string
 	Warnings     []string // parts of the mistake that are not undone, apart from conflicts
 
+	startedEarlier    bool // related rows were deleted before First
 	conflicts, script replay.TempFile
 }
 
@@ -78,31 +79,26 @@ func (j *job) report() {
 		for _, why := range account.Reasons {
 			j.listConflicts(out, t, why)
 		}
-		if account.Left.Updated > 0 && t.reusesIDs() && (account.Reversed.Deleted > 0 || j.updatedRowGainsChildren(t)) {
-			r.Notes = append(r.Notes, "An updated row of "+t.quoted()+" may be a deleted row whose ID was reused immediately; "+
-				"lsnode changes --each shows its old values.")
-		}
+		j.adviseOnReusedIDs(t, account)
 		if !t.selected && len(t.recreate) > 0 {
 			r.Notes = append(r.Notes, "Table "+t.quoted()+" stays dropped.")
 		}
 		r.Tables = append(r.Tables, account)
 	}
 	for _, t := range j.tables {
-		if t.selected || len(j.Tables) == 0 || t.named(j.Tables...) {
+		if t.selected || j.chose(t) {
 			r.Warnings = append(r.Warnings, t.warnings...)
 		}
 		if t.selected || t.migrated {
 			r.Notes = append(r.Notes, t.notes...)
 		}
 	}
+	for _, v := range j.virtual {
+		j.reportVirtual(v)
+	}
+	j.adviseColumns()
+	j.adviseTables()
 	j.db.fail(out.Flush())
-}
-
-// updatedRowGainsChildren reports whether the script restores a reference to a row of t whose update it leaves.
-func (j *job) updatedRowGainsChildren(t *table) bool {
-	return slices.ContainsFunc(j.links, func(l link) bool {
-		return l.parent == t && l.child.selected && j.has(l.child, all(is(picked), l.needs(was(updated), is(left))))
-	})
 }
 
 // rivalKey returns the columns that identify the other row of a conflict: those of the violated UNIQUE constraint if
@@ -140,6 +136,10 @@ func (j *job) listConflicts(out *sqlscript.Writer, t *table, why string) {
 			out.Comment("  now: no row has this key")
 		}
 	}, why)
+}
+
+func (r *Result) note(format string, args ...any) {
+	r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
 }
 
 func (r *Result) warn(format string, args ...any) {
@@ -197,12 +197,14 @@ func (r *Result) Err() error {
 	switch {
 	case conflicts > 0:
 		return fmt.Errorf("the undo is incomplete: the output lists conflicts (%d) as comments, and does not reverse those rows", conflicts)
+	case r.startedEarlier:
+		return fmt.Errorf("the undo may be incomplete: related rows were lost before %s; see above for the wider range", r.Range())
 	case len(r.Warnings) > 0:
 		return fmt.Errorf("the undo is incomplete: some changes of %s cannot be reversed; see above", r.Range())
 	case !r.Empty || already > 0:
 		return nil
 	case left > 0:
-		return fmt.Errorf("nothing to undo in %s: check --table, and pass --include updates or --include inserts to reverse those", r.Range())
+		return fmt.Errorf("nothing to undo in %s: check --table and --column, and pass --include updates or --include inserts to reverse those", r.Range())
 	}
 	return fmt.Errorf("nothing to undo: %s changed no rows; find the transaction with lsnode changes --summary", r.Range())
 }
@@ -211,6 +213,9 @@ func (r *Result) Err() error {
 func (r *Result) Print(w io.Writer, advice string) error {
 	out := sqlscript.NewWriter(w)
 	out.Comment("%s%s", r.Summary(), advice)
+	if !r.Empty {
+		out.Comment("%s", omitAdvice)
+	}
 	if err := out.Flush(); err != nil {
 		return err
 	}

@@ -21,6 +21,9 @@ type scratch struct {
 	err      error
 }
 
+// readOnly has the options for reading the replayed file between two restore points.
+const readOnly = "mode=ro&immutable=1"
+
 func openScratch(ctx context.Context, path, options string) *scratch {
 	s := &scratch{ctx: ctx, prepared: map[string]*sql.Stmt{}}
 	if s.db, s.err = sql.Open("sqlite3", sqldiff.URI(path, options)); s.err == nil {

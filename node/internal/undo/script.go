@@ -16,13 +16,13 @@ type script struct{ *sqlscript.Transaction }
 // counting counts the rows that the statements of write change, for their checks. SQLite's changes() would not do,
 // because a full-text index overwrites it when the next statement starts.
 func (s *script) counting(t *table, op operation, write func()) {
-	verb := map[operation]string{deleted: "INSERT", updated: "UPDATE", inserted: "DELETE"}[op]
 	count := "changed = changed + 1"
 	if op == updated { // An active trigger may update the row again, for example to set a timestamp.
 		key := strings.Join(perColumn(t.key(), asLiteral(rowAs("old"))), " || ',' || ")
 		count += ", last_key = " + key + " WHERE last_key IS NOT " + key
 	}
-	s.Statement(fmt.Sprintf("\nCREATE TEMP TRIGGER lsnode_count AFTER %s ON main.%s BEGIN UPDATE lsnode_passed SET %s; END", verb, t.quoted(), count))
+	s.Statement(fmt.Sprintf("\nCREATE TEMP TRIGGER lsnode_count AFTER %s ON main.%s BEGIN UPDATE lsnode_passed SET %s; END",
+		op.reversal(), t.quoted(), count))
 	write()
 	s.Statement("DROP TRIGGER temp.lsnode_count")
 }

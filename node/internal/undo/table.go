@@ -24,6 +24,7 @@ type table struct {
 
 	dropped  bool     // the table does not exist at present
 	recreate []object // the table, its indexes and its triggers, if the mistake dropped it
+	revived  bool     // the mistake dropped the table, and it was created again
 	from     []int    // Event.From, if the current restore point altered the table
 	altered  bool     // the definition changed during or after the mistake
 	migrated bool     // the definition changed during the mistake
@@ -31,22 +32,27 @@ type table struct {
 	notes    []string // shown if the table is selected
 	warnings []string // like notes, for parts of the mistake that are not undone
 	selected bool
+
+	reset       *reset // nil unless the mistake may have emptied and seeded the table
+	keepsRowids bool   // restored rows get their old rowids, although those are not the key
+	renumbers   bool   // some restored rows get new rowids
 }
 
 // column is a stored column, followed through its renames.
 type column struct {
 	id        int
 	name      string
-	added     bool // added during or after the mistake
-	late      bool // added after the mistake, so a restored row gets its default
-	guessed   bool // matched by position with a column of another name, in the current restore point
+	original  string // its name before any rename
+	added     bool   // added during or after the mistake
+	late      bool   // added after the mistake, so a restored row gets its default
+	guessed   bool   // matched by position with a column of another name, in the current restore point
 	generated bool
 }
 
 func newTable(def *rows.Table) *table {
 	t := &table{def: def, names: []string{def.Name}, rowid: &column{}, seen: map[rows.Op]bool{}}
 	for i, c := range def.Columns {
-		t.columns = append(t.columns, &column{id: i + 1, name: c.Name})
+		t.columns = append(t.columns, &column{id: i + 1, name: c.Name, original: c.Name})
 	}
 	return t
 }

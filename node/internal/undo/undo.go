@@ -19,23 +19,30 @@ type Options struct {
 	First, Last      walstream.TXID // extended to whole restore points
 	Tables           []string       // if empty, all affected tables must be related
 	Updates, Inserts bool
-	// Restore formats a command that restores this database with the given flags, for advice.
-	Restore  func(flags string) string
-	Dir      string                 // directory for temporary files
-	Progress func(restore.Progress) // reports on the replay; may be nil
-	Checked  func(done, all int64)  // reports on the rehearsal, in rows; may be nil
+	Columns          []string // if not empty, Updates applies only to these columns
+	LookBack         bool     // the user named a single transaction, so check whether the deletion started earlier
+	// Restore and Undo format those commands for this database with the given flags, for advice.
+	Restore, Undo func(flags string) string
+	Dir           string                 // directory for temporary files
+	Progress      func(restore.Progress) // reports on the replay; may be nil
+	Checked       func(done, all int64)  // reports on the rehearsal, in rows; may be nil
 }
 
 // job is one call to [Generate].
 type job struct {
 	Options
-	path   string   // the replayed database
-	db     *scratch // the entries; after the replay, also the newest state, as "main"
-	tables []*table
-	links  []link
-	schema []object
-	lost   []object // objects that the mistake dropped
-	result *Result
+	path    string   // the replayed database
+	db      *scratch // the entries; after the replay, also the newest state, as "main"
+	tables  []*table
+	links   []link
+	schema  []object
+	lost    []object // objects that the mistake dropped
+	virtual []virtualTable
+	result  *Result
+
+	litestream  bool     // Litestream wrote the archive
+	chosen      []string // Options.Tables, or else the tables whose changes follow no other table's
+	overwritten []string // original names of the columns whose later changes cause conflicts
 }
 
 // Generate prepares the SQL that reverses a mistake. The caller must close the result. The error is an
@@ -50,6 +57,7 @@ func Generate(ctx context.Context, timeline *replay.Timeline, o Options) (_ *Res
 		return nil, err
 	}
 	j := &job{Options: o, path: filepath.Join(dir, "newest.db"), result: &Result{First: before + 1, Last: last}}
+	j.litestream = timeline.Litestream()
 	defer func() {
 		if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
 			j.result.Close()
@@ -72,6 +80,9 @@ func Generate(ctx context.Context, timeline *replay.Timeline, o Options) (_ *Res
 	j.merge()
 	j.rehearse()
 	j.report()
+	if o.LookBack {
+		j.checkEarlierDeletions(timeline)
+	}
 	return j.result, j.db.close()
 }
 
@@ -97,6 +108,15 @@ func (j *job) replay(ctx context.Context, timeline *replay.Timeline, entries str
 func (j *job) includes(op rows.Op) bool {
 	return op == rows.Delete || op == rows.Update && j.Updates || op == rows.Create && j.Inserts
 }
+
+// reversesColumn reports whether the user wants the updates of a column reversed.
+func (j *job) reversesColumn(c *column) bool {
+	named := len(j.Columns) == 0 || hasName(j.Columns, c.original)
+	return j.Updates && named
+}
+
+// chose reports whether the user's choice of tables includes t.
+func (j *job) chose(t *table) bool { return len(j.Tables) == 0 || t.named(j.Tables...) }
 
 // touched returns the ordinary tables that the mistake changed.
 func (j *job) touched() []*table {

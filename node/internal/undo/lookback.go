@@ -1,0 +1,208 @@
+package undo
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/replay"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/rows"
+)
+
+// lookBackPeriod is how long before the mistake a deletion may have started.
+const lookBackPeriod = time.Minute
+
+// lookBack searches for the start of a slow deletion. Applications delete children first, often without a transaction,
+// so the restore point that deleted a parent may hold only the last of its children.
+type lookBack struct {
+	*job
+	descent map[*table][]link // by child, the foreign keys that lead to a restored table
+}
+
+// checkEarlierDeletions warns if descendants of restored rows were lost shortly before the mistake. It adds entries
+// that the script does not reverse, so it runs last.
+func (j *job) checkEarlierDeletions(timeline *replay.Timeline) {
+	b := lookBack{job: j, descent: map[*table][]link{}}
+	for _, t := range j.selected() {
+		if j.reverses(t, deleted) {
+			b.addChildren(t)
+		}
+	}
+	if len(b.descent) == 0 {
+		return
+	}
+	j.db.exec("BEGIN")
+	if err := b.replayPeriod(timeline); err != nil {
+		j.result.note("The transactions before %d could not be checked for related deletions: %v.", j.result.First, err)
+	}
+	j.db.exec("COMMIT")
+	b.pickDescendants()
+	b.reportMissing()
+}
+
+func (b lookBack) addChildren(parent *table) {
+	for _, l := range b.links {
+		known := slices.ContainsFunc(b.descent[l.child], func(other link) bool {
+			return other.parent == parent && slices.Equal(other.from, l.from)
+		})
+		if l.parent == parent && !known {
+			b.descent[l.child] = append(b.descent[l.child], l)
+			b.addChildren(l.child)
+		}
+	}
+}
+
+// periodStart returns the restore point after which the search starts.
+func (b lookBack) periodStart(timeline *replay.Timeline) (walstream.TXID, error) {
+	previous := b.result.First - 1
+	start, err := timeline.At(b.db.ctx, b.result.Until.Add(-lookBackPeriod))
+	if err != nil {
+		return 0, err
+	}
+	// In a compacted restore point, the mistake may be much older than the point's time.
+	compacted := timeline.Compacted(replay.Point{First: b.result.First, TXID: b.result.Last})
+	if compacted && start >= previous && previous > timeline.First() {
+		start, _, err = timeline.Around(previous, previous)
+	}
+	return max(start, timeline.First()), err
+}
+
+// replayPeriod records the deletes and changed references of the descendants' tables.
+func (b lookBack) replayPeriod(timeline *replay.Timeline) error {
+	end := b.result.First - 1
+	start, err := b.periodStart(timeline)
+	if err != nil || start >= end {
+		return err
+	}
+	file, err := os.Create(filepath.Join(filepath.Dir(b.path), "earlier.db"))
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	player, err := timeline.Start(b.db.ctx, start, replay.Options{File: file, Progress: b.Progress})
+	if err != nil {
+		return err
+	}
+	defer player.Close()
+	recorders := map[*rows.Table]func(rows.Event) error{}
+	event := func(_ replay.Point, e rows.Event) error {
+		if recorders[e.Table] == nil {
+			recorders[e.Table] = b.rowRecorder(player, e.Table)
+		}
+		if e.Op == rows.TableDropped {
+			return player.DroppedRows(e.Table, recorders[e.Table])
+		}
+		return recorders[e.Table](e)
+	}
+	return player.Play(b.db.ctx, end, replay.Visitor{Event: event, Done: func(replay.Point) error { return nil }})
+}
+
+// rowRecorder returns the function that records a table's events. It matches the table and its columns by name.
+func (b lookBack) rowRecorder(player *replay.Player, def *rows.Table) func(rows.Event) error {
+	i := slices.IndexFunc(b.tables, func(t *table) bool { return sameName(t.names[0], def.Name) })
+	if i < 0 || b.descent[b.tables[i]] == nil {
+		return func(rows.Event) error { return nil }
+	}
+	t := b.tables[i]
+	if t.entries == "" {
+		b.createEntries(t)
+	}
+	then := newTable(def)
+	position := func(c *column) int { return then.index(c.original) }
+	positions := perColumn(t.columns, position)
+	var references []int
+	for _, l := range b.descent[t] {
+		references = append(references, perColumn(l.from, position)...)
+	}
+	add := fmt.Sprintf("INSERT INTO %s(op, txid, %s, %s) VALUES(?, ?, %s, %[4]s)",
+		t.entries, list(t.columns, beforeField), list(t.columns, afterField), list(t.columns, parameter))
+	return func(e rows.Event) error {
+		differs := func(i int) bool { return i >= 0 && !e.Before[i].Equal(e.After[i]) }
+		op := deletedEarlier
+		if e.Op == rows.Update && slices.ContainsFunc(references, differs) {
+			op = updatedEarlier
+		} else if e.Op != rows.Delete {
+			return nil
+		}
+		b.db.repeat(add, slices.Concat([]any{string(op), int64(player.At.First)}, valuesAt(e.Before, positions), valuesAt(e.After, positions))...)
+		return b.db.err
+	}
+}
+
+// valuesAt returns a row's values as arguments, with NULL for a position that the row lacks.
+func valuesAt(row []rows.Value, positions []int) []any {
+	values := make([]any, len(positions))
+	for i, at := range positions {
+		if at >= 0 && at < len(row) {
+			values[i] = driverValue(row[at])
+		}
+	}
+	return values
+}
+
+// lostEarlier holds for a child that was deleted or detached before the mistake.
+func (l link) lostEarlier() condition {
+	return anyOf(was(deletedEarlier), all(was(updatedEarlier), l.detached()))
+}
+
+// descendsFromRestored holds for such a child if its parent is restored, or is itself a picked descendant.
+func (l link) descendsFromRestored() condition {
+	restored := all(when(l.parent.selected), was(deleted), reversed())
+	return all(l.lostEarlier(), l.refers(anyOf(restored, all(was(deletedEarlier), is(picked)))))
+}
+
+func (b lookBack) pickDescendants() {
+	var dependencies []dependency
+	for t, links := range b.descent {
+		for _, l := range links {
+			if b.has(t, l.lostEarlier()) {
+				b.pick(t, l.descendsFromRestored())
+				dependencies = append(dependencies, dependency{source: l.parents(was(deletedEarlier)), target: l.children(l.lostEarlier())})
+			}
+		}
+	}
+	b.spread(left, picked, dependencies)
+}
+
+// childIsBack holds if the child exists with its old reference, now or after the script.
+func (l link) childIsBack() condition {
+	t := l.child
+	identity := slices.Concat(t.key(), l.from)
+	if t.keyless() {
+		identity = slices.DeleteFunc(slices.Clone(t.columns), func(c *column) bool { return c.added && !slices.Contains(l.from, c) })
+	}
+	// One scan finds the rows, because no index may cover these columns.
+	exists := conditionf("(%[1]s) IN (SELECT %[2]s FROM main.%[3]s AS n WHERE (%[2]s) IN (SELECT %[1]s%[4]s))",
+		list(identity, asLiteral(before)), list(identity, asLiteral(current)), t.quoted(), t.where(l.lostEarlier()))
+	scriptRestores := t.shares(identity, asLiteral(before), all(anyOf(was(deleted), was(updated)), is(picked)))
+	return anyOf(exists, scriptRestores)
+}
+
+func (b lookBack) reportMissing() {
+	wider := b.Options
+	wider.LookBack = false
+	wider.Tables = b.chosen
+	var counts []string
+	for _, t := range b.tables {
+		var ways []condition
+		for _, l := range b.descent[t] {
+			ways = append(ways, all(l.descendsFromRestored(), not(l.childIsBack())))
+		}
+		if missing := anyOf(ways...); b.has(t, missing) {
+			counts = append(counts, fmt.Sprintf("%d of %s", b.count(t, missing), t.quoted()))
+			wider.First = min(wider.First, walstream.TXID(b.db.number("SELECT min(txid)"+t.where(missing))))
+		}
+	}
+	if len(counts) == 0 {
+		return
+	}
+	b.result.startedEarlier = true
+	b.result.warn("Rows that belonged to the restored rows were deleted or detached shortly before, and are not back: %s.\n"+
+		"This command includes them, but may restore other rows too:\n  %s\n"+
+		"The check covers one minute or one compacted restore point; lsnode changes --summary shows if the deletion took longer.\n"+
+		"An explicit range, including --txid %[3]d-%[3]d, skips this check.", strings.Join(counts, ", "), wider.command(), b.Last)
+}

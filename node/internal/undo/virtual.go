@@ -1,0 +1,99 @@
+package undo
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/lsnode/lsnode/walstream/rows"
+	"github.com/lsnode/lsnode/walstream/sqltext"
+)
+
+// virtualTable is a virtual table, usually a full-text index. The script writes it only through triggers.
+type virtualTable struct {
+	object
+	changed  bool     // by the mistake
+	triggers []object // the existing triggers that mention it
+}
+
+// inspectVirtual excludes a virtual table's shadow tables, which only its module may write.
+func (j *job) inspectVirtual(o object) {
+	v := virtualTable{object: o}
+	for _, t := range j.tables {
+		if t.touched && rows.IsShadowTable(v.name, v.sql, t.def.Name) {
+			v.changed = true
+			t.touched = false
+		}
+	}
+	for _, trigger := range j.schema {
+		if v.usedBy(trigger) {
+			v.triggers = append(v.triggers, trigger)
+		}
+	}
+	j.virtual = append(j.virtual, v)
+}
+
+func (v virtualTable) usedBy(o object) bool { return o.kind == "trigger" && mentions(o.sql, v.name) }
+
+// follows reports whether the schema shows that v's content depends on t.
+func (v virtualTable) follows(t *table) bool {
+	onTable := func(o object) bool { return t.named(o.table) && v.usedBy(o) }
+	if slices.ContainsFunc(slices.Concat(v.triggers, t.recreate), onTable) {
+		return true
+	}
+	tokens := slices.Collect(sqltext.Tokens(v.sql))
+	for i := 2; i < len(tokens); i++ {
+		if tokens[i-2].Is("CONTENT") && tokens[i-1].Is("=") {
+			return t.named(tokens[i].Value())
+		}
+	}
+	return false
+}
+
+// hasTrigger reports whether an INSERT, UPDATE or DELETE on t fires one of v's triggers.
+func (v virtualTable) hasTrigger(t *table, verb string) bool {
+	return slices.ContainsFunc(v.triggers, func(o object) bool { return sameName(o.table, t.def.Name) && o.firesOn(verb) })
+}
+
+// firesOn reports whether a trigger's event is the given one. The keywords are reserved, so the first is the event.
+func (o object) firesOn(verb string) bool {
+	for t := range sqltext.Tokens(o.sql) {
+		if t.Is("INSERT") || t.Is("UPDATE") || t.Is("DELETE") {
+			return t.Is(verb)
+		}
+	}
+	return false
+}
+
+// reportVirtual reports a virtual table whose changes no trigger reverses.
+func (j *job) reportVirtual(v virtualTable) {
+	restoresRows := slices.ContainsFunc(j.selected(), func(t *table) bool { return j.reverses(t, deleted) })
+	maintained := slices.ContainsFunc(v.triggers, func(o object) bool { return !restoresRows || o.firesOn("INSERT") })
+	staysChanged := v.changed && (!maintained || hasName(j.Tables, v.name))
+	askedInVain := staysChanged && j.asked(v.name)
+	missesRows := slices.ContainsFunc(j.selected(), func(t *table) bool { return v.follows(t) && j.leavesOutdated(v, t) })
+
+	message := fmt.Sprintf("Changes to virtual table %s are not undone. Rebuild it, or copy its rows from the result of\n  %s",
+		sqltext.QuoteName(v.name), j.restoreCommand(j.result.First-1))
+	if askedInVain || missesRows {
+		j.result.warn("%s", message)
+	} else if staysChanged {
+		j.result.note("%s", message)
+	}
+}
+
+// leavesOutdated reports whether v will disagree with t, which it follows, after the script.
+func (j *job) leavesOutdated(v virtualTable, t *table) bool {
+	if !v.changed {
+		// DROP TABLE fires no trigger. So v still has the rows, and the new table's trigger would add them again.
+		return t.revived && v.hasTrigger(t, "INSERT") && j.has(t, all(was(deleted), is(picked)))
+	}
+	// A child's trigger can index the child together with its parent.
+	triggerReverses := func(op operation) bool {
+		return v.hasTrigger(t, op.reversal()) || slices.ContainsFunc(j.links, func(l link) bool {
+			return l.parent == t && v.hasTrigger(l.child, op.reversal()) && j.reverses(l.child, op)
+		})
+	}
+	lacksRestoredRows := j.reverses(t, deleted) && !triggerReverses(deleted)
+	keepsRemovedRows := j.reverses(t, inserted) && !triggerReverses(inserted)
+	return lacksRestoredRows || keepsRemovedRows
+}
