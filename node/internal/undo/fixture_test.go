@@ -2,9 +2,12 @@ package undo
 
 import (
 	"database/sql"
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -51,12 +54,15 @@ func (h *history) commit(script string) {
 	}
 }
 
-// mistake commits a script, and adds its transactions to the options.
+// mistake commits a script, and adds its transactions to the options. With LookBack, it adds only the last.
 func (h *history) mistake(script string, o Options) Options {
 	h.t.Helper()
 	o.First = h.TXID + 1
 	h.commit(script)
 	o.Last = h.TXID
+	if o.LookBack {
+		o.First = o.Last
+	}
 	return o
 }
 
@@ -90,6 +96,62 @@ func (h *history) undo(o Options) (string, error) {
 		h.t.Fatal(err)
 	}
 	return out.String(), result.Err()
+}
+
+// undoCompletely requires status 0, and applies the SQL.
+func (h *history) undoCompletely(o Options) {
+	h.t.Helper()
+	script, err := h.undo(o)
+	if err != nil {
+		h.t.Fatalf("%v:\n%s", err, script)
+	}
+	h.apply(script)
+}
+
+// checkSecondUndo archives an applied undo, and checks that the same command now changes nothing.
+func (h *history) checkSecondUndo(o Options) {
+	h.t.Helper()
+	h.commit("SELECT 1")
+	if script, err := h.undo(o); script == "" || !sqltext.IsEmpty(script) {
+		h.t.Errorf("want a second undo without statements, got error %v and:\n%s", err, script)
+	}
+}
+
+// advised returns the options of the first undo command in the result of [history.undo].
+func (h *history) advised(output string, err error) (o Options) {
+	h.t.Helper()
+	if unrelated, ok := errors.AsType[*UnrelatedError](err); ok {
+		output = unrelated.List()
+	}
+	command := regexp.MustCompile(`lsnode undo app (.*)`).FindStringSubmatch(output)
+	if command == nil {
+		h.t.Fatalf("the output has no next command: %v\n%s", err, output)
+	}
+	for flag := range slices.Chunk(strings.Fields(command[1]), 2) {
+		switch value := flag[1]; flag[0] {
+		case "--txid":
+			if n, _ := fmt.Sscanf(value, "%d-%d", &o.First, &o.Last); n == 1 {
+				o.Last = o.First
+				o.LookBack = true
+			}
+		case "--table":
+			o.Tables = append(o.Tables, value)
+		case "--column":
+			o.Columns = append(o.Columns, value)
+		case "--include":
+			o.Updates = o.Updates || value == "updates"
+			o.Inserts = o.Inserts || value == "inserts"
+		}
+	}
+	return o
+}
+
+// checkEquals compares the database with one that has run only the given scripts.
+func (h *history) checkEquals(scripts ...string) {
+	h.t.Helper()
+	if got, want := dump(h.t, h.DB), dump(h.t, reference(h.t, scripts...)); !slices.Equal(got, want) {
+		h.t.Errorf("the database lacks %.200q, and should not have %.200q", without(want, got), without(got, want))
+	}
 }
 
 // shell runs a script with sqlite3, which continues after errors.

@@ -111,6 +111,7 @@ func TestUndoneDatabaseEqualsOneWithoutTheMistake(t *testing.T) {
 		if got, want := dump(h.t, h.DB), dump(h.t, reference(h.t, scripts...)); !slices.Equal(got, want) {
 			h.t.Errorf("the database lacks %.200q, and should not have %.200q:\n%s", without(want, got), without(got, want), script)
 		}
+		h.checkSecondUndo(o)
 	})
 }
 

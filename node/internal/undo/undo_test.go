@@ -25,6 +25,9 @@ const (
 	search = `CREATE VIRTUAL TABLE search USING fts4(note); INSERT INTO search(rowid, note) SELECT id, note FROM orders;
 		CREATE TRIGGER search_add AFTER INSERT ON orders BEGIN INSERT INTO search(rowid, note) VALUES(new.id, new.note); END;
 		CREATE TRIGGER search_remove AFTER DELETE ON orders BEGIN DELETE FROM search WHERE rowid = old.id; END;`
+	pairs   = "CREATE TABLE pairs(a, b, note, UNIQUE(a, b)); INSERT INTO pairs(a, b) VALUES(1, 1), (2, 2), (3, 3);"
+	counted = `CREATE TABLE p(id INTEGER PRIMARY KEY AUTOINCREMENT, n); CREATE TABLE c(p REFERENCES p);
+		INSERT INTO p VALUES(1, 1), (2, 1); INSERT INTO c VALUES(1);`
 	audit   = "CREATE TRIGGER audit AFTER INSERT ON items BEGIN INSERT INTO log VALUES(new.name); END;"
 	delete2 = "DELETE FROM orders WHERE id = 2"
 	delete3 = "DELETE FROM orders WHERE id = 3"
@@ -34,6 +37,7 @@ const (
 var (
 	orders  = Options{Tables: []string{"ORDERS"}}
 	updates = Options{Updates: true}
+	prices  = Options{Updates: true, Columns: []string{"PRICE"}}
 	inserts = Options{Inserts: true}
 )
 
@@ -131,6 +135,61 @@ func TestUndo(t *testing.T) {
 			mistake: "DELETE FROM u", later: "INSERT INTO u VALUES(2, 1)", fails: true, says: "UNIQUE"},
 		"NULL in a key": {setup: "INSERT INTO sessions VALUES(NULL, 3)", mistake: "DELETE FROM sessions", remains: "DELETE FROM sessions WHERE data = 3",
 			fails: true, says: "contains NULL"},
+
+		"earlier child of another parent": {mistake: deleteItem2 + " | " + delete3, o: single, remains: deleteItem2},
+		"earlier child moved away":        {mistake: "UPDATE items SET order_id = 1 | " + delete2, o: single, remains: "UPDATE items SET order_id = 1"},
+		"earlier child inserted again":    {mistake: deleteItem2 + " | INSERT INTO items VALUES(2, 2, 'ink') | " + delete2, o: single},
+		"earlier child is back":           {mistake: deleteItem2 + " | " + delete2, o: single, later: "PRAGMA foreign_keys=0; REPLACE INTO items VALUES(2, 2, 'ink')"},
+		"earlier child is missing":        {mistake: deleteItem2 + " | " + delete2, o: single, remains: deleteItem2, fails: true, says: "--txid 3-3, skips"},
+
+		"updated parent below a survivor": {mistake: delete2 + "; DELETE FROM items; UPDATE orders SET price = 0 WHERE id = 1",
+			o: Options{Tables: []string{"orders", "items"}}, remains: "UPDATE orders SET price = 0 WHERE id = 1", says: "reused immediately"},
+		"updated parent with an intact counter": {setup: counted, mistake: "DELETE FROM c; DELETE FROM p WHERE id = 2; UPDATE p SET n = 0",
+			o: Options{Tables: []string{"p", "c"}}, remains: "UPDATE p SET n = 0 WHERE id = 1"},
+		"seeded parent with a reset counter": {setup: counted, mistake: "DELETE FROM c; DELETE FROM p; DELETE FROM sqlite_sequence; INSERT INTO p(n) VALUES(0)",
+			o: Options{Tables: []string{"p", "c"}}, remains: "DELETE FROM c; UPDATE p SET n = 0 WHERE id = 1", fails: true, says: "emptied and seeded"},
+		"seeded parent corrected since": {mistake: "DELETE FROM orders; INSERT INTO orders VALUES(1, 'seed', 10, 'first')",
+			later: "UPDATE orders SET code = 'a' WHERE id = 1", o: Options{Tables: []string{"orders", "items"}}},
+		"came back, changed and deleted again": {setup: counted, mistake: "DELETE FROM p WHERE id = 2", fails: true, says: "deleted it again",
+			later: "REPLACE INTO p VALUES(2, 1) | UPDATE p SET n = 5 | DELETE FROM p WHERE id = 2"},
+		"nulled key of a replaced parent": {mistake: delete2 + " | INSERT INTO orders VALUES(2, 'n', 0, '')", o: inserts},
+
+		"one column": {mistake: "UPDATE orders SET price = 0, note = ''; UPDATE sessions SET data = 0", o: prices,
+			remains: "UPDATE orders SET note = ''; UPDATE sessions SET data = 0", says: "orders: leaves 3 updated rows"},
+		"one column and a nulled key": {mistake: "UPDATE orders SET price = 0, note = ''; UPDATE tickets SET order_id = 3 | " + delete3, o: prices,
+			remains: "UPDATE orders SET note = ''; UPDATE tickets SET order_id = 3"},
+		"unknown column":    {mistake: delete2, o: Options{Updates: true, Columns: []string{"prize"}}, remains: all, fails: true, says: `no column "prize"`},
+		"column's old name": {mistake: "UPDATE orders SET price = 0", later: "ALTER TABLE orders RENAME price TO cost", o: prices},
+		"column's new name": {mistake: "UPDATE orders SET price = 0", later: "ALTER TABLE orders RENAME price TO cost",
+			o: Options{Updates: true, Columns: []string{"cost"}}, remains: all, fails: true, says: "pass --column price"},
+
+		"pair's rowid taken":     {setup: pairs, mistake: "DELETE FROM pairs", later: "INSERT INTO pairs(a, b) VALUES(9, 9)"},
+		"pair back elsewhere":    {setup: pairs, mistake: "DELETE FROM pairs", later: "REPLACE INTO pairs(a, b) VALUES(3, 3)", says: "already reversed: 1"},
+		"pair deleted twice":     {setup: pairs, mistake: "DELETE FROM pairs | INSERT INTO pairs(a, b) VALUES(3, 3) | DELETE FROM pairs"},
+		"equal pair is removed":  {setup: pairs, mistake: "DELETE FROM pairs | INSERT INTO pairs(a, b) VALUES(3, 3)", o: inserts},
+		"pair with other values": {setup: pairs, mistake: "DELETE FROM pairs", later: "REPLACE INTO pairs VALUES(1, 1, 'new')", fails: true, says: "UNIQUE"},
+		"pair deleted again": {setup: pairs, mistake: "DELETE FROM pairs", later: "REPLACE INTO pairs(a, b) VALUES(3, 3) | DELETE FROM pairs WHERE a = 3",
+			fails: true, says: "deleted it again"},
+		"pair with NULL": {setup: pairs + "UPDATE pairs SET b = NULL", mistake: "DELETE FROM pairs", later: "INSERT INTO pairs(a, b) VALUES(9, 9)",
+			remains: "DELETE FROM pairs WHERE a = 1", fails: true, says: "has its key"},
+		"rowid taken without a unique index": {setup: "CREATE UNIQUE INDEX few ON log(line) WHERE line = 'q'", mistake: "DELETE FROM log",
+			later: "INSERT INTO log VALUES('n')", remains: "DELETE FROM log WHERE line = 'x'", fails: true, says: "has its key"},
+		"rowid used twice in a dropped table": {mistake: "DELETE FROM sessions | INSERT INTO sessions VALUES('u', 3) | DROP TABLE sessions",
+			remains: "INSERT INTO sessions VALUES('u', 3)"},
+
+		"trigger that only deletes": {setup: search + "DROP TRIGGER search_add", mistake: delete2, o: orders, fails: true, says: `"search" are not undone`},
+		"trigger that only inserts": {setup: search + "DROP TRIGGER search_remove", mistake: insert4, o: inserts, fails: true, says: `"search" are not undone`},
+		"index without triggers": {setup: "CREATE VIRTUAL TABLE f USING fts4(note, content='orders'); INSERT INTO f(f) VALUES('rebuild')",
+			mistake: "DELETE FROM f WHERE docid = 2;" + delete2, o: orders, fails: true, says: `"f" are not undone`},
+		"index of another table": {setup: search + "DROP TRIGGER search_add", mistake: delete2 + "; DELETE FROM log",
+			o: Options{Tables: []string{"log"}}, remains: delete2},
+		"index outlives its table": {setup: "CREATE VIRTUAL TABLE f USING fts4(line); INSERT INTO f SELECT * FROM log", mistake: "DROP TABLE log",
+			later: "CREATE TABLE IF NOT EXISTS log(line); CREATE TRIGGER added AFTER INSERT ON log BEGIN INSERT INTO f VALUES(new.line); END",
+			fails: true, says: `"f" are not undone`},
+		"computed indexes": {setup: `CREATE INDEX a ON orders(round(price)); CREATE INDEX b ON orders(note) WHERE price > 1;
+			ALTER TABLE orders ADD twice AS (2 * price); CREATE INDEX c ON orders(twice); CREATE INDEX unwritten ON log(lower(line))`,
+			mistake: delete2, says: `--   REINDEX "a"; REINDEX "b"; REINDEX "c";` + "\n"},
+		"computed index of a dropped table": {setup: "CREATE INDEX a ON log(lower(line))", mistake: "DROP TABLE log", says: `REINDEX "a";`},
 
 		"DROP COLUMN":  {mistake: "ALTER TABLE orders DROP note", remains: all, fails: true, says: `Column "note" of table "orders" was dropped, which is not undone`},
 		"DROP INDEX":   {mistake: "DROP INDEX items_order", remains: all, fails: true, says: "CREATE INDEX items_order"},
@@ -270,6 +329,17 @@ func TestOutdatedScriptChangesNothing(t *testing.T) {
 			h.checkRefused(script)
 		})
 	}
+}
+
+// The script does not write the child's table, but has to check it.
+func TestChildAddedDuringTheReviewKeepsItsParent(t *testing.T) {
+	h := newHistory(t, shop)
+	script, err := h.undo(h.mistake(insert4, inserts))
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.commit("INSERT INTO items VALUES(4, 4, 'new')")
+	h.checkRefused(script)
 }
 
 // A locked database fails one statement, and a full disk also ends the transaction. sqlite3 runs the rest anyway.
