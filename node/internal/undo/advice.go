@@ -87,7 +87,7 @@ func (j *job) adviseColumns() {
 
 // adviseOnReusedIDs explains the IDs of t that another row has, or may have.
 func (j *job) adviseOnReusedIDs(t *table, account Table) {
-	sync := "run lsnode sync --archived on the primary"
+	sync := "run lsnode sync NAME --archived on the primary"
 	if j.litestream {
 		sync = "wait until Litestream has synced"
 	}

@@ -91,13 +91,13 @@ func TestLookBackToleratesUnavailableHistory(t *testing.T) {
 	testenv.Must(t, h.Snapshot())
 	o := h.mistake(delete2, single)
 	testenv.Must(t, h.Flush())
-	oldest := h.Folder.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: 1})
-	testenv.Must(t, h.store.Delete(t.Context(), oldest))
-	testenv.Must(t, h.store.Put(t.Context(), oldest, store.Bytes([]byte("damaged")), nil))
+	earlier := h.Folder.Key(layout.Segment{Level: layout.LevelRaw, Min: 2, Max: 2})
+	testenv.Must(t, h.store.Delete(t.Context(), earlier))
+	testenv.Must(t, h.store.Put(t.Context(), earlier, store.Bytes([]byte("damaged")), nil))
 	if script, err := h.undo(o); err != nil || !strings.Contains(script, "could not be checked") {
 		t.Errorf("error = %v, want only a note about the damaged history:\n%s", err, script)
 	}
-	testenv.Must(t, h.store.Delete(t.Context(), oldest))
+	testenv.Must(t, h.store.Delete(t.Context(), h.Folder.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: 1})))
 	h.undoCompletely(o)
 }
 

@@ -175,10 +175,13 @@ func (l link) childIsBack() condition {
 	if t.keyless() {
 		identity = slices.DeleteFunc(slices.Clone(t.columns), func(c *column) bool { return c.added && !slices.Contains(l.from, c) })
 	}
-	// One scan finds the rows, because no index may cover these columns.
-	exists := conditionf("(%[1]s) IN (SELECT %[2]s FROM main.%[3]s AS n WHERE (%[2]s) IN (SELECT %[1]s%[4]s))",
-		list(identity, asLiteral(before)), list(identity, asLiteral(current)), t.quoted(), t.where(l.lostEarlier()))
-	scriptRestores := t.shares(identity, asLiteral(before), all(anyOf(was(deleted), was(updated)), is(picked)))
+	// No index may cover these columns. Each side is scanned once, and only the few lost rows are collected.
+	wasLost := func(v version) condition {
+		return conditionf("(%s) IN (SELECT %s%s)", list(identity, asLiteral(v)), list(identity, asLiteral(before)), t.where(l.lostEarlier()))
+	}
+	exists := conditionf("(%s) IN (SELECT %s FROM main.%s AS n WHERE %s)",
+		list(identity, asLiteral(before)), list(identity, asLiteral(current)), t.quoted(), wasLost(current))
+	scriptRestores := t.shares(identity, asLiteral(before), all(anyOf(was(deleted), was(updated)), is(picked), wasLost(before)))
 	return anyOf(exists, scriptRestores)
 }
 
@@ -188,14 +191,19 @@ func (b lookBack) reportMissing() {
 	wider.Tables = b.chosen
 	var counts []string
 	for _, t := range b.tables {
-		var ways []condition
+		if t.entries == "" {
+			continue
+		}
+		var missing []condition
 		for _, l := range b.descent[t] {
-			ways = append(ways, all(l.descendsFromRestored(), not(l.childIsBack())))
+			missing = append(missing, all(l.descendsFromRestored(), not(l.childIsBack())))
 		}
-		if missing := anyOf(ways...); b.has(t, missing) {
-			counts = append(counts, fmt.Sprintf("%d of %s", b.count(t, missing), t.quoted()))
-			wider.First = min(wider.First, walstream.TXID(b.db.number("SELECT min(txid)"+t.where(missing))))
-		}
+		b.db.each("SELECT count(*), min(txid)"+t.where(anyOf(missing...)), func(row []any) {
+			if first, found := row[1].(int64); found {
+				counts = append(counts, fmt.Sprintf("%d of %s", row[0], t.quoted()))
+				wider.First = min(wider.First, walstream.TXID(first))
+			}
+		})
 	}
 	if len(counts) == 0 {
 		return

@@ -49,14 +49,17 @@ func (r *recorder) highestUnchanged(t *table) int64 {
 		list(t.key(), columnName), t.quoted(), changedIDs, int64(math.MinInt64)))
 }
 
-// mayBeReplaced holds for an update that may really be a delete and an insert, unless the old values are back.
-func (t *table) mayBeReplaced() condition {
+// suspectedUpdate holds for an update that may really be a delete and an insert, if it also meets the given condition.
+func (t *table) suspectedUpdate(c condition) condition {
 	if t.reset == nil || !t.present() {
 		return never
 	}
 	noHigherIDSurvived := conditionf("%s > %d", before(t.rowid), t.reset.highestUnchanged)
-	return all(was(updated), noHigherIDSurvived, not(t.valuesAreBack()))
+	return all(was(updated), noHigherIDSurvived, c)
 }
+
+func (t *table) mayBeReplaced() condition     { return t.suspectedUpdate(not(t.valuesAreBack())) }
+func (t *table) replacedRowIsBack() condition { return t.suspectedUpdate(t.valuesAreBack()) }
 
 // suspectParents reports a parent as a conflict if it may have been replaced, and the script would give it children.
 func (j *job) suspectParents(l link) {

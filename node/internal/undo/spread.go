@@ -46,6 +46,9 @@ func (j *job) spread(from, to state, dependencies []dependency) {
 		for _, d := range possible {
 			reached := d.source
 			reached.kind = all(is(to), reached.kind)
+			if !j.has(reached.table, reached.kind) {
+				continue
+			}
 			moved += j.move(d.target.table, from, to, d.why, all(d.target.kind, matches(d.target.columns, before, reached)))
 		}
 		if moved == 0 {
@@ -97,12 +100,13 @@ func (j *job) spreadConflicts() {
 		}
 		parentLeft := l.needs(was(deleted), is(left))
 		// If the parent returns, the row that was deleted later had only reused its key.
-		parentDeletedSince := all(l.needs(was(deletedLater), is(left)), not(l.refers(was(deleted))))
+		parentReturns := l.refers(anyOf(was(deleted), l.parent.replacedRowIsBack()))
+		parentDeletedSince := all(l.needs(was(deletedLater), is(left)), not(parentReturns))
 
+		j.suspectParents(l)
 		why := "it refers to a row of " + l.parent.quoted() + " that "
 		j.conflict(l.child, why+"was deleted too; pass --table for that table", parentLeft)
 		j.conflict(l.child, why+"has been deleted since", parentDeletedSince)
-		j.suspectParents(l)
 
 		parentIsGone := anyOf(was(deleted), l.parent.mayBeReplaced())
 		dependencies = append(dependencies, dependency{l.parents(parentIsGone), l.children(l.restoresReference()), why + "has a conflict"})

@@ -54,6 +54,10 @@ func (v virtualTable) hasTrigger(t *table, verb string) bool {
 	return slices.ContainsFunc(v.triggers, func(o object) bool { return sameName(o.table, t.def.Name) && o.firesOn(verb) })
 }
 
+func (v virtualTable) filledByTrigger() bool {
+	return slices.ContainsFunc(v.triggers, func(o object) bool { return o.firesOn("INSERT") })
+}
+
 // firesOn reports whether a trigger's event is the given one. The keywords are reserved, so the first is the event.
 func (o object) firesOn(verb string) bool {
 	for t := range sqltext.Tokens(o.sql) {
@@ -67,8 +71,12 @@ func (o object) firesOn(verb string) bool {
 // reportVirtual reports a virtual table whose changes no trigger reverses.
 func (j *job) reportVirtual(v virtualTable) {
 	restoresRows := slices.ContainsFunc(j.selected(), func(t *table) bool { return j.reverses(t, deleted) })
-	maintained := slices.ContainsFunc(v.triggers, func(o object) bool { return !restoresRows || o.firesOn("INSERT") })
-	staysChanged := v.changed && (!maintained || hasName(j.Tables, v.name))
+	maintained := len(v.triggers) > 0
+	if restoresRows {
+		maintained = v.filledByTrigger()
+	}
+	leftToTriggers := maintained && !hasName(j.Tables, v.name)
+	staysChanged := v.changed && !leftToTriggers
 	askedInVain := staysChanged && j.asked(v.name)
 	missesRows := slices.ContainsFunc(j.selected(), func(t *table) bool { return v.follows(t) && j.leavesOutdated(v, t) })
 
@@ -86,6 +94,11 @@ func (j *job) leavesOutdated(v virtualTable, t *table) bool {
 	if !v.changed {
 		// DROP TABLE fires no trigger. So v still has the rows, and the new table's trigger would add them again.
 		return t.revived && v.hasTrigger(t, "INSERT") && j.has(t, all(was(deleted), is(picked)))
+	}
+	// A trigger may only copy changes, such as an author's new name, into the entries of another table's rows.
+	onlyAmends := v.hasTrigger(t, "UPDATE") && !v.hasTrigger(t, "INSERT") && !v.hasTrigger(t, "DELETE")
+	if onlyAmends && v.filledByTrigger() {
+		return false
 	}
 	// A child's trigger can index the child together with its parent.
 	triggerReverses := func(op operation) bool {
