@@ -63,7 +63,7 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 	if os.Getuid() != 0 {
 		return errors.New("setup requires root; run it with sudo")
 	}
-	s, err := setup.Open(a.setupCLI(flagNames(k.Model)))
+	s, err := setup.Open("/", a.setupCLI(flagNames(k.Model)))
 	if err != nil {
 		return fmt.Errorf("read the current setup: %w", err)
 	}

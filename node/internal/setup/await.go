@@ -44,7 +44,7 @@ func (s *Service) Await(ctx context.Context, nodeOnly bool) error {
 // node keeps failing to bootstrap the cluster, or if a database is misnamed or refused permanently.
 // If nodeOnly is set, it does not wait for the application.
 func (s *Service) await(ctx context.Context, nodeOnly bool) error {
-	cfg, _, err := s.cli.Check(ConfigFile, s.environment.Variables())
+	cfg, _, err := s.cli.Check(s.path(ConfigFile), s.environment.Variables())
 	if err != nil {
 		return err
 	}

@@ -85,6 +85,7 @@ func (s *Service) carryOut(ctx context.Context, r Request, plan servicePlan) err
 			"stop the application, and start it after \"lsnode setup --await\"\n")
 	}
 	s.reportRetention(ctx, plan)
+	s.reportOverruled(plan)
 	summary := "checks passed"
 	if r.Check {
 		if err = checkPeers(ctx, plan.config.Advertise, r.Peers); err == nil {
@@ -132,12 +133,12 @@ func (s *Service) apply(ctx context.Context, p servicePlan, nodeOnly bool) (summ
 	}
 	restarted, err := systemd.Apply(append(p.otherFiles, p.configFile))
 	if err == nil && len(restarted) > 0 {
-		err = finishDeploy()
+		err = s.finishDeploy()
 	}
 	// Apply has made systemd reread the drop-ins, which can change ProtectSystem.
 	if strict := systemd.UnitIsStrict(); err == nil && strict != p.needs.Strict {
 		p.needs.Strict = strict
-		if restarted, err = systemd.Apply([]systemd.File{p.sandboxFile()}); len(restarted) > 0 && summary == "unchanged" {
+		if restarted, err = systemd.Apply([]systemd.File{s.sandboxFile(p.needs)}); len(restarted) > 0 && summary == "unchanged" {
 			summary = "changed sandbox"
 		}
 	}
@@ -160,5 +161,5 @@ func (s *Service) unset(keys ...string) error {
 	if err != nil {
 		return err
 	}
-	return systemd.File{Path: ConfigFile, Text: text, Mode: 0o644}.Write()
+	return s.installedConfig().WithText(text).Write()
 }

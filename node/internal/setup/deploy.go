@@ -42,11 +42,11 @@ func (s *Service) runningNode(ctx context.Context, dataDir string) string {
 // the next "lsnode setup" to deploy again, even though the files look up to date.
 func (s *Service) deploy(p servicePlan, name string) error {
 	restart := func(config, environment string) error {
-		files := []systemd.File{{Path: ConfigFile, Text: config, Mode: p.configFile.Mode}}
+		files := []systemd.File{p.configFile.WithText(config)}
 		if s.previous != "" || s.environment.Text() != s.installedEnv {
-			files = append(files, systemd.File{Path: EnvironmentFile, Text: environment, Mode: 0o600})
-			if _, err := os.Stat(RuntimeDir); err == nil {
-				files = append(files, systemd.File{Path: EnvironmentUpdate, Text: environment, Mode: 0o600, Owner: p.account})
+			files = append(files, systemd.File{Path: s.path(EnvironmentFile), Text: environment, Mode: 0o600})
+			if _, err := os.Stat(s.path(RuntimeDir)); err == nil {
+				files = append(files, systemd.File{Path: s.path(EnvironmentUpdate), Text: environment, Mode: 0o600, Owner: p.account})
 			}
 		}
 		if err := writeFiles(files...); err != nil {
@@ -54,22 +54,22 @@ func (s *Service) deploy(p servicePlan, name string) error {
 		}
 		return s.cli.RestartApp(p.config.DataDir, api.RestartApp{Node: name, Timeout: deployTimeout})
 	}
-	previous := cmp.Or(s.previous, s.text)
-	if err := writeFiles(systemd.File{Path: servicePreviousEnv, Text: s.previousEnv, Mode: 0o600},
-		systemd.File{Path: servicePrevious, Text: previous, Mode: p.configFile.Mode}); err != nil {
+	previous := p.configFile.WithText(cmp.Or(s.previous, s.text))
+	previous.Path = s.path(servicePrevious)
+	if err := writeFiles(systemd.File{Path: s.path(servicePreviousEnv), Text: s.previousEnv, Mode: 0o600}, previous); err != nil {
 		return err
 	}
 	failure := restart(p.configFile.Text, s.environment.Text())
 	if failure == nil {
-		return finishDeploy()
+		return s.finishDeploy()
 	}
-	err := restart(previous, s.previousEnv)
+	err := restart(previous.Text, s.previousEnv)
 	if err != nil {
 		return fmt.Errorf("%w\nRestoring the previous application failed too: %w\n"+
 			"Check \"lsnode status\" on this host, then deploy again", failure, err)
 	}
 	return errors.Join(fmt.Errorf("%s\nRestored the previous application on this host. The database was not rolled back",
-		retryAdvice.ReplaceAllString(failure.Error(), "")), finishDeploy())
+		retryAdvice.ReplaceAllString(failure.Error(), "")), s.finishDeploy())
 }
 
 // retryAdvice matches the "lsnode keeps retrying" part of a restart error. deploy removes that part, because
@@ -87,9 +87,9 @@ func writeFiles(files ...systemd.File) error {
 }
 
 // finishDeploy marks a deploy as complete by removing the backups of the previous files.
-func finishDeploy() error {
+func (s *Service) finishDeploy() error {
 	for _, path := range []string{servicePrevious, servicePreviousEnv} {
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Remove(s.path(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

@@ -32,7 +32,7 @@ func (s *Service) nodeReads(name string, keys []string, text string) bool {
 func (s *Service) onlyApplicationVariables(given []systemd.Setting) bool {
 	installed := systemd.ReadEnvironment(s.installedEnv)
 	// The service's environment lacks the "export" lines of a file that setup has not rewritten yet.
-	if _, err := os.Stat(RuntimeDir); err != nil || !s.commands().HasApplication() || installed.Text() != s.installedEnv {
+	if _, err := os.Stat(s.path(RuntimeDir)); err != nil || !s.commands().HasApplication() || installed.Text() != s.installedEnv {
 		return false
 	}
 	var keys []string

@@ -21,6 +21,7 @@ type sharedSettings struct {
 	Environment []string `json:"environment"` // as NAME=VALUE
 	User        string   `json:"user"`
 	Writable    []string `json:"writable"`
+	Private     bool     `json:"private,omitempty"` // other users may not read the configuration file
 }
 
 // unsharedKeys lists the settings that are left out when "lsnode setup" copies one host's configuration to a
@@ -44,7 +45,7 @@ func (s *Service) shared() (shared sharedSettings, err error) {
 	for _, key := range keys {
 		remove, names = append(remove, systemd.Setting{Key: key, Remove: true}), append(names, s.cli.EnvName(key))
 	}
-	shared = sharedSettings{User: s.user, Writable: s.writable}
+	shared = sharedSettings{User: s.user, Writable: s.writable, Private: s.installedConfig().Mode&otherUsers == 0}
 	shared.Environment = slices.DeleteFunc(s.environment.Variables(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return slices.Contains(names, name)
@@ -92,5 +93,6 @@ func (s *Service) inherit(shared sharedSettings) (err error) {
 	}
 	s.environment.Set(shared.Environment...)
 	s.user, s.writable, s.inherited = shared.User, shared.Writable, true
+	s.inheritedPrivate = shared.Private
 	return s.parseConfig()
 }

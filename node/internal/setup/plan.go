@@ -50,7 +50,7 @@ func (s *Service) plan(ctx context.Context, given []systemd.Setting, account sys
 	if given, err = s.changedSettings(ctx, s.withDefaults(given)); err != nil {
 		return p, err
 	}
-	p = servicePlan{account: account, configFile: systemd.File{Path: ConfigFile, Mode: 0o644}}
+	p = servicePlan{account: account, configFile: s.configFileFor(account)}
 	if p.configFile.Text, err = systemd.Edit(s.text, given); err != nil {
 		return p, err
 	}
@@ -60,7 +60,7 @@ func (s *Service) plan(ctx context.Context, given []systemd.Setting, account sys
 	}
 	p.config, p.inherited = cfg, s.inheritedArchive(ctx, cfg)
 	s.planFiles(&p, command)
-	p.listChanges(given, s.member)
+	s.listChanges(&p, given)
 	return p, nil
 }
 
@@ -77,34 +77,36 @@ func (s *Service) planFiles(p *servicePlan, command string) {
 	p.needs = systemd.Needs{Writes: slices.Concat(data, archiveDirs(cfg.Archives()), archiveDirs(p.inherited.URLs)),
 		Extra: s.writable, Program: cfg.HasApplication(), Strict: systemd.UnitIsStrict()}
 	p.otherFiles = []systemd.File{
-		{Path: serviceToken, Text: s.token + "\n", Mode: 0o600, Owner: p.account, NoRestart: !s.tokenCorrected},
-		{Path: EnvironmentFile, Text: s.environment.Text(), Mode: 0o600, NoRestart: onlyCommand},
-		{Path: serviceUser, Text: systemd.UserDropIn(p.account.Name, p.account.Group), Mode: 0o644},
-		p.sandboxFile(),
-		{Path: serviceMounts, Text: systemd.AfterMounts(data), Mode: 0o644, NoRestart: true},
+		{Path: s.path(serviceToken), Text: s.token + "\n", Mode: 0o600, Owner: p.account, NoRestart: !s.tokenCorrected},
+		{Path: s.path(EnvironmentFile), Text: s.environment.Text(), Mode: 0o600, NoRestart: onlyCommand},
+		{Path: s.path(serviceUser), Text: systemd.UserDropIn(p.account.Name, p.account.Group), Mode: 0o644},
+		s.sandboxFile(p.needs),
+		{Path: s.path(serviceMounts), Text: systemd.AfterMounts(data), Mode: 0o644, NoRestart: true},
 	}
 	// The marker must not create a data directory, except the one whose owner and mode systemd corrects.
-	if s.tokenNew && (cfg.DataDir == DataDir || pathExists(cfg.DataDir)) {
+	if s.tokenNew && (cfg.DataDir == s.path(DataDir) || pathExists(cfg.DataDir)) {
 		path, text := firststart.NewTokenMarker(cfg.DataDir, s.token)
 		p.otherFiles = append(p.otherFiles, systemd.File{Path: path, Text: text, Mode: 0o600, Owner: p.account, NoRestart: true})
 	}
 }
 
-func (p *servicePlan) sandboxFile() systemd.File {
-	return systemd.File{Path: servicePaths, Text: systemd.Sandbox(p.needs), Mode: 0o644}
+func (s *Service) sandboxFile(needs systemd.Needs) systemd.File {
+	return systemd.File{Path: s.path(servicePaths), Text: systemd.Sandbox(needs), Mode: 0o644}
 }
 
 // listChanges sets p.changed and p.stored from the changed settings and the planned files.
-func (p *servicePlan) listChanges(settings []systemd.Setting, member bool) {
+func (s *Service) listChanges(p *servicePlan, settings []systemd.Setting) {
 	for _, one := range settings {
-		if member && (one.Key == "peers" || one.Key == "or-join") {
+		if s.member && (one.Key == "peers" || one.Key == "or-join") {
 			p.stored = append(p.stored, one.Key)
 		} else {
 			p.changed = append(p.changed, one.Key)
 		}
 	}
-	p.configFile.NoRestart = len(p.stored) > 0 && len(p.changed) == 0
-	names := map[string]string{serviceToken: "token", EnvironmentFile: "environment", serviceUser: "user", servicePaths: "sandbox"}
+	p.configFile.NoRestart = len(p.changed) == 0
+	names := map[string]string{
+		s.path(serviceToken): "token", s.path(EnvironmentFile): "environment", s.path(serviceUser): "user", s.path(servicePaths): "sandbox",
+	}
 	for _, f := range p.otherFiles {
 		if !f.NoRestart && f.Differs() {
 			p.changed = append(p.changed, names[f.Path])
@@ -126,8 +128,8 @@ func (s *Service) withDefaults(given []systemd.Setting) []systemd.Setting {
 			given = append(given, systemd.Setting{Key: key, Values: []string{value}})
 		}
 	}
-	given = append(given, systemd.Setting{Key: "token-file", Values: []string{serviceToken}})
-	setDefault("data-dir", DataDir)
+	given = append(given, systemd.Setting{Key: "token-file", Values: []string{s.path(serviceToken)}})
+	setDefault("data-dir", s.path(DataDir))
 	if isGiven("exec") && s.value("exec") == "" && !isGiven("proxy") && s.value("proxy") == "" {
 		// SQLite connections that were used on a follower stay read-only after a promotion. With a proxy, this value is
 		// the default.

@@ -18,7 +18,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/atomicfile"
 	"github.com/lsnode/lsnode/internal/shellword"
 )
 
@@ -182,43 +181,6 @@ func (u User) notWritableError(path string) error {
 	}
 	return fmt.Errorf("user %s cannot write to %s, which is owned by %s; pass the application's user as --user, or run: chown %s %s",
 		u.Name, path, owner, shellword.Quote(u.Name), shellword.Quote(path))
-}
-
-// File describes the desired state of a file on the host.
-type File struct {
-	Path  string
-	Text  string
-	Mode  os.FileMode
-	Owner User // the zero value means root
-	// NoRestart means that changing this file does not require restarting the node. An example is the token for
-	// joining the cluster.
-	NoRestart bool
-}
-
-// Differs reports whether the file on disk is unreadable or differs in content or owner. It ignores leading
-// and trailing white space.
-func (f File) Differs() bool {
-	text, err := os.ReadFile(f.Path)
-	if err != nil || strings.TrimSpace(string(text)) != strings.TrimSpace(f.Text) {
-		return true
-	}
-	st, err := os.Stat(f.Path)
-	return err != nil || st.Sys().(*syscall.Stat_t).Uid != f.Owner.uid
-}
-
-// Write replaces the file atomically.
-func (f File) Write() (err error) {
-	if err := os.MkdirAll(filepath.Dir(f.Path), 0o755); err != nil {
-		return fmt.Errorf("write %s: %w", f.Path, err)
-	}
-	err = atomicfile.Write(f.Path, f.Mode, func(next *os.File) error {
-		_, err := next.WriteString(f.Text)
-		return errors.Join(err, next.Chown(int(f.Owner.uid), int(f.Owner.gid)), next.Sync())
-	})
-	if err != nil {
-		return fmt.Errorf("write %s: %w", f.Path, err)
-	}
-	return nil
 }
 
 // Apply brings the given files up to date on disk, then enables and starts the service. Changing a file

@@ -1,0 +1,81 @@
+package systemd
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Directive is one assignment in a drop-in.
+type Directive struct {
+	File       string // the drop-in's name, without its directory
+	Key, Value string
+}
+
+// String returns a description such as "User=app in user.conf".
+func (d Directive) String() string { return d.Key + "=" + d.Value + " in " + d.File }
+
+// DropIns holds the directives of a unit's drop-ins in the order in which systemd applies them: by the files' names,
+// and then by line. It omits the keys that are not in singleValued.
+type DropIns []Directive
+
+// singleValued lists the keys of [UserDropIn] and [Sandbox] for which only the last assignment counts.
+var singleValued = []string{"User", "Group", "ProtectHome", "ProtectSystem", "MemoryDenyWriteExecute"}
+
+// ReadDropIns reads the drop-ins in dir. It skips unreadable files.
+func ReadDropIns(dir string) (all DropIns) {
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) == ".conf" && !strings.HasPrefix(e.Name(), ".") {
+			text, _ := os.ReadFile(filepath.Join(dir, e.Name()))
+			all = append(all, parseDropIn(e.Name(), string(text))...)
+		}
+	}
+	return all
+}
+
+func parseDropIn(name, text string) (all DropIns) {
+	for line := range strings.Lines(text) {
+		key, value, ok := strings.Cut(line, "=")
+		if key = strings.TrimSpace(key); ok && slices.Contains(singleValued, key) {
+			all = append(all, Directive{File: name, Key: key, Value: strings.TrimSpace(value)})
+		}
+	}
+	return all
+}
+
+// SetAfter reports whether a drop-in that systemd reads after the named one sets any of the keys.
+func (all DropIns) SetAfter(name string, keys ...string) bool {
+	return slices.ContainsFunc(all, func(d Directive) bool { return d.File > name && slices.Contains(keys, d.Key) })
+}
+
+// Conflict is a pair of directives that give one key different values.
+type Conflict struct{ Winner, Loser Directive }
+
+// OverruledBy returns the conflicts that the named drop-in wins if it has the given text.
+func (all DropIns) OverruledBy(name, text string) (conflicts []Conflict) {
+	last := map[string]Directive{}
+	for _, d := range all {
+		if d.File != name {
+			last[d.Key] = d
+		}
+	}
+	for _, own := range parseDropIn(name, text) {
+		if other, ok := last[own.Key]; ok && other.File < name && normalBoolean(other.Value) != normalBoolean(own.Value) {
+			conflicts = append(conflicts, Conflict{Winner: own, Loser: other})
+		}
+	}
+	return conflicts
+}
+
+// normalBoolean converts systemd's spellings of a boolean to "yes" or "no", and returns other values unchanged.
+func normalBoolean(value string) string {
+	switch strings.ToLower(value) {
+	case "1", "yes", "true", "on":
+		return "yes"
+	case "0", "no", "false", "off":
+		return "no"
+	}
+	return value
+}

@@ -1,0 +1,53 @@
+//go:build linux && cgo
+
+package setup
+
+import (
+	"path/filepath"
+
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
+)
+
+// otherUsers selects the permissions of users who are neither a file's owner nor in its group.
+const otherUsers = 0o007
+
+// installedConfig returns the configuration file with its present owner, group and mode, and without text.
+func (s *Service) installedConfig() systemd.File { return systemd.Installed(s.path(ConfigFile), 0o644) }
+
+// configFileFor returns the configuration file for a service that runs as account, without text. The file keeps its
+// mode and group as far as the service allows, because an operator restricts it if the settings contain passwords.
+func (s *Service) configFileFor(account systemd.User) systemd.File {
+	file := s.installedConfig()
+	if s.inheritedPrivate {
+		file.Mode &^= otherUsers
+	}
+	// If a later drop-in chooses another account, only the operator knows which access the service needs.
+	dropIns := systemd.ReadDropIns(s.path(serviceDropIns))
+	if dropIns.SetAfter(filepath.Base(serviceUser), "User", "Group") {
+		return file
+	}
+	return file.ReadableBy(account)
+}
+
+// reportOverruled warns of the operator's choices that a plan overrules: the access to the configuration file, and the
+// settings in other drop-ins.
+func (s *Service) reportOverruled(p servicePlan) {
+	if p.configFile.OpensToGroup(s.installedConfig()) {
+		s.cli.Messagef("warning: the service must read %s, so setup gives that file the group %s and mode %04o\n",
+			ConfigFile, p.account.Group, p.configFile.Mode)
+	}
+	dir := s.path(serviceDropIns)
+	dropIns := systemd.ReadDropIns(dir)
+	for _, f := range p.otherFiles {
+		if filepath.Dir(f.Path) != dir {
+			continue
+		}
+		for _, c := range dropIns.OverruledBy(filepath.Base(f.Path), f.Text) {
+			remedy := "move it to " + serviceDropIns + "/zz-local.conf, which systemd reads later"
+			if c.Loser.Key == "User" {
+				remedy = "pass it as --user"
+			}
+			s.cli.Messagef("warning: setup's %s overrules %s; to keep your value, %s\n", c.Winner, c.Loser, remedy)
+		}
+	}
+}
