@@ -5,7 +5,6 @@ package setup
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -160,7 +159,8 @@ func (s *Service) changedSettings(ctx context.Context, given []systemd.Setting) 
 			continue
 		}
 		if (s.member || s.inherited) && one.Key == "db" {
-			if one.Values, err = mergeDatabases(s.replicatedDatabases(), one.Values); err != nil {
+			checkUnused := func(name string) error { return s.checkNeverRegistered(ctx, name) }
+			if one.Values, err = mergeDatabases(s.replicatedDatabases(), one.Values, checkUnused); err != nil {
 				return nil, err
 			}
 		}
@@ -191,50 +191,6 @@ func (s *Service) withoutNeedlessReplace(ctx context.Context, changed []systemd.
 		return changed
 	}
 	return slices.Delete(changed, i, i+1)
-}
-
-// replicatedDatabases returns the databases that the configuration file lists.
-//
-// Before the first "lsnode setup", the file may still list an example database, so databases that this node has
-// never replicated are left out. Nothing is left out with --inherit, which copies a real list from another
-// member.
-func (s *Service) replicatedDatabases() []string {
-	return slices.DeleteFunc(slices.Clone(s.values["db"]), func(text string) bool {
-		db, err := node.ParseDatabase(text)
-		if err != nil || !s.fresh || s.inherited {
-			return false
-		}
-		_, err = os.Stat(node.Config{DataDir: s.dataDir()}.StateDir(db.Name))
-		return err != nil
-	})
-}
-
-// mergeDatabases returns the existing databases (have) followed by the requested ones (want) that are new.
-// It fails if a name would get a different path. It never drops a database: that deliberately requires
-// "lsnode unregister".
-func mergeDatabases(have, want []string) ([]string, error) {
-	all, paths := slices.Clone(have), map[string]string{}
-	for _, text := range have {
-		if db, err := node.ParseDatabase(text); err == nil {
-			paths[db.Name] = filepath.Clean(db.Path)
-		}
-	}
-	for _, text := range want {
-		db, err := node.ParseDatabase(text)
-		if err != nil {
-			return nil, UsageError{err}
-		}
-		switch path, ok := paths[db.Name]; {
-		case !ok:
-			all = append(all, text)
-			paths[db.Name] = filepath.Clean(db.Path)
-		case path != filepath.Clean(db.Path):
-			return nil,
-				fmt.Errorf("database %s is at %s, not %s; setup does not move databases, so use the current path or another name",
-					db.Name, path, db.Path)
-		}
-	}
-	return all, nil
 }
 
 // databaseDirs returns the directories that hold the databases of cfg.
