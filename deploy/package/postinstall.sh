@@ -26,5 +26,5 @@ configure:?* | 2:*)
 	fi
 	systemctl try-restart lsnode.service
 	;;
-*) echo "To start lsnode, run \"lsnode setup --db PATH --user USER\", or edit /etc/lsnode/lsnode.yml and run \"systemctl enable --now lsnode\"." ;;
+*) echo "To start lsnode, run \"lsnode setup --db app=PATH --user USER\", or edit /etc/lsnode/lsnode.yml and run \"systemctl enable --now lsnode\"." ;;
 esac

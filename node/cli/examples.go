@@ -12,14 +12,14 @@ type example struct{ line, why string }
 // examples maps a command's name to the examples shown in its help.
 var examples = map[string][]example{
 	"run": {
-		{"lsnode run --name n1 --db /srv/app.db",
+		{"lsnode run --name n1 --db app=/srv/app.db",
 			"start a single-node cluster that other nodes can join"},
 		{"lsnode run --db-dir /srv/db --archive s3://bucket/app",
 			"replicate and back up all databases in a directory"},
-		{"lsnode run --db /srv/app.db --archive s3://bucket/app --archive file:///mnt/backup/app",
+		{"lsnode run --db app=/srv/app.db --archive s3://bucket/app --archive file:///mnt/backup/app",
 			"back up to two destinations"},
 		{"lsnode run --config /etc/lsnode/lsnode.yml", "read the settings from a file"},
-		{"lsnode run --db /srv/app.db --http 0.0.0.0:7480 --http-cert http.crt --http-key http.key --http-read-token-file readers",
+		{"lsnode run --db app=/srv/app.db --http 0.0.0.0:7480 --http-cert http.crt --http-key http.key --http-read-token-file readers",
 			"serve the HTTP API to other hosts, with TLS and tokens"},
 	},
 	"join": {
@@ -201,7 +201,7 @@ var examples = map[string][]example{
 		{"lsnode config check /etc/lsnode/lsnode.yml", "check the file before a restart or reload"},
 	},
 	"setup": {
-		{"lsnode setup --user app --db /srv/app/app.db --port 3000",
+		{"lsnode setup --user app --db app=/srv/app/app.db --port 3000",
 			"a single host that proxies port 80 to the application on port 3000"},
 		{"lsnode setup --archive s3://bucket/app --env credentials", "add an archive later"},
 	},

@@ -34,7 +34,7 @@ var synonyms = map[string]string{
 }
 
 // printHelp is the [kong.HelpPrinter]. Without a command, it prints an overview of the commands in
-// commandGroups. For "run" and "join", -h prints shortHelp. Otherwise it calls printCommandHelp.
+// commandGroups. For "run", "join" and "setup", -h prints shortHelp. Otherwise it calls printCommandHelp.
 func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	if command := ctx.Selected(); command != nil {
 		if text, ok := shortHelp[command.Path()]; ok && slices.Contains(ctx.Args, "-h") && !slices.Contains(ctx.Args, "--help") {

@@ -65,7 +65,7 @@ func TestNodeHelpStartsWithEssentialFlags(t *testing.T) {
 func TestShortHelpFitsOneScreen(t *testing.T) {
 	t.Parallel()
 	entry := regexp.MustCompile(`(?m)^(  \S+)  .*?(?:\(default: (.*)\))?$`)
-	for _, args := range []string{"", "run -h", "join -h"} {
+	for _, args := range []string{"", "run -h", "join -h", "setup -h"} {
 		got := call(t, nil, nil, strings.Fields(args)...)
 		text := got.out + got.err
 		if strings.Count(text, "\n") > 23 || regexp.MustCompile(`.{81}`).MatchString(text) || !strings.Contains(text, `--help" for`) {

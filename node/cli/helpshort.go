@@ -6,7 +6,7 @@ const introduction = `Usage: lsnode <command> [flags]
 SQLite replication with automatic failover, read replicas and continuous backup.
 
 Example:
-  lsnode run --db /srv/app/app.db
+  lsnode run --db app=/srv/app/app.db
 
 Common commands:
   demo         Watch replication, failover and restore on this machine
@@ -29,7 +29,7 @@ Run a node. With an empty data directory it starts a new single-node cluster;
 otherwise it resumes. Add more nodes with "lsnode join".
 
 Example:
-  lsnode run --db /srv/app/app.db
+  lsnode run --db app=/srv/app/app.db
 
 Essential flags:
 ` + essentialNodeFlags + `
@@ -40,7 +40,7 @@ Run "lsnode run --help" for all flags and more examples.
 Run a node that joins an existing cluster.
 
 Example:
-  lsnode join --peers HOST1 --token-file cluster.token --db /srv/app/app.db
+  lsnode join --peers HOST1 --token-file cluster.token --db app=/srv/app/app.db
 
 Essential flags:
   --peers=HOST[:PORT]  The --listen address of any member
@@ -48,6 +48,27 @@ Essential flags:
   --nonvoter           Run as a read replica, which never becomes primary
 ` + essentialNodeFlags + `
 Run "lsnode join --help" for all flags and more examples.
+`,
+	"setup": `Usage: lsnode setup [flags]
+
+Configure and start this host's systemd service. Other settings are kept.
+
+Example:
+  lsnode setup --user app --db app=/srv/app/app.db --archive s3://bucket/app
+
+Essential flags:
+  --user=USER          Run the node as this user, the application's
+  --db=[NAME=]PATH     SQLite file to replicate; repeatable
+  --archive=URL        Back up to s3://BUCKET/PREFIX, file:///DIR, Azure or SFTP
+  --env=FILE           Add environment variables, such as archive credentials
+  --peers=HOST[:PORT]  Join the cluster of this member
+  --token-file=FILE    A copy of cluster.token, to join or recover a cluster
+  --exec=COMMAND       Run the application
+  --port=[PORT=]APP    Proxy port 80, or PORT, to the application's port APP
+  --check              Check the settings, and change nothing
+  --await              Only wait until the service is ready
+
+Run "lsnode setup --help" for all flags and more examples.
 `,
 }
 
