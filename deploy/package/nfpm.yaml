@@ -33,6 +33,7 @@ contents:
   - {src: "${STAGE}/LICENSES", dst: /usr/share/doc/lsnode/LICENSES, expand: true, file_info: {mode: 0644}}
   # Messages cite the manual's pages as docs/PAGE.md.
   - {src: "${STAGE}/docs/", dst: /usr/share/doc/lsnode/docs, expand: true, file_info: {mode: 0644}}
+  - {src: "${STAGE}/deploy/", dst: /usr/share/doc/lsnode/deploy, expand: true, file_info: {mode: 0644}}
   - {src: "${STAGE}/*.md", dst: /usr/share/doc/lsnode/, expand: true, file_info: {mode: 0644}}
 scripts:
   postinstall: ${SCRIPTS}/postinstall.sh

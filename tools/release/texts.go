@@ -38,7 +38,7 @@ func (r *release) texts(program string) (string, error) {
 			return "", err
 		}
 	}
-	if err := os.CopyFS(filepath.Join(dir, "docs"), os.DirFS(filepath.Join(r.root, "docs"))); err != nil {
+	if err := r.copyManual(dir); err != nil {
 		return "", fmt.Errorf("copy the manual: %w", err)
 	}
 	licences, err := r.licences()
@@ -46,6 +46,19 @@ func (r *release) texts(program string) (string, error) {
 		return "", err
 	}
 	return dir, os.WriteFile(filepath.Join(dir, "LICENSES"), licences, 0o644)
+}
+
+// copyManual copies the manual's pages, and the deployment files to which they link, into dir.
+func (r *release) copyManual(dir string) error {
+	if err := os.Mkdir(filepath.Join(dir, "deploy"), 0o755); err != nil {
+		return err
+	}
+	for _, name := range []string{"alerts.yml", "grafana.json", "compose.yml", "kubernetes.yaml", "lsnode.service"} {
+		if err := copyFile(filepath.Join(r.root, "deploy", name), filepath.Join(dir, "deploy", name)); err != nil {
+			return err
+		}
+	}
+	return os.CopyFS(filepath.Join(dir, "docs"), os.DirFS(filepath.Join(r.root, "docs")))
 }
 
 // licences returns the license texts of Go and of the third-party modules that lsnode links. Most of these
