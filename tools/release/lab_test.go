@@ -22,9 +22,13 @@ var (
 // The packages that a host can install.
 const (
 	oldestPackage   = "7c9b20a9"
-	previousPackage = "0986a4ac"
+	bindingPackage  = "0986a4ac" // its setup bind-mounts the databases' directories
+	previousPackage = "62665907"
 	currentPackage  = "current"
 )
+
+// earlierVersions holds the version number of each earlier commit's package.
+var earlierVersions = map[string]string{oldestPackage: "v0.1.0", bindingPackage: "v0.2.0", previousPackage: "v0.3.0"}
 
 // The addresses are those of the manual's examples. Host N has 10.0.0.N.
 const (
@@ -34,8 +38,8 @@ const (
 
 // labFiles are the files that all labs share.
 type labFiles struct {
-	debian    string            // the hosts' root file system
-	packages  map[string]string // the directory of each package
+	debian    string // the hosts' root file system
+	current   string // the directory of the current package
 	s3Server  string
 	installed string // a disk image with the current package, which saves each host the installation
 }
@@ -56,15 +60,11 @@ func prepareLabs(t *testing.T) labFiles {
 	files := labFiles{
 		debian:   debian(t, "systemd-sysv,dbus,sqlite3,python3,curl,iproute2", "polkitd", "haproxy", "rpm", "iputils-arping"),
 		s3Server: strings.TrimSpace(s3Server),
-		packages: map[string]string{
-			oldestPackage:   packagedCommit(t, oldestPackage, "v0.1.0"),
-			previousPackage: packagedCommit(t, previousPackage, "v0.2.0"),
-		},
 	}
 	if *testedCommit != "" {
-		files.packages[currentPackage] = packagedCommit(t, *testedCommit, "v1.0.0")
+		files.current = packagedCommit(t, *testedCommit, "v1.0.0")
 	} else {
-		files.packages[currentPackage] = packaged(t, "v1.0.0")
+		files.current = packaged(t, "v1.0.0")
 	}
 	h := newLab(t, files).newHost(1, t.TempDir())
 	h.install(currentPackage)
@@ -212,10 +212,8 @@ func (h *host) boot() {
 	cmd := exec.Command("setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "sh", filepath.Join(scripts, "boot.sh"),
 		h.dir, h.namespace, "--network-namespace-path=/run/netns/"+h.namespace, "--capability=CAP_NET_ADMIN",
 		"--bind="+filepath.Join(h.dir, "volume")+":/media/volume", "--bind-ro="+scripts+":/opt/test",
+		"--bind-ro="+h.lab.current+":/opt/current", "--bind-ro="+cacheDir()+":/opt/cache",
 		"--tmpfs=/usr/lib/systemd/system-generators") // they would only slow down each reload
-	for name, dir := range h.lab.packages {
-		cmd.Args = append(cmd.Args, "--bind-ro="+dir+":/opt/"+name)
-	}
 	console, err := os.Create(filepath.Join(h.dir, "console"))
 	must(t, err)
 	defer console.Close()
@@ -292,5 +290,13 @@ func (h *host) write(path, text string) {
 // install installs, upgrades or downgrades the Debian package.
 func (h *host) install(name string) {
 	h.lab.t.Helper()
-	h.do("dpkg -i /opt/" + name + "/*.deb >/dev/null")
+	h.do("dpkg -i " + h.packageDir(name) + "/*.deb >/dev/null")
+}
+
+// packageDir returns the host's directory of a package. An earlier package is built when a test first needs it.
+func (h *host) packageDir(name string) string {
+	if name == currentPackage {
+		return "/opt/current"
+	}
+	return "/opt/cache/" + filepath.Base(packagedCommit(h.lab.t, name, earlierVersions[name]))
 }

@@ -61,7 +61,7 @@ func (o *operator) coin() bool { return o.random.IntN(2) == 0 }
 
 // setup returns the part of the setup command that all hosts share.
 func (o *operator) setup() string {
-	return "lsnode setup --user app --db /srv/app/app.db --env credentials" + o.flags
+	return "lsnode setup --user app --db app=/srv/app/app.db --env credentials" + o.flags
 }
 
 func (o *operator) setupWithArchive(prefix string) string {
@@ -105,7 +105,7 @@ func (o *operator) addHost() {
 // joinAsRoot makes a host without the service the primary for a while.
 func (o *operator) joinAsRoot() {
 	h := o.provision(currentPackage)
-	h.runAsRoot("lsnode join --db /srv/app/app.db" + o.peers(h) + o.flags)
+	h.runAsRoot("lsnode join --db app=/srv/app/app.db" + o.peers(h) + o.flags)
 	h.do("systemctl start site")
 	o.promote(h)
 	o.expectWorking()

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -15,7 +16,8 @@ import (
 const (
 	// binaryVariable is the environment variable that holds the path of an existing lsnode binary. If it is
 	// set, the tests that need packages use that binary instead of building one. "{version}" in the path is
-	// replaced by v1.0.0 or v1.0.1, for the tests that check which version runs.
+	// replaced by v1.0.0 or v1.0.1, for the tests that check which version runs. It is also replaced by an earlier
+	// commit, such as previousPackage, whose binary is built only if that file is missing.
 	binaryVariable = "LSNODE_TEST_BINARY"
 	// cacheVariable is the environment variable that names a directory to reuse between test runs. The
 	// directory holds the Debian root file systems for the tests, and the packages last built from the binary
@@ -54,10 +56,15 @@ func packageBinary(t *testing.T, r *release, binary string) {
 	must(t, copyFile(filepath.Join(stage, "hosts.sh"), filepath.Join(r.dir, "hosts.sh")))
 }
 
+// packaging keeps parallel tests from building the packages of one commit twice.
+var packaging sync.Mutex
+
 // packagedCommit returns a directory with the packages of an earlier commit, which have that commit's binary, unit
 // and scripts.
 func packagedCommit(t *testing.T, commit, version string) string {
 	t.Helper()
+	packaging.Lock()
+	defer packaging.Unlock()
 	r := &release{version: version, root: t.TempDir(), dir: filepath.Join(cacheDir(), version+"-"+commit), time: time.Now()}
 	if _, err := os.Stat(filepath.Join(r.dir, "hosts.sh")); err == nil {
 		return r.dir
@@ -65,7 +72,10 @@ func packagedCommit(t *testing.T, commit, version string) string {
 	source, binary := filepath.Join(r.root, "source.tar"), filepath.Join(r.root, "lsnode")
 	command(t, "git", "-C", filepath.Join("..", ".."), "-c", "safe.directory=*", "archive", "-o", source, commit)
 	command(t, "tar", "-C", r.root, "-xf", source)
-	command(t, "go", "build", "-C", r.root, "-o", binary, "./cmd/lsnode")
+	pattern := os.Getenv(binaryVariable)
+	if !strings.Contains(pattern, "{version}") || copyFile(strings.ReplaceAll(pattern, "{version}", commit), binary) != nil {
+		command(t, "go", "build", "-C", r.root, "-o", binary, "./cmd/lsnode")
+	}
 	packageBinary(t, r, binary)
 	return r.dir
 }

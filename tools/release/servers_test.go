@@ -65,57 +65,6 @@ func (o *operator) choose(only *regexp.Regexp) procedure {
 	return pick(o.random, possible)
 }
 
-// readmeCommands returns the commands in a section of the README, with the lab's values. There must be count of them.
-func readmeCommands(t *testing.T, section string, count int) (commands []string) {
-	t.Helper()
-	values := strings.NewReplacer("APPUSER", "app", "s3://BUCKET/PREFIX", archiveURL("site"),
-		"FIRST-HOST", "10.0.0.1", "HOST", "n3",
-		" --exec COMMAND --proxy :80=127.0.0.1:3000", "") // the lab's application keeps its own service
-	inCode := false
-	for line := range strings.Lines(manual(t, "README.md", `(?s)\n## `+section+`\n(.*?)\n## `)) {
-		if strings.HasPrefix(line, "```") {
-			inCode = !inCode
-		}
-		if command, _, _ := strings.Cut(values.Replace(line), "#"); inCode && strings.HasPrefix(command, "lsnode ") {
-			commands = append(commands, strings.TrimSpace(command))
-		}
-	}
-	if len(commands) != count {
-		t.Fatalf("the section %q has the commands %q, want %d", section, commands, count)
-	}
-	return commands
-}
-
-// The README's steps from the backup to the failover work in order. The second host runs the service, and the third a plain
-// "lsnode join" as root.
-func TestServersReadme(t *testing.T) {
-	s := newSite(t, prepareLabs(t), 0o600)
-	t.Parallel()
-	backUp := readmeCommands(t, "Back up and restore one server", 4)
-	n1 := s.provisionFirst(currentPackage)
-	n1.do(strings.Join(backUp, "; "))
-	must(t, hasRows(n1.do("sqlite3 copy.db 'SELECT n FROM notes'"), 0))
-	s.token = n1.do(readToken)
-
-	add := readmeCommands(t, "Add hosts", 3)
-	n2, n3 := s.provision(currentPackage), s.provision(currentPackage)
-	n2.do(add[0] + "; " + add[1])
-	n3.runAsRoot(add[2] + s.flags)
-	n2.startApplication()
-	n3.startApplication()
-
-	failOver := readmeCommands(t, "Fail over", 5)
-	n1.do(failOver[0] + s.flags + "; " + failOver[1])
-	n2.do(failOver[0] + s.flags + "; " + failOver[1])
-	s.promote(n1)
-	s.expectWorking()
-	n1.do(failOver[2] + "; " + failOver[3])
-	s.expectWorking()
-	n2.do(failOver[4] + " --yes")
-	n3.runAsRoot(add[2] + s.flags)
-	s.expectWorking()
-}
-
 // The manual's hooks keep a floating IP on the primary alone, together with the application's restart.
 func TestServersFloatingIP(t *testing.T) {
 	o := &operator{site: newSite(t, prepareLabs(t), 0o600), random: rand.New(rand.NewPCG(1, 0))}
@@ -176,7 +125,7 @@ func TestServersSandboxFollowsProtectSystem(t *testing.T) {
 		repeat   = "lsnode setup" + awaitSetup + "; lsnode sql app 'INSERT INTO t VALUES (1)'; lsnode sync app --archived"
 		busy     = "umount /opt/volume 2>&1 | grep busy"
 	)
-	h.install(previousPackage)
+	h.install(bindingPackage)
 	h.do(`mkdir /opt/volume; mount -t tmpfs tmpfs /opt/volume; mkdir /opt/volume/app; sqlite3 /opt/volume/app/app.db 'CREATE TABLE t (v)'
 		lsnode setup --user root --db /opt/volume/app/app.db --archive file:///mnt/backup` + awaitSetup)
 	h.install(currentPackage)

@@ -45,6 +45,7 @@ type site struct {
 	primary   *host   // as of the last check
 	token     string  // the operator's copy
 	flags     string  // the recipes' flags, which every node needs
+	entrance  string  // the address to which users send requests
 	volumes   bool    // whether hosts keep the database on a separate volume
 	mode      fs.FileMode
 	confirmed int // the rows from 0 to this one are written and archived
@@ -52,9 +53,9 @@ type site struct {
 
 // newSite starts the S3 server and HAProxy. The database's files may have at most the permissions in mode.
 func newSite(t *testing.T, files labFiles, mode fs.FileMode) *site {
-	s := &site{lab: newLab(t, files), mode: mode}
+	s := &site{lab: newLab(t, files), entrance: labAddress, mode: mode}
 	s.flags = " " + manual(t, "docs/load-balancers.md", "`(--http \\S+)`") +
-		" " + manual(t, "docs/applications.md", `lsnode setup (--on-promote .*)`)
+		" " + manual(t, "docs/applications.md", `lsnode setup (--on-promote '.*')`)
 
 	store := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(store, "archive"), 0o755))
@@ -110,7 +111,7 @@ func (h *host) startApplication() {
 
 // runAsRoot runs a node as from a root shell with the credentials exported, and waits until it is ready.
 func (h *host) runAsRoot(command string) {
-	h.do("systemd-run --quiet --same-dir -p EnvironmentFile=/root/credentials -p KillMode=process " + command)
+	h.do("systemd-run --unit run-lsnode --quiet --same-dir -p EnvironmentFile=/root/credentials -p KillMode=process " + command)
 	h.await("lsnode health")
 }
 
@@ -184,9 +185,9 @@ func (s *site) checkPrimary() error {
 	return nil
 }
 
-// checkWrite writes a row through HAProxy, and waits until it is archived.
+// checkWrite writes a row as a user would, and waits until it is archived.
 func (s *site) checkWrite() error {
-	if _, err := s.try(fmt.Sprintf("%s-X POST %s/%d", curl, labAddress, s.confirmed+1)); err != nil {
+	if _, err := s.try(fmt.Sprintf("%s-X POST %s/%d", curl, s.entrance, s.confirmed+1)); err != nil {
 		return fmt.Errorf("the application cannot write: %w", err)
 	}
 	// A failover between the write and the sync may lose the row, so it counts only if it still exists afterwards.

@@ -57,8 +57,9 @@ func buildS3Server(t *testing.T) {
 
 // The tutorial's commands produce the documented output on three fresh hosts with a real S3 server. The
 // tutorial deploys two application updates, one with a failing migration. The test runs both under load and
-// checks that no request fails and no failover occurs. Between the steps, it checks the job worker and changes the
-// environment (testdata/application.sh). It ends with testdata/recovery.sh.
+// checks that no request fails and no failover occurs. Between the steps, it only waits as the tutorial says, and checks
+// writes and the job worker (testdata/application.sh). Checks that restart anything could repair a step's damage, so they
+// come last, after testdata/recovery.sh.
 func TestTutorial(t *testing.T) {
 	long(t)
 	steps := tutorial(t, strings.NewReplacer(
@@ -86,10 +87,9 @@ func TestTutorial(t *testing.T) {
 			deploys++
 			before, after = "start_load\n", fmt.Sprintf("stop_load notes\njobs_run deploy%d\n", deploys)
 		case strings.Contains(s.commands, "reboot"):
-			before = "change_environment\n"
-			after = "until_true ssh $PRIMARY lsnode health\n" +
+			after = "until_true " + manual(t, "docs/tutorial.md", "repeat `(.*?)` until") + "\n" +
 				`[ "root@$(primary)" != "$PRIMARY" ] || fail "the reboot caused no failover"` + "\n" +
-				"until_true worker_is_on_primary\nwarns_of_sandbox ${PRIMARY#root@}\n"
+				"until_true worker_is_on_primary\n"
 		case strings.Contains(s.commands, "--archive"):
 			after = "archived=$SECONDS\n"
 		case strings.Contains(s.commands, "-X DELETE"):
@@ -106,6 +106,7 @@ func TestTutorial(t *testing.T) {
 		t.Fatal(err)
 	}
 	script.Write(recovery)
+	script.WriteString("change_environment\nwarns_of_sandbox $HOST2\n")
 	path := filepath.Join(t.TempDir(), "script")
 	if err := os.WriteFile(path, []byte(script.String()), 0o600); err != nil {
 		t.Fatal(err)
@@ -118,6 +119,10 @@ func TestTutorial(t *testing.T) {
 	}
 	for i, s := range steps {
 		rest := printed[i+1]
+		// The expected note would also appear if the deletion had failed.
+		if strings.Contains(s.commands, "-X DELETE") && strings.Count(rest, "<form") != 2 {
+			t.Errorf("the application did not confirm the deletion:\n%s", rest)
+		}
 		for line := range strings.Lines(s.prints) {
 			want := regexp.MustCompile(hostIn.ReplaceAllString(regexp.QuoteMeta(strings.TrimSpace(line)), `[0-9.]+`))
 			at := want.FindStringIndex(rest)

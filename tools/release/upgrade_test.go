@@ -16,17 +16,18 @@ func TestPackageKeepsSettings(t *testing.T) {
 			t.Run(manager.format+"/"+first, func(t *testing.T) {
 				t.Parallel()
 				h := newLab(t, files).newHost(1, t.TempDir())
-				install := func(name string) { h.do(manager.install + " /opt/" + name + "/*." + manager.format) }
+				install := func(name string) { h.do(manager.install + " " + h.packageDir(name) + "/*." + manager.format) }
 				const (
 					process = "systemctl show -P InvocationID lsnode"
 					works   = `cmp settings /etc/lsnode/lsnode.yml; lsnode setup --await
+						stat -c %G:%a /etc/lsnode/lsnode.yml | grep -x app:640
 						lsnode sql app 'INSERT INTO notes DEFAULT VALUES'; lsnode sync app --archived`
 				)
 				h.do("sh /opt/test/provision.sh false; " + createDatabase)
 				install(first)
 				h.do(`lsnode config check /etc/lsnode/lsnode.yml
-					lsnode setup --user app --db /srv/app/app.db --archive file:///mnt/backup; lsnode setup --await
-					cp /etc/lsnode/lsnode.yml settings`)
+					lsnode setup --user app --db app=/srv/app/app.db --archive file:///mnt/backup; lsnode setup --await
+					cp /etc/lsnode/lsnode.yml settings; chgrp app /etc/lsnode/lsnode.yml; chmod 640 /etc/lsnode/lsnode.yml`)
 				for _, next := range []string{currentPackage, previousPackage, currentPackage} {
 					before := h.do(process)
 					install(next)
@@ -35,7 +36,7 @@ func TestPackageKeepsSettings(t *testing.T) {
 					}
 					h.do(works)
 				}
-				h.do("cd /usr/share/doc/lsnode; runuser -u app -- wc README.md docs/archive.md docs/reference/messages.md")
+				h.do("cd /usr/share/doc/lsnode; runuser -u app -- wc README.md docs/archive.md docs/reference/messages.md deploy/alerts.yml")
 				h.do(manager.remove + " lsnode")
 				install(currentPackage)
 				h.do("systemctl enable --now lsnode; " + works)

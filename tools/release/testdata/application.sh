@@ -1,4 +1,4 @@
-# Checks of the tutorial's job worker and environment, which TestTutorial runs between the tutorial's steps.
+# Checks of the tutorial's job worker and environment, which TestTutorial runs between and after the tutorial's steps.
 
 # jobs_run NOTE writes a note, and checks that the only job worker runs on the primary and processes it.
 jobs_run() {
