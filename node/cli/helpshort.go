@@ -63,7 +63,7 @@ Essential flags:
   --env=FILE           Add environment variables, such as archive credentials
   --peers=HOST[:PORT]  Join the cluster of this member
   --token-file=FILE    A copy of cluster.token, to join or recover a cluster
-  --exec=COMMAND       Run the application
+  --exec=CMD           Run the application
   --port=[PORT=]APP    Proxy port 80, or PORT, to the application's port APP
   --check              Check the settings, and change nothing
   --await              Only wait until the service is ready
