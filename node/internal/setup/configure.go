@@ -85,7 +85,7 @@ func (s *Service) carryOut(ctx context.Context, r Request, plan servicePlan) err
 			"stop the application, and start it after \"lsnode setup --await\"\n")
 	}
 	s.reportRetention(ctx, plan)
-	s.reportOverruled(plan)
+	s.reportOverruled(plan, r.NodeOnly)
 	summary := "checks passed"
 	if r.Check {
 		if err = checkPeers(ctx, plan.config.Advertise, r.Peers); err == nil {

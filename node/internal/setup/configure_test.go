@@ -145,3 +145,14 @@ func TestSetupNamesTheDirectivesThatItOverrules(t *testing.T) {
 		})
 	}
 }
+
+func TestHostsScriptGetsOnlyNewWarnings(t *testing.T) {
+	h := newTestHost(t)
+	h.write(serviceDropIns+"/override.conf", "[Service]\nProtectHome=no\n", 0o644)
+	if out := h.configure(Request{User: h.user, NodeOnly: true}); !strings.Contains(out, "overrules") {
+		t.Errorf("the first run prints %q, want a warning", out)
+	}
+	if out := h.configure(Request{NodeOnly: true}); out != "unchanged\n" {
+		t.Errorf("the second run prints %q, want only its summary", out)
+	}
+}

@@ -30,8 +30,9 @@ func (s *Service) configFileFor(account systemd.User) systemd.File {
 }
 
 // reportOverruled warns of the operator's choices that a plan overrules: the access to the configuration file, and the
-// settings in other drop-ins.
-func (s *Service) reportOverruled(p servicePlan) {
+// settings in other drop-ins. With onlyChanges, it skips setup's unchanged drop-ins, because deploy/hosts.sh takes any
+// output but "unchanged" for a restart.
+func (s *Service) reportOverruled(p servicePlan, onlyChanges bool) {
 	if p.configFile.OpensToGroup(s.installedConfig()) {
 		s.cli.Messagef("warning: the service must read %s, so setup gives that file the group %s and mode %04o\n",
 			ConfigFile, p.account.Group, p.configFile.Mode)
@@ -39,7 +40,8 @@ func (s *Service) reportOverruled(p servicePlan) {
 	dir := s.path(serviceDropIns)
 	dropIns := systemd.ReadDropIns(dir)
 	for _, f := range p.otherFiles {
-		if filepath.Dir(f.Path) != dir {
+		known := onlyChanges && !f.Differs()
+		if filepath.Dir(f.Path) != dir || known {
 			continue
 		}
 		for _, c := range dropIns.OverruledBy(filepath.Base(f.Path), f.Text) {
