@@ -127,7 +127,7 @@ func TestReleasedDataIsOpened(t *testing.T) {
 // The commits of later released versions.
 const (
 	releaseWithoutDeltas = "35e7803"
-	latestRelease        = "0986a4ac"
+	latestRelease        = "62665907"
 )
 
 // fromCommit builds a released version and the current source tree. It returns the paths of the two binaries, under
