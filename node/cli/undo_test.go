@@ -142,3 +142,17 @@ func TestPrintedUndoCommandAcceptsANameWithAHyphen(t *testing.T) {
 		t.Errorf("command = %q, want %q", got, want)
 	}
 }
+
+// Without its manifest, an epoch's directory has the layout of a Litestream replica.
+func TestUndoAdvisesSQLite3ForALitestreamArchive(t *testing.T) {
+	t.Parallel()
+	replica := t.TempDir()
+	segments := filepath.Join(strings.TrimPrefix(mistakenArchive(t), "file://"), "app", "0000000000000001", "ltx")
+	if err := os.Rename(segments, filepath.Join(replica, "ltx")); err != nil {
+		t.Fatal(err)
+	}
+	got := call(t, nil, nil, "undo", "file://"+replica, "--txid", "3", "--table", "orders")
+	if got.code != 0 || !strings.Contains(got.err, "apply it with:\n  sqlite3 ") {
+		t.Errorf("exit status = %d, want 0 and an sqlite3 command: %s", got.code, got.err)
+	}
+}
