@@ -17,6 +17,10 @@ func (j *job) inspect() {
 	}
 	for _, t := range j.touched() {
 		j.inspectTable(t)
+		// Litestream updates its own table as it syncs, which would make every mistaken update look unrelated.
+		if t.named("_litestream_seq") && !t.named(j.Tables...) {
+			t.touched = false
+		}
 	}
 	for _, t := range j.tables {
 		if t.present() {

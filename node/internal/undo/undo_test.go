@@ -157,6 +157,8 @@ func TestUndo(t *testing.T) {
 			later: "REPLACE INTO p VALUES(2, 1) | UPDATE p SET n = 5 | DELETE FROM p WHERE id = 2"},
 		"nulled key of a replaced parent": {mistake: delete2 + " | INSERT INTO orders VALUES(2, 'n', 0, '')", o: inserts},
 
+		"Litestream's counter": {setup: "CREATE TABLE _litestream_seq(id INTEGER PRIMARY KEY, seq); INSERT INTO _litestream_seq VALUES(1, 1)",
+			mistake: "UPDATE orders SET price = 0; UPDATE _litestream_seq SET seq = 2", o: updates, remains: "UPDATE _litestream_seq SET seq = 2"},
 		"one column": {mistake: "UPDATE orders SET price = 0, note = ''; UPDATE sessions SET data = 0", o: prices,
 			remains: "UPDATE orders SET note = ''; UPDATE sessions SET data = 0", says: "orders: leaves 3 updated rows"},
 		"one column and a nulled key": {mistake: "UPDATE orders SET price = 0, note = ''; UPDATE tickets SET order_id = 3 | " + delete3, o: prices,
