@@ -22,6 +22,9 @@ INSERT INTO sessions VALUES('s', 1), ('t', 2);
 INSERT INTO log VALUES('x'), ('y'), ('z');`
 
 const (
+	manualSearch = "CREATE VIRTUAL TABLE f USING fts4(note, content='orders');" + rebuild
+	rebuild      = "INSERT INTO f(f) VALUES('rebuild')"
+
 	search = `CREATE VIRTUAL TABLE search USING fts4(note); INSERT INTO search(rowid, note) SELECT id, note FROM orders;
 		CREATE TRIGGER search_add AFTER INSERT ON orders BEGIN INSERT INTO search(rowid, note) VALUES(new.id, new.note); END;
 		CREATE TRIGGER search_remove AFTER DELETE ON orders BEGIN DELETE FROM search WHERE rowid = old.id; END;`
@@ -184,8 +187,12 @@ func TestUndo(t *testing.T) {
 
 		"trigger that only deletes": {setup: search + "DROP TRIGGER search_add", mistake: delete2, o: orders, fails: true, says: `"search" are not undone`},
 		"trigger that only inserts": {setup: search + "DROP TRIGGER search_remove", mistake: insert4, o: inserts, fails: true, says: `"search" are not undone`},
-		"index without triggers": {setup: "CREATE VIRTUAL TABLE f USING fts4(note, content='orders'); INSERT INTO f(f) VALUES('rebuild')",
+		"index without triggers": {setup: manualSearch,
 			mistake: "DELETE FROM f WHERE docid = 2;" + delete2, o: orders, fails: true, says: `"f" are not undone`},
+		"update of an indexed column": {setup: manualSearch, mistake: "UPDATE orders SET note = 'junk';" + rebuild,
+			o: Options{Tables: orders.Tables, Updates: true}, fails: true, says: `"f" are not undone`},
+		"update of an unindexed column": {setup: manualSearch, mistake: "UPDATE orders SET price = 0;" + insert4 + ";" + rebuild,
+			o: Options{Tables: orders.Tables, Updates: true}, remains: insert4},
 		"index of another table": {setup: search + "DROP TRIGGER search_add", mistake: delete2 + "; DELETE FROM log",
 			o: Options{Tables: []string{"log"}}, remains: delete2},
 		"trigger that amends other rows": {setup: search + "CREATE TRIGGER amend AFTER UPDATE ON log BEGIN UPDATE search SET note = new.line; END",

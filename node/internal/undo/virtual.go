@@ -108,5 +108,7 @@ func (j *job) leavesOutdated(v virtualTable, t *table) bool {
 	}
 	lacksRestoredRows := j.reverses(t, deleted) && !triggerReverses(deleted)
 	keepsRemovedRows := j.reverses(t, inserted) && !triggerReverses(inserted)
-	return lacksRestoredRows || keepsRemovedRows
+	indexed := slices.DeleteFunc(t.writable(), func(c *column) bool { return !mentions(v.sql, c.name) })
+	keepsMistakenValues := !triggerReverses(updated) && j.has(t, all(was(updated), reversed(), changed(indexed...)))
+	return lacksRestoredRows || keepsRemovedRows || keepsMistakenValues
 }
