@@ -58,6 +58,24 @@ func TestPrintedCommandCompletesTheUndo(t *testing.T) {
 	}
 }
 
+func TestWiderRangeRecognizesARestoredParentThatHasChanged(t *testing.T) {
+	const schema = `CREATE TABLE users(id INTEGER PRIMARY KEY AUTOINCREMENT, logins); INSERT INTO users VALUES(1, 0);
+		CREATE TABLE posts(id INTEGER PRIMARY KEY, author REFERENCES users); INSERT INTO posts VALUES(1, 1)`
+	const login = "UPDATE users SET logins = 1"
+	h := newHistory(t, schema)
+	script, err := h.undo(h.mistake("DELETE FROM posts | DELETE FROM users", single))
+	wider := h.advised(script, err)
+	h.apply(script)
+	h.commit("SELECT 1 | " + login)
+	h.undoCompletely(wider)
+	h.checkEquals(schema, login)
+
+	h.commit("DELETE FROM posts; DELETE FROM users | INSERT INTO users VALUES(1, 7)")
+	if script, _ := h.undo(wider); !strings.Contains(script, whyKeyTaken) {
+		t.Errorf("another row with the parent's ID is no conflict:\n%s", script)
+	}
+}
+
 // dropRaw deletes the raw segments from the given transaction on, as retention does.
 func (h *history) dropRaw(first walstream.TXID) {
 	testenv.Must(h.t, h.Flush())

@@ -210,7 +210,7 @@ func (b lookBack) reportMissing() {
 	}
 	b.result.startedEarlier = true
 	b.result.warn("Rows that belonged to the restored rows were deleted or detached shortly before, and are not back: %s.\n"+
-		"This command includes them, but may restore other rows too:\n  %s\n"+
+		"Run this command before you apply any SQL. It includes them, but may restore other rows too:\n  %s\n"+
 		"The check covers one minute or one compacted restore point; lsnode changes --summary shows if the deletion took longer.\n"+
 		"An explicit range, including --txid %[3]d-%[3]d, skips this check.", strings.Join(counts, ", "), wider.command(), b.Last)
 }

@@ -42,7 +42,7 @@ const (
 
 func (j *job) mergeDeletes(t *table) {
 	scriptFreesKey := t.shares(t.key(), before, all(was(inserted), is(picked)))
-	isBack := all(not(scriptFreesKey), t.rowIsAsRecorded(t.restorable()))
+	isBack := all(not(scriptFreesKey), anyOf(t.rowIsAsRecorded(t.restorable()), j.cameBackAndStayed(t)))
 	keyTaken := all(not(scriptFreesKey), t.keyInUse())
 
 	j.alreadyReversed(t, all(was(deleted), isBack))
@@ -54,6 +54,17 @@ func (j *job) mergeDeletes(t *table) {
 	if t.keepsRowids {
 		j.renumber(t, t.repeatedLater([]*column{t.rowid}))
 	}
+}
+
+// cameBackAndStayed holds if a deleted row was inserted again, as by an earlier undo, and has at most been updated since.
+// Such inserts are recorded only for the IDs that SQLite does not reuse.
+func (j *job) cameBackAndStayed(t *table) condition {
+	if !j.has(t, was(insertedLater)) {
+		return never
+	}
+	cameBack := t.shares(t.restorable(), asLiteral(before), was(insertedLater))
+	keyDeletedLater := t.shares(t.key(), before, was(deletedLater))
+	return all(cameBack, not(keyDeletedLater), t.keyInUse())
 }
 
 // mergeUniqueRows handles the deleted rows of a table without a primary key that a unique index identifies, as in a
