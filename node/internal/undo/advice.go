@@ -85,6 +85,25 @@ func (j *job) adviseColumns() {
 	}
 }
 
+// adviseOnLastValues names the columns in which restored rows keep an update of the range. No count shows those
+// updates, and a parent's counter would silently disagree with its restored children.
+func (j *job) adviseOnLastValues(t *table) {
+	updatedThenDeleted := all(was(deleted), is(picked), notNull(after)(t.rowid))
+	if !t.open || !j.chose(t) || !j.has(t, updatedThenDeleted) {
+		return
+	}
+	var names []string
+	for _, c := range t.restorable() {
+		if c != t.rowid && j.has(t, all(updatedThenDeleted, changed(c))) {
+			names = append(names, c.original)
+		}
+	}
+	if len(names) > 0 {
+		j.result.note("Some rows of %s were updated before their deletion, and return with their last values, such as a lowered counter.\n"+
+			"To reverse the range's updates of those columns, in other rows too, also pass%s.", t.quoted(), repeatFlag("--column", names))
+	}
+}
+
 // adviseOnReusedIDs explains the IDs of t that another row has, or may have.
 func (j *job) adviseOnReusedIDs(t *table, account Table) {
 	sync := "run lsnode sync NAME --archived on the primary"

@@ -80,6 +80,7 @@ func (j *job) report() {
 			j.listConflicts(out, t, why)
 		}
 		j.adviseOnReusedIDs(t, account)
+		j.adviseOnLastValues(t)
 		if !t.selected && len(t.recreate) > 0 {
 			r.Notes = append(r.Notes, "Table "+t.quoted()+" stays dropped.")
 		}

@@ -193,6 +193,8 @@ func TestUndo(t *testing.T) {
 			o: Options{Tables: orders.Tables, Updates: true}, fails: true, says: `"f" are not undone`},
 		"update of an unindexed column": {setup: manualSearch, mistake: "UPDATE orders SET price = 0;" + insert4 + ";" + rebuild,
 			o: Options{Tables: orders.Tables, Updates: true}, remains: insert4},
+		"counter lowered before the delete": {mistake: "UPDATE orders SET price = 0 WHERE id = 2 | " + delete2,
+			remains: "UPDATE orders SET price = 0 WHERE id = 2", says: "also pass --column price."},
 		"index of another table": {setup: search + "DROP TRIGGER search_add", mistake: delete2 + "; DELETE FROM log",
 			o: Options{Tables: []string{"log"}}, remains: delete2},
 		"trigger that amends other rows": {setup: search + "CREATE TRIGGER amend AFTER UPDATE ON log BEGIN UPDATE search SET note = new.line; END",
