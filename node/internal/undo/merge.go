@@ -59,7 +59,7 @@ func (j *job) mergeDeletes(t *table) {
 // cameBackAndStayed holds if a deleted row was inserted again, as by an earlier undo, and has at most been updated since.
 // Such inserts are recorded only for the IDs that SQLite does not reuse.
 func (j *job) cameBackAndStayed(t *table) condition {
-	if !j.has(t, was(insertedLater)) {
+	if t.altered || !j.has(t, was(insertedLater)) { // A table that is created again loses its rows without deletes.
 		return never
 	}
 	cameBack := t.shares(t.restorable(), asLiteral(before), was(insertedLater))

@@ -156,6 +156,8 @@ func TestUndo(t *testing.T) {
 		"seeded parent deleted and corrected since": {mistake: "DELETE FROM orders; INSERT INTO orders(code) VALUES('seed')",
 			later: "DELETE FROM orders WHERE code = 'seed' | INSERT OR IGNORE INTO orders VALUES(1, 'a', 10, 'first')",
 			o:     Options{Tables: []string{"orders", "items"}}},
+		"came back, and its table was replaced": {setup: counted + "DELETE FROM c", mistake: "DELETE FROM p WHERE id = 2", fails: true, says: whyKeyTaken,
+			later: "REPLACE INTO p VALUES(2, 1) | DROP TABLE p | CREATE TABLE p(id INTEGER PRIMARY KEY AUTOINCREMENT, n); INSERT INTO p VALUES(2, 9)"},
 		"came back, changed and deleted again": {setup: counted, mistake: "DELETE FROM p WHERE id = 2", fails: true, says: "deleted it again",
 			later: "REPLACE INTO p VALUES(2, 1) | UPDATE p SET n = 5 | DELETE FROM p WHERE id = 2"},
 		"nulled key of a replaced parent": {mistake: delete2 + " | INSERT INTO orders VALUES(2, 'n', 0, '')", o: inserts},
