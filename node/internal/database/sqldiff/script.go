@@ -45,7 +45,7 @@ func (c *comparison) write() (Report, error) {
 		c.out.Comment("WARNING: this script omits some rows, so a transaction that it reapplies may be partial. Review all comments.")
 	}
 	c.out.Comment("If a row changes before you apply this script, it fails and changes nothing; print it again.\n" +
-		"To skip a row, remove its statement.")
+		"To skip a row, remove its statement. If the script deletes a row and inserts it again, remove both statements.")
 	return report, c.writeTransaction()
 }
 
