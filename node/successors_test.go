@@ -155,6 +155,13 @@ var hostDefects = []struct {
 		l.preferred.readOnlyKey.Store(true)
 		l.first.readOnlyKey.Store(true)
 	}},
+	{name: "revoked key during an outage of one destination", want: "n2", inject: func(l *successionLife) {
+		l.revokeKey()
+		for _, h := range l.hosts {
+			h.secondDenied.Store(true)
+		}
+		l.awaitUnable("n2", "n3")
+	}},
 	{name: "no application", want: "n3", except: map[string]string{"failing application": "n2", "archive failover": "n2"},
 		inject: func(l *successionLife) { l.reconfigure(l.preferred, withoutApplication) }},
 	{name: "dead application", want: "n3", except: map[string]string{"failing application": "n2", "archive failover": "n2"},
@@ -170,7 +177,7 @@ var hostDefects = []struct {
 func TestSuccessorForEachChangeAndDefect(t *testing.T) {
 	t.Parallel()
 	sample := []string{"stop/revoked key and the only application", "failing application/key revoked with the primary's",
-		"archive failover/one destination denied"}
+		"archive failover/one destination denied", "stop/revoked key during an outage of one destination"}
 	for _, change := range primaryChanges {
 		for _, defect := range hostDefects {
 			name := change.name + "/" + defect.name

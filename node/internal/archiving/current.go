@@ -84,7 +84,7 @@ func (c *Current) updateLocked() {
 		a.policy.Store(old.policy.Load())
 	}
 	c.archives.Store(a)
-	c.settings.UseArchive(wanted, a.WriteError)
+	c.settings.UseArchive(wanted, a.access)
 	c.replaced.Notify()
 	switch {
 	case !wanted.Configures(c.node.Config):

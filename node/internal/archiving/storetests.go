@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -99,9 +100,24 @@ func (a *Archives) WriteError() string {
 	return ""
 }
 
-func (s *destination) writeError() error {
-	if r := s.reading.Load(); r != nil && r.err != nil {
+// access reports whether this node has a [Archives.WriteError], and whether an outage of the store may explain it. A failed
+// reading rules that out, because the primary's uploads were succeeding at the time.
+func (a *Archives) access() (unable, maybeOutage bool) {
+	unable = a.WriteError() != ""
+	ownFault := slices.ContainsFunc(a.destinations, func(dest *destination) bool { return dest.readingError() != nil })
+	return unable, unable && !ownFault
+}
+
+func (s *destination) readingError() error {
+	if r := s.reading.Load(); r != nil {
 		return r.err
+	}
+	return nil
+}
+
+func (s *destination) writeError() error {
+	if err := s.readingError(); err != nil {
+		return err
 	}
 	if err := s.tests.failure.Load(); err != nil {
 		return *err

@@ -43,13 +43,13 @@ type Exchange struct {
 	stored      Declarations
 	storeFailed bool
 
-	mu         sync.Mutex
-	config     config.Config // this node's own settings
-	published  Report        // of config
-	declared   Declarations
-	inUse      Archive
-	writeError func() string
-	own        *Report // see composeLocked
+	mu        sync.Mutex
+	config    config.Config // this node's own settings
+	published Report        // of config
+	declared  Declarations
+	inUse     Archive
+	access    func() (unable, maybeOutage bool)
+	own       *Report // see composeLocked
 	// reports holds, by node ID, what this node has received as the primary of reportsEpoch.
 	reports      map[string]received
 	reportsEpoch uint64
@@ -75,7 +75,7 @@ type received struct {
 
 // New returns the Exchange of a node.
 func New(r *role.Roles) *Exchange {
-	e := &Exchange{roles: r, writeError: func() string { return "" }}
+	e := &Exchange{roles: r, access: func() (bool, bool) { return false, false }}
 	e.load()
 	e.Publish(*r.Config, "", "")
 	return e
@@ -196,7 +196,7 @@ func (e *Exchange) Run(ctx context.Context, checkApplication func(context.Contex
 		e.learn(nil)
 		e.probeApplication(ctx, checkApplication)
 		e.mu.Lock()
-		e.refreshWriteErrorLocked()
+		e.refreshAccessLocked()
 		own, due := e.own, time.Since(e.responseAt) >= reportInterval
 		e.mu.Unlock()
 		p := e.roles.Cluster.State().Primary

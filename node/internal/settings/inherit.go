@@ -111,11 +111,11 @@ func (e *Exchange) ClusterArchives() bool {
 }
 
 // UseArchive records the destinations and recipients with which this node runs, which a primary changes only between
-// terms. The writeError function reports why the node could not continue that archive, or "".
-func (e *Exchange) UseArchive(a Archive, writeError func() string) {
+// terms. The access function provides Report.CannotArchive and Report.MaybeOutage.
+func (e *Exchange) UseArchive(a Archive, access func() (unable, maybeOutage bool)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.inUse, e.writeError = a, writeError
+	e.inUse, e.access = a, access
 	e.composeLocked()
 }
 
@@ -126,7 +126,8 @@ func (e *Exchange) composeLocked() {
 	if c.ArchivePolicy.Retention = cmp.Or(c.ArchivePolicy.Retention, latest.Retention); c.ArchivePolicy.Detail == nil {
 		c.ArchivePolicy.Detail = latest.Detail
 	}
-	r.Digests, r.Declarations, r.CannotArchive = maps.Clone(r.Digests), e.declared, e.writeError() != ""
+	r.Digests, r.Declarations = maps.Clone(r.Digests), e.declared
+	r.CannotArchive, r.MaybeOutage = e.access()
 	r.ApplicationDown = e.applicationDown
 	r.Inherits = mayInherit(e.config) && e.config.Archive == ""
 	r.setArchive(c)

@@ -12,13 +12,33 @@ func (e *Exchange) CannotArchive() []string {
 	yielding, self := e.yieldingMembers(), e.roles.Cluster.Self()
 	var ids []string
 	if e.roles.Session() != nil {
-		successors := slices.DeleteFunc(e.Members(), func(m Member) bool { return m.ID == self || !m.Promotable })
+		successors := slices.DeleteFunc(ignoreOutage(e.Members(), self), func(m Member) bool { return m.ID == self || !m.Promotable })
 		ids = avoided(successors, yielding)
 	}
 	if slices.Contains(yielding, self) {
 		ids = append(ids, self)
 	}
 	return ids
+}
+
+// ignoreOutage returns the members without the failures that an outage explains, if no successor of the primary can
+// archive. Otherwise the outage of one destination would rank every host like one that has no access to any.
+func ignoreOutage(members []Member, primary string) []Member {
+	canArchive := func(m Member) bool {
+		return m.ID != primary && m.Current && m.Report.Archives && !m.Report.CannotArchive
+	}
+	if slices.ContainsFunc(members, canArchive) {
+		return members
+	}
+	members = slices.Clone(members)
+	for i, m := range members {
+		if m.Current && m.Report.MaybeOutage {
+			report := *m.Report
+			report.CannotArchive = false
+			members[i].Report = &report
+		}
+	}
+	return members
 }
 
 // avoided returns the IDs of the successors that a switchover ranks lower: those that yield or fail their write test, and
@@ -57,8 +77,8 @@ func (e *Exchange) yieldingMembers() []string {
 	if !primary && !former {
 		return e.yielding
 	}
-	e.refreshWriteErrorLocked()
-	members := e.membersLocked()
+	e.refreshAccessLocked()
+	members := ignoreOutage(e.membersLocked(), e.roles.Cluster.Self())
 	ids := yielding(members, archives)
 	// A new primary may hand over before the members have reported, so its predecessor's result still counts.
 	for _, m := range members {
@@ -70,9 +90,9 @@ func (e *Exchange) yieldingMembers() []string {
 	return ids
 }
 
-// refreshWriteErrorLocked updates Report.CannotArchive in this node's report.
-func (e *Exchange) refreshWriteErrorLocked() {
-	if e.own.CannotArchive != (e.writeError() != "") {
+// refreshAccessLocked updates Report.CannotArchive and Report.MaybeOutage in this node's report.
+func (e *Exchange) refreshAccessLocked() {
+	if unable, maybeOutage := e.access(); unable != e.own.CannotArchive || maybeOutage != e.own.MaybeOutage {
 		e.composeLocked()
 	}
 }

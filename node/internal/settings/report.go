@@ -48,8 +48,10 @@ type Report struct {
 	// Inherits is true if the node uses the archive of the Declarations.
 	Inherits bool `json:"inherits,omitempty"`
 	// CannotArchive is true if the node could not continue the archive as primary.
-	CannotArchive bool         `json:"cannotArchive,omitempty"`
-	Declarations  Declarations `json:"declarations,omitempty"`
+	CannotArchive bool `json:"cannotArchive,omitempty"`
+	// MaybeOutage qualifies CannotArchive: the node has failed only where a primary was failing too. Older versions omit it.
+	MaybeOutage  bool         `json:"maybeOutage,omitempty"`
+	Declarations Declarations `json:"declarations,omitempty"`
 	// Query means that the sender is not a member, and only requests the Declarations. Any member responds, but of
 	// an older version only the primary.
 	Query bool `json:"query,omitempty"`

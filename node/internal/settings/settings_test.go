@@ -114,7 +114,7 @@ func TestArchiveFailoverIsComparedAmongPromotableHosts(t *testing.T) {
 	const url = "s3://b/pre"
 	inheriting := func(c config.Config) *Report {
 		e := &Exchange{config: c, published: Of(c)}
-		e.UseArchive(Archive{Declaration: Declaration{URLs: []string{url}}}, func() string { return "" })
+		e.UseArchive(Archive{Declaration: Declaration{URLs: []string{url}}}, func() (bool, bool) { return false, false })
 		return e.own
 	}
 	older := inheriting(config.Config{})
