@@ -172,6 +172,9 @@ func TestArchiveFailoverWithoutRestartIsANotice(t *testing.T) {
 			if want := min(len(c.want), 1); len(got) != want {
 				t.Fatalf("notices = %+v, want %d", got, want)
 			}
+			if c.want != "" && strings.Contains(got[0].Remedy, "--on-promote true") {
+				t.Errorf("remedy = %q, which disables the check of a successor's application", got[0].Remedy)
+			}
 			if c.want != "" && !strings.HasPrefix(got[0].Remedy, c.want) {
 				t.Errorf("remedy = %q, want it to start with %q", got[0].Remedy, c.want)
 			}

@@ -22,10 +22,11 @@ func noRestartNotice(st api.Status, c *config.Config) []api.Finding {
 	if c.Exec != "" {
 		remedy = "set --exec-restart promote"
 	}
+	// An empty --on-promote would clear the notice too, but a host with that hook passes even if its application is down.
 	return []api.Finding{{Kind: health.KindApplication, Node: st.Node, Code: health.CodeNoRestart,
 		Message: "--archive-failover can move the primary to " + st.Node +
 			", but nothing restarts the application there, so its open connections would stay read-only",
-		Remedy: remedy + "; if it needs no restart, set --on-promote true"}}
+		Remedy: remedy + "; if it needs no restart, set --on-primary-change true"}}
 }
 
 // recoversAtPromotion reports whether a node's flags may give its application writable connections after a promotion.
