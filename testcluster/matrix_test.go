@@ -243,6 +243,9 @@ func (m *matrixRun) run() {
 		m.tryCommit(m.target, m.insertRow())
 		m.trySync(m.target, 500*time.Millisecond)
 	}
+	if m.limits().fileWins { // A node uploads nothing while it refuses the file, and the recovery uses the archive.
+		m.awaitArchived()
+	}
 	m.interrupt()
 	m.fault.inject(m, m.path(m.target))
 	m.startIfStopped(m.target)
