@@ -27,11 +27,12 @@ type File struct {
 	exactAccess bool // another mode or group on disk counts as a difference
 }
 
-// The permissions to read a file.
+// Permissions of a file.
 const (
-	ownerReads = 0o400
-	groupReads = 0o040
-	othersRead = 0o004
+	ownerReads  = 0o400
+	groupReads  = 0o040
+	othersRead  = 0o004
+	othersWrite = 0o002
 )
 
 // Installed returns a File without text that has the owner, group and mode of the file at path. If there is no such
@@ -53,9 +54,10 @@ func (f File) WithText(text string) File {
 }
 
 // ReadableBy returns f as a file of root that u can read. If f's mode and group do not allow that, the file gets u's
-// group, which may only read it.
+// group, which may only read it. Other users never keep write access, because a setting can run a command as u.
 func (f File) ReadableBy(u User) File {
 	f.Owner = User{gid: f.Owner.gid}
+	f.Mode &^= othersWrite
 	needed := os.FileMode(othersRead)
 	if slices.Contains(u.groups, f.Owner.gid) {
 		needed = groupReads

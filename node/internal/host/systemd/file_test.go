@@ -19,6 +19,7 @@ func TestReadableByGrantsOnlyMissingAccess(t *testing.T) {
 		old, want access
 	}{
 		"public":              {service, access{0, foreign, 0o644}, access{0, foreign, 0o644}},
+		"writable by all":     {service, access{0, foreign, 0o666}, access{0, foreign, 0o664}},
 		"supplementary group": {service, access{0, supplementary, 0o660}, access{0, supplementary, 0o660}},
 		"foreign group":       {service, access{0, foreign, 0o660}, access{0, own, 0o640}},
 		"the service's file":  {service, access{100, own, 0o600}, access{0, own, 0o640}},
