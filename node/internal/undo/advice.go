@@ -112,7 +112,8 @@ func (j *job) adviseOnReusedIDs(t *table, account Table) {
 	}
 	if len(t.key()) == 1 && j.has(t, all(conflictsBecause(whyKeyTaken), every(t.key(), isInteger(before)))) {
 		j.result.note("If a newer row of %s has reused an ID, move that row and all references to it to an unused ID,\n"+
-			"higher than the deleted ones. Then %s, and run lsnode undo again.\n"+
+			"higher than the deleted ones, in one transaction that changes nothing else.\n"+
+			"Then %s, and run lsnode undo again.\n"+
 			"Do not move a row that an earlier undo restored and that has changed since.", t.quoted(), sync)
 	}
 	if t.reset != nil && account.Conflicts.Updated > 0 && j.updatedRowHasChildren(t, is(conflicting), all(is(conflicting), t.mayBeReplaced())) {

@@ -139,6 +139,47 @@ func TestMovingTheNewerRowResolvesAReusedID(t *testing.T) {
 	}
 }
 
+func TestParentAndChildCanMoveInOneTransaction(t *testing.T) {
+	t.Parallel()
+	const add = "INSERT INTO users VALUES(%d, '%s'); INSERT INTO posts VALUES(%[1]d, %[1]d, '%[2]s');"
+	const edit = "UPDATE users SET name = 'edited' WHERE id = 9"
+	schema := `CREATE TABLE users(id INTEGER PRIMARY KEY AUTOINCREMENT, name);
+		CREATE TABLE posts(id INTEGER PRIMARY KEY AUTOINCREMENT, author REFERENCES users ON UPDATE CASCADE, title);` + fmt.Sprintf(add, 1, "old")
+	h := newHistory(t, schema)
+	o := h.mistake("DELETE FROM posts; DELETE FROM users", Options{})
+	h.commit(fmt.Sprintf(add, 1, "new"))
+	h.commit("UPDATE users SET id = 9; UPDATE posts SET id = 9 | " + edit)
+	h.undoCompletely(o)
+	h.checkEquals(schema, fmt.Sprintf(add, 9, "new"), edit)
+}
+
+func TestRepeatedUndoDoesNotReviveARowThatWasEditedAndDeleted(t *testing.T) {
+	const autoincrement = "INTEGER PRIMARY KEY AUTOINCREMENT"
+	const remove = "DELETE FROM users WHERE id = 1"
+	for name, c := range map[string]struct{ key, beforeUndo, deletion string }{
+		"autoincrement":               {key: autoincrement, deletion: remove},
+		"ID from the application":     {key: "BIGINT PRIMARY KEY", deletion: remove},
+		"another row inserted too":    {key: autoincrement, deletion: remove + "; INSERT INTO users VALUES(2, 'other')"},
+		"an equal row inserted later": {key: autoincrement, deletion: remove + " | INSERT INTO users VALUES(2, 'edited')"},
+		"a newer row moved first": {key: autoincrement, deletion: remove,
+			beforeUndo: "INSERT INTO users VALUES(1, 'new') | UPDATE users SET id = 9"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := newHistory(t, "CREATE TABLE users(id "+c.key+", name); INSERT INTO users VALUES(1, 'old')")
+			o := h.mistake(remove, Options{})
+			h.commit(cmp.Or(c.beforeUndo, "SELECT 1"))
+			h.undoCompletely(o)
+			h.commit("UPDATE users SET name = 'edited' WHERE id = 1") // in the same restore point as the undo
+			h.commit(c.deletion)
+			if script, err := h.undo(o); err == nil || !strings.Contains(script, whyDeletedAgain) {
+				t.Fatalf("error = %v, want a conflict for the row that was deleted again:\n%s", err, script)
+			}
+			h.checkSecondUndo(o)
+		})
+	}
+}
+
 func TestReviewerCanOmitRows(t *testing.T) {
 	const insert = "INSERT INTO sessions VALUES('u', 3), ('v', 4)"
 	for name, c := range map[string]struct {

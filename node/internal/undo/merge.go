@@ -50,7 +50,7 @@ func (j *job) mergeDeletes(t *table) {
 		j.mergeUniqueRows(t, keyTaken)
 	}
 	j.conflict(t, whyKeyTaken, all(was(deleted), keyTaken))
-	j.conflict(t, whyDeletedAgain, all(was(deleted), j.deletedAgain(t)))
+	j.conflict(t, whyDeletedAgain, all(was(deleted), anyOf(j.deletedAgain(t), j.idCameBackAndWasDeleted(t))))
 	if t.keepsRowids {
 		j.renumber(t, t.repeatedLater([]*column{t.rowid}))
 	}
@@ -104,6 +104,31 @@ func (j *job) deletedAgain(t *table) condition {
 	hasID := all(when(len(t.key()) == 1), every(t.key(), isInteger(before)))
 	idWentToAnotherRow := all(hasID, insertedAgain(t.key()), not(insertedAgain(t.restorable())), not(equalRowDeleted))
 	return all(j.sameDeletedLater(t, t.key()), not(idWentToAnotherRow))
+}
+
+// idCameBackAndWasDeleted holds if a deleted row's ID, which SQLite does not reuse, was inserted and deleted again.
+// Different values do not prove that this was another row: a row that is restored and edited within one restore point
+// never appears with its old values. So only a move to another ID, as undo advises for a newer row, frees the ID.
+func (j *job) idCameBackAndWasDeleted(t *table) condition {
+	if !j.has(t, was(insertedLater)) {
+		return never
+	}
+	idCameBack := t.shares(t.key(), before, was(insertedLater))
+	idWasDeleted := t.shares(t.key(), before, all(was(deletedLater), not(j.movedToAnotherID(t))))
+	return all(idCameBack, idWasDeleted)
+}
+
+// movedToAnotherID holds for a later delete if its restore point inserted an equal row with another ID. References to
+// a table that also lost rows later may differ, because the parent may have moved too.
+func (j *job) movedToAnotherID(t *table) condition {
+	mayDiffer := t.key()
+	for _, l := range j.links {
+		if l.child == t && j.has(l.parent, was(deletedLater)) {
+			mayDiffer = append(mayDiffer, l.from...)
+		}
+	}
+	values := slices.DeleteFunc(t.restorable(), func(c *column) bool { return slices.Contains(mayDiffer, c) })
+	return t.sharesInRestorePoint(values, asLiteral(before), was(insertedLater))
 }
 
 // sameDeletedLater holds if a row with the entry's values in the given columns was deleted after the mistake. It

@@ -21,11 +21,15 @@ type recorder struct {
 
 	// highestDeleted has the tables whose integer keys SQLite does not reuse, but an application or a reset can.
 	highestDeleted map[*table]int64
+	// oldIDInserted has those of them in which a later row got an ID up to that one. From then on all their inserts are
+	// recorded, because any of them may be that row's move to another ID.
+	oldIDInserted map[*table]bool
 }
 
 // record replays the mistake and everything after it.
 func (j *job) record(player *replay.Player, timeline *replay.Timeline) error {
-	r := &recorder{job: j, player: player, byName: map[string]*table{}, watched: map[*table]bool{}, highestDeleted: map[*table]int64{}}
+	r := &recorder{job: j, player: player, byName: map[string]*table{}, watched: map[*table]bool{},
+		highestDeleted: map[*table]int64{}, oldIDInserted: map[*table]bool{}}
 	for _, def := range player.Tables() {
 		r.add(def)
 	}
@@ -98,6 +102,7 @@ func (r *recorder) event(_ replay.Point, e rows.Event) error {
 // entryQueries are the statements that record a table's rows. Parameter 1 is the row's key, and the values follow.
 type entryQueries struct {
 	add           string // its last parameter is the operation
+	addLater      string // like add, followed by the restore point
 	update        string // adds an update, or combines it with the row's earlier updates
 	amendInsert   string // replaces the values of an inserted row
 	cancelInsert  string // notes that an inserted row was deleted
@@ -126,7 +131,8 @@ func (r *recorder) prepare(t *table) *entryQueries {
 	newAfter := func(c *column) string { return "excluded." + afterField(c) }
 	lastReplaced := choose(same(newBefore, newAfter), before, newBefore)
 	t.queries = &entryQueries{
-		add: fmt.Sprintf("INSERT INTO %s(live, %s, op) VALUES(?, %s, ?)", t.entries, fields, values),
+		add:      fmt.Sprintf("INSERT INTO %s(live, %s, op) VALUES(?, %s, ?)", t.entries, fields, values),
+		addLater: fmt.Sprintf("INSERT INTO %s(live, %s, op, txid) VALUES(?, %s, ?, ?)", t.entries, fields, values),
 		update: fmt.Sprintf("INSERT INTO %s AS e(live, %s, %s, op) VALUES(?, %s, %[4]s, '%s') "+
 			"ON CONFLICT(live, op) WHERE live NOT NULL DO UPDATE SET %s, %s", t.entries, fields, list(columns, afterField), values, updated,
 			assign(columns, beforeField, choose(keepsFirst, before, lastReplaced)), assign(columns, afterField, newAfter)),
@@ -187,7 +193,10 @@ func (r *recorder) laterRow(t *table, e rows.Event) {
 	}
 	if highest, ok := r.highestDeleted[t]; ok && e.Op == rows.Create && !t.keyless() {
 		if id := e.After[t.def.Primary[0]]; id.Kind == rows.Integer && id.Int <= highest {
-			r.db.repeat(r.prepare(t).add, append(arguments(nil, e.Rowid, e.After), string(insertedLater))...)
+			r.oldIDInserted[t] = true
+		}
+		if r.oldIDInserted[t] {
+			r.addLater(t, insertedLater, e.Rowid, e.After)
 		}
 	}
 	if e.Op != rows.Delete {
@@ -197,6 +206,11 @@ func (r *recorder) laterRow(t *table, e rows.Event) {
 		r.db.repeat("UPDATE "+t.entries+" SET live = NULL WHERE live = ?", []byte(e.Table.Key(e.Rowid, e.Before)))
 	}
 	if r.watched[t] {
-		r.db.repeat(r.prepare(t).add, append(arguments(nil, e.Rowid, e.Before), string(deletedLater))...)
+		r.addLater(t, deletedLater, e.Rowid, e.Before)
 	}
+}
+
+// addLater records an insert or delete after the mistake, with its restore point.
+func (r *recorder) addLater(t *table, op operation, rowid int64, row []rows.Value) {
+	r.db.repeat(r.prepare(t).addLater, append(arguments(nil, rowid, row), string(op), int64(r.player.At.First))...)
 }
