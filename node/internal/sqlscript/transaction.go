@@ -23,6 +23,10 @@ type Options struct {
 	OldSQLite bool
 }
 
+// InsertRecord starts a statement that records the outcome of the previous statement for a later check. It cannot go
+// through a view, because it must leave changes() at 1. So "lsnode sql" omits it from the total of changed rows.
+const InsertRecord = "INSERT INTO temp.lsnode_changes "
+
 const prologue = `PRAGMA foreign_keys=OFF;
 BEGIN IMMEDIATE;
 SAVEPOINT %[1]s;

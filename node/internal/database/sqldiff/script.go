@@ -17,8 +17,8 @@ import (
 // flushes its writes and overwrites changes().
 const (
 	createRecords = "CREATE TEMP TABLE lsnode_changes(n)"
-	recordSuccess = "  INSERT INTO lsnode_changes VALUES(1)"
-	recordChanges = "  INSERT INTO lsnode_changes VALUES(changes())"
+	recordSuccess = "  " + sqlscript.InsertRecord + "VALUES(1)"
+	recordChanges = "  " + sqlscript.InsertRecord + "VALUES(changes())"
 	allChanged    = "min(n) > 0 FROM lsnode_changes"
 	dropRecords   = "DROP TABLE IF EXISTS temp.lsnode_changes"
 )

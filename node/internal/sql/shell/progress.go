@@ -3,6 +3,8 @@ package shell
 import (
 	"fmt"
 	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 )
 
 // progress records how much of a script is committed, so that an error can say where to resume.
@@ -22,6 +24,9 @@ type progress struct {
 // record notes that the statement st succeeded. wasOpen and isOpen say whether a transaction was open before
 // and after it.
 func (p *progress) record(st statement, changed int64, wasOpen, isOpen bool) {
+	if strings.HasPrefix(st.text, sqlscript.InsertRecord) { // a generated script's own bookkeeping
+		changed = 0
+	}
 	st.text = ""
 	p.pendingWrote = p.pendingWrote || st.kind == kindWrite
 	p.pendingChanged += changed

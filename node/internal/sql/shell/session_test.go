@@ -21,6 +21,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/sql/engine"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -124,6 +125,18 @@ func (n *testNode) check(query, want string) {
 	var got sql.NullString
 	if err := n.db.QueryRow(query).Scan(&got); err != nil || got.String != want {
 		n.t.Errorf("%s: got %.200q, %v; want %.200q", query, got.String, err, want)
+	}
+}
+
+func TestChangedRowsOmitAScriptsOwnRecords(t *testing.T) {
+	n := startNode(t, "CREATE TABLE t(v)")
+	script := "BEGIN; CREATE TEMP TABLE lsnode_changes(n); INSERT INTO t VALUES(1), (2);\n  " +
+		sqlscript.InsertRecord + "VALUES(changes()); COMMIT"
+	var messages strings.Builder
+	s := New(Config{Client: n.client, Database: "app", Out: io.Discard, Messages: &messages})
+	testenv.Must(t, s.RunScript(t.Context(), strings.NewReader(script)))
+	if got, want := messages.String(), "2 rows changed\n"; got != want {
+		t.Errorf("messages = %q, want %q", got, want)
 	}
 }
 
