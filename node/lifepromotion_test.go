@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -58,13 +59,30 @@ func (l *life) killSuccessor(how string, after time.Duration) bool {
 
 func awaitsLastPrimary(h *lifeHost) bool { return h.node() != nil && h.node().cluster.Awaits() != "" }
 
+// failedToRepair reports whether a host has quarantined commits of app, and its candidacy has found no source for the
+// pages that they overwrote. A candidate gets that far only if it does not wait for the last primary.
+func failedToRepair(h *lifeHost) bool {
+	d := h.node().databases.Known("app")
+	if d == nil {
+		return false
+	}
+	status := d.Progress.Status("app", "", time.Now())
+	return status.Quarantined > 0 && status.Error == database.ErrLost.Error()
+}
+
+// waitsNeedlessly reports whether a host waits for the last primary although it could serve.
+//
+// A known limit: a former primary can undo discarded commits only if its log has the pages that they overwrote.
+// Otherwise it does need its successor's replica.
+func waitsNeedlessly(h *lifeHost) bool { return awaitsLastPrimary(h) && !failedToRepair(h) }
+
 // killAtPromotion kills a successor at its promotion. No election may wait for it, which checkLiveness would excuse.
 func (l *randomLife) killAtPromotion() {
 	if !l.hasPrimary() || !l.intact() || !l.killSuccessor(draw(l.rand, termEnds...), 0) {
 		return
 	}
 	l.checkLiveness()
-	if slices.ContainsFunc(l.hosts, awaitsLastPrimary) {
+	if slices.ContainsFunc(l.hosts, waitsNeedlessly) {
 		l.fail("the election waits for a primary that died at its promotion")
 	}
 }
@@ -81,6 +99,33 @@ func TestWitnessClusterSurvivesDeathAtPromotion(t *testing.T) {
 			l.checkLiveness()
 			if l.primary != h[0] {
 				l.fail("the primary is %v", l.primary)
+			}
+			l.repair()
+			l.audit()
+		})
+	}
+}
+
+// A primary changes page 1 while it is cut off, and its successor dies at the promotion.
+func TestFormerPrimaryNeedsItsSuccessorOnlyForUnloggedPages(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
+	t.Parallel()
+	for name, logged := range map[string]bool{"logged": true, "unlogged": false} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			l, h := startLife(t, Config{}, Config{Witness: true})
+			if logged {
+				l.execute("CREATE TABLE replicated(v)")
+				l.pass(time.Second)
+			}
+			l.endTerm("partition")
+			l.execute("CREATE TABLE discarded(v)")
+			if !l.killSuccessor("partition", 0) {
+				l.fail("no successor")
+			}
+			if logged {
+				l.await("the former primary takes over", func() bool { return l.primary == h[0] })
+			} else {
+				l.await("the former primary reports that it needs a replica", func() bool { return failedToRepair(h[0]) })
 			}
 			l.repair()
 			l.audit()
