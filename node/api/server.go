@@ -100,8 +100,7 @@ type Server struct {
 	// default to the constants of the same names; tests override them.
 	statementGrace, transactionGrace time.Duration
 	// transactions tracks the open SQL transactions, to roll them back if their token is revoked. The key is
-	// the transaction's baton (its handle in the Hrana protocol), and the value is a func() that stops the
-	// tracking.
+	// the transaction's baton (its handle in the Hrana protocol), and the value is an [openTransaction].
 	transactions sync.Map
 }
 

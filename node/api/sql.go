@@ -154,7 +154,7 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request, claim *budget.C
 	}
 	reading := http.NewResponseController(w)
 	_ = reading.SetReadDeadline(time.Now().Add(sqlTimeout))
-	if q.Pipeline, err = readSQLBody(w, r, claim, form); errors.Is(err, budget.ErrExhausted) {
+	if q.Pipeline, err = s.readSQLBody(w, r, claim, q); errors.Is(err, budget.ErrExhausted) {
 		return q, nil, errSQLBusy
 	} else if err != nil {
 		status := http.StatusBadRequest
@@ -178,11 +178,11 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request, claim *budget.C
 var errSQLBusy = &SQLError{http.StatusServiceUnavailable, hrana.Busy, budget.ErrExhausted.Error()}
 
 // batonField finds the baton near the start of a request, where clients put it.
-var batonField = regexp.MustCompile(`"baton"\s*:\s*"([^"]*)"`)
+var batonField = regexp.MustCompile(`"baton"\s*:\s*(?:null|"([^"]*)")`)
 
 // readSQLBody reads a request's body within the memory budget. A request that continues a transaction is urgent,
 // because the requests that fill the budget may be waiting for that transaction's lock.
-func readSQLBody(w http.ResponseWriter, r *http.Request, claim *budget.Claim, form hrana.Form) ([]byte, error) {
+func (s *Server) readSQLBody(w http.ResponseWriter, r *http.Request, claim *budget.Claim, q SQLRequest) ([]byte, error) {
 	if r.ContentLength > maxSQLBody {
 		return nil, &http.MaxBytesError{Limit: maxSQLBody}
 	}
@@ -193,18 +193,12 @@ func readSQLBody(w http.ResponseWriter, r *http.Request, claim *budget.Claim, fo
 	if err != nil {
 		return nil, err
 	}
-	if baton := batonField.FindSubmatch(head); baton != nil {
+	baton := batonField.FindSubmatch(head)
+	if baton != nil {
 		claim.Urgent = hrana.ParseBaton(string(baton[1])).Transaction
 	}
-	// The requests of an HTTP/2 connection share a receive window, so an unread body would block those ahead of it.
-	if r.ProtoMajor == 1 {
-		copies := int64(1)
-		if form == hrana.FormCursor {
-			copies = 2 // The node also holds the equivalent pipeline.
-		}
-		claim.Queue(r.Context(), r.ContentLength, copies)
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(sqlTimeout))
-	}
+	s.queueSQL(r, claim, q, baton != nil)
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(sqlTimeout))
 	return claim.ReadAll(io.MultiReader(bytes.NewReader(head), r.Body), r.ContentLength)
 }
 

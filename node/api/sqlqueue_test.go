@@ -95,3 +95,46 @@ func TestWhichSQLRequestsWaitBehindAStalledClient(t *testing.T) {
 		})
 	}
 }
+
+func TestRequestWithLateBatonDoesNotOutwaitItsTransaction(t *testing.T) {
+	const full = 10 * time.Second
+	for name, c := range map[string]struct {
+		start, database     string
+		readOnly, continued bool
+		want                time.Duration
+	}{
+		"idle writer":      {database: "app", want: unknownBatonWait},
+		"active writer":    {database: "app", continued: true, want: full},
+		"reader":           {database: "app", readOnly: true, want: full},
+		"another database": {database: "other", want: full},
+		"null baton":       {database: "app", start: `{"baton": null,`, want: full},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				stalled := &budget.Claim{Budget: budget.New(1_000_000)}
+				stalled.Queue(t.Context(), 300_000, 1)
+				s := New(Config{Backend: &sqlNode{}, SQLBudget: stalled.Budget})
+				respond := func() string {
+					open := hrana.NewBaton("", true, false)
+					open.ReadOnly = c.readOnly
+					answer := SQLAnswer{Open: open.String(), OpenFor: time.Minute}
+					s.watchTransaction(SQLRequest{Database: c.database}, answer, func() bool { return true })
+					return answer.Open
+				}
+				baton := respond()
+				if c.continued {
+					time.AfterFunc(unknownBatonWait/2, func() {
+						s.forgetTransaction(baton)
+						respond()
+					})
+				}
+				r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(c.start+strings.Repeat(" ", 300_000)))
+				began := time.Now()
+				_, err := s.readSQLBody(httptest.NewRecorder(), r, &budget.Claim{Budget: stalled.Budget}, SQLRequest{Database: "app"})
+				if got := time.Since(began); err != nil || got != c.want {
+					t.Errorf("the request waited for %s (error: %v), want %s", got, err, c.want)
+				}
+			})
+		})
+	}
+}

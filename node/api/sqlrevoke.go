@@ -48,6 +48,13 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 	}, err
 }
 
+// openTransaction describes an SQL transaction that a response of this server has left open.
+type openTransaction struct {
+	database  string
+	responded time.Time
+	unwatch   func() // cancels the expiry and the rollback that a revocation would cause
+}
+
 // watchTransaction arranges for an open SQL transaction to be rolled back if the client's token is revoked.
 //
 // The rollback follows a grace period. During that period, a client with a new token can save the transaction
@@ -65,17 +72,17 @@ func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() boo
 		s.transactions.Delete(baton)
 		release()
 	})
-	s.transactions.Store(baton, func() {
+	s.transactions.Store(baton, openTransaction{database: q.Database, responded: time.Now(), unwatch: func() {
 		expiry.Stop()
 		release()
-	})
+	}})
 }
 
 // forgetTransaction undoes watchTransaction, so that revoking the client's token no longer rolls back an open
 // SQL transaction. The baton is the transaction's handle. An unknown baton is ignored.
 func (s *Server) forgetTransaction(baton string) {
-	if stop, found := s.transactions.LoadAndDelete(baton); found {
-		stop.(func())()
+	if tx, found := s.transactions.LoadAndDelete(baton); found {
+		tx.(openTransaction).unwatch()
 	}
 }
 
