@@ -17,6 +17,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/budget"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/walstream"
@@ -118,11 +119,10 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		open := v.Get("open") == "true"
 		claim := &budget.Claim{Budget: s.Bodies, Urgent: open}
 		defer claim.Release()
-		claim.Queue(r.Context(), r.ContentLength, 1)
-		body, err := claim.ReadAll(r.Body, r.ContentLength)
-		if errors.Is(err, budget.ErrExhausted) {
+		body, err := readForwarded(r, claim, s.Session())
+		if errors.Is(err, errBusy) || errors.Is(err, errRefused) {
 			_, _ = io.Copy(io.Discard, r.Body) // otherwise the sender may see only a broken connection
-			writeOutcome(w, r, nil, errBusy)
+			writeOutcome(w, r, nil, err)
 			return
 		}
 		if err != nil {
@@ -141,6 +141,25 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	out, err := s.runOnce(v.Get("number"), run)
 	writeOutcome(w, r, out, err)
+}
+
+// readForwarded reads the body of a forwarded request, or returns errBusy. On a primary, which passes its term, a large
+// request first waits for its turn.
+//
+// If the term ends meanwhile, the error is errRefused, and the sender tries the successor. A request that kept waiting
+// until this node exits would leave the sender unsure whether it ran.
+func readForwarded(r *http.Request, claim *budget.Claim, term *role.Session) ([]byte, error) {
+	if term != nil && term.Ctx.Err() == nil {
+		claim.Queue(term.Ctx, r.ContentLength, 1)
+		if term.Ctx.Err() != nil {
+			return nil, errRefused
+		}
+	}
+	body, err := claim.ReadAll(r.Body, r.ContentLength)
+	if errors.Is(err, budget.ErrExhausted) {
+		return nil, errBusy
+	}
+	return body, err
 }
 
 // cancel interrupts the request with the given number if it is running.

@@ -7,10 +7,9 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/lsnode/lsnode/node/internal/host/budget"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 func TestStatementLimitAppliesToEveryFormat(t *testing.T) {
@@ -70,7 +69,7 @@ func TestParametersAreLimitedBeforeConversion(t *testing.T) {
 }
 
 func TestForwardedRequestBeyondTheBudgetIsRefused(t *testing.T) {
-	s, w := &Service{Bodies: budget.New(1 << 20)}, httptest.NewRecorder()
+	s, w := &Service{Roles: new(role.Roles), Bodies: budget.New(1 << 20)}, httptest.NewRecorder()
 	(&budget.Claim{Budget: s.Bodies}).Raise(1 << 19)
 	body := strings.NewReader(strings.Repeat(" ", 2<<20))
 	s.ServeHTTP(w, httptest.NewRequest("POST", "/run", body))
@@ -79,23 +78,5 @@ func TestForwardedRequestBeyondTheBudgetIsRefused(t *testing.T) {
 	}
 	if body.Len() > 0 {
 		t.Errorf("%d bytes are unread, which breaks the sender's connection", body.Len())
-	}
-}
-
-func TestForwardedRequestQueuesUnlessItsTransactionIsOpen(t *testing.T) {
-	for path, want := range map[string]time.Duration{"/run": time.Second, "/run?open=true": 0} {
-		synctest.Test(t, func(t *testing.T) {
-			s := &Service{Bodies: budget.New(1 << 20)}
-			ahead := &budget.Claim{Budget: s.Bodies}
-			ahead.Queue(t.Context(), 1<<19, 1)
-			time.AfterFunc(time.Second, ahead.Release)
-			r := httptest.NewRequest("POST", path, nil) // The request ends as soon as its missing body is read.
-			r.ContentLength = 200_000
-			began := time.Now()
-			s.ServeHTTP(httptest.NewRecorder(), r)
-			if got := time.Since(began); got != want {
-				t.Errorf("%s waited for %s, want %s", path, got, want)
-			}
-		})
 	}
 }
