@@ -119,20 +119,7 @@ func runMember(ctx context.Context, cfg *Config, stores archiving.Stores, onServ
 func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, err error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, dirty: status.NewDirtySet(), notifier: systemd.OwnNotifier()}
 	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log, Network: network.From(ctx)}
-	n.shared = &dbfile.Shared{
-		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
-		ReadReplica: cfg.Nonvoter,
-		NodeName:    cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
-		UnfenceLimiter: make(dbfile.Limiter, dbfile.UnfenceSlots),
-		// Only databases call these functions, and open creates no database.
-		OriginalMode: n.originalMode,
-		FirstTXID:    func(name string) walstream.TXID { return n.cluster.State().Deleted[name].TXID + 1 },
-		Supersedes:   func(name string) bool { return n.strays.Supersedes(name) },
-		StaleIndexes: new(dbfile.StaleIndexes),
-		ForgetSQL:    func(ctx context.Context, path string) error { return n.sql.Forget(ctx, path) },
-		VotingHosts:  func() int { return len(n.cluster.VotingHosts()) },
-		Pacing:       dbfile.Pacing{Allowed: n.mayPaceReads},
-	}
+	n.shared = n.newShared()
 	ready, err := cfg.Prepare()
 	if err := errors.Join(err, cfg.CheckFolders()); err != nil {
 		return nil, err
@@ -207,6 +194,25 @@ func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, er
 	n.openGuard()
 	n.assemble(ready.Seals, ready.ExecEnv, stores)
 	return n, n.openHooks()
+}
+
+// newShared returns the state that all databases share, without the resources that open acquires.
+func (n *Node) newShared() *dbfile.Shared {
+	cfg := &n.cfg
+	return &dbfile.Shared{
+		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
+		ReadReplica: cfg.Nonvoter,
+		NodeName:    cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
+		UnfenceLimiter: make(dbfile.Limiter, dbfile.UnfenceSlots),
+		// Only databases call these functions, and open creates no database.
+		OriginalMode: n.originalMode,
+		FirstTXID:    func(name string) walstream.TXID { return n.cluster.State().Deleted[name].TXID + 1 },
+		Supersedes:   func(name string) bool { return n.strays.Supersedes(name) },
+		StaleIndexes: new(dbfile.StaleIndexes),
+		ForgetSQL:    func(ctx context.Context, path string) error { return n.sql.Forget(ctx, path) },
+		VotingHosts:  func() int { return len(n.cluster.VotingHosts()) },
+		Pacing:       dbfile.Pacing{Allowed: n.mayPaceReads},
+	}
 }
 
 // assemble creates, in dependency order, the components that have no resources to open.

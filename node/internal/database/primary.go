@@ -372,21 +372,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	if err := r.openOrFetch(ctx); err != nil {
 		return nil, err
 	}
-	if d.TXLog.Last(d.Name).IsZero() {
-		if err := d.Adopt(ctx, r.Session.Epoch, r.register); err != nil {
-			return nil, fmt.Errorf("adopt %s: %w", d.Path, err)
-		}
-		if err := d.EndComparison(); err != nil {
-			return nil, err
-		}
-	} else if err := r.checkNewest(ctx); err != nil {
+	if err := r.ensureRegistered(ctx); err != nil {
 		return nil, err
-		// Register a database that has a transaction log but is not in the cluster state. This happens if the
-		// node created the log earlier, and then crashed or failed to register the database.
-	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) {
-		if err := r.register(ctx, d.Name); err != nil {
-			return nil, fmt.Errorf("register %s: %w", d.Name, err)
-		}
 	}
 	if r.Session.Sole() && d.LacksReplica() {
 		// The file awaited a repair that no node can provide any more, so it overrides the log.
@@ -451,6 +438,28 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		r.archive = r.Session.Archiver.Database(d.Name)
 	}
 	return c, err
+}
+
+// ensureRegistered adopts and registers a database that has no transaction log yet. Any other database must pass
+// checkNewest, and is registered if the cluster state lacks it.
+func (r *Primary) ensureRegistered(ctx context.Context) error {
+	d := r.Database
+	if d.TXLog.Last(d.Name).IsZero() {
+		if err := d.Adopt(ctx, r.Session.Epoch, r.register); err != nil {
+			return fmt.Errorf("adopt %s: %w", d.Path, err)
+		}
+		return d.EndComparison()
+	}
+	if err := r.checkNewest(ctx); err != nil {
+		return err
+	}
+	// The node may have created the log earlier, and then crashed or failed to register the database.
+	if r.Session.Registered != nil && !r.Session.Registered(d.Name) {
+		if err := r.register(ctx, d.Name); err != nil {
+			return fmt.Errorf("register %s: %w", d.Name, err)
+		}
+	}
+	return nil
 }
 
 // register adds the database to the cluster state, after which followers copy it. It fails once a handover is fencing

@@ -183,26 +183,7 @@ func (d *Database) Unexplained() bool { return d.state.get().Finding == reconcil
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	// After an error the location stays as it is, and all pages are compared below.
 	last.Place, _ = d.inspect.currentPlace(ctx, last)
-	sink := savingSink{PrimarySink: w.Sink, d: d}
-	d.Warning.load()
-	var onUnsealed func(bool)
-	if w.Sole {
-		onUnsealed = d.unsealed.set
-		lostTail, err := d.restoreLostTail(ctx, last)
-		if err != nil {
-			return nil, err
-		}
-		sink.PrimarySink = soleSink{PrimarySink: w.Sink, d: d, last: last, lostTail: lostTail}
-	}
-	c, err := capture.New(capture.Config{
-		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
-		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
-		OnActivity: func() { d.Nominees.Add(d.Name) }, OnUnsealed: onUnsealed,
-		OnScan:      func(s *sqlitedb.Snapshot) { d.Pacer.watchScan(ctx, s, pacesRescan(w.Sole, last)) },
-		FileAtStart: func() bool { return w.Sole && d.emptiedAt.matches(d.File, last.Post) },
-
-		KeepsPreviousPages: sink.KeepsPreviousPages, NeedsPreviousPages: sink.NeedsPreviousPages, Busy: sink.Busy,
-	})
+	c, err := d.newCapture(ctx, w, last)
 	if err != nil {
 		return nil, err
 	}
@@ -264,6 +245,31 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	}
 	d.state.note(reconcile.NoFinding)
 	return c, nil
+}
+
+// newCapture creates a capture that continues from the last logged transaction, but does not start it. On a single
+// voter, it first restores the logged commits that the file has lost.
+func (d *Database) newCapture(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
+	sink := savingSink{PrimarySink: w.Sink, d: d}
+	d.Warning.load()
+	var onUnsealed func(bool)
+	if w.Sole {
+		onUnsealed = d.unsealed.set
+		lostTail, err := d.restoreLostTail(ctx, last)
+		if err != nil {
+			return nil, err
+		}
+		sink.PrimarySink = soleSink{PrimarySink: w.Sink, d: d, last: last, lostTail: lostTail}
+	}
+	return capture.New(capture.Config{
+		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
+		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
+		OnActivity: func() { d.Nominees.Add(d.Name) }, OnUnsealed: onUnsealed,
+		OnScan:      func(s *sqlitedb.Snapshot) { d.Pacer.watchScan(ctx, s, pacesRescan(w.Sole, last)) },
+		FileAtStart: func() bool { return w.Sole && d.emptiedAt.matches(d.File, last.Post) },
+
+		KeepsPreviousPages: sink.KeepsPreviousPages, NeedsPreviousPages: sink.NeedsPreviousPages, Busy: sink.Busy,
+	})
 }
 
 // maxDamagedPages is the largest number of unexpectedly changed pages that a primary treats as repairable
