@@ -80,7 +80,9 @@ func (h *history) undo(o Options) (string, error) {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	o.Dir = h.t.TempDir()
+	if o.Dir == "" {
+		o.Dir = h.t.TempDir()
+	}
 	o.Restore = func(flags string) string { return "lsnode restore app " + flags }
 	o.Undo = func(flags string) string { return "lsnode undo app " + flags }
 	result, err := Generate(h.t.Context(), timeline, o)

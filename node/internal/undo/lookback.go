@@ -24,8 +24,9 @@ type lookBack struct {
 }
 
 // checkEarlierDeletions warns if descendants of restored rows were lost shortly before the mistake. It adds entries
-// that the script does not reverse, so it runs last.
-func (j *job) checkEarlierDeletions(timeline *replay.Timeline) {
+// that the script does not reverse, so it runs last. If the replay fails, it checks the entries recorded until then,
+// and returns the replay's error.
+func (j *job) checkEarlierDeletions(timeline *replay.Timeline) error {
 	b := lookBack{job: j, descent: map[*table][]link{}}
 	for _, t := range j.selected() {
 		if j.reverses(t, deleted) {
@@ -33,15 +34,14 @@ func (j *job) checkEarlierDeletions(timeline *replay.Timeline) {
 		}
 	}
 	if len(b.descent) == 0 {
-		return
+		return nil
 	}
 	j.db.exec("BEGIN")
-	if err := b.replayPeriod(timeline); err != nil {
-		j.result.note("The transactions before %d could not be checked for related deletions: %v.", j.result.First, err)
-	}
+	err := b.replayPeriod(timeline)
 	j.db.exec("COMMIT")
 	b.pickDescendants()
 	b.reportMissing()
+	return err
 }
 
 func (b lookBack) addChildren(parent *table) {

@@ -80,10 +80,15 @@ func Generate(ctx context.Context, timeline *replay.Timeline, o Options) (_ *Res
 	j.merge()
 	j.rehearse()
 	j.report()
-	if o.LookBack {
-		j.checkEarlierDeletions(timeline)
+	if !o.LookBack || j.db.err != nil {
+		return j.result, j.db.close()
 	}
-	return j.result, j.db.close()
+	// The script is complete, so a failure from here on, such as a full disk, must not withhold it.
+	j.db.fail(j.checkEarlierDeletions(timeline))
+	if err := j.db.close(); err != nil {
+		j.result.note("The transactions before %d could not be checked for related deletions: %v.", j.result.First, err)
+	}
+	return j.result, ctx.Err()
 }
 
 // replay leaves the newest state at j.path, and the entries in the given file.
