@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +16,9 @@ import (
 
 // lookBackPeriod is how long before the mistake a deletion may have started.
 const lookBackPeriod = time.Minute
+
+// maxFilterKeys limits the memory of a [referenceFilter].
+const maxFilterKeys = 50_000
 
 // lookBack searches for the start of a slow deletion. Applications delete children first, often without a transaction,
 // so the restore point that deleted a parent may hold only the last of its children.
@@ -113,13 +117,16 @@ func (b lookBack) rowRecorder(player *replay.Player, def *rows.Table) func(rows.
 	}
 	then := newTable(def)
 	position := func(c *column) int { return then.index(c.original) }
-	positions := perColumn(t.columns, position)
+	columns := b.comparedColumns(t)
+	positions := perColumn(columns, position)
 	var references []int
+	var filters []referenceFilter
 	for _, l := range b.descent[t] {
 		references = append(references, perColumn(l.from, position)...)
+		filters = append(filters, referenceFilter{position: position(l.from[0]), keys: b.parentKeys(l)})
 	}
 	add := fmt.Sprintf("INSERT INTO %s(op, txid, %s, %s) VALUES(?, ?, %s, %[4]s)",
-		t.entries, list(t.columns, beforeField), list(t.columns, afterField), list(t.columns, parameter))
+		t.entries, list(columns, beforeField), list(columns, afterField), list(columns, parameter))
 	return func(e rows.Event) error {
 		differs := func(i int) bool { return i >= 0 && !e.Before[i].Equal(e.After[i]) }
 		op := deletedEarlier
@@ -128,9 +135,66 @@ func (b lookBack) rowRecorder(player *replay.Player, def *rows.Table) func(rows.
 		} else if e.Op != rows.Delete {
 			return nil
 		}
+		if !slices.ContainsFunc(filters, func(f referenceFilter) bool { return f.mayMatch(e.Before) }) {
+			return nil
+		}
 		b.db.repeat(add, slices.Concat([]any{string(op), int64(player.At.First)}, valuesAt(e.Before, positions), valuesAt(e.After, positions))...)
 		return b.db.err
 	}
+}
+
+// comparedColumns returns the columns that identify a row of t, or that connect it to its parents and children.
+func (b lookBack) comparedColumns(t *table) []*column {
+	if t.keyless() {
+		return t.columns
+	}
+	compared := t.key()
+	for _, l := range b.links {
+		compared = append(compared, l.from...)
+		compared = append(compared, l.to...)
+	}
+	return slices.DeleteFunc(slices.Clone(t.columns), func(c *column) bool { return !slices.Contains(compared, c) })
+}
+
+// referenceFilter rules out the children of unrelated parents before they are stored. It checks only a foreign key's
+// first column; [link.descendsFromRestored] decides about the rows that pass.
+type referenceFilter struct {
+	position int             // of that column in a row, or -1
+	keys     map[string]bool // the parents' values, converted by [asText]; nil if any value may match
+}
+
+// mayMatch reports whether a row may refer to one of the parents.
+func (f referenceFilter) mayMatch(row []rows.Value) bool {
+	if f.position < 0 || row[f.position].Kind == rows.Null {
+		return false
+	}
+	switch v := row[f.position]; {
+	case f.keys == nil, v.Kind == rows.Real: // Go formats floats differently from SQLite.
+		return true
+	case v.Kind == rows.Integer:
+		return f.keys[strconv.FormatInt(v.Int, 10)]
+	default:
+		return f.keys[string(v.Bytes)]
+	}
+}
+
+// parentKeys returns the keys for a link's [referenceFilter]. It returns nil if there are too many, or if the parents
+// can be descendants themselves, because the replay reaches those only after their children.
+func (b lookBack) parentKeys(l link) map[string]bool {
+	restored := all(was(deleted), reversed())
+	if b.descent[l.parent] != nil || b.count(l.parent, restored) > maxFilterKeys {
+		return nil
+	}
+	keys := map[string]bool{}
+	b.db.each("SELECT "+asText(before)(l.to[0])+l.parent.where(restored), func(row []any) {
+		switch key := row[0].(type) {
+		case string:
+			keys[key] = true
+		case []byte:
+			keys[string(key)] = true
+		}
+	})
+	return keys
 }
 
 // valuesAt returns a row's values as arguments, with NULL for a position that the row lacks.
