@@ -198,6 +198,7 @@ func (r *recorder) done(p replay.Point) error {
 		}
 	}
 	r.dropped = nil
+	clear(r.oldIDVacated)
 	if p.Schema && !r.later {
 		before := r.schema
 		r.readSchema()

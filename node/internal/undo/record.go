@@ -21,15 +21,16 @@ type recorder struct {
 
 	// highestDeleted has the tables whose integer keys SQLite does not reuse, but an application or a reset can.
 	highestDeleted map[*table]int64
-	// oldIDInserted has those of them in which a later row got an ID up to that one. From then on all their inserts are
-	// recorded, because any of them may be that row's move to another ID.
+	// oldIDInserted has those of them in which a later row got an ID up to that one.
 	oldIDInserted map[*table]bool
+	// oldIDVacated has those that have then lost a row with such an ID in the current restore point.
+	oldIDVacated map[*table]bool
 }
 
 // record replays the mistake and everything after it.
 func (j *job) record(player *replay.Player, timeline *replay.Timeline) error {
 	r := &recorder{job: j, player: player, byName: map[string]*table{}, watched: map[*table]bool{},
-		highestDeleted: map[*table]int64{}, oldIDInserted: map[*table]bool{}}
+		highestDeleted: map[*table]int64{}, oldIDInserted: map[*table]bool{}, oldIDVacated: map[*table]bool{}}
 	for _, def := range player.Tables() {
 		r.add(def)
 	}
@@ -191,14 +192,7 @@ func (r *recorder) laterRow(t *table, e rows.Event) {
 			r.db.repeat(r.prepare(t).noteUpdate, []byte(e.Table.Key(e.Rowid, e.After)), tag(c))
 		}
 	}
-	if highest, ok := r.highestDeleted[t]; ok && e.Op == rows.Create && !t.keyless() {
-		if id := e.After[t.def.Primary[0]]; id.Kind == rows.Integer && id.Int <= highest {
-			r.oldIDInserted[t] = true
-		}
-		if r.oldIDInserted[t] {
-			r.addLater(t, insertedLater, e.Rowid, e.After)
-		}
-	}
+	r.followOldIDs(t, e)
 	if e.Op != rows.Delete {
 		return
 	}
@@ -207,6 +201,29 @@ func (r *recorder) laterRow(t *table, e rows.Event) {
 	}
 	if r.watched[t] {
 		r.addLater(t, deletedLater, e.Rowid, e.Before)
+	}
+}
+
+// followOldIDs records the later inserts that take an old ID, or that may move a row from an old ID to a higher one.
+// A restore point reports the delete of such a move before its insert: events are in rowid order if the key is the
+// rowid, and otherwise deletes come first.
+func (r *recorder) followOldIDs(t *table, e rows.Event) {
+	highest, ok := r.highestDeleted[t]
+	if !ok || t.keyless() {
+		return
+	}
+	hasOldID := func(row []rows.Value) bool {
+		id := row[t.def.Primary[0]]
+		return id.Kind == rows.Integer && id.Int <= highest
+	}
+	switch {
+	case e.Op == rows.Create && hasOldID(e.After):
+		r.oldIDInserted[t] = true
+		r.addLater(t, insertedLater, e.Rowid, e.After)
+	case e.Op == rows.Delete && hasOldID(e.Before) && r.oldIDInserted[t]:
+		r.oldIDVacated[t] = true
+	case e.Op == rows.Create && r.oldIDVacated[t]:
+		r.addLater(t, insertedLater, e.Rowid, e.After)
 	}
 }
 

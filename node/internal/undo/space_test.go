@@ -94,3 +94,12 @@ func TestLookBackFindsReferencesOfEveryType(t *testing.T) {
 		})
 	}
 }
+
+func TestRepeatedUndoDoesNotStoreUnrelatedInserts(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, forum)
+	o := h.mistake(deleteAuthor2, Options{})
+	h.undoCompletely(o)
+	h.commit(addManyPosts + " | DELETE FROM posts WHERE id = 2 | " + addManyPosts)
+	h.checkFewEntries(o)
+}
