@@ -180,6 +180,28 @@ func TestRepeatedUndoDoesNotReviveARowThatWasEditedAndDeleted(t *testing.T) {
 	}
 }
 
+func TestRepeatedUndoDoesNotReviveTheChildrenOfAnEditedParent(t *testing.T) {
+	const remove = "DELETE FROM children; DELETE FROM users"
+	for name, columns := range map[string]string{
+		"rowid":         "id INTEGER PRIMARY KEY, who REFERENCES users",
+		"text key":      "id TEXT PRIMARY KEY, who REFERENCES users",
+		"composite key": "team, who REFERENCES users, PRIMARY KEY(who, team)",
+		"no key":        "team, who REFERENCES users, UNIQUE(who, team)",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := newHistory(t, "CREATE TABLE users(id INTEGER PRIMARY KEY, name); INSERT INTO users VALUES(1, 'old');"+
+				"CREATE TABLE children("+columns+"); INSERT INTO children VALUES(5, 1)")
+			o := h.mistake(remove, Options{})
+			h.undoCompletely(o)
+			h.commit("SELECT 1 | UPDATE users SET name = 'edited' | " + remove + "; INSERT INTO users VALUES(2, 'other')")
+			if script, err := h.undo(o); err == nil || !strings.Contains(script, whyDeletedAgain) {
+				t.Errorf("error = %v, want a conflict for the child that was deleted again:\n%s", err, script)
+			}
+		})
+	}
+}
+
 func TestReviewerCanOmitRows(t *testing.T) {
 	const insert = "INSERT INTO sessions VALUES('u', 3), ('v', 4)"
 	for name, c := range map[string]struct {

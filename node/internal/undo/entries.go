@@ -36,6 +36,9 @@ const (
 	insertedLater  operation = "n"
 	deletedEarlier operation = "D"
 	updatedEarlier operation = "U"
+
+	// maybeMovedLater is a later insert with a new ID, in a restore point that deleted a row with an old ID.
+	maybeMovedLater operation = "m"
 )
 
 // reversal returns the kind of statement that reverses an operation.

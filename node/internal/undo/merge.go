@@ -128,22 +128,38 @@ func (j *job) movedToAnotherID(t *table) condition {
 		}
 	}
 	values := slices.DeleteFunc(t.restorable(), func(c *column) bool { return slices.Contains(mayDiffer, c) })
-	return t.sharesInRestorePoint(values, asLiteral(before), was(insertedLater))
+	return t.sharesInRestorePoint(values, asLiteral(before), anyOf(was(insertedLater), was(maybeMovedLater)))
+}
+
+// accompaniedMove holds for a later change if its restore point moved a row away from the ID of a row that returns.
+// That row can be in any table, because a changed key can cascade through several generations.
+func (j *job) accompaniedMove() condition {
+	var moves []condition
+	for _, t := range j.selected() {
+		if j.has(t, anyOf(was(insertedLater), was(maybeMovedLater))) {
+			oldRowReturns := t.shares(t.key(), before, all(was(deleted), is(picked)))
+			moved := all(was(deletedLater), oldRowReturns, j.movedToAnotherID(t))
+			moves = append(moves, conditionf("e.txid IN (SELECT txid%s)", t.where(moved)))
+		}
+	}
+	return anyOf(moves...)
 }
 
 // sameDeletedLater holds if a row with the entry's values in the given columns was deleted after the mistake. It
-// ignores the children of a row that had only reused the ID of a parent that returns.
+// ignores the children that followed a newer row away from the ID of a parent that returns. Without such a move, the
+// parent may have been restored, edited and then deleted on purpose.
 func (j *job) sameDeletedLater(t *table, columns []*column) condition {
 	if !j.has(t, was(deletedLater)) {
 		return never
 	}
-	var hadAnotherParent []condition
+	var parentLeftID []condition
 	for _, l := range j.links {
 		if l.child == t && l.parent != t {
-			hadAnotherParent = append(hadAnotherParent, all(l.refers(was(deletedLater)), l.refers(was(deleted), is(picked))))
+			parentLeftID = append(parentLeftID, all(l.refers(was(deletedLater)), l.refers(was(deleted), is(picked))))
 		}
 	}
-	return t.shares(columns, asLiteral(before), all(was(deletedLater), not(anyOf(hadAnotherParent...))))
+	followedParent := all(anyOf(parentLeftID...), j.accompaniedMove())
+	return t.shares(columns, asLiteral(before), all(was(deletedLater), not(followedParent)))
 }
 
 func (j *job) mergeRemovedColumns(t *table) {

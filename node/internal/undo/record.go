@@ -19,9 +19,9 @@ type recorder struct {
 	watched map[*table]bool   // tables whose later deletes matter: their rows may return, or a touched table may refer to them
 	dropped []*table          // tables dropped in the current restore point
 
-	// highestDeleted has the tables whose integer keys SQLite does not reuse, but an application or a reset can.
+	// highestDeleted has the highest ID that the mistake deleted, for each table whose key is one column.
 	highestDeleted map[*table]int64
-	// oldIDInserted has those of them in which a later row got an ID up to that one.
+	// oldIDInserted has the tables in which a row got an ID up to that one, during or after the mistake.
 	oldIDInserted map[*table]bool
 	// oldIDVacated has those that have then lost a row with such an ID in the current restore point.
 	oldIDVacated map[*table]bool
@@ -62,9 +62,11 @@ func (r *recorder) watch() {
 		mayBeSelected := r.mayBeAsked(child) || references != ""
 		if mayBeSelected && r.has(child, was(deleted)) {
 			r.watched[child] = true
-			if key := child.key(); len(key) == 1 && !child.reusesIDs() {
+			if key := child.key(); len(key) == 1 && !child.keyless() {
 				deletedIDs := child.where(all(was(deleted), every(key, isInteger(before))))
 				r.highestDeleted[child] = r.db.number("SELECT ifnull(max(" + list(key, before) + "), 0)" + deletedIDs)
+				hasOldID := conditionf("%s <= %d", list(key, before), r.highestDeleted[child])
+				r.oldIDInserted[child] = child.open && r.has(child, all(was(inserted), hasOldID))
 			}
 		}
 		for _, t := range r.tables {
@@ -219,11 +221,13 @@ func (r *recorder) followOldIDs(t *table, e rows.Event) {
 	switch {
 	case e.Op == rows.Create && hasOldID(e.After):
 		r.oldIDInserted[t] = true
-		r.addLater(t, insertedLater, e.Rowid, e.After)
+		if !t.reusesIDs() { // Otherwise the ID is no evidence that the old row came back.
+			r.addLater(t, insertedLater, e.Rowid, e.After)
+		}
 	case e.Op == rows.Delete && hasOldID(e.Before) && r.oldIDInserted[t]:
 		r.oldIDVacated[t] = true
 	case e.Op == rows.Create && r.oldIDVacated[t]:
-		r.addLater(t, insertedLater, e.Rowid, e.After)
+		r.addLater(t, maybeMovedLater, e.Rowid, e.After)
 	}
 }
 
