@@ -188,7 +188,7 @@ func (m *monitor) checkClaim(ctx context.Context, c claim, withOwner bool) error
 // checkWritable writes and deletes a probe object, after checkClaim has succeeded. The primary judges the store's other
 // properties.
 func (m *monitor) checkWritable(ctx context.Context) error {
-	err := m.dest.tests.run(ctx, vouchTimeout, func(ctx context.Context) error { return store.Check(ctx, m.store) })
+	err := m.dest.tests.run(ctx, vouchTimeout, func(ctx context.Context) error { return probe(ctx, m.store, slowWrite) })
 	if err != nil && !errors.Is(err, store.ErrUnconditional) {
 		return fmt.Errorf("%w: %w", errUnwritable, err)
 	}

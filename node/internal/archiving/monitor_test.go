@@ -22,6 +22,7 @@ type follower struct {
 	node     *testNode
 	uploads  int
 	requests atomic.Int32
+	latency  atomic.Int64 // of each request, as a time.Duration
 	hangs    atomic.Bool  // reads block, whatever their context
 	blocked  atomic.Int32 // the reads that have blocked
 }
@@ -32,7 +33,10 @@ const requestsPerTest = 10
 func newFollower(t *testing.T, promotable bool) *follower {
 	n := newTestNode(t, testURL)
 	f := &follower{node: n}
-	n.stores[testURL] = namedStore{store.NewMemory(func(store.Request) { f.requests.Add(1) }), testURL}
+	n.stores[testURL] = namedStore{store.NewMemory(func(store.Request) {
+		f.requests.Add(1)
+		time.Sleep(time.Duration(f.latency.Load()))
+	}), testURL}
 	f.Store = n.store()
 	n.record(termRecord(5, rivalAddress))
 	n.a.Stores = func(string) (store.Store, error) { return f, nil }
@@ -162,4 +166,27 @@ func TestFailedHostTestsWithoutAPrimary(t *testing.T) {
 		f.follow(api.ArchiveUnknown, 10*time.Second)
 		f.wantWriteError("")
 	})
+}
+
+func TestFollowerPassesIfTheStoreIsSlowAfterAnOutage(t *testing.T) {
+	for _, latency := range []time.Duration{time.Second, 3 * time.Second, 6 * time.Second} {
+		virtualtest.RunSub(t, latency.String(), func(t *testing.T) {
+			f := newFollower(t, true)
+			f.node.store().Inject(store.Fault{Kind: store.KindPut, Err: errOutage})
+			f.follow(api.ArchiveFailing, 25*time.Second)
+			f.latency.Store(int64(latency))
+			f.follow(api.ArchiveOK, time.Minute)
+			f.wantWriteError(errOutage.Error())
+
+			f.node.store().Inject()
+			f.follow(api.ArchiveOK, 2*time.Minute)
+			f.wantWriteError("")
+
+			// An archive failover's test waits behind the monitor's writes.
+			f.follow(api.ArchiveFailing, 2*latency+time.Second)
+			testenv.Must(t, f.node.a.TestWrite(f.node.ctx, Uploads{{ID: fanout.ID(testURL), Newest: f.newest()}}))
+			f.follow(api.ArchiveOK, 2*time.Minute)
+			f.wantWriteError("")
+		})
+	}
 }
