@@ -86,6 +86,14 @@ func TestSetupLetsTheServiceReadItsConfiguration(t *testing.T) {
 			}
 		}
 	}
+	h.write(serviceDropIns+"/zz-local.conf", "[Service]\nGroup=daemon\n", 0o644)
+	out := h.configure(Request{})
+	member, err := systemd.FindUser("daemon")
+	testenv.Must(t, err)
+	if !member.CanAccess("-r", h.root+ConfigFile) || !strings.Contains(out, "group daemon and mode 0640") {
+		t.Errorf("setup does not give the group of a later drop-in access, or does not report it: %s", out)
+	}
+
 	h.write(serviceDropIns+"/zz-local.conf", "[Service]\nUser=root\n", 0o644)
 	testenv.Must(t, os.Chmod(h.root+ConfigFile, 0o600))
 	h.configure(Request{})

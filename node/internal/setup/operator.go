@@ -21,21 +21,25 @@ func (s *Service) configFileFor(account systemd.User) systemd.File {
 	if s.inheritedPrivate {
 		file.Mode &^= otherUsers
 	}
-	// If a later drop-in chooses another account, only the operator knows which access the service needs.
-	dropIns := systemd.ReadDropIns(s.path(serviceDropIns))
-	if dropIns.SetAfter(filepath.Base(serviceUser), "User", "Group") {
+	reader, err := s.effectiveAccount(account)
+	if err != nil { // Only systemd can resolve some accounts, such as a name with a specifier.
 		return file
 	}
-	return file.ReadableBy(account)
+	return file.ReadableBy(reader)
+}
+
+// effectiveAccount returns the account that the service runs as, given setup's choice and the operator's later drop-ins.
+func (s *Service) effectiveAccount(chosen systemd.User) (systemd.User, error) {
+	return systemd.ReadDropIns(s.path(serviceDropIns)).AccountAfter(filepath.Base(serviceUser), chosen)
 }
 
 // reportOverruled warns of the operator's choices that a plan overrules: the access to the configuration file, and the
 // settings in other drop-ins. With onlyChanges, it skips setup's unchanged drop-ins, because deploy/hosts.sh takes any
 // output but "unchanged" for a restart.
 func (s *Service) reportOverruled(p servicePlan, onlyChanges bool) {
-	if p.configFile.OpensToGroup(s.installedConfig()) {
+	if reader, err := s.effectiveAccount(p.account); err == nil && p.configFile.OpensToGroup(s.installedConfig()) {
 		s.cli.Messagef("warning: the service must read %s, so setup gives that file the group %s and mode %04o\n",
-			ConfigFile, p.account.Group, p.configFile.Mode)
+			ConfigFile, reader.Group, p.configFile.Mode)
 	}
 	dir := s.path(serviceDropIns)
 	dropIns := systemd.ReadDropIns(dir)

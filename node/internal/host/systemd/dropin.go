@@ -1,6 +1,7 @@
 package systemd
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,9 +46,32 @@ func parseDropIn(name, text string) (all DropIns) {
 	return all
 }
 
-// SetAfter reports whether a drop-in that systemd reads after the named one sets any of the keys.
-func (all DropIns) SetAfter(name string, keys ...string) bool {
-	return slices.ContainsFunc(all, func(d Directive) bool { return d.File > name && slices.Contains(keys, d.Key) })
+// valueAfter returns the last value that the drop-ins after the named one give a key.
+func (all DropIns) valueAfter(name, key string) (value string, set bool) {
+	for _, d := range all {
+		if d.File > name && d.Key == key {
+			value, set = d.Value, true
+		}
+	}
+	return value, set
+}
+
+// AccountAfter returns the account that the service runs as if the named drop-in selects u. Later drop-ins can replace
+// its user, its group or both.
+func (all DropIns) AccountAfter(name string, u User) (_ User, err error) {
+	group, groupSet := all.valueAfter(name, "Group")
+	if user, userSet := all.valueAfter(name, "User"); userSet {
+		if !groupSet {
+			group = u.Group
+		}
+		if u, err = FindUser(cmp.Or(user, "root")); err != nil {
+			return u, err
+		}
+	}
+	if group == "" || group == u.Group {
+		return u, nil
+	}
+	return u.withGroup(group)
 }
 
 // Conflict is a pair of directives that give one key different values.

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -61,6 +62,23 @@ func FindUser(name string) (u User, err error) {
 		u.groups = append(u.groups, number(one))
 	}
 	return u, err
+}
+
+// withGroup returns u with another primary group. It uses getent(1), which also finds groups that are not in /etc/group.
+func (u User) withGroup(name string) (User, error) {
+	entry, err := exec.Command("getent", "group", "--", name).Output()
+	fields := strings.Split(string(entry), ":")
+	if err != nil || len(fields) < 3 {
+		return u, fmt.Errorf("cannot find group %s on this host", name)
+	}
+	gid, err := strconv.ParseUint(fields[2], 10, 32)
+	if err != nil {
+		return u, fmt.Errorf("read the ID of group %s: %w", name, err)
+	}
+	supplementary := slices.DeleteFunc(slices.Clone(u.groups), func(id uint32) bool { return id == u.gid })
+	u.Group, u.gid = fields[0], uint32(gid)
+	u.groups = append(supplementary, u.gid)
+	return u, nil
 }
 
 // CanAccess reports whether test(1) succeeds for path when run as the user. The flag selects the check,
