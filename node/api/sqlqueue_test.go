@@ -99,12 +99,12 @@ func TestWhichSQLRequestsWaitBehindAStalledClient(t *testing.T) {
 func TestRequestWithLateBatonDoesNotOutwaitItsTransaction(t *testing.T) {
 	const full = 10 * time.Second
 	for name, c := range map[string]struct {
-		start, database     string
-		readOnly, continued bool
-		want                time.Duration
+		start, database string
+		readOnly, ended bool
+		want            time.Duration
 	}{
-		"idle writer":      {database: "app", want: unknownBatonWait},
-		"active writer":    {database: "app", continued: true, want: full},
+		"open writer":      {database: "app"},
+		"former writer":    {database: "app", ended: true, want: full},
 		"reader":           {database: "app", readOnly: true, want: full},
 		"another database": {database: "other", want: full},
 		"null baton":       {database: "app", start: `{"baton": null,`, want: full},
@@ -114,19 +114,12 @@ func TestRequestWithLateBatonDoesNotOutwaitItsTransaction(t *testing.T) {
 				stalled := &budget.Claim{Budget: budget.New(1_000_000)}
 				stalled.Queue(t.Context(), 300_000, 1)
 				s := New(Config{Backend: &sqlNode{}, SQLBudget: stalled.Budget})
-				respond := func() string {
-					open := hrana.NewBaton("", true, false)
-					open.ReadOnly = c.readOnly
-					answer := SQLAnswer{Open: open.String(), OpenFor: time.Minute}
-					s.watchTransaction(SQLRequest{Database: c.database}, answer, func() bool { return true })
-					return answer.Open
-				}
-				baton := respond()
-				if c.continued {
-					time.AfterFunc(unknownBatonWait/2, func() {
-						s.forgetTransaction(baton)
-						respond()
-					})
+				baton := hrana.NewBaton("", true, false)
+				baton.ReadOnly = c.readOnly
+				answer := SQLAnswer{Open: baton.String(), OpenFor: time.Minute}
+				s.watchTransaction(SQLRequest{Database: c.database}, answer, func() bool { return true })
+				if c.ended {
+					s.forgetTransaction(answer.Open)
 				}
 				r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(c.start+strings.Repeat(" ", 300_000)))
 				began := time.Now()

@@ -50,9 +50,8 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 
 // openTransaction describes an SQL transaction that a response of this server has left open.
 type openTransaction struct {
-	database  string
-	responded time.Time
-	unwatch   func() // cancels the expiry and the rollback that a revocation would cause
+	database string
+	unwatch  func() // cancels the expiry and the rollback that a revocation would cause
 }
 
 // watchTransaction arranges for an open SQL transaction to be rolled back if the client's token is revoked.
@@ -72,7 +71,7 @@ func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() boo
 		s.transactions.Delete(baton)
 		release()
 	})
-	s.transactions.Store(baton, openTransaction{database: q.Database, responded: time.Now(), unwatch: func() {
+	s.transactions.Store(baton, openTransaction{database: q.Database, unwatch: func() {
 		expiry.Stop()
 		release()
 	}})
