@@ -208,3 +208,24 @@ func TestCutOffVoterIsNotShownAsFollower(t *testing.T) {
 		}
 	})
 }
+
+// A voter that has missed a switchover, and cannot reach the successor, still announces that it is a follower.
+func TestVoterThatMissedThePromotionIsNotShownAsFollower(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{}, Config{})
+		others := []*lifeHost{h[0], h[2]}
+		l.cut(h[1:2], others)
+		l.cut(others, h[1:2])
+		l.await("a switchover", l.background(func(ctx context.Context) { _ = h[0].node().Switchover(ctx, "n3") }))
+		l.awaitWriteOn(h[2])
+		l.pass(15 * time.Second)
+		l.net.Heal()
+		l.cut(h[1:2], h[2:])
+		l.cut(h[2:], h[1:2])
+		roles := h[0].node().roles
+		l.await("the former primary hears from the voter", func() bool { return roles.Cluster.Alive(h[1].id) })
+		if got := roles.MemberRole(h[1].id, roles.Primary()); got != api.RoleUnknown {
+			l.fail("%s shows %s as %s", h[0], h[1], got)
+		}
+	})
+}

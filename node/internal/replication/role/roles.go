@@ -177,8 +177,11 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 	// A node stays fenced if it cannot reach the primary. Every node announces that role briefly, when it starts (with
 	// epoch 0 and no problem) and when it hands over.
 	announced, _ := r.Cluster.Gossip(id)
-	if announced.Role == string(cluster.RoleFenced) && (announced.Epoch != 0 || announced.Problem != "") &&
-		time.Since(r.Cluster.State().Primary.Since) > gossipTime {
+	current := r.Cluster.State().Primary
+	fenced := announced.Role == string(cluster.RoleFenced) && (announced.Epoch != 0 || announced.Problem != "")
+	// A node that has not heard of the promotion still follows the former primary.
+	outdated := announced.Role == string(cluster.RoleFollower) && announced.Epoch < current.Epoch
+	if (fenced || outdated) && time.Since(current.Since) > gossipTime {
 		return api.RoleUnknown // gossip may also have lost a later announcement
 	}
 	return api.RoleFollower
