@@ -3,7 +3,6 @@ package undo
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
@@ -20,8 +19,9 @@ import (
 //	why    the reason for a conflict
 //	txid   for a change outside the mistake, the first transaction of its restore point
 //
+// The flags moved and followed store [movedToAnotherID] and [followedParent].
 // The rowid and each column of the application add two more, for the versions [before] and [after].
-const entryColumns = "id INTEGER PRIMARY KEY, op, live, state DEFAULT '" + string(left) + "', only, since DEFAULT '', why, txid"
+const entryColumns = "id INTEGER PRIMARY KEY, op, live, state DEFAULT '" + string(left) + "', only, since DEFAULT '', why, txid, moved, followed"
 
 // operation is what happened to an entry's row.
 type operation string
@@ -131,12 +131,6 @@ func (t *table) where(c condition) string { return fmt.Sprintf(" FROM %s AS e WH
 // shares holds if the entry has the same values as an entry that meets the condition other.
 func (t *table) shares(columns []*column, v version, other condition) condition {
 	return conditionf("(%s) IN (SELECT %[1]s%s)", list(columns, v), t.where(other))
-}
-
-// sharesInRestorePoint is like [table.shares] for two changes outside the mistake that are in the same restore point.
-func (t *table) sharesInRestorePoint(columns []*column, v version, other condition) condition {
-	fields := append(perColumn(columns, v), "e.txid")
-	return conditionf("(%s) IN (SELECT %[1]s%s)", strings.Join(fields, ", "), t.where(other))
 }
 
 // repeatedLater holds for a picked delete if a later one has the same values.

@@ -48,6 +48,20 @@ func (j *job) readLinks(child *table) {
 	}
 }
 
+// linksFrom returns a table's foreign keys.
+func (j *job) linksFrom(child *table) []link {
+	return slices.DeleteFunc(slices.Clone(j.links), func(l link) bool { return l.child != child })
+}
+
+// referenceColumns returns the restorable columns that belong to a table's foreign keys.
+func (j *job) referenceColumns(child *table) []*column {
+	var from []*column
+	for _, l := range j.linksFrom(child) {
+		from = append(from, l.from...)
+	}
+	return slices.DeleteFunc(child.restorable(), func(c *column) bool { return !slices.Contains(from, c) })
+}
+
 // parentsFirst orders tables so that each follows the tables that it refers to, except in a cycle.
 func (j *job) parentsFirst(tables []*table) (ordered []*table) {
 	visited := map[*table]bool{}
@@ -73,6 +87,11 @@ func (j *job) parentsFirst(tables []*table) (ordered []*table) {
 // refers holds for a child's entry that refers to an entry of the parent that meets the conditions.
 func (l link) refers(parent ...condition) condition {
 	return matches(l.from, before, l.parents(parent...))
+}
+
+// refersInRestorePoint is like [link.refers] for two changes outside the mistake that are in the same restore point.
+func (l link) refersInRestorePoint(parent condition) condition {
+	return conditionf("(e.txid, %s) IN (SELECT e.txid, %s%s)", list(l.from, asText(before)), list(l.to, asText(before)), l.parent.where(parent))
 }
 
 // cascaded holds for a child that was deleted or inserted together with its parent.

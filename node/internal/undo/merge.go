@@ -4,6 +4,7 @@ import "slices"
 
 // merge compares the picked entries with the newest state. The first rule that matches an entry decides.
 func (j *job) merge() {
+	j.findMoves()
 	for _, t := range j.parentsFirst(j.selected()) {
 		if t.doubt != "" {
 			j.conflict(t, t.doubt, always)
@@ -11,6 +12,7 @@ func (j *job) merge() {
 		}
 		j.conflict(t, "its primary key contains NULL", not(every(t.key(), notNull(before))))
 		j.mergeInserts(t)
+		j.findFollowers(t)
 		j.mergeDeletes(t)
 		j.mergeRemovedColumns(t)
 		j.mergeUpdates(t)
@@ -114,35 +116,8 @@ func (j *job) idCameBackAndWasDeleted(t *table) condition {
 		return never
 	}
 	idCameBack := t.shares(t.key(), before, was(insertedLater))
-	idWasDeleted := t.shares(t.key(), before, all(was(deletedLater), not(j.movedToAnotherID(t))))
+	idWasDeleted := t.shares(t.key(), before, all(was(deletedLater), not(movedToAnotherID)))
 	return all(idCameBack, idWasDeleted)
-}
-
-// movedToAnotherID holds for a later delete if its restore point inserted an equal row with another ID. References to
-// a table that also lost rows later may differ, because the parent may have moved too.
-func (j *job) movedToAnotherID(t *table) condition {
-	mayDiffer := t.key()
-	for _, l := range j.links {
-		if l.child == t && j.has(l.parent, was(deletedLater)) {
-			mayDiffer = append(mayDiffer, l.from...)
-		}
-	}
-	values := slices.DeleteFunc(t.restorable(), func(c *column) bool { return slices.Contains(mayDiffer, c) })
-	return t.sharesInRestorePoint(values, asLiteral(before), anyOf(was(insertedLater), was(maybeMovedLater)))
-}
-
-// accompaniedMove holds for a later change if its restore point moved a row away from the ID of a row that returns.
-// That row can be in any table, because a changed key can cascade through several generations.
-func (j *job) accompaniedMove() condition {
-	var moves []condition
-	for _, t := range j.selected() {
-		if j.has(t, anyOf(was(insertedLater), was(maybeMovedLater))) {
-			oldRowReturns := t.shares(t.key(), before, all(was(deleted), is(picked)))
-			moved := all(was(deletedLater), oldRowReturns, j.movedToAnotherID(t))
-			moves = append(moves, conditionf("e.txid IN (SELECT txid%s)", t.where(moved)))
-		}
-	}
-	return anyOf(moves...)
 }
 
 // sameDeletedLater holds if a row with the entry's values in the given columns was deleted after the mistake. It
@@ -152,13 +127,6 @@ func (j *job) sameDeletedLater(t *table, columns []*column) condition {
 	if !j.has(t, was(deletedLater)) {
 		return never
 	}
-	var parentLeftID []condition
-	for _, l := range j.links {
-		if l.child == t && l.parent != t {
-			parentLeftID = append(parentLeftID, all(l.refers(was(deletedLater)), l.refers(was(deleted), is(picked))))
-		}
-	}
-	followedParent := all(anyOf(parentLeftID...), j.accompaniedMove())
 	return t.shares(columns, asLiteral(before), all(was(deletedLater), not(followedParent)))
 }
 
