@@ -60,13 +60,30 @@ func (j *job) mergeDeletes(t *table) {
 
 // cameBackAndStayed holds if a deleted row was inserted again, as by an earlier undo, and has at most been updated since.
 // Such inserts are recorded only for the IDs that SQLite does not reuse.
+//
+// The child of a newer row that reused the parent's ID can have the same values, as in a join table. So the row must
+// still have its old parents, and those must have stayed too.
 func (j *job) cameBackAndStayed(t *table) condition {
 	if t.altered || !j.has(t, was(insertedLater)) { // A table that is created again loses its rows without deletes.
 		return never
 	}
+	if j.anyRowMoved() { // The row may have followed it through a reference that the schema does not declare.
+		return never
+	}
 	cameBack := t.shares(t.restorable(), asLiteral(before), was(insertedLater))
 	keyDeletedLater := t.shares(t.key(), before, was(deletedLater))
-	return all(cameBack, not(keyDeletedLater), t.keyInUse())
+	hasOldParents := t.rowIsAsRecorded(j.referenceColumns(t))
+	parentDeletedLater := j.hasParent(t, was(deletedLater))
+	return all(cameBack, not(keyDeletedLater), hasOldParents, not(parentDeletedLater))
+}
+
+// hasParent holds if one of t's foreign keys refers to an entry that meets a condition.
+func (j *job) hasParent(t *table, parent condition) condition {
+	var refers []condition
+	for _, l := range j.linksFrom(t) {
+		refers = append(refers, l.refers(parent))
+	}
+	return anyOf(refers...)
 }
 
 // mergeUniqueRows handles the deleted rows of a table without a primary key that a unique index identifies, as in a
@@ -100,11 +117,14 @@ func (j *job) deletedAgain(t *table) condition {
 	if t.reusesIDs() {
 		return equalRowDeleted
 	}
-	insertedAgain := func(columns []*column) condition {
-		return t.shares(columns, asLiteral(before), anyOf(was(inserted), was(insertedLater)))
-	}
+	// The child of a newer parent is another row, even with equal values. It must still have moved to free its ID; see
+	// [job.idCameBackAndWasDeleted].
+	hadNewerParent := all(was(insertedLater), j.hasParent(t, movedToAnotherID))
+	isInsert := anyOf(was(inserted), was(insertedLater))
+	idInserted := t.shares(t.key(), asLiteral(before), isInsert)
+	sameRowInserted := t.shares(t.restorable(), asLiteral(before), all(isInsert, not(hadNewerParent)))
 	hasID := all(when(len(t.key()) == 1), every(t.key(), isInteger(before)))
-	idWentToAnotherRow := all(hasID, insertedAgain(t.key()), not(insertedAgain(t.restorable())), not(equalRowDeleted))
+	idWentToAnotherRow := all(hasID, idInserted, not(sameRowInserted), not(equalRowDeleted))
 	return all(j.sameDeletedLater(t, t.key()), not(idWentToAnotherRow))
 }
 

@@ -103,3 +103,8 @@ func (j *job) findFollowers(t *table) {
 		}
 	}
 }
+
+// anyRowMoved reports whether [job.findMoves] found a move in any table.
+func (j *job) anyRowMoved() bool {
+	return slices.ContainsFunc(j.tables, func(t *table) bool { return j.has(t, movedToAnotherID) })
+}

@@ -43,3 +43,37 @@ func TestRowsThatReferToEachOtherCanMove(t *testing.T) {
 	h.undoCompletely(o)
 	h.checkEquals(schema, fmt.Sprintf(add, 11, "new"))
 }
+
+// Eve gets Bob's ID and joins his team, so her membership equals his until she moves.
+func TestNewerUsersMembershipIsNotTakenForTheOldOne(t *testing.T) {
+	const add = "INSERT INTO users VALUES(%d, '%s'); INSERT INTO members VALUES(%[1]d, %[1]d, 'staff');"
+	for name, c := range map[string]struct{ declared, appliesEarly bool }{
+		"foreign key":         {declared: true},
+		"user restored first": {declared: true, appliesEarly: true},
+		"no foreign key":      {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			reference := ""
+			if c.declared {
+				reference = "REFERENCES users ON UPDATE CASCADE"
+			}
+			schema := "CREATE TABLE users(id INTEGER PRIMARY KEY AUTOINCREMENT, name);" +
+				"CREATE TABLE members(id INTEGER PRIMARY KEY AUTOINCREMENT, who " + reference + ", team);" + fmt.Sprintf(add, 1, "bob")
+			h := newHistory(t, schema)
+			o := h.mistake("DELETE FROM members; DELETE FROM users", Options{Tables: []string{"users", "members"}})
+			h.commit(fmt.Sprintf(add, 1, "eve") + " | UPDATE users SET id = 9; UPDATE members SET who = 9")
+			if c.appliesEarly {
+				h.commit("INSERT INTO users VALUES(1, 'bob')")
+			}
+			if script, err := h.undo(o); err == nil || !strings.Contains(script, `"members" has reused an ID`) {
+				t.Fatalf("error = %v, want the advice to move the membership:\n%s", err, script)
+			}
+			if c.declared {
+				h.commit("UPDATE members SET id = 9")
+				h.undoCompletely(o)
+				h.checkEquals(schema, fmt.Sprintf(add, 9, "eve"))
+			}
+		})
+	}
+}
