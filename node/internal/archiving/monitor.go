@@ -19,7 +19,7 @@ const (
 	vouchIdle = time.Hour
 	// vouchRetry is the longest pause after a reading that failed.
 	vouchRetry = 15 * time.Second
-	// vouchTimeout limits the reads of a test, and separately its writes.
+	// vouchTimeout limits the reads of a test. Its writes take many more requests, so they get WriteTestTimeout.
 	vouchTimeout = 20 * time.Second
 	// probeInterval is the time between two checks that a node that may become primary can write to a destination.
 	probeInterval = 6 * time.Hour
@@ -188,7 +188,10 @@ func (m *monitor) checkClaim(ctx context.Context, c claim, withOwner bool) error
 // checkWritable writes and deletes a probe object, after checkClaim has succeeded. The primary judges the store's other
 // properties.
 func (m *monitor) checkWritable(ctx context.Context) error {
-	err := m.dest.tests.run(ctx, vouchTimeout, func(ctx context.Context) error { return probe(ctx, m.store, slowWrite) })
+	began := time.Now()
+	err := m.dest.tests.run(ctx, WriteTestTimeout, func(ctx context.Context) error {
+		return m.dest.tests.probe(ctx, m.store, began)
+	})
 	if err != nil && !errors.Is(err, store.ErrUnconditional) {
 		return fmt.Errorf("%w: %w", errUnwritable, err)
 	}

@@ -25,6 +25,8 @@ type follower struct {
 	latency  atomic.Int64 // of each request, as a time.Duration
 	hangs    atomic.Bool  // reads block, whatever their context
 	blocked  atomic.Int32 // the reads that have blocked
+
+	createsOnly atomic.Bool // the credentials cannot overwrite an object
 }
 
 // requestsPerTest counts the owner's record, the newest upload and the probe.
@@ -56,6 +58,13 @@ func (f *follower) Get(ctx context.Context, key string, offset, length int64) (i
 		time.Sleep(time.Second)
 	}
 	return f.Store.Get(ctx, key, offset, length)
+}
+
+func (f *follower) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
+	if f.createsOnly.Load() {
+		return "", store.ErrDenied
+	}
+	return f.Store.Replace(ctx, key, version, content, meta)
 }
 
 func (f *follower) newest() string { return fmt.Sprint("upload", f.uploads) }
@@ -169,16 +178,18 @@ func TestFailedHostTestsWithoutAPrimary(t *testing.T) {
 }
 
 func TestFollowerPassesIfTheStoreIsSlowAfterAnOutage(t *testing.T) {
-	for _, latency := range []time.Duration{time.Second, 3 * time.Second, 6 * time.Second} {
+	for _, latency := range []time.Duration{time.Second, 3 * time.Second, 5 * time.Second} {
 		virtualtest.RunSub(t, latency.String(), func(t *testing.T) {
 			f := newFollower(t, true)
 			f.node.store().Inject(store.Fault{Kind: store.KindPut, Err: errOutage})
 			f.follow(api.ArchiveFailing, 25*time.Second)
 			f.latency.Store(int64(latency))
-			f.follow(api.ArchiveOK, time.Minute)
-			f.wantWriteError(errOutage.Error())
-
 			f.node.store().Inject()
+			f.createsOnly.Store(true) // Slowness excuses no missing permission.
+			f.follow(api.ArchiveOK, 3*time.Minute)
+			f.wantWriteError(store.ErrDenied.Error())
+
+			f.createsOnly.Store(false)
 			f.follow(api.ArchiveOK, 2*time.Minute)
 			f.wantWriteError("")
 

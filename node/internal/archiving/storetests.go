@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -27,6 +28,8 @@ type storeTests struct {
 	running chan struct{} // holds a value until the outstanding test returns, even after its time limit
 	// failure is why this node counts as unable to write here until a write test passes. It is usually nil.
 	failure atomic.Pointer[error]
+	// passedAt is when the last probe passed. Only the outstanding test uses it.
+	passedAt time.Time
 }
 
 // run calls test once the previous test has returned. The limit includes that wait. If the limit expires, the error wraps
@@ -64,6 +67,19 @@ func (t *storeTests) runUntilDone(ctx context.Context, test func(context.Context
 	case <-time.After(cleanupGrace):
 		return ctx.Err()
 	}
+}
+
+// probe runs [store.Check] within a test that was requested at the given time. A probe that has passed while that test
+// waited for its turn counts instead, because a slow store could not finish both within the limit.
+func (t *storeTests) probe(ctx context.Context, st store.Store, requested time.Time) error {
+	if t.passedAt.After(requested) {
+		return nil
+	}
+	err := store.Check(ctx, st)
+	if err == nil {
+		t.passedAt = time.Now()
+	}
+	return err
 }
 
 // record stores and returns the result of a write test that ran with ctx. A canceled test proves nothing.

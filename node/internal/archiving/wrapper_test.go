@@ -11,5 +11,5 @@ func TestWrappersKeepCapabilities(t *testing.T) {
 	storetest.Wrapper[guardedStore](t, func(s store.Store) guardedStore { return guardedStore{Store: s} })
 	storetest.Wrapper[*watchedStore](t, func(s store.Store) *watchedStore { return &watchedStore{Store: s} })
 	storetest.Wrapper[countedStore](t, func(s store.Store) countedStore { return countedStore{Store: s} })
-	storetest.Wrapper[shortenedCheck](t, func(s store.Store) shortenedCheck { return shortenedCheck{Store: s} })
+	storetest.Wrapper[firstWrite](t, func(s store.Store) firstWrite { return firstWrite{Store: s} })
 }

@@ -19,9 +19,6 @@ import (
 const (
 	// WriteTestTimeout limits a host's write test. A store that accepts no small object in this time is not merely slow.
 	WriteTestTimeout = time.Minute
-	// slowWrite is the time after which one accepted write completes a follower's test. It takes two of the eight
-	// requests, so a faster store can finish all of them within vouchTimeout.
-	slowWrite = 3 * time.Second
 	// The primary repeats its test, so that a store that fails some requests of every host does not depose it.
 	accessAttempts = 3
 	accessPause    = time.Second
@@ -58,7 +55,8 @@ func (a *Archives) NewestUploads() (all Uploads) {
 
 // TestWrite returns nil if this node finds the primary's archive at one of its destinations, and can write there.
 func (a *Archives) TestWrite(ctx context.Context, newest Uploads) error {
-	primary := verdicts{Places: newest, at: time.Now()}
+	began := time.Now()
+	primary := verdicts{Places: newest, at: began}
 	return a.anyDestination(ctx, func(ctx context.Context, dest *destination) error {
 		v := primary.forDestination(a.Config.Archives(), dest.index, primary.primary, primary.at)
 		if v.elsewhere {
@@ -73,7 +71,7 @@ func (a *Archives) TestWrite(ctx context.Context, newest Uploads) error {
 			if err := a.checkClaim(ctx, st, dest, claim{key: v.Newest}, true); err != nil {
 				return err
 			}
-			return probe(ctx, st, slowWrite)
+			return dest.tests.probe(ctx, st, began)
 		})
 	})
 }
@@ -115,13 +113,7 @@ func (s *destination) tryWrite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return probe(ctx, st, 0)
-}
-
-// probe runs a [store.Check]. It passes as soon as the store has accepted a write and the given time has elapsed, because
-// a slow store may not finish the rest within a test's limit.
-func probe(ctx context.Context, st store.Store, enough time.Duration) error {
-	if err := store.Check(ctx, shortenedCheck{st, time.Now().Add(enough)}); !errors.Is(err, errAccepted) {
+	if err := store.Check(ctx, firstWrite{st}); !errors.Is(err, errAccepted) {
 		return err
 	}
 	return nil
@@ -129,20 +121,15 @@ func probe(ctx context.Context, st store.Store, enough time.Duration) error {
 
 var errAccepted = errors.New("the store has accepted a write")
 
-// shortenedCheck ends a [store.Check] with errAccepted at the first Put that the store accepts from a given time on.
-type shortenedCheck struct {
-	store.Store
-	from time.Time
-}
+// firstWrite ends a [store.Check] with errAccepted after its first write, because a slow store may not finish the rest.
+type firstWrite struct{ store.Store }
 
 // Unwrap returns the wrapped store.
-func (s shortenedCheck) Unwrap() store.Store { return s.Store }
+func (s firstWrite) Unwrap() store.Store { return s.Store }
 
 // Put implements [store.Store].
-func (s shortenedCheck) Put(ctx context.Context, key string, body store.Body, meta store.Meta) error {
-	err := s.Store.Put(ctx, key, body, meta)
-	accepted := err == nil || errors.Is(err, store.ErrExists)
-	if !accepted || time.Now().Before(s.from) {
+func (s firstWrite) Put(ctx context.Context, key string, body store.Body, meta store.Meta) error {
+	if err := s.Store.Put(ctx, key, body, meta); err != nil && !errors.Is(err, store.ErrExists) {
 		return err
 	}
 	return errAccepted
