@@ -100,6 +100,19 @@ func TestSetupLetsTheServiceReadItsConfiguration(t *testing.T) {
 	h.expectFile(ConfigFile, 0o600, "")
 }
 
+func TestSetupWarnsIfItCannotTellWhoReadsTheConfiguration(t *testing.T) {
+	h := newTestHost(t)
+	h.write(ConfigFile, "name: n1\n", 0o600)
+	h.write(serviceDropIns+"/zz-local.conf", "[Service]\nGroup=%p\n", 0o644)
+	if out := h.configure(Request{User: h.user, Settings: set("log-bytes", "256MB")}); !strings.Contains(out, "cannot look up") {
+		t.Errorf("setup prints no warning: %s", out)
+	}
+	if out := h.configure(Request{NodeOnly: true}); out != "unchanged\n" {
+		t.Errorf("a repeated setup for hosts.sh prints %q, want only \"unchanged\"", out)
+	}
+	h.expectFile(ConfigFile, 0o600, "256MB")
+}
+
 func TestFailedDeployRestoresTheFilesAndExposesNoSecret(t *testing.T) {
 	h := newTestHost(t)
 	h.write(ConfigFile, "name: n1\n", 0o640)

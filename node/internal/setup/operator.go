@@ -37,7 +37,13 @@ func (s *Service) effectiveAccount(chosen systemd.User) (systemd.User, error) {
 // settings in other drop-ins. With onlyChanges, it skips setup's unchanged drop-ins, because deploy/hosts.sh takes any
 // output but "unchanged" for a restart.
 func (s *Service) reportOverruled(p servicePlan, onlyChanges bool) {
-	if reader, err := s.effectiveAccount(p.account); err == nil && p.configFile.OpensToGroup(s.installedConfig()) {
+	reader, err := s.effectiveAccount(p.account)
+	private := p.configFile.Mode&otherUsers == 0
+	switch {
+	case err != nil && private && (!onlyChanges || p.configFile.Differs()):
+		s.cli.Messagef("warning: setup cannot look up the User or Group of a drop-in in %s; make sure that the service can read %s\n",
+			serviceDropIns, ConfigFile)
+	case err == nil && p.configFile.OpensToGroup(s.installedConfig()):
 		s.cli.Messagef("warning: the service must read %s, so setup gives that file the group %s and mode %04o\n",
 			ConfigFile, reader.Group, p.configFile.Mode)
 	}
