@@ -229,3 +229,19 @@ func TestVoterThatMissedThePromotionIsNotShownAsFollower(t *testing.T) {
 		}
 	})
 }
+
+// Members do not count as down for some seconds after a join. Waiting for a primary must not use up that time.
+func TestHostThatWaitedToJoinCallsNoUnheardMemberDown(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, h := startLife(t, Config{Nonvoter: true})
+		h[0].crash(true)
+		h[1].crash(true)
+		late := l.addHost(Config{})
+		l.pass(15 * time.Second)
+		h[0].start()
+		l.await("the host has joined", func() bool { return late.node() != nil && late.node().roles.Primary() != "" })
+		if got := late.node().roles.Unheard(); !slices.Contains(got, h[1].cfg.Name) {
+			l.fail("%s has not heard of %v, want %s among them", late, got, h[1])
+		}
+	})
+}

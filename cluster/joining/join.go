@@ -25,7 +25,6 @@ const joinAdviceAfter = 5 * time.Second
 // is done or the node is rejected. When Join succeeds, the membership is durable.
 func (j *Joining) Join(ctx context.Context, peers []string) error {
 	self := j.nodeRecord()
-	self.Joined = time.Now().UTC()
 	var (
 		p       = backoff.Backoff{Max: time.Second}
 		lastErr error // error of the last attempt that ctx did not interrupt
@@ -38,6 +37,7 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 		return err
 	}
 	for {
+		self.Joined = time.Now().UTC() // Status gives gossip some time from then on, so failed attempts must not count.
 		id, err := j.requestJoin(ctx, peers, self, earlier.Cluster)
 		if err == nil {
 			j.noteInbound("")
