@@ -58,8 +58,9 @@ func livePlanned(t *testing.T, seed uint64) {
 
 const (
 	applicationAddress = "127.0.3.1:3000"
-	archiveTime        = time.Second     // for the requests with which a new primary starts to archive
-	downloadTime       = 3 * time.Second // as long as a stopping proxy waits
+	archiveTime        = time.Second      // for the requests with which a new primary starts to archive
+	downloadTime       = 3 * time.Second  // as long as a stopping proxy waits
+	holdTime           = 10 * time.Second // the default of --proxy-hold
 )
 
 // plannedLife is a life without failures. It has an archive.
@@ -87,6 +88,7 @@ type plannedRun struct {
 	since     time.Time // when it began to keep up with a primary; zero if it does not
 	signalled time.Time
 	slow      bool        // its proxy has a request to finish
+	held      bool        // that request waits for a primary, because the host has no replica yet
 	covered   *lifeCommit // for a sole voter, whose files stay writable, the last commit before the signal
 	powerOff  bool        // the host is silent after the exit
 	exited    bool
@@ -197,6 +199,7 @@ func (l *plannedLife) stop(h *lifeHost) {
 	}
 	run := l.run(h)
 	if run.slow = l.chance(20) && h.node() != nil && !h.cfg.Witness; run.slow {
+		run.held = l.primary == nil && l.databases[0].seen[h] == nil
 		l.download(h)
 	}
 	if n := h.node(); n != nil && n.cluster.SoleVoter() || slices.Equal(l.voters, []string{h.id}) {

@@ -127,6 +127,9 @@ func (l *plannedLife) checkExit(run *plannedRun) {
 	if run.slow {
 		limit += downloadTime
 	}
+	if run.held {
+		limit += holdTime
+	}
 	// The archiver may back off for a while after the store has returned.
 	hindered := l.hindered.After(run.signalled.Add(-2 * l.lease))
 	if hindered {
