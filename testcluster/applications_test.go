@@ -36,7 +36,7 @@ var stacks = []stack{
 	{"SQLAlchemy", "alchemy.py", []string{"/usr/bin/python3", "FILE"}, hasPython("sqlalchemy")},
 	{"Django", "with_django.py", []string{"/usr/bin/python3", "FILE"}, hasPython("django")},
 	{"Active Record", "record.rb", []string{"ruby", "FILE"}, hasActiveRecord},
-	{"PHP", "plain.php", []string{"php", "-d", "sqlite3.extension_dir=/usr/local/lib", "FILE"}, hasPHP("sqlite3", "")},
+	{"PHP", "plain.php", []string{"php", "-d", "sqlite3.extension_dir=/usr/local/lib", "FILE"}, hasPHP("sqlite3")},
 	{"Java", "Plain.java", []string{"java", "-cp", jars, "FILE"}, hasJava},
 	{"HikariCP", "Plain.java", []string{"java", "-cp", jars, "FILE", "pooled"}, hasJava},
 	{"Node.js", "plain.js", []string{"node", "FILE"}, hasNode},
@@ -54,8 +54,8 @@ func hasPython(module string) []string {
 	return []string{"/usr/bin/python3", "-c", "import sqlite3, " + module + "; sqlite3.Connection.enable_load_extension"}
 }
 
-func hasPHP(extension, requires string) []string {
-	return []string{"php", "-r", requires + "exit(extension_loaded('" + extension + "') ? 0 : 1);"}
+func hasPHP(extension string) []string {
+	return []string{"php", "-r", "exit(extension_loaded('" + extension + "') ? 0 : 1);"}
 }
 
 // installedStacks returns the stacks that can run here. Each gets a subtest, which is skipped if it cannot.
@@ -78,7 +78,7 @@ func installedStacks(t *testing.T, all ...stack) (found []stack) {
 
 // withoutExtension is a PHP test program that does not load lsnode's SQLite extension. A connection used on a
 // follower would stay read-only after a promotion, so the program opens a new connection for each request.
-var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, hasPHP("pdo_sqlite", "")}
+var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, hasPHP("pdo_sqlite")}
 
 // jars is the class path of Debian's SQLite JDBC driver and HikariCP packages.
 const jars = "/usr/share/java/sqlite-jdbc.jar:/usr/share/java/HikariCP.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar"

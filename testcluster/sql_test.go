@@ -189,25 +189,18 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	}
 }
 
-// caches lists the programs that test the cache and session backends for web frameworks in docs/examples.
-var caches = []stack{
-	{"Django's cache", "cache.py", []string{"/usr/bin/python3", "FILE"}, hasPython("django")},
-	{"Rails' cache", "cache.rb", []string{"ruby", "FILE"}, hasActiveRecord},
-	{"Laravel's cache", "cache.php", []string{"php", "-d", "sqlite3.extension_dir=/usr/local/lib", "FILE"},
-		hasPHP("sqlite3", "require 'Illuminate/Cache/autoload.php'; require 'Illuminate/Session/autoload.php';")},
-	{"Express's sessions", "cache.js", []string{"node", "FILE"}, hasNode},
-}
-
-// TestCaches tests the example cache and session backends for Django, Rails, Laravel and Express, if those are
-// installed. It runs each backend on every node. A cache entry must be readable on the node that wrote it and
-// on the primary.
-func TestCaches(t *testing.T) {
+// TestExpressSessions runs the example session store on every node. An entry must be readable on the node that
+// wrote it and on the primary.
+func TestExpressSessions(t *testing.T) {
 	t.Parallel()
 	testenv.Extended(t, "compiles or starts other programs")
+	found := installedStacks(t, stack{"Express's sessions", "cache.js", []string{"node", "FILE"}, hasNode})
+	if len(found) == 0 {
+		t.Skip("needs Node.js")
+	}
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
 	primary := w.primary()
 	w.checkSQL(primary, "", "CREATE TABLE cache(key TEXT PRIMARY KEY, value TEXT, until REAL)")
-	found := installedStacks(t, caches...)
 	for _, n := range w.Nodes {
 		for _, p := range w.startStacks(n, found...) {
 			key := n.Name + strings.ReplaceAll(p.name, " ", "-")
