@@ -24,7 +24,7 @@ func (n *Node) openHooks() (err error) {
 		Commands: map[hook.Kind]string{hook.Promote: h.OnPromote, hook.Demote: h.OnDemote,
 			hook.PrimaryChange: h.OnPrimaryChange},
 		Timeout: h.Timeout, TimeLeft: n.handover.HookTimeLeft, Marker: filepath.Join(n.cfg.DataDir, "promoted"), Failed: n.hookFailed,
-		Logger: n.log,
+		Ended: n.hookEnded, Logger: n.log,
 	}, n.hookEvent(hook.Demote, "", 0))
 	return err
 }
@@ -42,6 +42,13 @@ func (n *Node) hookEvent(kind hook.Kind, primary string, epoch uint64) hook.Even
 		"LSNODE_CLUSTER=" + n.cluster.ID(), "LSNODE_DATA_DIR=" + n.cfg.DataDir,
 		"LSNODE_PRIMARY=" + p.Name, "LSNODE_PRIMARY_ADDRESS=" + p.Address, "LSNODE_PRIMARY_HTTP=" + p.HTTP,
 	}}
+}
+
+// hookEnded releases the write requests that wait for a promote hook.
+func (n *Node) hookEnded(e hook.Event) {
+	if e.Kind == hook.Promote {
+		n.proxies.HookWait.End(e.Epoch)
+	}
 }
 
 // hookFailed emits an event for a failed hook. If that is the promote hook, it also applies Hooks.Failure.
@@ -98,6 +105,7 @@ func (n *Node) stepDownOnHookFailure(ctx context.Context) {
 // queuePromoteHook queues the promote hook once missing files are restored. An application that the hook restarted earlier
 // would open a placeholder, and fail until its next restart.
 func (n *Node) queuePromoteHook(ctx context.Context, epoch uint64) {
+	n.proxies.HookWait.Begin(epoch)
 	if n.promoteHookMayRun() || n.databases.Await(ctx, n.promoteHookMayRun) && ctx.Err() == nil {
 		n.hooks.Enqueue(n.hookEvent(hook.Promote, n.cluster.Self(), epoch))
 	}

@@ -24,6 +24,8 @@ const (
 	headerNumber = "Lsnode-Proxy"
 	// headerUnbuffered marks a forwarded request whose sender lacks the memory to resend it.
 	headerUnbuffered = "Lsnode-Unbuffered"
+	// headerHook marks a forwarded write whose sender can hold it for the promote hook, and a refusal for that reason.
+	headerHook = "Lsnode-Await-Hook"
 	// headerRestarting accompanies a refusal if the application is expected to serve soon.
 	headerRestarting = "Lsnode-Restarting"
 	headerFailed     = "Lsnode-Failed" // returned to the forwarding proxy: the kind and cause of a failure on the primary
@@ -306,6 +308,9 @@ func (p *Proxy) toPeer(r *httputil.ProxyRequest) {
 	t := attemptOf(r.In.Context()).delivery
 	if t.standby != nil {
 		r.Out.Header[headerStandby] = t.standby
+	}
+	if t.awaitsHook {
+		r.Out.Header.Set(headerHook, "1")
 	}
 	// The primary expects that a body of up to maxReplay bytes can be resent, so claim its memory in advance.
 	size := r.In.ContentLength

@@ -64,6 +64,7 @@ type delivery struct {
 	marksLost     bool
 	phase         lifecycle.Phase // of the local application, at the start of the current round of attempts
 	appDown       bool            // the local application cannot take the request in the current round
+	awaitsHook    bool            // in the current round, the request is a write that can wait for the promote hook
 	standbyFailed bool            // a standby has responded with a server error
 	sent          bool            // an application may have received the request
 	deliveries    int             // number of attempts that may have reached an application
@@ -89,6 +90,7 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 	h.start(t.began)
 	for interval := time.Duration(0); ; {
 		view, deliveries := t.p.cfg.Cluster.View(), t.deliveries
+		t.awaitsHook = t.class.mayWrite() && h.lasts() && (!t.fromPeer || r.Header[headerHook] != nil)
 		outcome, err := t.try(h.sendBy(), r, view)
 		if err == nil && interval > 0 {
 			t.p.delivered.Notify()
@@ -99,7 +101,8 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 		if t.deliveries > deliveries { // the time that a read spent at an application does not count as held
 			h.start(time.Now())
 		}
-		if !h.admit() {
+		h.forHook = t.awaitsHook && errors.Is(err, errHookPending)
+		if !h.admit() && !h.forHook {
 			return Failed, fmt.Errorf("%w: %w", errTooMany, err)
 		}
 		if errors.Is(err, errRestarting) {
@@ -107,7 +110,7 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 		}
 		interval = backoff.Double(interval, minRetryInterval, maxRetryInterval)
 		t.p.awaitRetry(r.Context(), view, interval, h.until)
-		if r.Context().Err() != nil || !time.Now().Before(h.until) {
+		if r.Context().Err() != nil || !h.lasts() && !h.forHook {
 			return Failed, err
 		}
 	}
@@ -197,6 +200,8 @@ func (t *delivery) tryLocal(sendBy time.Time, r *http.Request, view View) error 
 		return errNoPrimary
 	case !current && !t.waitForReplica(r.Context(), sendBy, t.asStandby || t.p.hasRemotePrimary(view)):
 		return errBehind
+	case t.awaitsHook && t.p.cfg.Supervisor.HookPending(view.Writable):
+		return errHookPending
 	default:
 		t.writable, t.before = view.Writable, t.p.syncBaseline()
 		err = t.attempt(sendBy, r, "")

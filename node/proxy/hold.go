@@ -1,6 +1,13 @@
 package proxy
 
-import "time"
+import (
+	"errors"
+	"time"
+)
+
+// errHookPending means that a write was kept from an application that the promote hook may be about to restart. The hook
+// may have another purpose, so this error never fails a request: one that cannot be held any longer is delivered.
+var errHookPending = errors.New("the promote hook has not finished")
 
 const (
 	// restartHold is how long a request is held for an application that lsnode is restarting, unless Rules.Hold is set.
@@ -14,21 +21,31 @@ type hold struct {
 	p            *Proxy
 	since, until time.Time
 	counted      bool // the request counts in Proxy.held
+	overLimit    bool // the request has exceeded Config.MaxHeld
+	forHook      bool // the last attempt ended with errHookPending
 }
 
 // start lets the request wait for Rules.Hold from the given time.
 func (h *hold) start(since time.Time) { h.since, h.until = since, since.Add(h.p.cfg.Rules.Hold) }
 
 // sendBy returns by when the request must have been sent.
-func (h *hold) sendBy() time.Time { return h.since.Add(max(h.until.Sub(h.since), dialTimeout)) }
+func (h *hold) sendBy() time.Time {
+	if h.forHook && time.Until(h.until) < dialTimeout { // the hook must not use up the time for the delivery
+		return time.Now().Add(dialTimeout)
+	}
+	return h.since.Add(max(h.until.Sub(h.since), dialTimeout))
+}
+
+// lasts reports whether the request can be held any longer.
+func (h *hold) lasts() bool { return !h.overLimit && time.Now().Before(h.until) }
 
 // admit reports whether the request is within Config.MaxHeld.
 func (h *hold) admit() bool {
-	if h.counted {
-		return true
+	if !h.counted {
+		h.counted = true
+		h.overLimit = h.p.held.Add(1) > int64(h.p.cfg.MaxHeld)
 	}
-	h.counted = true
-	return h.p.held.Add(1) <= int64(h.p.cfg.MaxHeld)
+	return !h.overLimit
 }
 
 // extend lets the request wait a little longer for a restart that is still under way.

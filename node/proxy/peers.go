@@ -104,6 +104,9 @@ func failPeer(w http.ResponseWriter, kind string, err error) {
 	if errors.Is(err, errRestarting) {
 		w.Header().Set(headerRestarting, "1")
 	}
+	if errors.Is(err, errHookPending) {
+		w.Header().Set(headerHook, "1")
+	}
 	w.WriteHeader(http.StatusServiceUnavailable)
 }
 

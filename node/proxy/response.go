@@ -178,6 +178,9 @@ func peerError(h http.Header) error {
 		if h[headerRestarting] != nil {
 			return fmt.Errorf("%w: %w", errRefused, errRestarting)
 		}
+		if h[headerHook] != nil {
+			return fmt.Errorf("%w: %w", errRefused, errHookPending)
+		}
 		return fmt.Errorf("%w: %s", errRefused, why)
 	case failedUncertain:
 		return fmt.Errorf("%w: %s", errUnconfirmed, why)

@@ -25,6 +25,7 @@ type Proxies struct {
 	*role.Roles
 	*proxyGroup // shared with the Supervisor
 	Sync        func(ctx context.Context, database string) (api.Synced, error)
+	HookWait    HookWait
 
 	// haltedAt is when this node last stopped passing on writes in order to hand over, or nil.
 	haltedAt atomic.Pointer[time.Time]

@@ -11,7 +11,12 @@ import (
 // supervisor returns the callbacks through which the proxies observe the application.
 func (r *router) supervisor() lifecycle.Supervisor {
 	return lifecycle.Supervisor{Phase: r.Phase, Standby: r.Standby, Epoch: r.Epoch, Sample: r.Sample,
-		WriteResult: r.app.recordWrite}
+		WriteResult: r.app.recordWrite, HookPending: r.hookPending}
+}
+
+// hookPending reports whether writes should wait for the promote hook. With --exec, lsnode restarts the application itself.
+func (r *router) hookPending(epoch uint64) bool {
+	return r.Config.Exec == "" && r.Config.Hooks.OnPromote != "" && r.HookWait.pending(epoch)
 }
 
 // Phase returns the phase of the application behind the given proxy. The health check concerns only the first proxy,

@@ -16,6 +16,8 @@ type Supervisor struct {
 	// WriteResult receives the status of each response of the primary's application to POST, PUT, PATCH or DELETE,
 	// after the request's commits have been captured. It must not block.
 	WriteResult func(epoch uint64, status int)
+	// HookPending reports whether the writes of the given epoch should still wait for the promote hook.
+	HookPending func(epoch uint64) bool
 }
 
 // WithDefaults replaces each nil field with a function that knows nothing about the application.
@@ -34,6 +36,9 @@ func (s Supervisor) WithDefaults() Supervisor {
 	}
 	if s.WriteResult == nil {
 		s.WriteResult = func(uint64, int) {}
+	}
+	if s.HookPending == nil {
+		s.HookPending = func(uint64) bool { return false }
 	}
 	return s
 }

@@ -40,6 +40,8 @@ type Config struct {
 	Marker string
 	// Failed, if set, is called with the error of each failed command. It must not block.
 	Failed func(Event, error)
+	// Ended, if set, is called after each command, whether it has succeeded or not. It must not block.
+	Ended func(Event)
 	// TimeLeft limits how long hook commands can delay a shutdown. It is called when Run's context is done, and
 	// returns the total time allowed for the running and queued commands. If it is nil, only Timeout applies.
 	TimeLeft func() time.Duration
@@ -76,6 +78,9 @@ func New(config Config, demote Event) (*Runner, error) {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	if config.Failed == nil {
 		config.Failed = func(Event, error) {}
+	}
+	if config.Ended == nil {
+		config.Ended = func(Event) {}
 	}
 	r := &Runner{config: config, wake: make(chan struct{}, 1), last: Demote}
 	if config.Marker == "" {
@@ -182,6 +187,7 @@ func (r *Runner) runHook(ctx context.Context, e Event) {
 		} else {
 			r.config.Logger.Info("hook done", "event", e.Kind, "took", time.Since(began))
 		}
+		r.config.Ended(e)
 	}
 	if e.Kind == Demote && ctx.Err() == nil {
 		// No shutdown has interrupted the demote hook, so the next start need not repeat it.

@@ -1,0 +1,74 @@
+package proxy
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// startHook simulates a promote hook that runs until the returned function is called.
+func (n *fakeNode) startHook() (end func()) {
+	var ended atomic.Bool
+	n.proxy.cfg.Supervisor.HookPending = func(uint64) bool { return !ended.Load() }
+	return func() { ended.Store(true) }
+}
+
+func TestWritesWaitForThePromoteHook(t *testing.T) {
+	w := newFakeCluster(t, Rules{Hold: patience, AlwaysPrimary: []string{"/admin"}}, counter)
+	primary := w.node("n1")
+	end := primary.startHook()
+	writes := []<-chan testResponse{
+		w.client().async("n1", "POST", "/", ""),
+		w.client().async("n2", "POST", "/", "small"),
+		w.client().async("n2", "GET", "/admin", ""),
+		w.client().async("n3", "POST", "/", strings.Repeat("x", 2*maxReplay)), // held by the primary
+	}
+	primary.awaitHeld(t, 2)
+	w.node("n2").awaitHeld(t, 2)
+	if primary.requests() != 0 {
+		t.Error("the application received a write during the hook")
+	}
+	w.client().do("n1", "GET", "/", "").want(t, 200, "n1 reads")
+	end()
+	for _, write := range writes {
+		(<-write).want(t, 200, "n1 ")
+	}
+}
+
+func TestWriteThatCannotWaitForTheHookIsDelivered(t *testing.T) {
+	for name, tt := range map[string]struct {
+		hold    time.Duration
+		maxHeld int
+	}{"the hold expires": {30 * time.Millisecond, 1}, "no hold": {-1, 1}, "too many are held": {time.Hour, 0}} {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeCluster(t, Rules{Hold: tt.hold}, counter)
+			w.node("n1").startHook()
+			for _, n := range w.nodes {
+				n.proxy.cfg.MaxHeld = tt.maxHeld
+			}
+			w.client().do("n1", "POST", "/", "local").want(t, 200, "n1 wrote 2 local")
+			w.client().do("n2", "POST", "/", "forwarded").want(t, 200, "n1 wrote 3 forwarded")
+		})
+	}
+}
+
+func TestHookLeavesTimeToSendTheWrite(t *testing.T) {
+	now := time.Now()
+	if h := (hold{since: now.Add(-time.Minute), until: now, forHook: true}); !h.sendBy().After(now) {
+		t.Error("the deadline for sending has expired with the hold")
+	}
+}
+
+// An older proxy would fail the request at the end of its hold.
+func TestWriteFromAnOlderProxyIgnoresTheHook(t *testing.T) {
+	primary := newFakeCluster(t, Rules{}, counter).node("n1")
+	primary.startHook()
+	r, response := httptest.NewRequest("POST", "/", nil), httptest.NewRecorder()
+	r.Header.Set(headerNumber, "0")
+	if primary.peers.ServeHTTP(response, r); response.Code != http.StatusOK {
+		t.Errorf("got status %d, %v", response.Code, response.Header())
+	}
+}
