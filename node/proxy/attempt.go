@@ -249,9 +249,10 @@ func (a *attempt) respond(resp *http.Response) error {
 	if syncAtEnd {
 		resp.Body = &syncedBody{ReadCloser: resp.Body, ctx: resp.Request.Context(), delivery: t, left: resp.ContentLength}
 	}
-	if isEndless {
+	if isEndless || streamsJSONLines(resp) {
 		a.startStream(resp)
-	} else if resp.ContentLength < 0 {
+	}
+	if resp.ContentLength < 0 {
 		t.streaming.Store(true)
 	}
 	t.prepareWriter(resp)

@@ -35,7 +35,8 @@
 //
 // Commits that an application makes after it has started to respond are not in that response's bookmark. A
 // WebSocket starts as a GET and is therefore routed as a read; one that is used for writes needs a path that
-// always goes to the primary. WebSockets and event streams on such paths are closed when the epoch ends.
+// always goes to the primary. WebSockets, event streams and subscriptions to JSON lines on such paths are closed
+// when the epoch ends.
 //
 // The package accesses the cluster only through [Cluster]. It speaks unencrypted HTTP/1.1. TLS for clients must
 // be terminated in front of it, and the node-to-node port provides TLS between nodes.

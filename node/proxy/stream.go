@@ -17,11 +17,19 @@ func endless(resp *http.Response) bool {
 		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
-// startStream is called when an endless response starts. It arranges to close the stream once it is connected
+// streamsJSONLines reports whether a response to GET consists of JSON lines and has no length. Such a response is
+// either a subscription, which never ends, or an export.
+func streamsJSONLines(resp *http.Response) bool {
+	mediaType, _, _ := strings.Cut(resp.Header.Get("Content-Type"), ";")
+	return resp.Request.Method == http.MethodGet && resp.ContentLength < 0 &&
+		strings.EqualFold(strings.TrimSpace(mediaType), "application/x-ndjson")
+}
+
+// startStream is called when a response starts that may never end. It arranges to close the stream once it is connected
 // to the wrong node or to an application that is being drained, so that the client reconnects.
 func (a *attempt) startStream(resp *http.Response) {
 	t, node := a.delivery, resp.Request.URL.Host
-	t.endless.Store(true)
+	t.endless.Store(endless(resp))
 	// A switchover waits for the events that respond to a POST, which usually end, but not for a subscription.
 	if t.class == primaryRead || resp.StatusCode == http.StatusSwitchingProtocols {
 		a.endWrite()
@@ -45,10 +53,11 @@ func (a *attempt) startStream(resp *http.Response) {
 	}
 }
 
-// closeOnDrain lets [Proxy.Drain] close a stream of the local application.
+// closeOnDrain lets [Proxy.Drain] close a stream of the local application. One that may end by itself gets until
+// the drain's deadline.
 func (a *attempt) closeOnDrain(resp *http.Response) {
 	drained := a.drained
-	if safe(resp.Request.Method) || resp.StatusCode == http.StatusSwitchingProtocols {
+	if safe(resp.Request.Method) && endless(resp) || resp.StatusCode == http.StatusSwitchingProtocols {
 		a.uncount()
 	} else {
 		drained = a.delivery.p.drainExpired.Next()
