@@ -24,6 +24,8 @@ const (
 	headerNumber = "Lsnode-Proxy"
 	// headerUnbuffered marks a forwarded request whose sender lacks the memory to resend it.
 	headerUnbuffered = "Lsnode-Unbuffered"
+	// headerPassthrough marks a forwarded request that uses no database.
+	headerPassthrough = "Lsnode-Passthrough"
 	// headerHook marks a forwarded write whose sender can hold it for the promote hook, and a refusal for that reason.
 	headerHook = "Lsnode-Await-Hook"
 	// headerRestarting accompanies a refusal if the application is expected to serve soon.
@@ -94,7 +96,7 @@ func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*
 // is empty. It returns nil if a response was passed to the client. The attempt is cancelled if the request
 // has not been sent by sendBy.
 func (t *delivery) attempt(sendBy time.Time, r *http.Request, node string) error {
-	a := &attempt{delivery: t, onHeader: func() {}, once: t.class.mayWrite() || !safe(r.Method)}
+	a := &attempt{delivery: t, onHeader: func() {}, once: t.atMostOnce(r)}
 	through := t.p.remote
 	if node == "" {
 		through, a.drained = t.p.local, t.p.drainBegun.Next()
@@ -161,7 +163,7 @@ func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCa
 	watcher := time.AfterFunc(watchDelay, func() {
 		for {
 			view := t.p.cfg.Cluster.View()
-			if (standby || view.hasReplaced(node)) && (!standby && !t.class.mayWrite() || !t.p.cfg.Cluster.Alive(node)) {
+			if (standby || view.hasReplaced(node)) && (!standby && !a.once || !t.p.cfg.Cluster.Alive(node)) {
 				if a.settled.CompareAndSwap(false, true) {
 					cancel(errPrimaryChanged)
 				}
@@ -309,6 +311,9 @@ func (p *Proxy) toPeer(r *httputil.ProxyRequest) {
 	t := attemptOf(r.In.Context()).delivery
 	if t.standby != nil {
 		r.Out.Header[headerStandby] = t.standby
+	}
+	if t.class == passthrough {
+		r.Out.Header.Set(headerPassthrough, "1")
 	}
 	if t.awaitsHook {
 		r.Out.Header.Set(headerHook, "1")

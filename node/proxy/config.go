@@ -67,7 +67,7 @@ type Rules struct {
 	AlwaysPrimary []string
 	// Passthrough lists patterns for paths that do not use a database. Their requests go straight to the local
 	// application regardless of method, and the responses carry no database positions (no Lsnode-Bookmark
-	// header or cookie). Default none.
+	// header or cookie). A node whose application runs only on the primary forwards them. Default none.
 	Passthrough []string
 	// Wait is how long a read waits for the local replica to reach the client's bookmark, which identifies the
 	// commits that the client has already seen. After that, the read is forwarded to the primary. Default

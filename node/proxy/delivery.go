@@ -95,7 +95,7 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 		if err == nil && interval > 0 {
 			t.p.delivered.Notify()
 		}
-		if err == nil || t.isPermanent(err) || t.fromPeer && !t.waitsForPeer(r, view) {
+		if err == nil || t.isPermanent(r, err) || t.fromPeer && !t.waitsForPeer(r, view) {
 			return outcome, err
 		}
 		if t.deliveries > deliveries { // the time that a read spent at an application does not count as held
@@ -145,10 +145,18 @@ func (p *Proxy) awaitRetry(ctx context.Context, view View, interval time.Duratio
 const maxDeliveries = 3
 
 // isPermanent reports whether the request must not be retried after err.
-func (t *delivery) isPermanent(err error) bool {
+func (t *delivery) isPermanent(r *http.Request, err error) bool {
 	return errors.Is(err, ErrDeposed) || errors.Is(err, errUnconfirmed) ||
-		t.sent && t.class.mayWrite() || t.deliveries >= maxDeliveries || !t.body.replayable() ||
-		t.class == passthrough && !errors.Is(err, errDrained) && !errors.Is(err, errRestarting)
+		t.sent && t.atMostOnce(r) || t.deliveries >= maxDeliveries || !t.body.replayable() ||
+		t.staysLocal() && !errors.Is(err, errDrained) && !errors.Is(err, errRestarting)
+}
+
+// atMostOnce reports whether the request must not be resent after an application may have received it.
+func (t *delivery) atMostOnce(r *http.Request) bool { return t.class.mayWrite() || !safe(r.Method) }
+
+// staysLocal reports whether only the local application may handle the request.
+func (t *delivery) staysLocal() bool {
+	return t.class == passthrough && !t.p.cfg.Supervisor.PrimaryOnly
 }
 
 // try offers the request to the local application, the primary and a standby in turn, and returns an error if none can
@@ -170,7 +178,7 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (_ Outcome,
 		case err == nil:
 			return route.outcome, nil
 		case err == errSkipped:
-		case t.isPermanent(err) || r.Context().Err() != nil:
+		case t.isPermanent(r, err) || r.Context().Err() != nil:
 			return Failed, err
 		case failures == nil:
 			failures = err
@@ -212,7 +220,7 @@ func (t *delivery) tryLocal(sendBy time.Time, r *http.Request, view View) error 
 
 // tryPrimary forwards a client's request to the primary, if that is another node.
 func (t *delivery) tryPrimary(sendBy time.Time, r *http.Request, view View) error {
-	if t.fromPeer || t.class == passthrough || !t.p.hasRemotePrimary(view) {
+	if t.fromPeer || t.staysLocal() || !t.p.hasRemotePrimary(view) {
 		return errSkipped
 	}
 	return t.attempt(sendBy, r, view.Primary)

@@ -74,6 +74,9 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer p.conns.Release()
 	t := &delivery{p: p, w: w, class: p.classifyRouted(r), fromPeer: true, asStandby: r.Header[headerStandby] != nil,
 		arrived: now, began: now}
+	if r.Header[headerPassthrough] != nil { // it needs no sync, unless the nodes disagree about its path
+		t.class = p.classify(r)
+	}
 	t.body.src = r.Body
 	t.body.length = r.ContentLength
 	t.body.claim.Budget = p.replays

@@ -140,7 +140,8 @@ const (
 	primaryRead              // a GET, HEAD or OPTIONS on an always-primary path, which may write
 	write                    // may write, so it must go to the primary
 	// passthrough is a request for a path that is configured as not using any database. Whichever node receives
-	// the request passes it to its own application.
+	// the request passes it to its own application. If that runs only on the primary, and the local target does not
+	// respond, the request is forwarded and held like any other.
 	passthrough
 )
 

@@ -23,6 +23,11 @@ func withHost(u *url.URL, host string) *url.URL {
 // not return older data.
 func (t *delivery) processResponse(resp *http.Response) error {
 	local := resp.Request.URL.Host == applicationHost
+	if !local {
+		if err := peerError(resp.Header); err != nil {
+			return err
+		}
+	}
 	var marks Marks
 	switch {
 	case t.class == passthrough:
@@ -51,14 +56,11 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		_, name := t.p.cfg.Cluster.Self()
 		resp.Header.Set(headerNode, name)
 	default:
-		err := peerError(resp.Header)
-		if err != nil {
-			return err
-		}
 		if t.standby != nil && resp.StatusCode >= http.StatusInternalServerError {
 			t.standbyFailed = true
 			return fmt.Errorf("a follower's application responded with status %d", resp.StatusCode)
 		}
+		var err error
 		if marks, err = ParseMarks(resp.Header.Get(HeaderBookmark), ""); err != nil {
 			return fmt.Errorf("read the primary's bookmark: %w", err)
 		}

@@ -5,13 +5,15 @@ import (
 	"net/http"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
 // supervisor returns the callbacks through which the proxies observe the application.
 func (r *router) supervisor() lifecycle.Supervisor {
 	return lifecycle.Supervisor{Phase: r.Phase, Standby: r.Standby, Epoch: r.Epoch, Sample: r.Sample,
-		WriteResult: r.app.recordWrite, HookPending: r.hookPending}
+		WriteResult: r.app.recordWrite, HookPending: r.hookPending,
+		PrimaryOnly: r.Config.Exec != "" && r.Config.ExecOn == config.ExecPrimary}
 }
 
 // hookPending reports whether writes should wait for the promote hook. With --exec, lsnode restarts the application itself.

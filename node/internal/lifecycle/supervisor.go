@@ -4,6 +4,8 @@ import "net/http"
 
 // Supervisor connects a proxy to the node that runs its application. Each field is optional.
 type Supervisor struct {
+	// PrimaryOnly means that the application runs only while its node is primary.
+	PrimaryOnly bool
 	// Phase returns the phase of the local application behind the given proxy.
 	Phase func(proxy int) Phase
 	// Standby returns the ID of another follower whose application is running, or "". Successive calls vary the choice.
