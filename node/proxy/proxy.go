@@ -60,6 +60,7 @@ func New(cfg Config) *Proxy {
 	p.appTransport = newUpstream(appIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
 		conn, err := network.From(ctx).Dial(ctx, net.Dialer{Timeout: dialTimeout}, p.cfg.Route.Target)
 		if err != nil {
+			p.cfg.Supervisor.DialFailed(p.cfg.Number)
 			return nil, err
 		}
 		return rawio.Wrap(conn), nil

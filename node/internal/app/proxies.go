@@ -32,7 +32,8 @@ type Proxies struct {
 
 	app     *Supervisor
 	router  *router
-	origins *origins // shared with the Supervisor
+	origins *origins       // shared with the Supervisor
+	targets []*targetProbe // by proxy; empty with Config.Exec
 }
 
 // NewProxies returns the HTTP proxies that a node runs in front of its applications, of which a may supervise one.
@@ -40,7 +41,7 @@ type Proxies struct {
 //
 // The sync callback must make a database's commits durable on a quorum.
 func NewProxies(a *Supervisor, tracker *ledger.Tracker, sync func(context.Context, string) (api.Synced, error)) *Proxies {
-	p := &Proxies{Roles: a.Roles, proxyGroup: &a.proxies, Sync: sync, app: a, origins: &a.origins}
+	p := &Proxies{Roles: a.Roles, proxyGroup: &a.proxies, Sync: sync, app: a, origins: &a.origins, targets: newTargetProbes(a.Config)}
 	p.router = &router{Proxies: p, tracker: tracker, fetches: batch.Group[ledger.Mark]{Overlap: ledgerInterval}}
 	return p
 }
@@ -71,6 +72,9 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 		p.all = append(p.all, one)
 		serve = append(serve, func(ctx context.Context) error { return one.Run(ctx, listener) })
 		p.Shared.Logger.Info("proxy", "listen", listener.Addr().String(), "target", route.Target)
+	}
+	for _, target := range p.targets {
+		serve = append(serve, func(ctx context.Context) error { target.run(ctx, p.Shared.Logger); return nil })
 	}
 	// Register the handler even without local proxies, so that other nodes' proxies get an explicit error.
 	peers := proxy.NewPeers(p.all, p.Shared.Logger)

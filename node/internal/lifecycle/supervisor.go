@@ -18,6 +18,8 @@ type Supervisor struct {
 	// WriteResult receives the status of each response of the primary's application to POST, PUT, PATCH or DELETE,
 	// after the request's commits have been captured. It must not block.
 	WriteResult func(epoch uint64, status int)
+	// DialFailed is called when the given proxy cannot connect to its target. It must not block.
+	DialFailed func(proxy int)
 	// HookPending reports whether the writes of the given epoch should still wait for the promote hook.
 	HookPending func(epoch uint64) bool
 }
@@ -38,6 +40,9 @@ func (s Supervisor) WithDefaults() Supervisor {
 	}
 	if s.WriteResult == nil {
 		s.WriteResult = func(uint64, int) {}
+	}
+	if s.DialFailed == nil {
+		s.DialFailed = func(int) {}
 	}
 	if s.HookPending == nil {
 		s.HookPending = func(uint64) bool { return false }
