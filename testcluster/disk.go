@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -33,11 +34,25 @@ func DiskMissing() string {
 			return "file systems of their own need " + tool + " (packages e2fsprogs, mount and util-linux)"
 		}
 	}
-	if _, err := os.Stat("/dev/loop-control"); err != nil {
-		return "file systems of their own need loop devices: " + err.Error()
+	if err := probeDisk(); err != nil {
+		return "file systems of their own need loop devices and the right to mount: " + err.Error()
 	}
 	return ""
 }
+
+// probeDisk mounts a small disk, because root in a container may see loop devices that it cannot use.
+var probeDisk = sync.OnceValue(func() error {
+	dir, err := os.MkdirTemp("", "lsnode-probe-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	d, err := NewDisk(filepath.Join(dir, "image"), filepath.Join(dir, "disk"), 4<<20)
+	if err != nil {
+		return err
+	}
+	return d.PowerOff()
+})
 
 // NewDisk creates an image file of the given size in bytes, formats it as an empty file system, and mounts it
 // at dir. It creates dir if necessary.

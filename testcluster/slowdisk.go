@@ -32,9 +32,12 @@ type DiskCounts struct{ Reads, Writes, Flushes, ReadBytes int64 }
 
 // SlowDiskMissing returns the reason why a SlowDisk cannot be created on this machine, or "" if it can.
 func SlowDiskMissing() string {
-	if err := unix.Access("/dev/fuse", unix.R_OK|unix.W_OK); err != nil {
+	// A container's device rules apply only when the device is opened.
+	device, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
+	if err != nil {
 		return "slow disks need /dev/fuse: " + err.Error()
 	}
+	device.Close()
 	return DiskMissing()
 }
 

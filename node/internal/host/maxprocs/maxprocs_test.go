@@ -38,6 +38,9 @@ func TestAdapt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
+	// The default that adapt restores ignores the environment and the -cpu flag.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	runtime.SetDefaultGOMAXPROCS()
 	all := runtime.GOMAXPROCS(0)
 	if all == 1 {
 		t.Skip("this machine has one processor")
