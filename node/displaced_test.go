@@ -83,6 +83,7 @@ func fileDisplaced(t *testing.T, w *trio) {
 		dbtest.SQLite(t, primary.path, "VACUUM INTO '"+other+"'")
 		dbtest.SQLite(t, other, "DELETE FROM t; INSERT INTO t VALUES(900)")
 		quarantined := primary.database("app").Quarantined
+		w.plannedElections++
 		kept := how.do(t, primary.path, other)
 		for _, n := range w.nodes {
 			var has string
@@ -144,6 +145,7 @@ func pageChanged(t *testing.T, w *trio) {
 		one, two := dbtest.NewApplication(t, primary.path), dbtest.NewApplication(t, primary.path)
 		dbtest.SQLite(t, primary.path, "DELETE FROM d; INSERT INTO d VALUES('before')"+copied)
 		how.do(primary.path, "UPDATE d SET a='"+right+"'", one, two)
+		w.plannedElections++
 		dbtest.Run(t, "python3", "-c", overwriteScript, primary.path, right, wrong)
 		primary.waitFor(how.name+": another primary", func() bool { return primary.status().Role != api.RolePrimary })
 		one.Quit()

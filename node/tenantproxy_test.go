@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -119,9 +120,20 @@ func (b *tenantBrowser) want(n *trioNode, method, tenant string, status, rows in
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != status || status == http.StatusOK && string(body) != fmt.Sprint(rows) {
+		if showsLoss(string(body), rows) {
+			b.t.Error(lostWriteMessage)
+		}
 		b.t.Fatalf("%s %s on %s: %s %q, %v; want status %d and %d rows", method, tenant, n.cfg.Name, resp.Status, body, err, status, rows)
 	}
 	return resp.Header
+}
+
+// showsLoss reports whether the application found fewer rows than expected, or not even their table or database.
+func showsLoss(body string, rows int) bool {
+	if found, err := strconv.Atoi(body); err == nil {
+		return found < rows
+	}
+	return strings.Contains(body, "no such table") || strings.Contains(body, "unable to open database")
 }
 
 // wantOnMajority fails unless a follower's log already ends where the primary's does.
@@ -129,7 +141,7 @@ func (w *trio) wantOnMajority(primary *trioNode, db string) {
 	w.t.Helper()
 	last := primary.node.Load().shared.TXLog.Last(db)
 	if last.IsZero() || !slices.ContainsFunc(w.others(primary), func(n *trioNode) bool { return n.node.Load().shared.TXLog.Durable(db) == last }) {
-		w.t.Fatalf("a write to %s was confirmed, but no follower has position %s on disk", db, last)
+		w.t.Fatalf("%s: no follower has position %s of %s on disk", lostWriteMessage, last, db)
 	}
 }
 
@@ -225,6 +237,7 @@ func slowWriteInSwitchover(t *testing.T, w *trio) {
 		_, err := os.Stat(filepath.Join(old.path, ".uploading"))
 		return err == nil
 	})
+	w.plannedElections++
 	term, client := old.node.Load().roles.Session(), w.client(old)
 	go func() {
 		_, err := client.Switchover(t.Context(), "", dbtest.Soon)
@@ -293,6 +306,7 @@ func troubledTenants(t *testing.T, w *trio) {
 func tenantBookmarks(t *testing.T, w *trio) {
 	old, b := w.primary(), newTenantBrowser(t)
 	b.want(old, http.MethodPut, "moving", http.StatusOK, 1)
+	w.plannedElections++
 	_, err := w.client(old).Switchover(t.Context(), "", dbtest.Soon)
 	testenv.Must(t, err)
 	primary := w.primary(old)

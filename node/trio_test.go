@@ -31,6 +31,8 @@ type trio struct {
 	dir    string
 	token  string
 	nodes  []*trioNode
+
+	plannedElections uint64 // changes of primary that the running subtest has provoked
 }
 
 type trioNode struct {
@@ -87,6 +89,8 @@ func (w *trio) subtest(name string, test func(t *testing.T, w *trio)) {
 		w.setT(t)
 		defer w.setT(w.parent)
 		w.waitStable()
+		w.plannedElections = 0
+		defer w.reportUnplannedElection(w.epoch())
 		test(t, w)
 	})
 }
