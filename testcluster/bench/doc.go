@@ -15,7 +15,7 @@
 // The -parts flag selects from these benchmarks:
 //
 //	lag         time from COMMIT returning until a reader on a follower sees the row
-//	rate        commits per second at full speed, against bare SQLite and Litestream
+//	rate        commits per second at full speed, for -time and for a minute, against bare SQLite and Litestream
 //	latency     commit latency at 1,000/s and with three saturating writers, against bare SQLite
 //	bulk        time until a bulk load is visible on both followers, against bare SQLite
 //	changes     write overhead of the change log, and latency of change events
@@ -52,6 +52,8 @@
 //
 // If the benchmark runs as root, the parts whose names start with "tenant" run their nodes as the user nobody, who needs
 // access to -dir.
+//
+// The "rate" benchmark measures one sustained minute for every five rounds. A shorter -span shortens that minute.
 //
 // The -wan flag selects among the measurements of "wan": bytes, link, outage, fanout and lan.
 //

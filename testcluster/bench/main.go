@@ -51,7 +51,7 @@ type settings struct {
 	Runs      int           `json:"runs"`
 	Handovers int           `json:"handovers"` // number of switchovers in the "switchover" benchmark
 	Time      time.Duration `json:"time"`      // duration of one measurement; some benchmarks scale it
-	// Span is the duration of each measurement that counts S3 requests.
+	// Span is the duration of each measurement that counts S3 requests. It also limits the sustained commit rate's.
 	Span       time.Duration `json:"span"`
 	SizeMB     int64         `json:"size_mb"`   // size of a large database, in MB
 	Databases  int           `json:"databases"` // maximum number of databases
@@ -83,7 +83,7 @@ func parseSettings(args []string) (settings, error) {
 	f.IntVar(&s.Runs, "runs", 100, "runs of each kind of failover")
 	f.IntVar(&s.Handovers, "handovers", 50, "switchovers")
 	f.DurationVar(&s.Time, "time", 4*time.Second, "length of one measurement")
-	f.DurationVar(&s.Span, "span", 10*time.Minute, "for how long requests are counted, once idle and once under load")
+	f.DurationVar(&s.Span, "span", 10*time.Minute, "for how long requests are counted, once idle and once under load; also limits the minute of the part rate")
 	f.Int64Var(&s.SizeMB, "mb", 1024, "size of a large database")
 	f.IntVar(&s.Databases, "databases", 1000, "databases on one node, at most")
 	f.IntVar(&s.Followers, "followers", 50, "followers of one primary, at most")
