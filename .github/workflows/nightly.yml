@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [long, lives, chaos, servers]
+        step: [long, lives, chaos, servers, flaky, flaky-loaded]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     steps:
