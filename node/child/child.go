@@ -430,6 +430,8 @@ const killTimeout = time.Second
 // exited, because a process manager stops its children in its own way.
 func (c *Child) awaitExit(p *process) {
 	defer func() { <-p.ended }()
+	overdue := false
+	defer func() { c.logKill(p, overdue) }()
 	deadline := time.Now().Add(c.config.Grace)
 	select {
 	case <-p.ended:
@@ -444,6 +446,7 @@ func (c *Child) awaitExit(p *process) {
 		}
 		late := time.Since(deadline)
 		if late >= 0 {
+			overdue = overdue || len(p.members) > 0
 			p.signal(syscall.SIGKILL)
 			p.members.Kill()
 		}
@@ -458,5 +461,17 @@ func (c *Child) awaitExit(p *process) {
 				_ = syscall.Kill(pid, syscall.SIGTERM) // the process may have exited
 			}
 		}
+	}
+}
+
+// logKill warns if a run has ended with SIGKILL, because its work may be unfinished. overdue means that one of its
+// processes has outlasted the grace period.
+func (c *Child) logKill(p *process, overdue bool) {
+	switch {
+	case c.killed.Load():
+		c.config.Logger.Warn("killed the "+c.config.Name+", because this node could not wait for --exec-stop-timeout", "pid", p.pid)
+	case overdue:
+		c.config.Logger.Warn("killed the "+c.config.Name+", because it did not exit in time; "+
+			"raise --exec-stop-timeout if it needs longer to finish its work", "pid", p.pid, "timeout", c.config.Grace)
 	}
 }

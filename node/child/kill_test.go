@@ -1,0 +1,37 @@
+package child
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestEachKillIsLoggedOnce(t *testing.T) {
+	const stubborn = "trap '' TERM; echo up; exec sleep 1000"
+	for name, c := range map[string]struct {
+		command string
+		grace   time.Duration
+		kill    bool
+		want    int
+	}{
+		"exits in time":           {command: "echo up; exec sleep 1000", grace: time.Hour},
+		"ignores SIGTERM":         {command: stubborn, grace: 20 * time.Millisecond, want: 1},
+		"a child ignores SIGTERM": {command: "(" + stubborn + ") & wait", grace: 20 * time.Millisecond, want: 1},
+		"no grace period":         {command: stubborn, grace: time.Hour, kill: true, want: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var log strings.Builder
+			b := runChild(t, Config{Command: c.command, Grace: c.grace, Supervise: true, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			b.awaitState("the start", func(s State) bool { return strings.Contains(s.Output(), "up") })
+			if c.kill {
+				b.c.Kill()
+			}
+			b.stop()
+			_ = b.wait() // the exit status depends on the signal
+			if got := strings.Count(log.String(), "--exec-stop-timeout"); got != c.want {
+				t.Errorf("the log names the flag %d times, want %d:\n%s", got, c.want, &log)
+			}
+		})
+	}
+}
