@@ -12,8 +12,7 @@ func (e *Exchange) CannotArchive() []string {
 	yielding, self := e.yieldingMembers(), e.roles.Cluster.Self()
 	var ids []string
 	if e.roles.Session() != nil {
-		successors := slices.DeleteFunc(ignoreOutage(e.Members(), self), func(m Member) bool { return m.ID == self || !m.Promotable })
-		ids = avoided(successors, yielding)
+		ids = AvoidedInHandovers(e.Members(), self, yielding)
 	}
 	if slices.Contains(yielding, self) {
 		ids = append(ids, self)
@@ -21,11 +20,30 @@ func (e *Exchange) CannotArchive() []string {
 	return ids
 }
 
+// AvoidedInElections returns the IDs of the members that rank lower in every change of primary, because backups would stop.
+func AvoidedInElections(members []Member, primary string, clusterArchives bool) []string {
+	return yielding(ignoreOutage(members, primary), clusterArchives)
+}
+
+// AvoidedInHandovers returns the IDs of the primary's successors that rank lower in a planned handover, given the result
+// of [AvoidedInElections].
+func AvoidedInHandovers(members []Member, primary string, yielding []string) []string {
+	members = slices.Clone(ignoreOutage(members, primary))
+	return avoided(slices.DeleteFunc(members, func(m Member) bool { return m.ID == primary || !m.Promotable }), yielding)
+}
+
 // ignoreOutage returns the members without the failures that an outage explains, if no successor of the primary can
-// archive. Otherwise the outage of one destination would rank every host like one that has no access to any.
+// archive. Otherwise the outage of one destination would rank every host like one that has no access to any. A successor
+// that lacks one of the primary's destinations has not tested it, and therefore does not disprove an outage.
 func ignoreOutage(members []Member, primary string) []Member {
+	var own Report
+	for _, m := range members {
+		if m.ID == primary && m.Report != nil {
+			own = *m.Report
+		}
+	}
 	canArchive := func(m Member) bool {
-		return m.ID != primary && m.Current && m.Report.Archives && !m.Report.CannotArchive
+		return m.ID != primary && m.Current && m.Report.Archives && !m.Report.CannotArchive && m.Report.hasDestinationsOf(own)
 	}
 	if slices.ContainsFunc(members, canArchive) {
 		return members
@@ -39,6 +57,21 @@ func ignoreOutage(members []Member, primary string) []Member {
 		}
 	}
 	return members
+}
+
+// hasDestinationsOf reports whether a node is known to have all of the other's destinations. Equal digests count
+// separately, because two stores may have a bucket of the same name.
+func (r Report) hasDestinationsOf(other Report) bool {
+	if r.Destinations == nil { // an older version reports only the digest of the whole list
+		return r.Digests["archive"] == other.Digests["archive"]
+	}
+	missing := slices.Clone(other.Destinations)
+	for _, d := range r.Destinations {
+		if i := slices.Index(missing, d); i >= 0 {
+			missing = slices.Delete(missing, i, i+1)
+		}
+	}
+	return len(missing) == 0
 }
 
 // avoided returns the IDs of the successors that a switchover ranks lower: those that yield or fail their write test, and
@@ -78,8 +111,8 @@ func (e *Exchange) yieldingMembers() []string {
 		return e.yielding
 	}
 	e.refreshAccessLocked()
-	members := ignoreOutage(e.membersLocked(), e.roles.Cluster.Self())
-	ids := yielding(members, archives)
+	members := e.membersLocked()
+	ids := AvoidedInElections(members, e.roles.Cluster.Self(), archives)
 	// A new primary may hand over before the members have reported, so its predecessor's result still counts.
 	for _, m := range members {
 		if m.Report == nil && time.Since(e.responseAt) < TTL && slices.Contains(e.yielding, m.ID) {

@@ -42,6 +42,8 @@ type Report struct {
 	ApplicationDown bool `json:"applicationDown,omitempty"`
 	// Archives is true if the node has an archive and may become primary.
 	Archives bool `json:"archives,omitempty"`
+	// Destinations holds a digest of each destination of the archive. Older versions omit it.
+	Destinations []string `json:"destinations,omitempty"`
 	// Retention and Detail are the node's --archive-retention and --archive-detail, or zero and nil if not set.
 	Retention time.Duration   `json:"retention,omitempty"`
 	Detail    []time.Duration `json:"detail"`
@@ -86,6 +88,10 @@ func Of(c config.Config) Report {
 func (r *Report) setArchive(c config.Config) {
 	leads, archives, policy := !c.Witness && !c.Nonvoter && !c.NoPromote, c.Archive != "", c.ArchivePolicy.WithDefaults()
 	r.Archives, r.Retention, r.Detail = leads && archives, c.ArchivePolicy.Retention, c.ArchivePolicy.Detail
+	r.Destinations = nil
+	for _, url := range c.Archives() {
+		r.Destinations = append(r.Destinations, digest(destinations([]string{url})))
+	}
 	r.add("archive", leads || archives, destinations(c.Archives())...)
 	r.add("archive-failover", r.Archives, fmt.Sprint(c.ArchiveFailover > 0))
 	r.add("archive-recipient", archives, recipients(c.ArchiveRecipients)...)
@@ -96,9 +102,13 @@ func (r *Report) setArchive(c config.Config) {
 // add records the digest of a setting's values, if the setting matters on this node.
 func (r Report) add(name string, matters bool, values ...string) {
 	if matters {
-		sum := sha256.Sum256(fmt.Appendf(nil, "%q", values))
-		r.Digests[name] = hex.EncodeToString(sum[:8])
+		r.Digests[name] = digest(values)
 	}
+}
+
+func digest(values []string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", values))
+	return hex.EncodeToString(sum[:8])
 }
 
 // releaseName returns the name of a release's directory, through a link such as "current". Hosts may keep their
