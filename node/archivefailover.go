@@ -26,8 +26,8 @@ type successorTest struct {
 // newArchiveFailover returns the watcher that implements --archive-failover.
 func (n *Node) newArchiveFailover() *failover.Watcher {
 	return &failover.Watcher{
-		Cluster: n.cluster, Logger: n.log, TestHost: n.testSuccessor,
-		Stalled:     func() bool { return !n.handover.Stopping() && n.archives().Stalled(n.cfg.ArchiveFailover) },
+		Cluster: n.cluster, Logger: n.log, TestHost: n.testSuccessor, Facts: n.gateFacts,
+		Stalled:     func() bool { return n.archives().Stalled(n.cfg.ArchiveFailover) },
 		AccessError: func(ctx context.Context) error { return n.archives().AccessError(ctx) },
 	}
 }
@@ -45,11 +45,8 @@ func (n *Node) testSuccessor(ctx context.Context, id string) error {
 // handleTestSuccessor fails unless this host could serve writes as the primary does, and can write to its archive.
 // Working backups are not worth an outage of the application.
 func (n *Node) handleTestSuccessor(ctx context.Context, _ string, test successorTest) (none member.Empty, _ error) {
-	own := n.servingFlags()
-	for _, flag := range test.Flags {
-		if !slices.Contains(own, flag) {
-			return none, fmt.Errorf("it lacks the primary's --%s", flag)
-		}
+	if err := checkSuccessorFlags(n.servingFlags(), test.Flags); err != nil {
+		return none, err
 	}
 	if n.NoPromote() || n.DiskFull() {
 		return none, errors.New("it is shutting down or cannot write to its disk")
@@ -58,6 +55,16 @@ func (n *Node) handleTestSuccessor(ctx context.Context, _ string, test successor
 		return none, err
 	}
 	return none, n.archives().TestWrite(ctx, test.Uploads)
+}
+
+// checkSuccessorFlags returns an error if a host lacks one of the primary's [successorFlags].
+func checkSuccessorFlags(own, primary []string) error {
+	for _, flag := range primary {
+		if !slices.Contains(own, flag) {
+			return fmt.Errorf("it lacks the primary's --%s", flag)
+		}
+	}
+	return nil
 }
 
 // servingFlags returns those of this node's flags that a successor needs as well.

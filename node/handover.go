@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/lsnode/lsnode/node/internal/handover"
+	"github.com/lsnode/lsnode/node/internal/handover/gate"
 )
 
 // Handover implements [cluster.Data]. It blocks writers on all databases, sends the remaining commits,
@@ -21,4 +22,13 @@ func (n *Node) handoverNeeds() handover.Node {
 		SentToVoters:  func() int64 { return n.pulls.SentToVoters() }, // set when the node enters its cluster
 		ExtendTimeout: n.notifier.ExtendTimeout,
 	}
+}
+
+// gateFacts returns the facts that decide whether an automatic handover may run.
+func (n *Node) gateFacts() gate.Facts {
+	f := gate.Facts{State: n.cluster.State(), SoleVoter: n.cluster.SoleVoter(), Stopping: n.handover.Stopping()}
+	if term := n.roles.Session(); term != nil && term.Ctx.Err() == nil {
+		f.Epoch = uint64(term.Epoch)
+	}
+	return f
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/events"
@@ -12,9 +11,6 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/background"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
-
-// stepDownTimeout limits an attempt to hand the primary role to another node after the promote hook has failed.
-const stepDownTimeout = 30 * time.Second
 
 // openHooks creates the runner for the configured hooks.
 func (n *Node) openHooks() (err error) {
@@ -66,41 +62,6 @@ func (n *Node) hookFailed(e hook.Event, err error) {
 // startHooks runs hooks in the background. The returned function lets the queued hooks finish, within a time
 // limit, and then stops the runner.
 func (n *Node) startHooks() (end func()) { return background.Run(n.hooks.Run, n.stepDownOnHookFailure) }
-
-// stepDownCooldown is the minimum time between two step-downs caused by a failed promote hook. Without it,
-// a hook that fails on every node would pass the primary role around forever.
-const stepDownCooldown = 10 * time.Minute
-
-// stepDownOnHookFailure tries to hand the primary role to another node when the promote hook fails, unless
-// it has done so within stepDownCooldown. It runs until ctx is done.
-func (n *Node) stepDownOnHookFailure(ctx context.Context) {
-	var lastStepDown time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-n.promoteFailed:
-		}
-		if n.cluster.Role() != cluster.RolePrimary {
-			continue
-		}
-		if since := time.Since(lastStepDown); since < stepDownCooldown {
-			n.log.Error("the promote hook failed, "+
-				"but this node stays primary because it recently handed over for the same reason",
-				"before", since.Round(time.Second))
-			continue
-		}
-		switchCtx, cancel := context.WithTimeout(ctx, stepDownTimeout)
-		err := n.others.SwitchToVoter(switchCtx, "")
-		cancel()
-		if err != nil {
-			n.log.Error("the promote hook failed, but this node stays primary because no other node can take over", "error", err)
-		} else {
-			lastStepDown = time.Now()
-			n.log.Warn("handed the primary role over because the promote hook failed")
-		}
-	}
-}
 
 // queuePromoteHook queues the promote hook once missing files are restored. An application that the hook restarted earlier
 // would open a placeholder, and fail until its next restart.

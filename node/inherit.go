@@ -7,6 +7,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/archiving"
+	"github.com/lsnode/lsnode/node/internal/handover/gate"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
@@ -54,7 +55,7 @@ func (n *Node) handOverForArchive(ctx context.Context) error {
 			continue
 		}
 		if !backoff.Sleep(ctx, max(settingsSettle, pause.Next())) || term == nil || term != n.roles.Session() ||
-			!n.archive.Outdated() || n.handover.Stopping() {
+			!n.archive.Outdated() {
 			continue
 		}
 		if err := n.endTermForArchive(ctx, term); err != nil && ctx.Err() == nil {
@@ -68,10 +69,13 @@ func (n *Node) handOverForArchive(ctx context.Context) error {
 var errArchiveSettings = errors.New("the cluster's archive settings have changed")
 
 func (n *Node) endTermForArchive(ctx context.Context, term *role.Session) error {
-	s := n.cluster.State()
-	if s.Paused != nil {
-		return errors.New("failover is paused")
+	switch err := gate.ArchiveSettings.Check(n.gateFacts(), uint64(term.Epoch)); {
+	case errors.Is(err, gate.ErrDeposed), errors.Is(err, gate.ErrStopping): // the term ends anyway
+		return nil
+	case err != nil:
+		return err
 	}
+	s := n.cluster.State()
 	n.log.Info("the cluster's archive settings have changed; starting a new term to apply them")
 	if n.cluster.SoleVoter() {
 		term.End(errArchiveSettings)

@@ -20,6 +20,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/node/internal/handover/gate"
 )
 
 const (
@@ -45,6 +46,8 @@ type Cluster interface {
 type Watcher struct {
 	Cluster Cluster
 	Logger  *slog.Logger
+	// Facts returns the current input of [gate.ArchiveFailover].
+	Facts func() gate.Facts
 	// Stalled reports whether this node is primary, commits have waited too long, and nothing was uploaded meanwhile.
 	Stalled func() bool
 	// TestHost returns nil if another host could take over, and has just written to the same archive.
@@ -60,11 +63,11 @@ func (w *Watcher) Run(ctx context.Context) {
 	pause := backoff.Backoff{Min: firstPause, Max: longestPause}
 	var next time.Time
 	for backoff.Until(ctx, aligned.After(pollInterval)) {
-		if !w.due() {
+		if epoch := w.Cluster.State().Primary.Epoch; !w.due(epoch) {
 			pause.Reset()
 			next = time.Time{}
 		} else if !time.Now().Before(next) {
-			if err := w.failOver(ctx); err != nil && ctx.Err() == nil {
+			if err := w.failOver(ctx, epoch); err != nil && ctx.Err() == nil {
 				w.Logger.Warn("commits are waiting for the archive, but this node stays primary", "reason", err)
 			}
 			next = time.Now().Add(pause.Next())
@@ -72,17 +75,19 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-func (w *Watcher) due() bool { return mayMove(w.Cluster.State()) && w.Stalled() }
+// due reports whether stalled uploads may end this node's term of the given epoch.
+func (w *Watcher) due(epoch uint64) bool {
+	return gate.ArchiveFailover.Check(w.Facts(), epoch) == nil && w.Stalled()
+}
 
 // failOver runs one round of tests, and switches over if they call for it.
-func (w *Watcher) failOver(ctx context.Context) error {
-	s := w.Cluster.State()
+func (w *Watcher) failOver(ctx context.Context, epoch uint64) error {
 	successor, err := w.findSuccessor(ctx, w.hosts(ctx))
 	if err != nil {
 		return err
 	}
 	cause := w.AccessError(ctx)
-	if !w.due() || w.Cluster.State().Primary.Epoch != s.Primary.Epoch || ctx.Err() != nil {
+	if !w.due(epoch) || ctx.Err() != nil {
 		return nil
 	}
 	if cause == nil {

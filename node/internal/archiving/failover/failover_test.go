@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/handover/gate"
 )
 
 // stuckCluster is a cluster whose switchovers all fail.
@@ -81,6 +82,9 @@ func TestWatcherChoosesWhenAndWhereToMove(t *testing.T) {
 				cluster := &stuckCluster{began: time.Now(), state: state.State{Primary: state.Primary{Node: "a", Epoch: 1},
 					Nodes: map[string]state.Node{"a": {ID: "a"}, "b": {ID: "b", Priority: 1}, "c": {ID: "c"}}}}
 				w := &Watcher{Cluster: cluster, Logger: slog.New(slog.DiscardHandler), Stalled: func() bool { return true },
+					Facts: func() gate.Facts {
+						return gate.Facts{State: cluster.State(), Epoch: cluster.state.Primary.Epoch, SoleVoter: cluster.SoleVoter()}
+					},
 					TestHost:    func(context.Context, string) error { return nil },
 					AccessError: func(context.Context) error { return errors.New("denied") }}
 				c.change(w, &cluster.state)

@@ -22,11 +22,6 @@ type attempt struct {
 	at   time.Time
 }
 
-// mayMove reports whether the cluster allows an automatic switchover now, which would interrupt a running migration.
-func mayMove(s *state.State) bool {
-	return s.Paused == nil && !slices.ContainsFunc(s.Tasks, s.TaskRuns)
-}
-
 // recorded returns the attempts in the cluster's history, which every primary shares. The successor counts too, because
 // it may have returned the role for another reason, such as a failing hook.
 func recorded(history []state.Failover) (all []attempt) {
