@@ -93,6 +93,9 @@ type Config struct {
 	// primary calls it when it chooses a successor, and every voter in an election, to learn whether it is listed itself.
 	// It is called only while Run is active, and must not block.
 	CannotArchive func() []string
+	// ApplicationFails, if set, returns those of the given members whose application is not expected to work. The primary
+	// calls it when it chooses a successor; elections do not. It must return when the context is done.
+	ApplicationFails func(ctx context.Context, ids []string) []string
 	// Observe, if set, is called in order after each change of this node's role. It must not block.
 	Observe func(RoleChange)
 	// Version is the binary's version, which other nodes display. Optional.

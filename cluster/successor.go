@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promote"
@@ -36,6 +37,8 @@ type successorSearch struct {
 	declined map[string]bool // the voters that were chosen, but declined
 	// cannotArchive lists the members on which backups would stop.
 	cannotArchive []string
+	// applicationFails lists the members whose application is not expected to work.
+	applicationFails []string
 }
 
 func (t *primary) newSearch(leaving bool) *successorSearch {
@@ -66,11 +69,31 @@ func (s *successorSearch) survey(ctx context.Context, hosts []string) {
 		ctx, cancel = context.WithTimeout(ctx, 2*c.Timing().Renewal)
 		defer cancel()
 	}
+	var applications sync.WaitGroup
+	if len(pending) > 0 {
+		applications.Go(func() { s.surveyApplications(ctx, hosts) })
+	}
 	responses := c.succession.Survey(ctx, pending)
+	applications.Wait()
 	for _, v := range pending {
 		fitness, responded := responses[v]
 		s.full[v], s.silent[v] = fitness.Full, !responded
 	}
+}
+
+// surveyApplications updates s.applicationFails, if there is a choice among the hosts. It has the same time limit as the
+// survey of the disks, so a dead host causes no additional delay.
+func (s *successorSearch) surveyApplications(ctx context.Context, hosts []string) {
+	c := s.term.c
+	others := slices.DeleteFunc(slices.Clone(hosts), func(v string) bool {
+		return v == c.Self() || s.silent[v] || !s.term.keeper.Fresh(v)
+	})
+	if c.config.ApplicationFails == nil || len(others) < 2 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timing().Lease)
+	defer cancel()
+	s.applicationFails = c.config.ApplicationFails(ctx, others)
 }
 
 // cannotArchive reports whether this node knows that backups would stop if it became primary.
@@ -85,11 +108,11 @@ func (s *successorSearch) allRespond() bool {
 
 func (s *successorSearch) merit(node string) promote.Merit {
 	return promote.Merit{Full: s.full[node], Priority: s.term.c.State().Nodes[node].Priority,
-		CannotArchive: slices.Contains(s.cannotArchive, node)}
+		CannotArchive: slices.Contains(s.cannotArchive, node), ApplicationFails: slices.Contains(s.applicationFails, node)}
 }
 
-// compare returns a positive number if node a is the better successor. Nodes rank by free disk space, then by access
-// to the archive, then by priority.
+// compare returns a positive number if node a is the better successor. Nodes rank by free disk space, then by a working
+// application, then by access to the archive, then by priority.
 func (s *successorSearch) compare(a, b string) int {
 	return s.merit(a).Compare(s.merit(b))
 }

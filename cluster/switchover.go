@@ -23,8 +23,8 @@ const switchoverTimeout = time.Minute
 
 // Switchover makes another voter primary without losing a commit. The to argument is the target's name or ID.
 // If it is empty, Switchover chooses among the eligible, caught-up voters, preferring free disk space, then
-// access to the archive, then a high priority. Switchover may be called on any node, and returns once the new
-// primary is promoted.
+// a working application, then access to the archive, then a high priority. Switchover may be called on any node,
+// and returns once the new primary is promoted.
 //
 // In a cluster of two hosts, only the primary votes. Switchover moves that vote too, and returns once the old
 // primary may be switched off.

@@ -51,7 +51,7 @@ func (n *Node) handleTestSuccessor(ctx context.Context, _ string, test successor
 	if n.NoPromote() || n.DiskFull() {
 		return none, errors.New("it is shutting down or cannot write to its disk")
 	}
-	if err := n.app.CheckPromotable(network.With(ctx, n.http.Network)); err != nil {
+	if err := n.app.CheckSuccessor(network.With(ctx, n.http.Network)); err != nil {
 		return none, err
 	}
 	return none, n.archives().TestWrite(ctx, test.Uploads)

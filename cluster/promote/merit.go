@@ -18,6 +18,9 @@ type Merit struct {
 	Priority int
 	// CannotArchive is true if backups are known to stop on the node. It ranks after Behind, and before Priority.
 	CannotArchive bool
+	// ApplicationFails is true if the node's application is not expected to work. Only Full outweighs it. Elections
+	// do not set it.
+	ApplicationFails bool
 }
 
 // Compare returns a positive number if m is the better primary, a negative number if it is the worse one,
@@ -27,6 +30,10 @@ func (m Merit) Compare(other Merit) int {
 	case m.YieldsTo(other):
 		return -1
 	case other.YieldsTo(m):
+		return 1
+	case m.ApplicationFails && !other.ApplicationFails:
+		return -1
+	case other.ApplicationFails && !m.ApplicationFails:
 		return 1
 	}
 	return cmp.Or(cmp.Compare(other.Behind, m.Behind), cmp.Compare(m.archiveRank(), other.archiveRank()),

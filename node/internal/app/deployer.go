@@ -60,7 +60,7 @@ func (d *Deployer) Handle() {
 		return replyOf(false, d.lock.Apply(req, d.app.epoch())), nil
 	})
 	d.handle(methodCheck, func([]byte) (any, error) { return replyOf(d.app.CheckRestart()), nil })
-	d.handle(methodStatus, func([]byte) (any, error) { return d.app.Status(), nil })
+	d.handle(methodStatus, func([]byte) (any, error) { return d.app.candidate(), nil })
 	d.handle(methodOrigins, func([]byte) (any, error) { return d.app.origins.list(), nil })
 	d.handle(methodRestart, func(body []byte) (any, error) {
 		var req rollout.Restart

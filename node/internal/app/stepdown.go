@@ -1,17 +1,18 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/internal/handover/gate"
 )
 
 const (
@@ -27,9 +28,6 @@ const (
 	stepDownTimeout = 30 * time.Second
 	statusTimeout   = 2 * time.Second
 )
-
-// errDeposed means that this node lost the primary role before it could hand the role over.
-var errDeposed = errors.New("this node is no longer primary")
 
 // keepsFailing reports whether a primary should give up its role because its application keeps failing.
 //
@@ -51,9 +49,10 @@ func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
 		s, changed := a.child.State()
 		if s.BackingOff && !s.Since.Equal(handled) {
 			handled = s.Since
+			a.lastFailure.Store(new(s.Since))
 			if keepsFailing(s, a.epoch(), a.deployEpoch.Load()) {
-				switch err := handovers.try(func() error { return a.StepDown(ctx) }); {
-				case errors.Is(err, errDeposed): // There is no role left to hand over.
+				switch err := a.stepDown(ctx, &handovers); {
+				case errors.Is(err, gate.ErrDeposed): // There is no role left to hand over.
 				case err != nil:
 					a.Shared.Logger.Error("the application keeps failing, but this node stays primary", "reason", err)
 				default:
@@ -73,11 +72,16 @@ func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
 // attempts do not count. The zero value allows a handover immediately.
 type cooldown struct{ last time.Time }
 
-// try calls handOver and returns its error. If a call has succeeded within the last stepDownCooldown, it
-// returns an error without calling handOver.
-func (c *cooldown) try(handOver func() error) error {
-	if time.Since(c.last) < stepDownCooldown {
-		return errors.New("it has recently handed over for the same reason")
+// try calls handOver and returns its error, unless the target is ruled out or a call has succeeded within the last
+// stepDownCooldown. A standby that has not failed is exempt from the cooldown. That cannot pass the role around, because
+// each standby that hands over again has failed.
+func (c *cooldown) try(target Candidate, handOver func() error) error {
+	if err := target.Check(); err != nil {
+		return err
+	}
+	exempt := target.Standby && !FailsRepeatedly(target.Application)
+	if !exempt && time.Since(c.last) < stepDownCooldown {
+		return errors.New("this node has recently handed over for the same reason")
 	}
 	if err := handOver(); err != nil {
 		return err
@@ -86,39 +90,41 @@ func (c *cooldown) try(handOver func() error) error {
 	return nil
 }
 
-// StepDown hands the primary role to another voter, in the order of a switchover. It skips voters whose own application
-// is failing or still starting.
-func (a *Supervisor) StepDown(ctx context.Context) error {
-	s := a.Cluster.State()
-	if s.Paused != nil {
-		return errors.New("failover is paused")
+// StepDown hands the primary role to another voter, in the order of a switchover, without a cooldown. It skips the
+// voters that fail [Candidate.Check].
+func (a *Supervisor) StepDown(ctx context.Context) error { return a.stepDown(ctx, new(cooldown)) }
+
+func (a *Supervisor) stepDown(ctx context.Context, handovers *cooldown) error {
+	epoch := a.epoch()
+	if err := a.checkGate(epoch); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
-	err := errors.New("no other voter has a working application")
+	var errs []error
 	for _, m := range a.Cluster.Successors(ctx) {
-		if !slices.Contains(a.Cluster.Voters(), m.ID) || !a.worksOn(ctx, m.ID) {
+		if !a.Cluster.IsVoter(m.ID) {
 			continue
 		}
-		if a.epoch() != s.Primary.Epoch { // The primary has already changed, so a switchover now would depose another node.
-			return errDeposed
+		target, err := a.queryCandidate(ctx, m.ID)
+		if refusal := a.checkGate(epoch); refusal != nil { // the queries take time
+			return refusal
 		}
-		if err = a.Cluster.Switchover(ctx, m.ID); err == nil {
+		if err == nil {
+			err = handovers.try(target, func() error { return a.Cluster.Switchover(ctx, m.ID) })
+		}
+		if err == nil {
 			return nil
 		}
+		errs = append(errs, fmt.Errorf("hand over to %s: %w", m.Name, err))
 	}
-	if a.epoch() != s.Primary.Epoch {
-		return errDeposed
-	}
-	return err
+	return cmp.Or(a.checkGate(epoch), errors.Join(errs...), errors.New("no other voter can become primary"))
 }
 
-// worksOn reports whether another node's application can be expected to serve if that node becomes primary.
-func (a *Supervisor) worksOn(ctx context.Context, node string) bool {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	var status api.Application
-	return a.Cluster.Call(ctx, node, methodStatus, struct{}{}, &status) == nil && promotable(status)
+// checkGate returns an error unless a failing application may now end this node's term of the given epoch.
+func (a *Supervisor) checkGate(epoch uint64) error {
+	return gate.FailingApplication.Check(gate.Facts{State: a.Cluster.State(), Epoch: a.epoch(),
+		SoleVoter: a.Cluster.SoleVoter(), Stopping: a.intent.stopping.Load()}, epoch)
 }
 
 // CheckPromotable returns an error if this host's application is not expected to serve writes after a promotion.

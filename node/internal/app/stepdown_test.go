@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/child"
 )
 
@@ -47,7 +48,7 @@ func TestHandoverCooldown(t *testing.T) {
 		} {
 			time.Sleep(step.after)
 			tried := false
-			err := c.try(func() error { tried = true; return step.result })
+			err := c.try(Candidate{Application: api.Application{State: api.ApplicationRunning}}, func() error { tried = true; return step.result })
 			if tried != step.tried || (err == nil) != (tried && step.result == nil) {
 				t.Errorf("%s: tried %t, %v", step.name, tried, err)
 			}

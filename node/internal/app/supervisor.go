@@ -49,6 +49,8 @@ type Supervisor struct {
 	// version deployed in the current epoch has never worked, keepsFailing blames the deploy, and the node does
 	// not give up the primary role.
 	deployEpoch atomic.Uint64
+	// lastFailure is when the application last exited on its own or could not be started, or nil.
+	lastFailure atomic.Pointer[time.Time]
 
 	// onceBegun and onceEnded count how many of the application's "lsnode once" calls have started and
 	// finished.

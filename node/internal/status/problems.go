@@ -15,9 +15,7 @@ import (
 )
 
 const (
-	maxPause    = time.Hour       // a longer pause of failover was probably forgotten
-	maxStarting = 2 * time.Minute // for an application to become healthy, as in the alert LsnodeApplicationDown
-	maxFailures = 3               // consecutive failures from which an application counts as failing while it runs
+	maxPause = time.Hour // a longer pause of failover was probably forgotten
 	// sinkGrace is how long a sink's failure counts as transient, because its receiver may be restarting.
 	sinkGrace = time.Minute
 )
@@ -77,8 +75,7 @@ func Problems(st api.Status, situation health.Situation, now time.Time) []api.Fi
 		}
 	}
 	f.sinks(st.Databases, now)
-	f.process("application", st.Application, now)
-	f.process("job worker", st.JobWorker, now)
+	f.processes(st, now)
 	for _, other := range st.OtherClusters {
 		f.add(health.KindCluster, false, "run lsnode status on both, and join the nodes of the mistaken cluster with empty data directories",
 			"%s has met another cluster with this token at %s", st.Node, other.Address)
@@ -185,21 +182,6 @@ func (f *findings) sinks(all []api.Database, now time.Time) {
 			}
 			return when(transient && db.Changes.Error != "", "cannot capture changes: %s", db.Changes.Error)
 		})
-	}
-}
-
-// process records an application or a job worker that should run and is not healthy.
-func (f *findings) process(name string, p *api.Application, now time.Time) {
-	if p == nil || p.State == api.ApplicationStopped {
-		return
-	}
-	const remedy = "read its output in lsnode's log there"
-	reason := when(p.Error != "", ": %s", p.Error)
-	switch {
-	case p.State == api.ApplicationFailing || p.Failures >= maxFailures:
-		f.add(health.KindApplication, false, remedy, "the %s is failing on %s%s", name, f.node, reason)
-	case p.State != api.ApplicationRunning && !p.Since.IsZero() && now.Sub(p.Since) > maxStarting:
-		f.add(health.KindApplication, true, remedy, "the %s is still %s on %s%s", name, p.State, f.node, reason)
 	}
 }
 

@@ -1,0 +1,118 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
+)
+
+const (
+	// repeatedFailures is the number of consecutive failures from which a process counts as failing even while it runs.
+	repeatedFailures = 3
+	// standbyRetry is how long after its last failure a failed standby is eligible again. A standby cannot show that it
+	// has recovered, so the outage of a shared dependency would otherwise disable automatic handovers permanently.
+	standbyRetry = 10 * time.Minute
+)
+
+// FailsRepeatedly reports whether a process has failed so often in a row that it is expected to fail again. The count
+// of a stopped process does not expire, so it must have reached the level at which a primary hands over.
+func FailsRepeatedly(status api.Application) bool {
+	if status.State == api.ApplicationStopped {
+		return status.Failures >= maxFailures
+	}
+	return status.Failures >= repeatedFailures
+}
+
+// Candidate describes a host's application to a primary that is choosing its successor. It is zero for a host without
+// --exec. Older versions send only the status.
+type Candidate struct {
+	api.Application
+	// Standby is true if the application runs only while the host is primary.
+	Standby bool `json:"standby,omitempty"`
+	// FailedRecently is true for standbyRetry after a failure. The host measures that itself, because clocks differ.
+	FailedRecently bool `json:"failedRecently,omitempty"`
+}
+
+// Check returns an error if the state of the application rules the host out as the target of an automatic handover.
+func (c Candidate) Check() error {
+	switch {
+	case c.State == "":
+		return errors.New("it has no --exec")
+	case !promotable(c.Application):
+		return fmt.Errorf("its application is %s", c.State)
+	case c.Standby && c.FailedRecently && FailsRepeatedly(c.Application):
+		return errors.New("its application failed repeatedly when it last ran; " +
+			"fix the cause, and run lsnode restart-app --node with that host's name")
+	}
+	return nil
+}
+
+// RankedLower returns the IDs of the candidates that a planned handover avoids: those whose application fails
+// repeatedly, and with them the hosts without --exec. A failing application may recover or cause another handover, so
+// it must not fall behind a host that has none.
+func RankedLower(candidates map[string]Candidate) []string {
+	var failing, without []string
+	for id, c := range candidates {
+		if c.State == "" {
+			without = append(without, id)
+		} else if FailsRepeatedly(c.Application) {
+			failing = append(failing, id)
+		}
+	}
+	if len(failing) == 0 {
+		return nil
+	}
+	return append(failing, without...)
+}
+
+// FailingHosts queries the given hosts concurrently, and returns the result of [RankedLower] for those that respond.
+// Gossip would not do, because a handover may follow the previous one within a moment.
+func (a *Supervisor) FailingHosts(ctx context.Context, ids []string) []string {
+	var (
+		mu      sync.Mutex
+		queries sync.WaitGroup
+	)
+	candidates := map[string]Candidate{}
+	for _, id := range ids {
+		queries.Go(func() {
+			if c, err := a.queryCandidate(ctx, id); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				candidates[id] = c
+			}
+		})
+	}
+	queries.Wait()
+	return RankedLower(candidates)
+}
+
+func (a *Supervisor) queryCandidate(ctx context.Context, id string) (c Candidate, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	err = a.Cluster.Call(ctx, id, methodStatus, struct{}{}, &c)
+	return c, err
+}
+
+// candidate describes this host. It returns nil if no application is configured.
+func (a *Supervisor) candidate() *Candidate {
+	status, failed := a.Status(), a.lastFailure.Load()
+	if status == nil {
+		return nil
+	}
+	return &Candidate{Application: *status, Standby: a.Config.ExecOn == config.ExecPrimary,
+		FailedRecently: failed != nil && time.Since(*failed) < standbyRetry}
+}
+
+// CheckSuccessor is like [Supervisor.CheckPromotable], whose result also affects elections, but additionally rejects
+// a standby that has failed recently.
+func (a *Supervisor) CheckSuccessor(ctx context.Context) error {
+	if c := a.candidate(); c != nil {
+		return c.Check()
+	}
+	return a.CheckPromotable(ctx)
+}
