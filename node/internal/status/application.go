@@ -26,6 +26,14 @@ func (f *findings) application(faults app.Faults) {
 	}
 }
 
+// downTargets records the proxies' targets that stay down on the primary.
+func (f *findings) downTargets(addresses []string) {
+	for _, address := range addresses {
+		f.add(health.KindApplication, false, app.TargetRemedy,
+			"the application on the primary %s accepts no connections at %s, so write requests fail", f.node, address)
+	}
+}
+
 // lockedOut records the databases whose former files a process still uses. The problem is transient, because some
 // applications reconnect after an error.
 func (f *findings) lockedOut(all []api.Database, holders map[string]int) {

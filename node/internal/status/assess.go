@@ -24,6 +24,7 @@ type Facts struct {
 	Unjudged      error         // why this node cannot tell whether all its files are replicated
 	BrokenLinks   []links.Link
 	Application   app.Faults
+	DownTargets   []string       // see [app.Proxies.DownTargets]
 	LockedOut     map[string]int // by database, a process that still uses its former files; 0 if its ID is unknown
 	Names         Names
 	Config        *config.Config // may be nil
@@ -53,6 +54,7 @@ func Assess(st api.Status, facts Facts) api.Status {
 	f := findings{node: st.Node, all: Problems(st, situation, facts.Now)}
 	f.all = append(f.all, Stalled(st, facts.Stalled)...)
 	f.application(facts.Application)
+	f.downTargets(facts.DownTargets)
 	f.lockedOut(st.Databases, facts.LockedOut)
 	f.misnamed(st, facts.Names)
 	f.missingFlags(st, facts.Now)
