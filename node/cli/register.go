@@ -19,6 +19,13 @@ type registerCmd struct {
 	Timeout time.Duration `help:"How long to wait." default:"1m"`
 }
 
+// Help returns the detailed help text of the command.
+func (registerCmd) Help() string {
+	return `Other hosts store the replica in their data directory, or in --db-dir. If the application uses the database, ` +
+		`add --db NAME=PATH on every host, and repeat --db for each file. Otherwise the application does not find it after a failover. ` +
+		`lsnode replicates only databases, so copy the application's key files yourself.`
+}
+
 // Run implements "lsnode register": it prints the database's name.
 func (c *registerCmd) Run(a *app) error {
 	db, err := node.ParseDatabase(c.DB)

@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/firststart"
+	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 	"github.com/lsnode/lsnode/node/internal/notices"
 	"github.com/lsnode/lsnode/node/internal/phrases"
@@ -96,30 +97,39 @@ func (s *Service) await(ctx context.Context, nodeOnly bool) error {
 	}
 }
 
-// flagWarnings returns a line for each flag that a host would lack as primary.
+// flagWarnings returns a line for each flag that a host would lack as primary, including this host's --db flags.
 func (s *Service) flagWarnings(ctx context.Context, dataDir string) (text string) {
 	client, err := api.LocalClient(dataDir)
 	if err != nil {
 		return ""
 	}
-	for _, m := range awaitComparison(ctx, client.Status).Missing {
-		f := notices.MissingFlag(m)
+	st := awaitComparison(ctx, client.Status)
+	warnings := slices.DeleteFunc(st.Notices, func(f api.Finding) bool { return f.Code != health.CodeInDataDir })
+	if st.Settings != nil {
+		for _, m := range st.Settings.Missing {
+			warnings = append(warnings, notices.MissingFlag(m))
+		}
+	}
+	for _, f := range warnings {
 		text += "\nwarning: " + s.cli.Printable(f.Message+"; "+f.Remedy)
 	}
 	return text
 }
 
-// awaitComparison returns the primary's comparison of the settings once it includes this node, which can be ready earlier.
-// It returns the zero value after comparisonTimeout.
-func awaitComparison(ctx context.Context, status func(context.Context) (api.Status, error)) api.Settings {
+// awaitComparison returns the status once the primary's comparison of the settings includes this node, which can be ready
+// earlier. After comparisonTimeout, it returns only the latest notices.
+func awaitComparison(ctx context.Context, status func(context.Context) (api.Status, error)) (latest api.Status) {
 	ctx, cancel := context.WithTimeout(ctx, comparisonTimeout)
 	defer cancel()
 	for {
-		if st, err := status(ctx); err == nil && st.Settings != nil && !slices.Contains(st.Settings.Unreported, st.Node) {
-			return *st.Settings
+		if st, err := status(ctx); err == nil {
+			if st.Settings != nil && !slices.Contains(st.Settings.Unreported, st.Node) {
+				return st
+			}
+			latest.Notices = st.Notices
 		}
 		if !backoff.Sleep(ctx, servicePollInterval) {
-			return api.Settings{}
+			return latest
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/replication/initial"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
@@ -57,6 +58,16 @@ func TestFinalRefusalsEndTheWait(t *testing.T) {
 				t.Errorf("%v, sent with the code %q: final = %t, want %t", cause, db.ErrorCode, got, want)
 			}
 		}
+	}
+}
+
+func TestAwaitWarnsOfDatabasesInTheDataDirectory(t *testing.T) {
+	dir := serveStatuses(t, api.Status{Settings: &api.Settings{}, Notices: []api.Finding{
+		{Message: "failover is paused"}, {Code: health.CodeInDataDir, Message: "n3 stores queue", Remedy: "add --db"}}})
+	s := &Service{cli: CLI{Printable: strings.TrimSpace}}
+	const want = "\nwarning: n3 stores queue; add --db"
+	if got := s.flagWarnings(t.Context(), dir); got != want {
+		t.Errorf("warnings = %q, want %q", got, want)
 	}
 }
 

@@ -62,7 +62,8 @@ func Assess(st api.Status, facts Facts) api.Status {
 		f.add(health.KindUnknown, true, "see its log", "%s cannot tell whether all its databases are replicated: %v", st.Node, facts.Unjudged)
 	}
 	st.Problems = append(f.all, linkProblems(st.Nodes, broken)...)
-	st.Notices = append(notices.Of(st), noRestartNotice(st, facts.Config)...)
+	fromFlags := slices.Concat(noRestartNotice(st, facts.Config), dataDirNotice(st.Node, facts.Names, facts.Config))
+	st.Notices = append(notices.Of(st), fromFlags...)
 	return st
 }
 
@@ -73,7 +74,9 @@ func combined(st api.Status, responses []api.NodeOverview) api.Status {
 	if st.Archive.Vote != nil && slices.ContainsFunc(st.Problems, func(p api.Finding) bool { return p.Code == api.CodeVoteUnreachable }) {
 		setMayFail(&st, 0)
 	}
-	fromFlags := slices.DeleteFunc(slices.Clone(st.Notices), func(n api.Finding) bool { return n.Code != health.CodeNoRestart })
+	fromFlags := slices.DeleteFunc(slices.Clone(st.Notices), func(n api.Finding) bool {
+		return n.Code != health.CodeNoRestart && n.Code != health.CodeInDataDir
+	})
 	st.Notices = append(notices.Of(st), fromFlags...)
 	return st
 }

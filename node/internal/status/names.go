@@ -22,8 +22,8 @@ const (
 	pathsTTL     = time.Minute
 )
 
-// Names holds the facts that show whether a --db flag has another name for a database than the cluster has. The node then
-// keeps the replica in its data directory, and its application uses an empty file.
+// Names holds the facts that show whether a --db flag has another name for a database than the cluster has, or is missing.
+// The node then keeps the replica in its data directory, and its application uses an empty file.
 type Names struct {
 	Unregistered []config.Database // the --db flags whose names the cluster has never registered
 	Unconfigured map[string]string // the paths of the replicas in the data directory, by database
@@ -94,7 +94,7 @@ func (c *NameChecker) Names() (n Names) {
 		_, deleted := s.Deleted[db.Name]
 		return s.IsRegistered(db.Name) || databases.Unregistered(db.Name) || deleted
 	})
-	if len(n.Unregistered) == 0 {
+	if len(n.Unregistered) == 0 && !servesAsPrimary(cfg) {
 		return n
 	}
 	n.Unconfigured = map[string]string{}
