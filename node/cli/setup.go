@@ -97,13 +97,16 @@ func (a *app) setupCLI(flags []string) setup.CLI {
 			checked, err := a.checkFile(path, environ)
 			return checked.config, checked.command, err
 		},
-		RestartApp: func(dataDir string, req api.RestartApp) error {
+		RestartApp: func(dataDir string, req api.RestartApp) (restarted bool, err error) {
 			local := &localFlags{DataDir: dataDir}
 			client, err := local.adminClient()
 			if err != nil {
-				return err
+				return false, err
 			}
-			return a.restartApp(local, client, req, func(api.RestartStep) {})
+			err = a.restartApp(local, client, req, func(step api.RestartStep) {
+				restarted = restarted || step.Step == api.RestartHealthy
+			})
+			return restarted, err
 		},
 	}
 }

@@ -207,6 +207,9 @@ func (s *Service) checkService(ctx context.Context, cfg node.Config) (summary st
 			summary += fmt.Sprintf("; the proxy on %s is waiting for your application to listen on %s", route.Listen, route.Target)
 		}
 	}
+	if cfg.Exec != "" && cfg.ExecOn == node.ExecPrimary && st.Role != api.RolePrimary {
+		summary += notTried
+	}
 	if app := cmp.Or(st.Application, st.JobWorker); app != nil && app.Warning != "" {
 		summary += "\nwarning: " + s.cli.Printable(app.Warning)
 	}

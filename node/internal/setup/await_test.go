@@ -3,6 +3,7 @@
 package setup
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -57,6 +58,16 @@ func TestFinalRefusalsEndTheWait(t *testing.T) {
 			if got := s.finalRefusal(t.Context(), cfg) != nil; got != want {
 				t.Errorf("%v, sent with the code %q: final = %t, want %t", cause, db.ErrorCode, got, want)
 			}
+		}
+	}
+}
+
+func TestAwaitSaysThatAStandbyHasNotTriedTheCommand(t *testing.T) {
+	s := &Service{cli: CLI{Ready: func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }}}
+	for role, want := range map[api.Role]string{api.RolePrimary: "ready", api.RoleFollower: "ready" + notTried} {
+		cfg := node.Config{DataDir: serveStatuses(t, api.Status{Role: role}), Exec: "server", ExecOn: node.ExecPrimary}
+		if got, err := s.checkService(t.Context(), cfg); got != want {
+			t.Errorf("%s: checkService() = %q, %v, want %q", role, got, err, want)
 		}
 	}
 }

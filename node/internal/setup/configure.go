@@ -128,7 +128,11 @@ func (s *Service) apply(ctx context.Context, p servicePlan, nodeOnly bool) (summ
 	if (len(p.changed) > 0 || s.previous != "" && !nodeOnly) && !slices.ContainsFunc(p.changed, affectsNode) &&
 		s.commands().HasApplication() && s.commands().CanRestartApp(p.config) {
 		if name := s.runningNode(ctx, p.config.DataDir); name != "" {
-			return summary + "; restarted the application", s.deploy(p, name)
+			restarted, err := s.deploy(p, name)
+			if !restarted {
+				return summary + notTried, err
+			}
+			return summary + "; restarted the application", err
 		}
 	}
 	restarted, err := systemd.Apply(append(p.otherFiles, p.configFile))

@@ -120,14 +120,14 @@ func TestFailedDeployRestoresTheFilesAndExposesNoSecret(t *testing.T) {
 	dataDir := serveStatuses(t, api.Status{Node: "n1", Primary: "n1", Application: &api.Application{}})
 	h.configure(Request{User: h.user, Settings: set("data-dir", dataDir, "exec", "v1"), Environment: []string{"SECRET=old"}})
 
-	h.cli.RestartApp = func(string, api.RestartApp) error {
+	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) {
 		h.expectFile(servicePrevious, 0o640, "exec: v1")
 		h.expectFile(servicePreviousEnv, 0o600, "SECRET=old")
 		if strings.Contains(h.read(ConfigFile), "exec: v2") {
 			h.expectFile(EnvironmentUpdate, 0o600, "SECRET=new")
-			return errors.New("v2 crashes")
+			return false, errors.New("v2 crashes")
 		}
-		return nil
+		return true, nil
 	}
 	err := h.open().Configure(t.Context(), Request{Settings: set("exec", "v2"), Environment: []string{"SECRET=new"}})
 	if err == nil || !strings.Contains(err.Error(), "Restored the previous application") {
@@ -137,6 +137,18 @@ func TestFailedDeployRestoresTheFilesAndExposesNoSecret(t *testing.T) {
 	h.expectFile(EnvironmentFile, 0o600, "SECRET=old")
 	if pathExists(h.root + servicePrevious) {
 		t.Error("the deploy counts as unfinished")
+	}
+}
+
+func TestSetupClaimsARestartOnlyIfTheApplicationRan(t *testing.T) {
+	for restarted, want := range map[bool]string{true: "; restarted the application", false: notTried} {
+		h := newTestHost(t)
+		dataDir := serveStatuses(t, api.Status{Node: "n2", Primary: "n1", Application: &api.Application{}})
+		h.configure(Request{User: h.user, Settings: set("data-dir", dataDir, "exec", "v1")})
+		h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { return restarted, nil }
+		if out := h.configure(Request{Settings: set("exec", "v2")}); !strings.Contains(out, "changed exec"+want+"\n") {
+			t.Errorf("setup prints %q, want %q", out, want)
+		}
 	}
 }
 

@@ -19,6 +19,9 @@ import (
 // deployTimeout is how long a restarted application may take to become healthy, including its migrations.
 const deployTimeout = 15 * time.Minute
 
+// notTried ends the summary on a host where setup has no evidence that the application's command works.
+const notTried = "; the command was not tried here, because the application is not running on this host"
+
 // runningNode returns the name of the local node if that node can restart its application: it responds, knows
 // a primary and runs an application. Otherwise it returns "".
 func (s *Service) runningNode(ctx context.Context, dataDir string) string {
@@ -40,8 +43,10 @@ func (s *Service) runningNode(ctx context.Context, dataDir string) string {
 //
 // Backups of the old files stay on disk until the application is healthy. If the deploy is interrupted, they tell
 // the next "lsnode setup" to deploy again, even though the files look up to date.
-func (s *Service) deploy(p servicePlan, name string) error {
-	restart := func(config, environment string) error {
+//
+// If no application runs on the node, as on a standby, deploy only installs the files, and restarted is false.
+func (s *Service) deploy(p servicePlan, name string) (restarted bool, err error) {
+	restart := func(config, environment string) (bool, error) {
 		files := []systemd.File{p.configFile.WithText(config)}
 		if s.previous != "" || s.environment.Text() != s.installedEnv {
 			files = append(files, systemd.File{Path: s.path(EnvironmentFile), Text: environment, Mode: 0o600})
@@ -50,25 +55,24 @@ func (s *Service) deploy(p servicePlan, name string) error {
 			}
 		}
 		if err := writeFiles(files...); err != nil {
-			return err
+			return false, err
 		}
 		return s.cli.RestartApp(p.config.DataDir, api.RestartApp{Node: name, Timeout: deployTimeout})
 	}
 	previous := p.configFile.WithText(cmp.Or(s.previous, s.text))
 	previous.Path = s.path(servicePrevious)
 	if err := writeFiles(systemd.File{Path: s.path(servicePreviousEnv), Text: s.previousEnv, Mode: 0o600}, previous); err != nil {
-		return err
+		return false, err
 	}
-	failure := restart(p.configFile.Text, s.environment.Text())
+	restarted, failure := restart(p.configFile.Text, s.environment.Text())
 	if failure == nil {
-		return s.finishDeploy()
+		return restarted, s.finishDeploy()
 	}
-	err := restart(previous.Text, s.previousEnv)
-	if err != nil {
-		return fmt.Errorf("%w\nRestoring the previous application failed too: %w\n"+
+	if _, err := restart(previous.Text, s.previousEnv); err != nil {
+		return false, fmt.Errorf("%w\nRestoring the previous application failed too: %w\n"+
 			"Check \"lsnode status\" on this host, then deploy again", failure, err)
 	}
-	return errors.Join(fmt.Errorf("%s\nRestored the previous application on this host. The database was not rolled back",
+	return false, errors.Join(fmt.Errorf("%s\nRestored the previous application on this host. The database was not rolled back",
 		retryAdvice.ReplaceAllString(failure.Error(), "")), s.finishDeploy())
 }
 

@@ -29,7 +29,7 @@ type CLI struct {
 
 	// Ready is the check of "lsnode health". unmade names the databases that no application has created yet.
 	Ready      func(context.Context, *api.Client) (summary string, unmade []string, err error)
-	RestartApp func(dataDir string, req api.RestartApp) error
+	RestartApp func(dataDir string, req api.RestartApp) (restarted bool, err error)
 
 	Out       io.Writer                          // receives results
 	Messagef  func(format string, values ...any) // prints warnings and progress
