@@ -203,6 +203,7 @@ var examples = map[string][]example{
 	"setup": {
 		{"lsnode setup --user app --db app=/srv/app/app.db --port 3000",
 			"a single host that proxies port 80 to the application on port 3000"},
+		{"lsnode setup --exec /srv/app/server --exec-on primary", "run the application, on the primary only"},
 		{"lsnode setup --archive s3://bucket/app --env credentials", "add an archive later"},
 	},
 	"completion": {

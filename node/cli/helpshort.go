@@ -64,6 +64,7 @@ Essential flags:
   --peers=HOST[:PORT]  Join the cluster of this member
   --token-file=FILE    A copy of cluster.token, to join or recover a cluster
   --exec=CMD           Run the application
+  --exec-on=WHERE      Run it only on the "primary", or "always" on every host
   --port=[PORT=]APP    Proxy port 80, or PORT, to the application's port APP
   --check              Check the settings, and change nothing
   --await              Only wait until the service is ready
