@@ -3,6 +3,7 @@ package dbfile
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/internal/backoff"
@@ -15,15 +16,23 @@ import (
 type RunningCapture struct {
 	capture atomic.Pointer[capture.Capture]   // nil while none is running
 	file    atomic.Pointer[sqlitedb.Identity] // the file that it reads, or nil
+	reads   atomic.Pointer[readFlusher]       // belongs to the current or last capture
+
+	mu sync.RWMutex // keeps capture from ending, and thus db's wal-index from being unmapped
+	db *sqlitedb.DB
 }
 
 // set publishes the capture of a file, or withdraws it if c is nil.
 func (r *RunningCapture) set(c *capture.Capture, file *sqlitedb.DB) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.db = file
 	r.capture.Store(c)
 	if c == nil {
 		r.file.Store(nil)
 	} else {
 		r.file.Store(new(file.Identity()))
+		r.reads.Store(&readFlusher{flush: r.flush})
 	}
 }
 
@@ -43,6 +52,27 @@ func (r *RunningCapture) Activity() capture.Activity {
 		return c.Activity()
 	}
 	return capture.Active
+}
+
+// Behind reports whether capture is running, and the WAL may have commits that it has not shipped. It does not block,
+// and makes no system call.
+func (r *RunningCapture) Behind() bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	c := r.capture.Load()
+	if c == nil {
+		return false
+	}
+	h, ok := r.db.Index().Header()
+	return !ok || c.Place() != r.db.Place(h.Salt, h.MaxFrame, h.Cksum)
+}
+
+// CatchUp waits until the commits that readers have seen so far are shipped, for at most a second. While capture is
+// stalled, it waits only briefly. The context should last for the primary's term.
+func (r *RunningCapture) CatchUp(term context.Context) {
+	if r.Behind() {
+		r.reads.Load().await(term)
+	}
 }
 
 // flush ships all commits. Without a capture, as during a shutdown, there are none. Unlike [Database.Flush], it
