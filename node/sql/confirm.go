@@ -7,6 +7,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -14,7 +15,30 @@ import (
 // outcomeUnknown returns the error for a request that may or may not have taken effect.
 func outcomeUnknown(why error) *hrana.Error {
 	return &hrana.Error{Code: hrana.OutcomeUnknown,
-		Message: fmt.Sprintf("the outcome of this request is unknown: %v; check whether it took effect before you retry it", why)}
+		Message: fmt.Sprintf("the outcome of this request is unknown: %v; repeat it if it is idempotent, "+
+			"or else check whether it took effect, between BEGIN IMMEDIATE and COMMIT", why)}
+}
+
+// confirm waits until a request's commits on this node have reached the level that it asked for. They began at the
+// [dbfile.Clock] time begun, and end at the position at, which is zero if unknown.
+//
+// If an earlier wait in the same term covers that position, confirm does not repeat it. A client that polls with
+// writes that change nothing thus causes no fsyncs and no requests to the archive's store.
+func (s *Service) confirm(ctx context.Context, q api.SQLRequest, d *database.Database, begun int64, at walstream.Position) error {
+	if q.NoWait {
+		return nil
+	}
+	// The position may lack the commits if the file was fenced meanwhile, or has changes that the log lacks.
+	exact := d.Handover.ClosedAt.Load() <= begun && !d.Unexplained()
+	if !exact || !database.Covers(d.LastSync.Load(), at) {
+		if _, err := s.host.Confirm(ctx, q.Database, begun); err != nil {
+			return err
+		}
+	}
+	if !q.Archived || exact && database.Covers(d.LastArchived.Load(), at) {
+		return nil
+	}
+	return s.host.Archived(ctx, q.Database)
 }
 
 // survival says how many of a request's commits have survived a failover. The values are the response bodies of

@@ -2,7 +2,6 @@ package sql
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,30 +108,26 @@ func (s *Service) runInWorker(ctx context.Context, q api.SQLRequest, open bool) 
 	if answer.Status != http.StatusOK {
 		return nil, rejection(answer)
 	}
-	// The response includes the replica's position, which tells the client how recent its data is. Read the
-	// position only now, because new commits may have arrived while the SQL was running.
-	out := &outcome{body: answer.Body, rows: answer.Rows, length: answer.Length, at: d.Progress.MaxVisible()}
+	out := &outcome{body: answer.Body, rows: answer.Rows, length: answer.Length}
 	if !answer.Commits {
-		// A cursor on the primary may have read commits that are not captured yet. If capture is stalled, serve the
-		// read with the older position.
-		if q.Form == hrana.FormCursor && term != nil {
-			ctx, cancel := context.WithTimeout(ctx, visibleTimeout)
-			defer cancel()
-			out.at = cmp.Or(s.capturedPosition(ctx, d, term), out.at)
-		}
+		out.at = s.readPosition(d, q, answer.Body)
 		return out, nil
 	}
-	out.begun, out.after, out.at = begun, after, s.capturedPosition(ctx, d, term)
-	out.confirm = func(ctx context.Context) error {
-		if q.NoWait {
-			return nil
-		}
-		if _, err := s.host.Confirm(ctx, q.Database, begun); err != nil || !q.Archived {
-			return err
-		}
-		return s.host.Archived(ctx, q.Database)
-	}
+	at := s.capturedPosition(ctx, d, term)
+	out.begun, out.after, out.at = begun, after, at
+	out.confirm = func(ctx context.Context) error { return s.confirm(ctx, q, d, begun, at) }
 	return out, nil
+}
+
+// readPosition returns a position that includes the commits that a finished request has read. On the primary, those may
+// not be captured yet, also during a switchover. If capture is stalled, the read is served with the older position.
+func (s *Service) readPosition(d *database.Database, q api.SQLRequest, response []byte) walstream.Position {
+	// An open transaction may hold the write lock, so waiting would delay all writers. Its stream stays on this node
+	// until the request that ends it, which waits instead.
+	if term := s.Session(); term != nil && !(q.Write && q.Form == hrana.FormPipeline && inWritableTransaction(response)) {
+		d.Capture.CatchUp(term.Ctx)
+	}
+	return d.Progress.MaxVisible()
 }
 
 // dataVersion returns the value of PRAGMA data_version for a request. SQLite's own values are comparable only on one

@@ -112,6 +112,17 @@ func stampBaton(response []byte, at walstream.Position) (stamped []byte, open st
 	return slices.Concat([]byte(batonField+text), rest[end:]), open
 }
 
+// inWritableTransaction reports whether a response leaves a transaction open that was not started as read-only.
+func inWritableTransaction(response []byte) bool {
+	rest, found := bytes.CutPrefix(response, []byte(batonField))
+	if !found {
+		return false
+	}
+	text, _, _ := bytes.Cut(rest, []byte(`"`))
+	baton := hrana.ParseBaton(string(text))
+	return baton.Transaction && !baton.ReadOnly
+}
+
 // replacer is a reader that replaces every occurrence of the byte string "was" in its input with the byte
 // string "is".
 type replacer struct {

@@ -82,8 +82,13 @@ const (
 // regardless of the archiving interval. It fails unless this node is the primary. It implements
 // [api.ArchiveSyncer].
 func (a *Archives) Archived(ctx context.Context, name string) error {
-	return a.WithArchiver(ctx, "archive", name, func(ctx context.Context, a *fanout.Archiver) error {
-		return a.FlushVerified(ctx, name)
+	return a.WithArchiver(ctx, "archive", name, func(ctx context.Context, destinations *fanout.Archiver) error {
+		d, pos := a.Databases.Known(name), a.TXLog.Last(name)
+		err := destinations.FlushVerified(ctx, name)
+		if err == nil && d != nil {
+			d.LastArchived.Store(&pos)
+		}
+		return err
 	})
 }
 

@@ -23,6 +23,8 @@ type Database struct {
 	Dropped    atomic.Bool             // set once the database has left the node's set
 	// LastSync is the result of the last successful sync on this node, or nil.
 	LastSync atomic.Pointer[walstream.Position]
+	// LastArchived is the position up to which this node has last waited successfully for the archive, or nil.
+	LastArchived atomic.Pointer[walstream.Position]
 	// Disowned is set before a database is removed whose path now belongs to another database, or to none. The file at
 	// the path is then not fenced.
 	Disowned atomic.Bool
@@ -73,4 +75,9 @@ var ErrLost = errors.New("no node that answers has a copy of it; start a node th
 func (d *Database) LogSynced(epoch walstream.Epoch) bool {
 	pos := d.LastSync.Load()
 	return pos != nil && pos.Epoch == epoch && *pos == d.TXLog.Last(d.Name) && d.Capture.Running() && !d.Unexplained()
+}
+
+// Covers reports whether a confirmed position, which may be nil, includes pos and is from the same term.
+func Covers(confirmed *walstream.Position, pos walstream.Position) bool {
+	return confirmed != nil && confirmed.Epoch == pos.Epoch && confirmed.TXID >= pos.TXID
 }

@@ -136,27 +136,15 @@ func (c *conn) setDataVersion(version int64) {
 // the node). The connection then stays read-only, even after the fence is removed.
 func (c *conn) fenced() bool { return !c.readonly && C.connection_read_only(c.c) != 0 }
 
-// takeCommits returns the number of commits since the last call. It also detects commits outside WAL mode,
-// which SQLite's WAL hook misses.
+// takeCommits returns the number of write transactions on the main database that have committed since the last call.
+// It includes those that SQLite's WAL hook misses, because they changed nothing or the file is not in WAL mode.
 //
 // The node uses the count to decide whether to wait for durability before it responds, so no commit may be
-// missed.
+// missed. A transaction that changes nothing may be a retry that has found the unconfirmed row of its first attempt.
 func (c *conn) takeCommits() int {
-	n, committing := int(c.c.commits), c.c.committing != 0
+	n := max(c.c.commits, c.c.committing)
 	c.c.commits, c.c.committing = 0, 0
-	if n == 0 && committing && !c.usesWAL() {
-		return 1
-	}
-	return n
-}
-
-// usesWAL reports whether the connection is known to be in WAL mode.
-func (c *conn) usesWAL() (wal bool) {
-	err := c.query("PRAGMA main.journal_mode", func(row []any) error {
-		wal = row[0] == "wal"
-		return nil
-	})
-	return wal && err == nil
+	return int(n)
 }
 
 // counters returns the current client's values of last_insert_rowid(), changes() and total_changes().

@@ -63,7 +63,7 @@ static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
 ** WAL hook, it also runs if the file is not in WAL mode, and if the transaction has changed nothing. */
 static int committing(void *arg) {
 	struct connection *c = arg;
-	c->committing = 1;
+	if (sqlite3_txn_state(c->db, "main") == TXN_WRITE) c->committing = 1; /* temporary tables are not replicated */
 	return OK;
 }
 

@@ -26,7 +26,7 @@ enum { ROW_UNREADABLE = -1 };
 struct connection {
 	sqlite3 *db;
 	int commits;    /* number of commits that have written to the WAL since Go last reset this field */
-	int committing; /* set when a write transaction reaches its commit, in any journal mode; Go resets it */
+	int committing; /* set when a write transaction on main reaches its commit, in any journal mode; Go resets it */
 	int internal; /* the engine's own SQL is running, which the authorizer does not check */
 
 	/* SQLite's transaction state and change counters, copied after a statement is prepared or reset and after

@@ -195,6 +195,11 @@ func TestCommitsAreCounted(t *testing.T) {
 	}{
 		{"SELECT 1", 0}, {"UPDATE t SET name = name", 1}, {"CREATE TABLE u(x)", 1}, {"BEGIN", 0}, {"INSERT INTO u VALUES(1)", 0}, {"COMMIT", 1},
 		{"BEGIN", 0}, {"INSERT INTO u VALUES(1)", 0}, {"ROLLBACK", 0}, {"PRAGMA user_version = 7", 1},
+		// A write transaction counts even if it changes nothing.
+		{"DELETE FROM t WHERE id = 99", 1}, {"INSERT INTO t(id) VALUES(1) ON CONFLICT DO NOTHING", 1},
+		{"BEGIN IMMEDIATE", 0}, {"SELECT x FROM u", 0}, {"COMMIT", 1}, {"BEGIN IMMEDIATE", 0}, {"ROLLBACK", 0},
+		{"BEGIN", 0}, {"SELECT x FROM u", 0}, {"COMMIT", 0}, {"CREATE TABLE IF NOT EXISTS u(x)", 0}, {"DROP TABLE IF EXISTS none", 0},
+		{"CREATE TEMP TABLE scratch(x)", 0}, {"INSERT INTO scratch SELECT x FROM u", 0},
 	} {
 		if got := c.run(tt.sql); got != "" && got != "1" || c.commits != tt.made {
 			t.Errorf("%s: %q, %d commits, want %d", tt.sql, got, c.commits, tt.made)

@@ -210,6 +210,10 @@ func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
 func (r *request) readRows(s *stmt, result *hrana.StmtResult, out output, deadline time.Time) error {
 	defer s.reset()
 	more, err := s.step(out == keepRows)
+	if err == nil && s.kind == sqltext.BeginWrite && s.c.fenced() {
+		// SQLite has started a read transaction instead, whose COMMIT would succeed without confirming anything.
+		return errors.Join(errReadonly, s.c.exec("ROLLBACK"))
+	}
 	if err == nil {
 		// Read the columns only after the first step, which may recompile the statement.
 		result.Cols = s.cols

@@ -265,6 +265,9 @@ func TestFencedConnection(t *testing.T) {
 	if got := c.run("DELETE FROM t"); got != errNeedsPrimary.Error() {
 		t.Errorf("a write to a fenced file: %q", got)
 	}
+	if _, err := c.pipeline(executeAll("SELECT count(*) FROM t", "BEGIN IMMEDIATE", "COMMIT").Requests...); err != errNeedsPrimary {
+		t.Errorf("an empty write transaction on a fenced file: %v", err)
+	}
 	c.want("2", "SELECT count(*) FROM t")
 	mark(2)
 	c.want("0", "BEGIN", "DELETE FROM t", "COMMIT", "SELECT count(*) FROM t")
@@ -359,10 +362,6 @@ func BenchmarkExecute(b *testing.B) {
 // before responding. That count must be right even if the database is not in WAL mode.
 func TestCommitWithoutWAL(t *testing.T) {
 	c := newClient(t)
-	if c.want("", "DELETE FROM t WHERE id = 99"); c.commits != 0 {
-		t.Errorf("%d commits for a statement that changed nothing", c.commits)
-	}
-	c = c.another()
 	c.task.Path += ".plain"
 	c.application("CREATE TABLE plain(a)")
 	c.want("delete", "PRAGMA journal_mode")
