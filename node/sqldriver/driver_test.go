@@ -70,6 +70,23 @@ func TestWaits(t *testing.T) {
 		{"commit", inTx((*sql.Tx).Commit), 1},
 		{"rollback", inTx((*sql.Tx).Rollback), 0},
 		{"returning", row("INSERT INTO t VALUES(?) RETURNING x"), 1},
+		// A retry that changes nothing depends on its first attempt, which may be unconfirmed.
+		{"repeated insert", exec("INSERT INTO t(rowid) VALUES(?) ON CONFLICT DO NOTHING"), 1},
+		{"repeated delete", exec("DELETE FROM t WHERE x = -?"), 1},
+		{"repeated insert in a transaction", func() error {
+			tx, err := db.Begin()
+			if err != nil {
+				return err
+			}
+			_, err = tx.Exec("INSERT OR IGNORE INTO t(rowid) VALUES(1)")
+			return errors.Join(err, tx.Commit())
+		}, 1},
+		{"repeated insert that returns no row", func() error {
+			if err := row("INSERT INTO t(rowid) VALUES(?) ON CONFLICT DO NOTHING RETURNING x")(); !errors.Is(err, sql.ErrNoRows) {
+				return err
+			}
+			return nil
+		}, 1},
 		{"read", row("SELECT x FROM t WHERE x <> ?"), 0},
 	} {
 		waits.Store(0)
