@@ -17,6 +17,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
@@ -156,8 +157,8 @@ func (r *router) awaitsPosition(name string) bool {
 }
 
 // Sync implements [proxy.Cluster].
-func (r *router) Sync(ctx context.Context, database string) error {
-	_, err := r.Proxies.Sync(ctx, database)
+func (r *router) Sync(ctx context.Context, name string) error {
+	_, err := r.Proxies.Sync(ctx, name)
 	return err
 }
 
@@ -169,6 +170,8 @@ type syncWindow struct {
 	since  time.Time // by [catalog.FileClock]
 	// open holds the transactions that were unfinished at the start, in databases whose commits are not captured.
 	open map[string]dbfile.Journal
+	// earlier holds the recent commits that were unconfirmed at the start.
+	earlier []database.Commit
 }
 
 // TrackChanges implements [proxy.ChangeTracker].
@@ -193,6 +196,7 @@ func (r *router) TrackChanges() (sync func(context.Context) error) {
 	}
 	if w.term != nil {
 		w.synced = w.term.Ledger.Mark().Number
+		w.earlier = w.term.Unconfirmed.Recent(time.Now()) // after the number, so that no commit falls between the two
 	}
 	return w.sync
 }
@@ -219,7 +223,7 @@ func (w *syncWindow) rejected() string {
 	return w.Databases.Registry.ModifiedRejected(w.since)
 }
 
-// sync waits until every proxied database that was changed in the window is on a quorum.
+// sync waits until every proxied database that was changed in the window, or shortly before it, is on a quorum.
 func (w *syncWindow) sync(ctx context.Context) (err error) {
 	if err := w.checkTerm(w.term); err != nil {
 		return err
@@ -245,10 +249,11 @@ func (w *syncWindow) sync(ctx context.Context) (err error) {
 		}
 		err = group.Wait()
 	}
-	if err == nil {
-		w.synced = number
+	if err != nil {
+		return err
 	}
-	return err
+	w.synced = number
+	return w.syncEarlier(ctx)
 }
 
 // flushModified logs all commits of the window. It waits for modified databases that are being adopted or reopened.
@@ -276,13 +281,14 @@ func (w *syncWindow) flushModified(ctx context.Context) error {
 	return nil
 }
 
-// awaitFlush retries the flush of a database if it was modified in the window. The timeouts count from began.
+// awaitFlush retries the flush of a database if it was modified in the window, or has unlogged commits from shortly
+// before it. The timeouts count from began.
 func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Time) error {
 	timeout := syncTimeout
 	if d := w.Databases.Known(name); d != nil && d.Capture.Running() { // another database's adoption may have used up the time
 		timeout = max(timeout, min(time.Since(began), adoptionTimeout)+flushPatience)
 	}
-	for first := true; w.modified(name); first = false { // the application may remove the file meanwhile
+	for first := true; w.modified(name) || w.lagsBehindEarlier(name); first = false { // the application may remove the file meanwhile
 		if d := w.Databases.Known(name); d != nil && d.Progress.NotCreated() {
 			timeout = adoptionTimeout
 			nudge.Send(d.Retry)
@@ -309,13 +315,17 @@ func (w *syncWindow) syncOne(ctx context.Context, name string) error {
 		if err == nil || w.deleted(name) || w.removed(name) {
 			return nil
 		}
-		// A tenant whose file has vanished during its adoption is about to be deleted.
-		transient := errors.Is(err, api.ErrNotServed) ||
-			errors.Is(err, api.ErrUnknownDatabase) && w.Databases.Registry.Found(name) && !w.Cluster.State().IsUnregistered(name)
-		if !transient || w.checkTerm(w.term) != nil || !backoff.Sleep(ctx, adoptionPoll) {
+		if !w.transient(name, err) || !backoff.Sleep(ctx, adoptionPoll) {
 			return err
 		}
 	}
+}
+
+// transient reports whether a failed sync of a database is worth repeating.
+func (w *syncWindow) transient(name string, err error) bool {
+	// A tenant whose file has vanished during its adoption is about to be deleted.
+	vanished := errors.Is(err, api.ErrUnknownDatabase) && w.Databases.Registry.Found(name) && !w.Cluster.State().IsUnregistered(name)
+	return (vanished || errors.Is(err, api.ErrNotServed)) && w.checkTerm(w.term) == nil
 }
 
 // deleted reports whether a database was deleted, or released, after its commits.

@@ -29,6 +29,7 @@ type Session struct {
 	AfterSwitchover bool
 	Publisher       *stream.Publisher
 	Ledger          *ledger.Ledger // numbers the transactions of all databases; may be nil
+	Unconfirmed     Unconfirmed    // the applications' recent commits that no sync has confirmed
 	// Deltas, if not nil, reports whether the cluster has a read replica, which receives deltas.
 	Deltas func() bool
 	// Valid reports whether this node may still accept writes, which requires an unexpired lease. The guard, a
@@ -117,6 +118,8 @@ type Primary struct {
 	// started is closed once the first attempt to open the database has its slot. after is that channel of the database
 	// that goes first. Both may be nil.
 	started, after chan struct{}
+	// noted is the TXID of the last commit that was listed as unconfirmed.
+	noted atomic.Uint64
 }
 
 // Queue makes r wait for the given channel, unless that is nil, before it opens its database. It returns the channel
@@ -469,7 +472,9 @@ func (r *Primary) register(ctx context.Context, name string) error {
 	if r.Session.Phase.HandingOver() {
 		return dbfile.ErrDeposed
 	}
-	r.record(r.Database.TXLog.Last(name))
+	last := r.Database.TXLog.Last(name)
+	r.noteCommit(last, 0)
+	r.record(last)
 	return r.Session.Register(ctx, name)
 }
 
@@ -583,6 +588,7 @@ func (r *Primary) findReplica(ctx context.Context) error {
 // end. Pass written=true if the WAL may hold commits that the transaction log lacks. The location of the last
 // logged commit is then kept, so that no commit is skipped.
 func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written bool) (walstream.Header, error) {
+	r.noteInherited(last)
 	h := last
 	h.Kind, h.Time, h.Pre, h.Post.Epoch = walstream.KindEpoch, r.Database.History.Now(), last.Post, r.Session.Epoch
 	h.Uncounted = false
@@ -601,6 +607,7 @@ func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written 
 func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 	defer r.watchShip()()
 	txn.Time = r.Database.History.Now()
+	r.noteCommit(txn.Post, 0)
 	if err := r.ship(txn); err != nil {
 		return err
 	}

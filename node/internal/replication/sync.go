@@ -120,6 +120,7 @@ func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.D
 	if !r.Valid() || c.Session() != r {
 		return nodes, dbfile.ErrDeposed
 	}
+	r.Unconfirmed.Confirm(d.Name, pos)
 	c.heartbeats.PublishSynced(r)
 	return nodes, nil
 }
