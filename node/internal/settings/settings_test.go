@@ -66,6 +66,25 @@ func TestOnlySettingsThatMustAgreeDiffer(t *testing.T) {
 	}
 }
 
+func TestExecOnIsComparedAmongVotersWithExec(t *testing.T) {
+	primaryOnly := config.Config{Exec: "server", ExecOn: config.ExecPrimary}
+	for name, tt := range map[string]struct {
+		other   config.Config
+		differs bool
+	}{
+		"the same":       {primaryOnly, false},
+		"always":         {config.Config{Exec: "server", ExecOn: config.ExecAlways}, true},
+		"never primary":  {config.Config{Exec: "server", ExecOn: config.ExecAlways, NoPromote: true}, true},
+		"read replica":   {config.Config{Exec: "server", ExecOn: config.ExecAlways, Nonvoter: true}, false},
+		"no application": {config.Config{ExecOn: config.ExecAlways}, false},
+	} {
+		got := compare([]Member{{ID: "1", Report: new(Of(primaryOnly))}, {Report: new(Of(tt.other))}}, "1").Differences
+		if differs := len(got) == 1 && got[0].Setting == "exec-on"; differs != tt.differs {
+			t.Errorf("%s: differences = %+v", name, got)
+		}
+	}
+}
+
 func TestMinorityIsNamedEvenIfItIsThePrimary(t *testing.T) {
 	of := func(digest string) *Report { return &Report{Digests: map[string]string{"archive": digest}} }
 	got := compare([]Member{{ID: "1", Name: "n1", Report: of("a")}, {Name: "n2", Report: of("b")}, {Name: "n3", Report: of("b")},
