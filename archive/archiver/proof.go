@@ -57,7 +57,7 @@ func later(a, b time.Time) time.Time {
 // worthReporting reports whether p, the result of verifying an archive, differs enough from the last saved
 // result to justify a Raft write.
 func (p Proof) worthReporting(lastReport Proof) bool {
-	return p.TXID != lastReport.TXID || p.At.Sub(lastReport.At) >= proofReportInterval
+	return p.TXID != lastReport.TXID || p.At.IsZero() != lastReport.At.IsZero() || p.At.Sub(lastReport.At) >= proofReportInterval
 }
 
 // planner.expired returns an error if the archive has gone unverified for too long.

@@ -50,12 +50,7 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	}
 	d.heal = false
 	pos := walstream.Position{Epoch: o.Epoch, TXID: o.Max, Checksum: o.Post}
-	a.update(d, func(p *planner, now time.Time) {
-		if p.tests.damaged {
-			d.testErr = nil
-		}
-		p.madeSnapshot(pos, now)
-	})
+	a.update(d, func(p *planner, now time.Time) { p.madeSnapshot(pos, now) })
 	return nil
 }
 

@@ -20,10 +20,10 @@ const (
 
 // testState is the planner's state for test restores.
 type testState struct {
-	// The most recent successful test restore, possibly under an earlier primary. If a later test fails and the
-	// archive is repaired, this record's timestamp is zeroed so that another test runs soon.
+	// The most recent successful test restore, possibly under an earlier primary. If a later test finds damage,
+	// this record's timestamp is zeroed so that another test runs soon, also under the next primary.
 	last Proof
-	// When the archive was last repaired after a failed test restore; zero if no such repair has followed the
+	// When a test restore last found damage, or that damage was repaired; zero if neither has followed the
 	// last successful test. An archive that goes untested for too long is reported as an error, and that period
 	// restarts at this time.
 	cleared time.Time
@@ -42,7 +42,7 @@ func (s *planner) testAt() time.Time {
 		return time.Time{}
 	case t.wanted:
 		return longAgo
-	case every < 0:
+	case every < 0 && t.cleared.IsZero(): // only a test restore ends the report of damage
 		return time.Time{}
 	case t.last.At.IsZero():
 		return t.after
@@ -62,14 +62,17 @@ func (t *testState) passed(p Proof) { *t = testState{last: p} }
 func (t *testState) failed(now time.Time, damaged bool) {
 	t.wait = backoff.Double(t.wait, testRetryFirst, testRetryLongest)
 	t.after, t.damaged, t.wanted = now.Add(t.wait), damaged, false
+	if damaged {
+		t.last.At, t.cleared = time.Time{}, now
+	}
 }
 
 // testState.healed records the upload of a new snapshot. If the last test restore found the archive damaged,
-// the method schedules a new test restore to confirm that the snapshot repaired it.
+// the method schedules a new test restore to confirm that the snapshot repaired it: immediately after the
+// first failure, and then with a backoff.
 func (t *testState) healed(now time.Time) {
 	if t.damaged {
-		t.after, t.damaged, t.last.At = now.Add(t.wait), false, time.Time{}
-		t.cleared = now
+		t.after, t.damaged, t.cleared = now.Add(t.wait-testRetryFirst), false, now
 	}
 }
 

@@ -1,7 +1,9 @@
 package archiver
 
 import (
+	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -102,6 +104,77 @@ func TestFindsWrongByte(t *testing.T) {
 			}
 		})
 	}
+}
+
+// unrestorable is a store that damages the first page of each new snapshot while spoil is set.
+type unrestorable struct {
+	*store.Memory
+	spoil *atomic.Bool
+}
+
+func (s unrestorable) Put(ctx context.Context, key string, body store.Body, meta store.Meta) error {
+	if err := s.Memory.Put(ctx, key, body, meta); err != nil || !s.spoil.Load() || !strings.Contains(key, "/0009/") {
+		return err
+	}
+	b, err := readManifest(ctx, s.Memory, key)
+	if err == nil {
+		b[200] ^= 0x10
+		s.Corrupt(key, b)
+	}
+	return err
+}
+
+func TestDamageIsReportedUntilATestRestorePasses(t *testing.T) {
+	t.Parallel()
+	for _, interval := range []time.Duration{testPolicy().Test, -1} {
+		inWorld(t, func(w *world) {
+			p, spoil := testPolicy(), new(atomic.Bool)
+			p.Test = interval
+			spoil.Store(true)
+			w.wrap = func(store.Store) store.Store { return unrestorable{w.store, spoil} }
+			w.newTerm(p)
+			w.commitAndArchive()
+			if _, err := w.archiver.Test(w.t.Context(), testDB); err == nil {
+				w.t.Fatal("the test restore has passed")
+			}
+			for range 60 {
+				time.Sleep(10 * time.Second)
+				if w.archiver.Status(testDB).Err == nil {
+					w.t.Fatal("no error, although the new snapshots cannot be restored either")
+				}
+			}
+			if n := w.eventCount(KindSnapshot); n > 6 {
+				w.t.Errorf("%d snapshots in ten minutes, want a backoff", n)
+			}
+			spoil.Store(false)
+			time.Sleep(time.Hour)
+			if err := w.archiver.Status(testDB).Err; err != nil {
+				w.t.Errorf("interval %s: after a repair: %v", interval, err)
+			}
+		})
+	}
+}
+
+func TestNextPrimaryRepeatsAFailedTestRestore(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.newTerm(testPolicy())
+		w.commitAndArchive()
+		time.Sleep(time.Minute)
+		w.corruptSnapshot()
+		w.store.Inject(store.Fault{Kind: store.KindPut, Err: errTest})
+		if _, err := w.archiver.Test(w.t.Context(), testDB); err == nil {
+			w.t.Fatal("the test restore has passed")
+		}
+		time.Sleep(time.Minute)
+		w.newTerm(testPolicy())
+		w.store.Inject()
+		time.Sleep(time.Minute)
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+		if err := w.archiver.Status(testDB).Err; err != nil {
+			w.t.Errorf("after the repair: %v", err)
+		}
+	})
 }
 
 // TestRenewed checks that an idle database's archive is uploaded again periodically, so that a bucket rule that
