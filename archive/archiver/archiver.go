@@ -72,7 +72,7 @@ type Database struct {
 	// Database.logged counts the bytes of new transactions. Database.written is the value that this counter had
 	// when the last successful upload started. The difference is roughly the number of bytes left to archive.
 	written         int64
-	testErr         error   // the damage that the last test restore found
+	testErr         error   // the damage that a test restore found, until another one passes
 	snapshotWaiters waiters // callers waiting for a snapshot
 	flushWaiters    waiters // callers waiting for an upload to finish
 	testWaiters     waiters // callers waiting for a test restore to finish
@@ -83,8 +83,9 @@ type Database struct {
 	// checking the whole archive again.
 	checked checked
 
-	// Only this database's running upload job uses the next field, so it needs no lock.
+	// Only this database's running upload job uses the next two fields, so they need no lock.
 	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
+	pageSize uint32         // at the last archived position; 0 if unknown
 	// If the heal field is true, the archive is damaged. The next snapshot must then come from the live
 	// database, not from archived objects.
 	//

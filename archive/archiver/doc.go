@@ -31,6 +31,7 @@
 //   - Only transactions that are durable on a quorum are archived.
 //   - An Archiver writes new transactions only to the folder of its own epoch, and writes the folder's manifest
 //     first. In earlier folders it only adds missing segments, refreshes manifests and deletes expired objects.
+//   - The page size changes only with a snapshot, which can be in the middle of an epoch.
 //   - Segments and snapshots are never overwritten. A retried segment upload has the same bytes.
 //   - Before it deletes an expired object, the archiver records the decision in the Raft state and waits for a
 //     grace period.

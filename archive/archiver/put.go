@@ -26,11 +26,12 @@ var ErrForeign = errors.New("the archive already has an object with this name an
 type ltxBody struct {
 	store.Body
 	header ltxfile.Header
-	sum    uint32 // CRC-32C of the bytes
+	sum    uint32             // CRC-32C of the bytes
+	pages  walstream.Checksum // combined checksum of its pages
 }
 
-func spooled(f *ltxfile.File) ltxBody    { return ltxBody{f, f.Header, f.Sum} }
-func streamed(f *ltxstream.File) ltxBody { return ltxBody{f, f.Header, f.Sum} }
+func spooled(f *ltxfile.File) ltxBody    { return ltxBody{f, f.Header, f.Sum, f.Pages} }
+func streamed(f *ltxstream.File) ltxBody { return ltxBody{f, f.Header, f.Sum, f.Pages} }
 
 // putFile uploads f to a folder as a segment or snapshot. It never overwrites an object. Finding an identical
 // object there counts as success, so retries are safe. If it finds a different object, the error wraps
@@ -112,7 +113,7 @@ func (a *Archiver) ensureManifest(ctx context.Context, s store.Store, d *Databas
 	if f.text == nil {
 		f.text, err = layout.Epoch{
 			Version: layout.Version, Cluster: a.cfg.Cluster, Database: d.name, Epoch: a.cfg.Epoch, Node: a.cfg.Self,
-			Created: time.Now().UTC(), PageSize: pageSize, Start: a.cfg.Start(d.name),
+			Created: time.Now().UTC(), PageSize: a.manifestPageSize(d, pageSize), Start: a.cfg.Start(d.name),
 			Parent: f.parent.epoch, Branch: f.parent.pos.TXID, BranchChecksum: f.parent.pos.Checksum,
 		}.Encode()
 		if err != nil {

@@ -80,7 +80,7 @@ func (d *Database) resetLocked(now time.Time) {
 	d.plan.restorePoint, d.plan.wanted, d.plan.wantedTXID = old.restorePoint, old.wanted, old.wantedTXID
 	d.plan.hold = old.hold
 	d.plan.requestFlush(now)
-	d.testErr, d.uploadedSizes, d.checked, d.retryEnd = nil, nil, checked{}, 0
+	d.testErr, d.uploadedSizes, d.checked, d.retryEnd, d.pageSize = nil, nil, checked{}, 0, 0
 	d.heal, d.proven, d.outline, d.rekeyRequested, d.renewed = false, nil, nil, false, layout.Listed{}
 	d.testWaiters.notify(errReset)
 

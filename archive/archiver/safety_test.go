@@ -89,18 +89,6 @@ func TestParentIsFixedByManifest(t *testing.T) {
 	}
 }
 
-func TestNewPageSizeStartsWithSnapshot(t *testing.T) {
-	t.Parallel()
-	inWorld(t, func(w *world) {
-		a, d := w.idleArchiver()
-		d.folder.parent, d.folder.text = archiveEnd{epoch: w.epoch}, nil
-		same, other := a.checkParent(w.t.Context(), w.store, d, testPageSize), a.checkParent(w.t.Context(), w.store, d, 2*testPageSize)
-		if same != nil || other == nil {
-			w.t.Errorf("same page size: %v; other page size: %v", same, other)
-		}
-	})
-}
-
 // Restores would return the other timeline's commits.
 func TestOtherTimelineInOwnFolderStopsUploads(t *testing.T) {
 	t.Parallel()

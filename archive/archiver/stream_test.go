@@ -53,7 +53,7 @@ func (w *world) write(first, last uint32) {
 	pre := w.pos
 	w.count, w.pos = max(w.count, last), walstream.Position{Epoch: w.epoch, TXID: pre.TXID + 1, Checksum: w.sum()}
 	w.append(&walstream.Txn{
-		Header: walstream.Header{Database: testDB, Kind: walstream.KindPages, PageSize: testPageSize, PageCount: w.count, Time: now(), Pre: pre, Post: w.pos},
+		Header: walstream.Header{Database: testDB, Kind: walstream.KindPages, PageSize: w.pageSize, PageCount: w.count, Time: now(), Pre: pre, Post: w.pos},
 		Pages: func(yield func(walstream.Page, error) bool) {
 			for no := first; no <= last && yield(walstream.Page{No: no, Data: w.pages[no]}, nil); no++ {
 			}

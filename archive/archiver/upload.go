@@ -64,8 +64,10 @@ func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 			err = a.uploadSegment(ctx, s, d, at, goal, slow)
 			slow = time.Since(began)
 		}
-		if errors.Is(err, compose.ErrGap) {
-			if !at.IsZero() {
+		if resized := errors.Is(err, errResized); resized || errors.Is(err, compose.ErrGap) {
+			if resized {
+				a.cfg.Logger.Info("continuing from a snapshot", "database", d.name, "archived", at, "reason", err)
+			} else if !at.IsZero() {
 				a.cfg.Logger.Warn("unarchived commits are no longer in the log; continuing from a snapshot, "+
 					"with no point-in-time recovery in the gap",
 					"database", d.name, "archived", at, "now", goal, "reason", err)
@@ -106,7 +108,10 @@ func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database
 	}
 	defer func() { err = errors.Join(err, release.Close()) }()
 	last := walstream.Position{Epoch: c.Epoch, TXID: f.header.Max, Checksum: c.Post}
-	if err := a.checkParent(ctx, s, d, f.header.PageSize); err != nil {
+	if err := a.checkParent(ctx, s, d); err != nil {
+		return err
+	}
+	if err := a.checkPageSize(ctx, s, d, f, c.Post); err != nil {
 		return err
 	}
 	if err := a.ensureManifest(ctx, s, d, f.header.PageSize); err != nil {
@@ -117,7 +122,7 @@ func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database
 	if err != nil {
 		return err
 	}
-	d.retryEnd = 0
+	d.retryEnd, d.pageSize = 0, f.header.PageSize
 	a.update(d, func(p *planner, now time.Time) { p.uploaded(a.cfg.Epoch, o, last, now) })
 	a.cfg.Observe(Event{Database: d.name, Kind: KindSegment, Bytes: o.size, Time: time.Now()})
 	return nil
@@ -125,7 +130,7 @@ func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database
 
 // checkParent verifies, before a new primary's first upload, that it can append to what an earlier epoch
 // archived. If the error wraps [compose.ErrGap], the caller must start over with a snapshot.
-func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, pageSize uint32) error {
+func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database) error {
 	parent, ok := d.folder.pendingParent()
 	if !ok {
 		return nil
@@ -135,12 +140,9 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, 
 		!errors.Is(err, store.ErrDamaged) {
 		return err
 	}
-	m, damage := layout.DecodeEpoch(text, d.name, parent)
+	_, damage := layout.DecodeEpoch(text, d.name, parent)
 	if err = errors.Join(err, damage); err != nil {
 		return fmt.Errorf("%w: %w", compose.ErrGap, err)
-	}
-	if m.PageSize != pageSize {
-		return fmt.Errorf("%w: the page size is now %d bytes and was %d", compose.ErrGap, pageSize, m.PageSize)
 	}
 	return nil
 }
@@ -157,11 +159,13 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, log compos
 	// The callback below computes the cutoff from the policy and the time of the segment's first commit.
 	policy, full := a.policy(), time.Time{}
 	maxBytes := space.Segment(a.cfg.Dir, policy.SegmentBytes) // a segment is staged on disk
+	var pageSize uint32
 	return compose.Collect(ctx, c, log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
 			// An uncounted transaction may replace the whole database, so the state before it becomes a restore point.
-			return d.retryEnd == 0 && (c.Bytes() >= maxBytes || !t.Time.Before(full) || t.Uncounted)
+			return t.PageSize != pageSize || d.retryEnd == 0 && (c.Bytes() >= maxBytes || !t.Time.Before(full) || t.Uncounted)
 		}
+		pageSize = t.PageSize
 		full = t.Time.Add(policy.Span(end.Time.Sub(t.Time), slow))
 		// This segment is planned to cover the period from t.Time to the time in the variable full. If the
 		// commits left over would cover a shorter period, include them too. That avoids a short final segment.
@@ -183,8 +187,10 @@ func (a *Archiver) uploadBase(ctx context.Context, s store.Store, d *Database) e
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
+	d.pageSize = f.Header.PageSize
 	a.update(d, func(p *planner, now time.Time) {
 		p.uploaded(a.cfg.Epoch, o, walstream.Position{Epoch: o.Epoch, TXID: o.Max, Checksum: o.Post}, now)
+		p.reportedAt = time.Time{} // report now, because the next primary looks only for segments after the last report
 	})
 	return nil
 }

@@ -50,12 +50,13 @@ type world struct {
 	log       *txlog.Log
 	epoch     walstream.Epoch
 
-	content sync.Mutex        // guards the database content against concurrent calls of commit and Open
-	pages   map[uint32][]byte // current database content, by page number
-	count   uint32
-	pos     walstream.Position
-	history map[walstream.TXID]map[uint32][]byte // database content after each transaction, by page number
-	times   map[walstream.TXID]time.Time
+	content  sync.Mutex        // guards the database content against concurrent calls of commit and Open
+	pages    map[uint32][]byte // current database content, by page number
+	count    uint32
+	pageSize uint32
+	pos      walstream.Position
+	history  map[walstream.TXID]map[uint32][]byte // database content after each transaction, by page number
+	times    map[walstream.TXID]time.Time
 
 	mu          sync.Mutex
 	report      Report
@@ -119,12 +120,12 @@ func inWorld(t *testing.T, test func(w *world)) {
 // adopt creates a database of four pages and records it as the first entry of the log.
 func (w *world) adopt() {
 	w.epoch = 1
-	w.count = 4
+	w.count, w.pageSize = 4, testPageSize
 	for no := range w.count {
 		w.set(no + 1)
 	}
 	w.pos = walstream.Position{Epoch: 1, TXID: 1, Checksum: w.sum()}
-	h := walstream.Header{Database: testDB, Kind: walstream.KindBase, PageSize: testPageSize, PageCount: w.count, Time: now(), Post: w.pos}
+	h := walstream.Header{Database: testDB, Kind: walstream.KindBase, PageSize: w.pageSize, PageCount: w.count, Time: now(), Post: w.pos}
 	if err := w.log.Base(&h); err != nil {
 		w.t.Fatal(err)
 	}
@@ -134,7 +135,7 @@ func (w *world) adopt() {
 func now() time.Time { return time.Now().UTC().Truncate(time.Millisecond) }
 
 func (w *world) set(no uint32) {
-	b := make([]byte, testPageSize)
+	b := make([]byte, w.pageSize)
 	for i := range b {
 		b[i] = byte(w.rnd.IntN(4))
 	}
@@ -181,7 +182,7 @@ func (w *world) commit() {
 	w.pos = walstream.Position{Epoch: w.epoch, TXID: pre.TXID + 1, Checksum: w.sum()}
 	pages := maps.Clone(w.pages)
 	w.append(&walstream.Txn{
-		Header: walstream.Header{Database: testDB, Kind: walstream.KindPages, PageSize: testPageSize, PageCount: w.count, Time: now(), Pre: pre, Post: w.pos},
+		Header: walstream.Header{Database: testDB, Kind: walstream.KindPages, PageSize: w.pageSize, PageCount: w.count, Time: now(), Pre: pre, Post: w.pos},
 		Pages: func(yield func(walstream.Page, error) bool) {
 			for _, no := range slices.Sorted(maps.Keys(changed)) {
 				if !yield(walstream.Page{No: no, Data: pages[no]}, nil) {
@@ -222,7 +223,7 @@ func (w *world) newTerm(p Policy) {
 	pre := w.pos
 	w.pos.Epoch = w.epoch
 	w.append(&walstream.Txn{
-		Header: walstream.Header{Database: testDB, Kind: walstream.KindEpoch, PageSize: testPageSize, PageCount: w.count, Time: now(), Pre: pre, Post: w.pos},
+		Header: walstream.Header{Database: testDB, Kind: walstream.KindEpoch, PageSize: w.pageSize, PageCount: w.count, Time: now(), Pre: pre, Post: w.pos},
 		Pages:  walstream.NoPages,
 	})
 	w.start(p)
@@ -340,7 +341,7 @@ func (w *world) Open(context.Context, string) (*Source, error) {
 	defer w.content.Unlock()
 	pages := w.history[w.pos.TXID]
 	return &Source{
-		Position: w.pos, Time: w.times[w.pos.TXID], PageSize: testPageSize, PageCount: w.count,
+		Position: w.pos, Time: w.times[w.pos.TXID], PageSize: w.pageSize, PageCount: w.count,
 		Read: func(no uint32, dst []byte) error {
 			copy(dst, pages[no])
 			return nil
@@ -428,11 +429,12 @@ func (w *world) restoredWith(keys *sealed.Keys, t restore.Target) (walstream.TXI
 	}
 	f := file.content
 	want := w.history[plan.TXID]
-	if len(f) != len(want)*testPageSize {
+	size := len(want[1])
+	if len(f) != len(want)*size {
 		return 0, fmt.Errorf("transaction %d: %d bytes, want %d pages", plan.TXID, len(f), len(want))
 	}
 	for no, b := range want {
-		if string(f[int(no-1)*testPageSize:int(no)*testPageSize]) != string(b) {
+		if string(f[int(no-1)*size:int(no)*size]) != string(b) {
 			return 0, fmt.Errorf("transaction %d: page %d differs", plan.TXID, no)
 		}
 	}

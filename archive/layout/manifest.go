@@ -45,7 +45,9 @@ type Epoch struct {
 	Epoch    walstream.Epoch `json:"epoch"`
 	Node     string          `json:"node"` // ID of the primary
 	Created  time.Time       `json:"created"`
-	PageSize uint32          `json:"pageSize"`
+	// PageSize is the page size of the folder's first object, or zero. A later snapshot can change the size, so
+	// readers take it from the objects' headers.
+	PageSize uint32 `json:"pageSize"`
 
 	// These fields link this epoch's archive to an earlier one. For example, Parent 2 and Branch 7 mean that a
 	// restore reads epoch 2 up to TXID 7, and then continues here. BranchChecksum is the database checksum at

@@ -50,7 +50,8 @@ func (s *Source) Check(ctx context.Context, parallelism int, progress func(Progr
 	if err != nil {
 		return nil, fmt.Errorf("check %s: %w", s.database, err)
 	}
-	c := &checker{source: s, progress: progress, posts: map[walstream.TXID]Step{}, contents: map[Step]layout.Contents{}}
+	c := &checker{source: s, progress: progress, posts: map[walstream.TXID]Step{}, contents: map[Step]layout.Contents{},
+		pageSizes: map[Step]uint32{}}
 	c.checked = Checked{Database: s.database, Incarnation: s.id, Problems: []Problem{}}
 	var steps []checkStep
 	chain := all.chain
@@ -70,6 +71,7 @@ func (s *Source) Check(ctx context.Context, parallelism int, progress func(Progr
 	}
 	c.checkCompleteness(all)
 	c.compare(chain, steps)
+	c.comparePageSizes(steps)
 	slices.SortStableFunc(c.checked.Problems, func(a, b Problem) int {
 		if a.Unread != b.Unread {
 			if a.Unread {
@@ -100,11 +102,12 @@ type checker struct {
 	// that each object's starting database checksum equals the ending checksum of the object before it.
 	posts map[walstream.TXID]Step
 
-	mu       sync.Mutex
-	checked  Checked
-	vanished []vanished // guarded by mu
-	done     Progress
-	contents map[Step]layout.Contents // metadata of the intact objects
+	mu        sync.Mutex
+	checked   Checked
+	vanished  []vanished // guarded by mu
+	done      Progress
+	contents  map[Step]layout.Contents // metadata of the intact objects
+	pageSizes map[Step]uint32          // of the intact objects
 }
 
 // addProblems records each non-nil error as a problem.
@@ -156,7 +159,7 @@ func (c *checker) readAll(ctx context.Context, steps []checkStep, parallelism in
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			contents, err := c.read(ctx, s.Step)
+			contents, pageSize, err := c.read(ctx, s.Step)
 			if err != nil && !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrMissing) {
 				return err
 			}
@@ -168,7 +171,7 @@ func (c *checker) readAll(ctx context.Context, steps []checkStep, parallelism in
 				c.addProblems(s.unread, err)
 			}
 			if err == nil {
-				c.contents[s.Step] = contents
+				c.contents[s.Step], c.pageSizes[s.Step] = contents, pageSize
 			}
 			c.checked.Objects++
 			c.checked.Bytes += s.Size
@@ -184,10 +187,11 @@ func (c *checker) readAll(ctx context.Context, steps []checkStep, parallelism in
 
 // read reads an entire archived object and verifies it against its name and metadata. For a snapshot, it also
 // computes the database checksum and compares it with the metadata, if the metadata has one.
-func (c *checker) read(ctx context.Context, step Step) (layout.Contents, error) {
+func (c *checker) read(ctx context.Context, step Step) (_ layout.Contents, pageSize uint32, _ error) {
 	sum, pages := walstream.ChecksumFlag, uint32(0)
 	contents, err := ReadStep(ctx, c.source.store, step, func(f *ltxfile.Reader) error {
-		for page := make([]byte, f.Header().PageSize); ; pages++ {
+		pageSize = f.Header().PageSize
+		for page := make([]byte, pageSize); ; pages++ {
 			no, err := f.Next(page)
 			if errors.Is(err, io.EOF) {
 				return nil
@@ -206,9 +210,23 @@ func (c *checker) read(ctx context.Context, step Step) (layout.Contents, error) 
 			sum, contents.Post))
 	}
 	if err != nil {
-		return layout.Contents{}, err
+		return layout.Contents{}, 0, err
 	}
-	return contents, nil
+	return contents, pageSize, nil
+}
+
+// comparePageSizes checks that each intact segment of the current timeline has the page size of the object before it.
+func (c *checker) comparePageSizes(steps []checkStep) {
+	steps = slices.DeleteFunc(slices.Clone(steps), func(s checkStep) bool { return s.unread || c.pageSizes[s.Step] == 0 })
+	ends := map[walstream.TXID]Step{}
+	for _, s := range steps {
+		ends[s.Max] = s.Step
+	}
+	for _, s := range steps {
+		if before, ok := ends[s.Min-1]; ok {
+			c.addProblems(false, samePageSize(before, c.pageSizes[before], s.Step, c.pageSizes[s.Step]))
+		}
+	}
 }
 
 // The compare method checks that the archive records one consistent database checksum for each transaction. For

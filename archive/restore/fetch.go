@@ -72,8 +72,7 @@ func (o *opened) read(ctx context.Context, st store.Store, small int64) error {
 	return nil
 }
 
-// validate checks an object's header against its name and its folder's manifest, and returns the object's
-// parsed metadata.
+// validate checks an object's header against its name, and returns the object's parsed metadata.
 //
 // Missing metadata is not an error, because Litestream writes none and some copy tools drop it. The result then
 // has no checksums.
@@ -83,10 +82,6 @@ func (s Step) validate(h ltxfile.Header, o store.Object) (layout.Contents, error
 	}
 	if s.Folder.Litestream() {
 		return layout.Contents{}, nil
-	}
-	if own := s.Folder.Manifest.PageSize; own != 0 && h.PageSize != own {
-		return layout.Contents{}, fmt.Errorf("%w: page size is %d, but %d in %s", ltxfile.ErrCorrupt, h.PageSize,
-			s.Folder.Manifest.PageSize, s.Folder.Folder.Manifest())
 	}
 	if layout.Lost(o.Meta) {
 		return layout.Contents{Epoch: s.Folder.Manifest.Epoch, Time: h.Time}, nil

@@ -3,6 +3,8 @@ package restore
 import (
 	"context"
 	"fmt"
+
+	"github.com/lsnode/lsnode/archive/ltxfile"
 )
 
 // proveSmall is the size in bytes up to which Prove fetches an entire object, which takes a single request.
@@ -26,18 +28,35 @@ func (s *Source) Prove(ctx context.Context, before *Outline,
 		return nil, nil, nil, err
 	}
 	good := make(map[string]int64, len(plan.Steps))
-	size := plan.Steps[0].Folder.Manifest.PageSize
-	for _, step := range plan.Steps {
-		if own := step.Folder.Manifest.PageSize; own != size && own != 0 && size != 0 {
-			return nil, nil, nil, fmt.Errorf("%w: page size is %d in %s, but %d in %s", ErrDamaged, size,
-				plan.Steps[0].Key(), own, step.Key())
+	var base ltxfile.Header
+	for i, step := range plan.Steps {
+		good[step.Key()] = step.Size
+		if was, ok := seen[step.Key()]; ok && was == step.Size {
+			continue
 		}
-		if was, ok := seen[step.Key()]; !ok || was != step.Size {
-			if _, err := open(ctx, s.store, step, proveSmall); err != nil {
+		o, err := open(ctx, s.store, step, proveSmall)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		if i == 0 {
+			base = o.header
+		} else if base.PageSize == 0 {
+			if base, err = readHeader(ctx, s.store, plan.Steps[0]); err != nil {
 				return nil, nil, nil, err
 			}
 		}
-		good[step.Key()] = step.Size
+		if err := samePageSize(plan.Steps[0], base.PageSize, step, o.header.PageSize); err != nil {
+			return nil, nil, nil, err
+		}
 	}
 	return plan, outline, good, nil
+}
+
+// samePageSize checks that segment b has the page size of the object a on which it builds. The error is no [Hole],
+// because rebuilding either object would not help.
+func samePageSize(a Step, before uint32, b Step, after uint32) error {
+	if before == after {
+		return nil
+	}
+	return fmt.Errorf("%w: page size is %d in %s, but %d in %s", ErrDamaged, before, a.Key(), after, b.Key())
 }

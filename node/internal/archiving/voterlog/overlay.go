@@ -52,8 +52,8 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, end *restore.Poin
 		at = end.Position
 	}
 	manifest, err := s.manifest(ctx, source, end, dir)
-	// The manifest of the epoch in which a name was reused may have the page size of the deleted database.
-	if err == nil && end != nil && manifest.Epoch == end.Plan.Incarnation().After.Epoch {
+	// The page size may have changed since the manifest was written.
+	if err == nil && end != nil {
 		manifest.PageSize, err = s.pageSize(ctx, end.Plan.Steps[0].Key())
 	}
 	if err != nil {

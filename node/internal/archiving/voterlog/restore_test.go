@@ -273,6 +273,21 @@ func TestTailOfReusedNameWithAnotherPageSize(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.world.Run("snapshot 3")
 	l.mark(2, layout.Deleted, layout.Registered)
+	l.outdateManifest(t)
+	l.commit(5)
+	l.checkRestore(5, restore.Target{After: walstream.Position{Epoch: 1, TXID: 2}})
+}
+
+func TestTailAfterANewPageSize(t *testing.T) {
+	l := newLonePrimary(t, nil)
+	l.world.Run("snapshot 3")
+	l.outdateManifest(t)
+	l.commit(5)
+	l.checkRestore(5, restore.Target{})
+}
+
+// outdateManifest gives the manifest another page size than the objects have.
+func (l *lonePrimary) outdateManifest(t *testing.T) {
 	f, err := restore.NewSource(l.archive, "app").Folder(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
@@ -283,8 +298,6 @@ func TestTailOfReusedNameWithAnotherPageSize(t *testing.T) {
 	if err := errors.Join(err, l.archive.Delete(t.Context(), key), l.archive.Put(t.Context(), key, store.Bytes(text), nil)); err != nil {
 		t.Fatal(err)
 	}
-	l.commit(5)
-	l.checkRestore(5, restore.Target{After: walstream.Position{Epoch: 1, TXID: 2}})
 }
 
 // Only the voter has the new database of a reused name. It is restored, and the deleted one stays restorable.
