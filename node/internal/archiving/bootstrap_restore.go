@@ -260,7 +260,12 @@ func (r *bootstrapRestore) restore(ctx context.Context) error {
 }
 
 // restoreDatabase clears the database's path and restores it from the archive.
-func (r *bootstrapRestore) restoreDatabase(ctx context.Context, b plannedRestore) error {
+func (r *bootstrapRestore) restoreDatabase(ctx context.Context, b plannedRestore) (err error) {
+	if b.action == keepFile {
+		if b.action, err = r.confirmFile(ctx, b); err != nil {
+			return err
+		}
+	}
 	if err := b.prepareFile(ctx); err != nil || b.action == keepFile {
 		return err
 	}

@@ -205,13 +205,21 @@ func (d *Database) FileChecksum(ctx context.Context) (walstream.Checksum, error)
 // ChecksumOf returns the checksum of a database file, and blocks its writers meanwhile. Set shared if the application
 // runs in this process.
 func ChecksumOf(ctx context.Context, path string, shared bool) (walstream.Checksum, error) {
+	sum := walstream.ChecksumFlag
+	if err := EachPageOf(ctx, path, shared, func(no uint32, data []byte) { sum = sum.XOR(pagesum.Page(no, data)) }); err != nil {
+		return 0, err
+	}
+	return sum, nil
+}
+
+// EachPageOf calls [sqlitedb.Frozen.EachPage] on a database file, which it locks as [ChecksumOf] does.
+func EachPageOf(ctx context.Context, path string, shared bool, visit func(no uint32, data []byte)) error {
 	locking, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	f, err := sqlitedb.Freeze(locking, path, shared)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	sum := walstream.ChecksumFlag
-	_, err = f.EachPage(ctx, func(no uint32, data []byte) { sum = sum.XOR(pagesum.Page(no, data)) })
-	return sum, errors.Join(err, f.Close())
+	_, err = f.EachPage(ctx, visit)
+	return errors.Join(err, f.Close())
 }
