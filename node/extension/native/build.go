@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 )
 
@@ -27,6 +28,10 @@ var flags = []string{
 	"-O2", "-Wall", "-Wextra", "-shared", "-fPIC", "-fvisibility=hidden", "-fno-stack-protector", "-U_FORTIFY_SOURCE",
 	"-nostdlib",
 }
+
+// inlineAtomics keeps compilers for arm64 from calling libgcc for atomic operations. Linking libgcc instead would make
+// the library depend on glibc's __getauxval. Compilers for other processors reject the flag.
+const inlineAtomics = "-mno-outline-atomics"
 
 // BuiltName returns the file name of the embedded library for a GOARCH. The name includes a digest of the C
 // source, so that a library built from other source is not used.
@@ -83,6 +88,9 @@ func Compile(ctx context.Context, more ...string) (_ []byte, err error) {
 		return nil, fmt.Errorf("build lsnode.so: %w", err)
 	}
 	args := append(append(compiler[1:], flags...), more...)
+	if accepts(ctx, compiler, inlineAtomics) {
+		args = append(args, inlineAtomics)
+	}
 	args = append(args, "-o", "lsnode.so")
 	for _, name := range sources() {
 		if filepath.Ext(name) == ".c" {
@@ -95,6 +103,12 @@ func Compile(ctx context.Context, more ...string) (_ []byte, err error) {
 		return nil, fmt.Errorf("build lsnode.so: %s: %w: %s", cmd, err, output)
 	}
 	return os.ReadFile(filepath.Join(dir, "lsnode.so"))
+}
+
+// accepts reports whether a compiler command supports a flag.
+func accepts(ctx context.Context, compiler []string, flag string) bool {
+	args := slices.Concat(compiler[1:], []string{"-Werror", flag, "-E", "-x", "c", os.DevNull})
+	return exec.CommandContext(ctx, compiler[0], args...).Run() == nil
 }
 
 // must drops the error of fs.Sub, which cannot fail for an embedded directory.
