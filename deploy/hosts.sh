@@ -188,7 +188,8 @@ choose_package() {
 	*.deb) version=${version%_*} ;;
 	*.rpm) version=${version%.*.rpm} ;;
 	esac
-	[ "$(fact installed)" != "$version" ] || file=''
+	# A prerelease's version has a tilde where its file name may have a dot.
+	[ "$(fact installed | tr '~' .)" != "$(printf %s "$version" | tr '~' .)" ] || file=''
 }
 
 # upload N copies the package, if there is one, to host N and extracts its binary. The new version can

@@ -138,6 +138,9 @@ func (h *hosts) stops(host string) int {
 func TestHosts(t *testing.T) {
 	t.Parallel()
 	h := newHosts(t)
+	// A prerelease has a tilde in its version, but not in its file name.
+	testenv.Must(t, os.Remove(filepath.Join(h.dir, "lsnode_1.0.0_"+runtime.GOARCH+".deb")))
+	h.writeFile("lsnode_1.0.0.rc.1_"+runtime.GOARCH+".deb", "1.0.0~rc.1", 0o644)
 	h.mustRun(h.argv...)
 	first := h.files(names[0])
 	if token := first["lsnode/cluster.token"]; !strings.HasPrefix(token, "lsn1-") {

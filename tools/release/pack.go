@@ -117,12 +117,18 @@ func (r *release) packageAs(format, arch, stage string) (err error) {
 	if err != nil {
 		return err
 	}
-	out, err := os.Create(filepath.Join(r.dir, packager.ConventionalFileName(info)))
+	out, err := os.Create(filepath.Join(r.dir, packageName(packager, info)))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	return packager.Package(info, out)
+}
+
+// packageName returns a package's file name. A prerelease's version needs a tilde to sort before the release. The name has
+// a dot instead, because GitHub renames assets with special characters, which then no longer match SHA256SUMS.
+func packageName(packager nfpm.Packager, info *nfpm.Info) string {
+	return strings.ReplaceAll(packager.ConventionalFileName(info), "~", ".")
 }
 
 // sums writes the file SHA256SUMS, which lists the checksum of each file at the top level of the output
