@@ -68,7 +68,7 @@ func (n *Node) Status(context.Context) api.Status {
 		Now: now, ArchiveVotes: n.cluster.ArchiveVoter() != "", NoPrimary: n.roles.WithoutPrimary(), Unheard: n.roles.Unheard(),
 		ElectionError: n.cluster.ElectionError(), Stalled: n.stalledDatabases(), Unjudged: unjudged,
 		BrokenLinks: n.links.Broken(), Application: n.app.Faults(), LockedOut: n.shared.StaleIndexes.Holders(),
-		DownTargets: n.proxies.DownTargets(), Names: n.names.Names(), Config: &n.cfg,
+		DownTargets: n.proxies.DownTargets(), Names: n.names.Names(), Config: &n.cfg, ClockJump: n.shared.Clock.CheckJump(),
 	})
 }
 

@@ -217,7 +217,7 @@ func (l *list) local() {
 		l.add(health.KindApplication, "the application's log shows whether a scanner sent them; the first commit ends this notice",
 			"%d write requests have failed with status 500 on %s, while others succeed", l.FailedWrites, l.Node)
 	}
-	if l.Clock != "" {
+	if l.Clock != "" && !slices.ContainsFunc(l.Problems, func(p api.Finding) bool { return p.Code == health.CodeClockJump }) {
 		l.add(health.KindNode, "", "CLOCK: %s", l.Clock)
 	}
 	if l.Guard.State == api.GuardAbsent {

@@ -22,6 +22,7 @@ type Facts struct {
 	ElectionError error         // why this node's last election failed
 	Stalled       []string      // the databases that are behind and make no progress
 	Unjudged      error         // why this node cannot tell whether all its files are replicated
+	ClockJump     error         // a jump of the host's clock that no other clock confirms or refutes
 	BrokenLinks   []links.Link
 	Application   app.Faults
 	DownTargets   []string       // see [app.Proxies.DownTargets]
@@ -58,6 +59,7 @@ func Assess(st api.Status, facts Facts) api.Status {
 	f.lockedOut(st.Databases, facts.LockedOut)
 	f.misnamed(st, facts.Names)
 	f.missingFlags(st, facts.Now)
+	f.clockJump(st, facts.ClockJump)
 	if facts.Unjudged != nil {
 		f.add(health.KindUnknown, true, "see its log", "%s cannot tell whether all its databases are replicated: %v", st.Node, facts.Unjudged)
 	}

@@ -80,14 +80,18 @@ func (c *Clock) Now() time.Time {
 
 func (c *Clock) nowLocked() (now, wall time.Time) {
 	wall, steady := c.read()
-	var others []time.Time
+	c.last = reading{agreed(c.last.at(steady), wall, c.othersLocked(steady)), steady}
+	return c.last.time, wall
+}
+
+// othersLocked returns the times of the other clocks that were read recently.
+func (c *Clock) othersLocked(steady time.Duration) (others []time.Time) {
 	for _, r := range c.others {
 		if steady-r.steady < readingTTL {
 			others = append(others, r.at(steady))
 		}
 	}
-	c.last = reading{agreed(c.last.at(steady), wall, others), steady}
-	return c.last.time, wall
+	return others
 }
 
 // The agreed function returns the time that is within maxSkew of the most other times. In a tie, the time that
@@ -139,6 +143,19 @@ func (c *Clock) CheckHost() error {
 			now.UTC().Format(time.RFC3339))
 	}
 	return nil
+}
+
+// CheckJump is like [Clock.CheckHost], but returns nil if another clock was read recently. Without one, [Clock.Now]
+// ignores even a jump that has corrected the wall clock.
+func (c *Clock) CheckJump() error {
+	c.mu.Lock()
+	_, steady := c.read()
+	decided := len(c.othersLocked(steady)) > 0
+	c.mu.Unlock()
+	if decided {
+		return nil
+	}
+	return c.CheckHost()
 }
 
 // Observe records the current time of another clock, such as another node's or the archive store's.

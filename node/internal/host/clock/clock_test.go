@@ -88,3 +88,22 @@ func TestFollow(t *testing.T) {
 		}
 	}
 }
+
+func TestJumpIsReportedOnlyWithoutAnotherClock(t *testing.T) {
+	h := newHost(0)
+	want := func(when string, reported bool) {
+		t.Helper()
+		if err := h.CheckJump(); (err != nil) != reported {
+			t.Errorf("%s: %v", when, err)
+		}
+	}
+	want("at the start", false)
+	h.ahead = time.Hour
+	want("after a jump", true)
+	h.Observe("store", h.trueTime)
+	want("with another clock", false)
+	h.trueTime = h.trueTime.Add(readingTTL)
+	want("after its reading has expired", true)
+	h.ahead = 0
+	want("after the jump back", false)
+}
