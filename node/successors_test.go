@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -22,6 +23,7 @@ import (
 type successionLife struct {
 	*slipLife
 	first, other, preferred *lifeHost // by priority: 9, 0 and 5
+	crashing                *lifeHost // reports a crashing application; may be nil
 }
 
 func newSuccessionLife(t *testing.T, archiveFailover time.Duration) *successionLife {
@@ -92,15 +94,31 @@ func (l *successionLife) request(do func(*Node, context.Context) error) {
 	l.background(func(ctx context.Context) { n.log.Info("the request has ended", "error", do(n, ctx)) })
 }
 
-// failApplication hands over as after a crash loop. Child processes cannot run in virtual time, so a host reports a
-// running application if its proxy leads to one.
-func (l *successionLife) failApplication() {
+var crashingApplication = api.Application{State: api.ApplicationFailing, Failures: 5}
+
+// reportApplications stands in for --exec, because child processes cannot run in virtual time. A host reports an
+// application if its proxy leads to one.
+func (l *successionLife) reportApplications() {
 	for _, h := range l.where(func(h *lifeHost) bool { return slices.Equal(h.cfg.Proxies, l.base.Proxies) }) {
-		h.node().cluster.Server.Handle("app.status", func(context.Context, string, []byte) (any, error) {
-			return api.Application{State: api.ApplicationRunning}, nil
-		})
+		status := api.Application{State: api.ApplicationRunning}
+		if h == l.crashing {
+			status = crashingApplication
+		}
+		h.node().cluster.Server.Handle("app.status", func(context.Context, string, []byte) (any, error) { return status, nil })
 	}
+}
+
+// failApplication hands over as after a crash loop.
+func (l *successionLife) failApplication() {
+	l.reportApplications()
 	l.request(func(n *Node, ctx context.Context) error { return n.app.StepDown(ctx) })
+}
+
+// failHook reports a failed promote hook on the first host, as with --hook-failure stepdown.
+func (l *successionLife) failHook() {
+	n := l.first.node()
+	n.app.ReportFailedHook(n.cluster.State().Primary.Epoch, errors.New("exit status 1"))
+	nudge.Send(n.promoteFailed)
 }
 
 func withoutApplication(c *Config) { c.Proxies = nil }
@@ -119,56 +137,76 @@ var primaryChanges = []struct {
 		l.request(func(n *Node, ctx context.Context) error { return n.Switchover(ctx, "") })
 	}},
 	{"leave", 0, func(l *successionLife) { l.first.leaving = true; l.request((*Node).Leave) }},
-	{"failed hook", 0, func(l *successionLife) { nudge.Send(l.first.node().promoteFailed) }},
+	{"failed hook", 0, (*successionLife).failHook},
 	{"failing application", 0, (*successionLife).failApplication},
 	{"archive failover", lifeArchiveFailover, func(l *successionLife) { l.first.readOnlyKey.Store(true) }},
 }
 
-// hostDefects are defects of n3, which has a higher priority than n2. If n1 is wanted, the primary stays.
-var hostDefects = []struct {
+// A hostDefect is a defect of n3, which has a higher priority than n2. If n1 is wanted, the primary stays.
+type hostDefect struct {
 	name   string
 	inject func(*successionLife)
+	facts  func(n2, n3 *hostFacts) // the same defect without a cluster
 	want   string
-	except map[string]string // the wanted primary for the changes that refuse a host
-}{
-	{name: "none", want: "n3", inject: func(*successionLife) {}},
-	{name: "revoked key", want: "n2", inject: (*successionLife).revokeKey},
-	{name: "unreachable store", want: "n2", inject: func(l *successionLife) {
+	except map[string]string // the wanted primary for the changes that treat the defect differently
+}
+
+func preferredLosesArchive(_, n3 *hostFacts) { n3.loseArchive() }
+
+var hostDefects = []hostDefect{
+	{name: "none", want: "n3", facts: func(_, _ *hostFacts) {}, inject: func(*successionLife) {}},
+	{name: "revoked key", want: "n2", facts: preferredLosesArchive, inject: (*successionLife).revokeKey},
+	{name: "unreachable store", want: "n2", facts: preferredLosesArchive, inject: func(l *successionLife) {
 		l.net.Cut(l.preferred.ip, storeIP)
 		l.awaitUnable("n3")
 	}},
-	{name: "hung mount", want: "n2", inject: func(l *successionLife) {
+	{name: "hung mount", want: "n2", facts: preferredLosesArchive, inject: func(l *successionLife) {
 		l.preferred.storeHangs.Store(true)
 		l.awaitUnable("n3")
 	}},
-	{name: "one destination denied", want: "n2", inject: func(l *successionLife) {
+	{name: "one destination denied", want: "n2", facts: preferredLosesArchive, inject: func(l *successionLife) {
 		l.preferred.secondDenied.Store(true)
 		l.awaitUnable("n3")
 	}},
-	{name: "archive off", want: "n2", inject: func(l *successionLife) {
-		l.reconfigure(l.preferred, func(c *Config) { forgetArchive(c); c.ArchiveAlso = nil; c.NoArchive = true })
-	}},
-	{name: "no-promote", want: "n2", inject: func(l *successionLife) {
-		l.reconfigure(l.preferred, func(c *Config) { c.NoPromote = true })
-	}},
-	{name: "key revoked with the primary's", want: "n2", inject: func(l *successionLife) {
-		l.preferred.readOnlyKey.Store(true)
-		l.first.readOnlyKey.Store(true)
-	}},
-	{name: "revoked key during an outage of one destination", want: "n2", inject: func(l *successionLife) {
-		l.revokeKey()
-		for _, h := range l.hosts {
-			h.secondDenied.Store(true)
-		}
-		l.awaitUnable("n2", "n3")
-	}},
-	{name: "no application", want: "n3", except: map[string]string{"failing application": "n2", "archive failover": "n2"},
+	{name: "archive off", want: "n2",
+		facts: func(_, n3 *hostFacts) { n3.cfg.Archive, n3.cfg.ArchiveAlso = "", nil },
+		inject: func(l *successionLife) {
+			l.reconfigure(l.preferred, func(c *Config) { forgetArchive(c); c.ArchiveAlso = nil; c.NoArchive = true })
+		}},
+	{name: "no-promote", want: "n2",
+		facts: func(_, n3 *hostFacts) { n3.cfg.NoPromote = true },
+		inject: func(l *successionLife) {
+			l.reconfigure(l.preferred, func(c *Config) { c.NoPromote = true })
+		}},
+	{name: "key revoked with the primary's", want: "n2",
+		facts: func(_, n3 *hostFacts) { n3.sufferOutage() },
+		inject: func(l *successionLife) {
+			l.preferred.readOnlyKey.Store(true)
+			l.first.readOnlyKey.Store(true)
+		}},
+	{name: "revoked key during an outage of one destination", want: "n2",
+		facts: func(n2, n3 *hostFacts) { n2.sufferOutage(); n3.loseArchive() },
+		inject: func(l *successionLife) {
+			l.revokeKey()
+			for _, h := range l.hosts {
+				h.secondDenied.Store(true)
+			}
+			l.awaitUnable("n2", "n3")
+		}},
+	{name: "no application", want: "n3", except: ifApplicationMatters("n2"),
+		facts:  func(_, n3 *hostFacts) { n3.removeApplication() },
 		inject: func(l *successionLife) { l.reconfigure(l.preferred, withoutApplication) }},
-	{name: "dead application", want: "n3", except: map[string]string{"failing application": "n2", "archive failover": "n2"},
+	{name: "dead application", want: "n3", except: ifApplicationMatters("n2"),
+		facts:  func(_, n3 *hostFacts) { n3.neverStart() },
 		inject: func(l *successionLife) { l.reconfigure(l.preferred, withDeadApplication) }},
+	{name: "crashing application", want: "n2", except: map[string]string{"crash": "n3"},
+		facts:  func(_, n3 *hostFacts) { n3.crashLoop() },
+		inject: func(l *successionLife) { l.crashing = l.preferred; l.reportApplications() }},
 	{name: "revoked key and the only application", want: "n3", except: map[string]string{"archive failover": "n1"},
+		facts:  func(n2, n3 *hostFacts) { n2.removeApplication(); n3.loseArchive() },
 		inject: func(l *successionLife) { l.reconfigure(l.other, withoutApplication); l.revokeKey() }},
 	{name: "revoked key and the only live application", want: "n3", except: map[string]string{"archive failover": "n1"},
+		facts:  func(n2, n3 *hostFacts) { n2.neverStart(); n3.loseArchive() },
 		inject: func(l *successionLife) { l.reconfigure(l.other, withDeadApplication); l.revokeKey() }},
 }
 
@@ -177,7 +215,7 @@ var hostDefects = []struct {
 func TestSuccessorForEachChangeAndDefect(t *testing.T) {
 	t.Parallel()
 	sample := []string{"stop/revoked key and the only application", "failing application/key revoked with the primary's",
-		"archive failover/one destination denied", "stop/revoked key during an outage of one destination"}
+		"archive failover/one destination denied", "stop/revoked key during an outage of one destination", "stop/crashing application"}
 	for _, change := range primaryChanges {
 		for _, defect := range hostDefects {
 			name := change.name + "/" + defect.name
