@@ -3,12 +3,16 @@ package node
 // These tests cover an application that lsnode does not start.
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -25,6 +29,26 @@ func TestConnectionToEmptyFileReadsTheReplica(t *testing.T) {
 	}
 	dbtest.WantOutput(t, app.Run(tables), "1")
 	wantMode(t, path, 0o600)
+}
+
+func TestProxiedWriteFollowsThePromoteHook(t *testing.T) {
+	dir := t.TempDir()
+	path, restarted, site := filepath.Join(dir, "app.db"), filepath.Join(dir, "restarted"), freeAddress(t)
+	dbtest.CreateTable(t, path)
+	began := time.Now()
+	service := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		if _, err := os.Stat(restarted); err != nil && time.Since(began) < 5*time.Second { // the limit of the wait
+			t.Error("the write arrived before the hook had ended")
+		}
+	}))
+	defer service.Close()
+	start(t, Config{Name: "n1", DataDir: t.TempDir(), Databases: []Database{{Name: "app", Path: path}},
+		Hooks:   Hooks{OnPromote: "sleep 0.5; touch " + restarted},
+		Proxies: []proxy.Route{{Listen: site, Target: service.Listener.Addr().String()}}})
+	testenv.Eventually(t, "a write succeeds", func() bool {
+		response, err := service.Client().Post("http://"+site, "", nil)
+		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
+	})
 }
 
 func TestPromoteHookWaitsForTheOnlyDatabase(t *testing.T) {
