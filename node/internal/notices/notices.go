@@ -123,6 +123,8 @@ func (l *list) settings() {
 		switch d.Setting {
 		case "exec", "exec-dir":
 			remedy = "they have different releases, so deploy to all hosts"
+		case "exec-on":
+			remedy = "a follower with --exec-on always runs a second copy of the application, so use the same value on all voters"
 		case "archive-failover":
 			remedy = "backups do not fail over from a host without that flag, so set it on all hosts that can become primary"
 		}
