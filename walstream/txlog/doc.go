@@ -36,7 +36,8 @@
 //     incomplete transaction at the very end.
 //   - A record's CRC is verified every time the record is read.
 //   - A failed write leaves the log unchanged. After a failed fsync, the log rejects writes until it is
-//     reopened, and Open rewrites everything that was not known to be durable.
+//     reopened, and Open rewrites everything that was not known to be durable. If the disk still lacks that data,
+//     Open copies the segment to a new file.
 //   - Open indexes a sealed segment from its footer, without reading its records. It scans the records of
 //     segments without a valid footer, normally just the last one.
 //

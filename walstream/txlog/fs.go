@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/internal/ondisk"
 	"github.com/lsnode/lsnode/internal/vdisk"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
@@ -20,6 +21,8 @@ type fileSystem interface {
 	Open(name string) (file, error)
 	// Remove removes a file. The removal is durable after SyncDir. Open handles to the file remain usable.
 	Remove(name string) error
+	// Rename gives a file another name, and replaces any file of that name. The change is durable after SyncDir.
+	Rename(from, to string) error
 	// List returns the names of all files.
 	List() ([]string, error)
 	// SyncDir makes created and removed names durable.
@@ -35,6 +38,8 @@ type file interface {
 	// Sync makes the content and size durable. After an error, the state of everything written since the last
 	// Sync is unknown.
 	Sync() error
+	// DiffersOnDisk reports whether the disk lacks any of the synced bytes from an offset onward.
+	DiffersOnDisk(from int64) (bool, error)
 	// Size returns the file's size in bytes.
 	Size() (int64, error)
 	// Close releases the file.
@@ -63,6 +68,10 @@ func (d osDir) open(name string, flags int) (file, error) {
 
 func (d osDir) Remove(name string) error { return os.Remove(filepath.Join(string(d), name)) }
 
+func (d osDir) Rename(from, to string) error {
+	return os.Rename(filepath.Join(string(d), from), filepath.Join(string(d), to))
+}
+
 func (d osDir) List() ([]string, error) {
 	entries, err := os.ReadDir(string(d))
 	if err != nil {
@@ -87,6 +96,8 @@ func (f osFile) Sync() error {
 		}
 	}
 }
+
+func (f osFile) DiffersOnDisk(from int64) (bool, error) { return ondisk.Differs(f.File, from) }
 
 func (f osFile) Size() (int64, error) {
 	info, err := f.Stat()

@@ -45,7 +45,8 @@ type memFile struct {
 	synced []byte // the content as of the last successful Sync
 	// lost holds the offsets of bytes that a failed Sync did not persist. As in the kernel's page cache, they
 	// remain readable, but later Syncs skip them until they are written again.
-	lost map[int]bool
+	lost       map[int]bool
+	unwritable bool // the result of DiffersOnDisk
 }
 
 func newMemFile(m *memFS, b []byte) *memFile {
@@ -160,6 +161,15 @@ func (m *memFS) Remove(name string) error {
 	return nil
 }
 
+func (m *memFS) Rename(from, to string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.files[to] = m.files[from]
+	delete(m.files, from)
+	m.step()
+	return nil
+}
+
 func (m *memFS) List() ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -264,5 +274,7 @@ func (f *memFile) Size() (int64, error) {
 	defer f.fs.mu.Unlock()
 	return int64(len(f.data)), nil
 }
+
+func (f *memFile) DiffersOnDisk(int64) (bool, error) { return f.unwritable, nil }
 
 func (f *memFile) Close() error { return nil }

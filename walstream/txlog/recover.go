@@ -63,6 +63,11 @@ func (r *recovery) list() error {
 	if err != nil {
 		return err
 	}
+	if slices.Contains(names, copyName) { // left by a crash
+		if err := r.log.fs.Remove(copyName); err != nil {
+			return err
+		}
+	}
 	slices.Sort(names)
 	for _, name := range names {
 		no, ok := parseSegmentName(name)

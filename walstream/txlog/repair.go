@@ -139,7 +139,7 @@ func (r *recovery) finish() error {
 		if f.seg.sealed {
 			continue
 		}
-		if err := r.rewrite(f.seg); err != nil {
+		if err := r.rewrite(f); err != nil {
 			return err
 		}
 	}
@@ -184,9 +184,10 @@ func (r *recovery) startSegment(n int) error {
 	return nil
 }
 
-// rewrite makes the segment s durable. It reads the part that is not known to be on disk, writes it back
+// rewrite makes a segment durable. It reads the part that is not known to be on disk, writes it back
 // unchanged, and syncs the file. An fsync alone would skip cached pages whose earlier writeback failed.
-func (r *recovery) rewrite(s *segment) error {
+func (r *recovery) rewrite(f *segmentFile) error {
+	s := f.seg
 	if r.mark.Seg > s.no {
 		return nil
 	}
@@ -194,7 +195,7 @@ func (r *recovery) rewrite(s *segment) error {
 	if r.mark.Seg == s.no {
 		from = max(s.begin, r.mark.Off)
 	}
-	buf := make([]byte, min(1<<20, s.end-from))
+	unsynced, buf := from, make([]byte, min(1<<20, s.end-from))
 	for from < s.end {
 		b := buf[:min(int64(len(buf)), s.end-from)]
 		if err := readFull(s.file, b, from); err != nil {
@@ -205,5 +206,8 @@ func (r *recovery) rewrite(s *segment) error {
 		}
 		from += int64(len(b))
 	}
-	return s.file.Sync()
+	if err := s.file.Sync(); err != nil {
+		return err
+	}
+	return r.ensureOnDisk(f, unsynced)
 }
