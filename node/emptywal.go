@@ -11,6 +11,27 @@ import (
 // emptyWALsTime is the time after which a stopping node begins no further checkpoint.
 const emptyWALsTime = 2 * time.Second
 
+// leaveWALs prepares the WALs of a stopping single voter for its absence. It returns an error if a removed WAL's commits
+// end with this process.
+func (n *Node) leaveWALs(orderly bool) error {
+	var group errgroup.Group // without a limit, because a recovery mostly waits for the files to be still
+	for _, d := range n.databases.All() {
+		if d.LostWAL() {
+			group.Go(func() error { return d.RestoreLostWALAtStop(context.Background()) })
+		}
+	}
+	err := group.Wait()
+	if orderly {
+		n.emptyWALs()
+	}
+	for _, d := range n.databases.All() {
+		if err := d.StampRemainingWAL(); err != nil {
+			n.log.Warn("cannot record that the database needs its -wal file; keep them together", "database", d.Name, "error", err)
+		}
+	}
+	return err
+}
+
 // emptyWALs empties the WALs of a stopping single voter, so that SQLite does not replay them over a backup that an
 // operator copies into place. A WAL that stays loses nothing, so a failure does not fail the stop.
 func (n *Node) emptyWALs() {

@@ -461,6 +461,7 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	}
 	group.Go(func() error { return n.shared.Watcher.Run(ctx) })
 	group.Go(func() error { return n.housekeeping(ctx) })
+	group.Go(func() error { n.checkDisks(ctx); return nil })
 	group.Go(func() error { n.syncChangedFiles(ctx); return nil })
 	group.Go(func() error { return n.app.Announce(ctx) })
 	group.Go(func() error { return n.databases.WatchQuarantine(ctx) })
@@ -494,7 +495,7 @@ func (n *Node) close() error {
 	defer cancel()
 	defer n.claims.Release()
 	fence := n.handover.EndingWrites() && !n.cluster.SoleVoter()
-	stopsAsSole := n.handover.EndingWrites() && !fence
+	sole := len(n.databases.All()) > 0 && n.cluster.SoleVoter()
 	// This node may be reading its database files so that another node can compare them with its own. Cancel
 	// the reading now, or cluster.Close would wait for it.
 	n.initial.Close()
@@ -509,8 +510,8 @@ func (n *Node) close() error {
 		n.awaitArchiveTasks(archiveExitGrace)
 		n.archives().Close()
 	}
-	if stopsAsSole {
-		n.emptyWALs()
+	if sole {
+		errs = append(errs, n.leaveWALs(n.handover.EndingWrites()))
 	}
 	for _, d := range n.databases.All() {
 		closeDatabase := d.Close

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/lsnode/lsnode/internal/vdisk"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -20,8 +21,12 @@ type syncFailure struct {
 	main bool // an fsync of the main database file failed; this failure never clears
 	// salt is the WAL's salt at the time when the fsync failed, or zero if it is not known yet. A different
 	// salt shows that the WAL has restarted since then.
-	salt sqlitefile.Salt
+	salt  sqlitefile.Salt
+	count atomic.Int64 // of all failures; readable during an fsync
 }
+
+// SyncFailures returns how many fsyncs of the database's files have failed since Open.
+func (db *DB) SyncFailures() int { return int(db.syncFailure.count.Load()) }
 
 // Sync makes all commits durable in the database's own files.
 //
@@ -87,6 +92,7 @@ func (db *DB) checkSyncFailureLocked(ctx context.Context) error {
 
 func (db *DB) recordSyncFailureLocked(err error, main bool) {
 	last := &db.syncFailure
+	last.count.Add(1)
 	last.err, last.main, last.salt = err, main || last.err != nil && last.main, sqlitefile.Salt{}
 	if h, ok := db.index.Header(); ok {
 		last.salt = h.Salt

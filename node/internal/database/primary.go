@@ -260,6 +260,8 @@ func (r *Primary) runOnce(ctx context.Context) (err error) {
 	switch {
 	case errors.Is(err, errAbandoned):
 		return r.withdraw(ctx)
+	case errors.Is(err, dbfile.ErrRescueWaits):
+		return dbfile.ErrRescueWaits
 	case ctx.Err() != nil, errors.Is(err, dbfile.ErrDeposed), errors.Is(err, capture.ErrFenced), errors.Is(err, errSuspended):
 		return err
 	case errors.Is(err, dbfile.ErrDisplaced):
@@ -290,7 +292,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 		r.Database.Progress.SetVisible(c.Position())
 		r.Database.Progress.SetState(api.StatePrimary, nil)
 		started := time.Now()
-		err := r.runUntilSuspended(ctx, c)
+		err := r.withRemoval(r.runUntilSuspended(ctx, c))
 		if ctx.Err() == nil && displaced(err) {
 			if err = r.handleDisplaced(ctx, c, err); err != nil {
 				return err
@@ -316,6 +318,18 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			"error", err, "retry_in", retry.Peek())
 		retry.Wait(ctx)
 	}
+}
+
+// withRemoval adds [capture.ErrReplaced] to a transient error if a file has left its path. Capture checks the paths only
+// after a successful poll, which a full disk prevents.
+func (r *Primary) withRemoval(err error) error {
+	if err == nil || unrecoverable(err) || errors.Is(err, errSuspended) || errors.Is(err, dbfile.ErrDeposed) {
+		return err
+	}
+	if replaced, why := r.Database.File.Replaced(); replaced && (why == nil || errors.Is(why, syscall.ENOENT)) {
+		return errors.Join(capture.ErrReplaced, err)
+	}
+	return err
 }
 
 // drainAndFence runs when this node stops being primary. It copies the last commits from the WAL to the
@@ -367,6 +381,9 @@ func unrecoverable(err error) bool {
 // commits that applications made while lsnode was not watching.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
+	if r.Session.Sole() && d.LostWAL() { // its rescue waits for disk space, or it was removed between two terms
+		return nil, errWALLost
+	}
 	if err := r.restoreReserved(ctx); err != nil {
 		return nil, err
 	}

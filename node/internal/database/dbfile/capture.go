@@ -244,6 +244,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 		d.Progress.SetDamaged(0)
 	}
 	d.state.note(reconcile.NoFinding)
+	d.lostWALAt = 0
 	return c, nil
 }
 
@@ -259,14 +260,14 @@ func (d *Database) newCapture(ctx context.Context, w CaptureOptions, last walstr
 		if err != nil {
 			return nil, err
 		}
-		sink.PrimarySink = soleSink{PrimarySink: w.Sink, d: d, last: last, lostTail: lostTail}
+		sink.PrimarySink = soleSink{PrimarySink: w.Sink, d: d, last: last, lostTail: lostTail, lostWAL: d.lostWALAt == last.Post.TXID}
 	}
 	return capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
 		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
 		OnActivity: func() { d.Nominees.Add(d.Name) }, OnUnsealed: onUnsealed,
 		OnScan:      func(s *sqlitedb.Snapshot) { d.Pacer.watchScan(ctx, s, pacesRescan(w.Sole, last)) },
-		FileAtStart: func() bool { return w.Sole && d.emptiedAt.matches(d.File, last.Post) },
+		FileAtStart: func() bool { return w.Sole && d.stamps.stillEmptied(d.File, last.Post) },
 
 		KeepsPreviousPages: sink.KeepsPreviousPages, NeedsPreviousPages: sink.NeedsPreviousPages, Busy: sink.Busy,
 	})

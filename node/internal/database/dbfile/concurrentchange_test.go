@@ -72,7 +72,10 @@ func TestMainFileThatChangesAfterALostWALIsNotIntact(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			var intact bool
-			whileBlocked(func() { intact = d.onlyWALChanged(ctx, true) }, func() { testenv.Must(t, c.change(d.Path, cancel)) })
+			before, err := d.File.Written()
+			testenv.Must(t, err)
+			whileBlocked(func() { intact = walRecovery{d: d}.onlyWALChanged(ctx, before, true) },
+				func() { testenv.Must(t, c.change(d.Path, cancel)) })
 			if intact != c.intact {
 				t.Errorf("intact: %t, want %t", intact, c.intact)
 			}

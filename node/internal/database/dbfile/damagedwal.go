@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"sync/atomic"
 
@@ -27,13 +28,15 @@ func (w *WALDamage) Note(file *sqlitedb.DB) {
 
 func (w *WALDamage) affects(open *sqlitedb.DB) bool { return w.file.Load() == open }
 
-// salvage is the outcome of salvageWAL.
+// salvage is the outcome of an attempt to save a lost WAL's commits.
 type salvage int
 
 const (
 	needsLog     salvage = iota // the missing commits must be restored from the log
 	backupCopied                // an operator has copied a backup over the files
 	checkpointed                // the main file has every commit, and the WAL is deleted
+	mainChanged                 // the main file may be a backup, so no commit is restored
+	needsSpace                  // the removed WAL must stay open until its pages fit on the disk
 )
 
 // salvageWAL completes the checkpoint of a single voter's WAL and deletes it, if only checkpointed frames are damaged.
@@ -84,8 +87,13 @@ func copyFrames(in *inspector, header sqlitefile.IndexHeader, after uint32) erro
 	if after == header.MaxFrame {
 		return f.SyncMain()
 	}
+	return copyPages(f, in.newestImages(header, after), header.PageCount)
+}
+
+// copyPages durably copies pages from their WAL offsets into the main file, and sets that file's size.
+func copyPages(f sqlitefile.Files, offsets iter.Seq2[uint32, int64], pageCount uint32) error {
 	page := make([]byte, f.PageSize)
-	for no, offset := range in.newestImages(header, after) {
+	for no, offset := range offsets {
 		if _, err := f.Wal.ReadAt(page, offset); err != nil {
 			return fmt.Errorf("read page %d: %w", no, err)
 		}
@@ -93,7 +101,7 @@ func copyFrames(in *inspector, header sqlitefile.IndexHeader, after uint32) erro
 			return fmt.Errorf("write page %d: %w", no, err)
 		}
 	}
-	return errors.Join(f.Main.Truncate(int64(header.PageCount)*int64(f.PageSize)), f.SyncMain())
+	return errors.Join(f.Main.Truncate(int64(pageCount)*int64(f.PageSize)), f.SyncMain())
 }
 
 // framesIntact reports whether the frames in the range (after, last] are complete, and their headers match the wal-index.

@@ -129,10 +129,11 @@ type Database struct {
 	Warning    LossWarning
 	Modes      Modes
 	Handover   Handover
+	Disk       DiskCheck
 	unsealed   unsealedMarker
 	comparison comparisonFile
 	legacy     doubtFile
-	emptiedAt  stampFile
+	stamps     stopStamps
 
 	// This mutex is held while a follower changes the database file, while the file is opened or closed, and
 	// while a snapshot starts.
@@ -160,6 +161,10 @@ type Database struct {
 	longReads longread.Group
 	fsyncs    batch.Group[struct{}]           // batches concurrent SyncFiles calls
 	flushes   batch.Group[walstream.Position] // batches concurrent FlushShared calls
+
+	// lostWALAt is the end of the log at which Open found the last stop's WAL gone, or zero. It outlasts Close, because the
+	// node's own writes to the main file invalidate the stamp.
+	lostWALAt walstream.TXID
 
 	// SchemaRenewal is the last transaction that [Database.RenewSchema] logged in this process, or nil.
 	SchemaRenewal atomic.Pointer[walstream.Header]
@@ -213,7 +218,8 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.unsealed = unsealedMarker{node: s, name: name, at: &d.Location}
 	d.comparison = comparisonFile(filepath.Join(dir, "comparison.json"))
 	d.legacy = doubtFile(filepath.Join(dir, "doubt"))
-	d.emptiedAt = stampFile(filepath.Join(dir, "emptied.json"))
+	d.stamps = stopStamps(dir)
+	d.Disk.marker = filepath.Join(dir, "unchecked")
 	d.Progress.OnStateChange = d.emitStateChange
 	d.Progress.OnAdvance = moved
 	d.state.onInvalid = func(from, to reconcile.State) {
@@ -293,15 +299,28 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	d.inspect = &inspector{name: d.Name, path: d.Path, file: file, table: table, log: d.TXLog, history: &d.History,
 		pacer: d.Pacer, counts: d.Counts}
 	d.Modes.former = d.Modes.remembered()
+	d.reviewLastRun()
 	d.state.setHandle(reconcile.Open)
 	d.startCheckpointer()
 	d.warnMounted()
 	d.Modes.remember(d.File)
 	d.Volumes.Record(d.Path)
-	if last, ok := d.TXLog.LastHeader(d.Name); ok && replica.Record().Open && mayBeUnsynced(last, d.History.Now()) {
+	return nil
+}
+
+// reviewLastRun notes what the files may have lost since they were last open.
+func (d *Database) reviewLastRun() {
+	d.Disk.opened()
+	last, ok := d.TXLog.LastHeader(d.Name)
+	if ok && d.replica.Record().Open && mayBeUnsynced(last, d.History.Now()) {
 		d.Unsynced.Add(d.Name)
 	}
-	return nil
+	if d.stamps.lostWAL(d.File, last.Post) {
+		d.lostWALAt = last.Post.TXID
+	}
+	if d.replica.Start() == apply.StartCrashed && d.inspect.aheadOfLog(d.replica.Applied()) {
+		d.replica.Distrust()
+	}
 }
 
 // startCheckpointer starts the goroutine that checkpoints the replica until Close.
@@ -378,6 +397,9 @@ func (d *Database) closeFiles(ctx context.Context) error {
 		_ = os.Remove(d.walLink) // a leftover link only takes space
 	}
 	d.watchReplacedIndex()
+	if d.Disk.closing(d.File) {
+		d.replica.Distrust() // a reboot would change the replica despite its clean shutdown
+	}
 	err = errors.Join(err, d.replica.Close(ctx), d.Table.Close(), d.File.Close())
 	d.checkpointer, d.Parts = nil, Parts{}
 	d.state.setHandle(reconcile.Closed)

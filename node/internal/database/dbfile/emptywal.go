@@ -28,6 +28,11 @@ func (d *Database) EmptyWAL(ctx context.Context) (err error) {
 		return nil
 	}
 	d.awaitBorrowersLocked() // Their connections would look like an application's.
+	if d.Disk.Pending() {    // The WAL may be the only durable copy of pages that a checkpoint has failed to write.
+		if err := d.inspect.checkMainOnDisk(); err != nil {
+			return err
+		}
+	}
 	if err := d.TXLog.Sync(ctx); err != nil {
 		return err
 	}
@@ -41,13 +46,13 @@ func (d *Database) EmptyWAL(ctx context.Context) (err error) {
 		return err
 	}
 	last := d.TXLog.Last(d.Name)
-	if now, err := stampFiles(d.File, last); err != nil || now == d.emptiedAt.read() {
+	if now, err := stampFiles(d.File, last); err != nil || now == d.stamps.emptied() {
 		return err
 	}
 	if emptied, err := checkpointAndTruncate(ctx, d.File, w); err != nil || !emptied {
 		return err
 	}
-	d.emptiedAt.write(d.File, last)
+	d.stamps.recordEmptied(d.File, last)
 	return nil
 }
 
@@ -66,15 +71,9 @@ func (d *Database) mayEmptyWALLocked(ctx context.Context, h sqlitefile.IndexHead
 // checkpointAndTruncate durably moves all commits from the WAL to the main file. It returns false if a connection that
 // has just been opened is in the way. w holds the write lock.
 func checkpointAndTruncate(ctx context.Context, file *sqlitedb.DB, w *sqlitefile.Writer) (bool, error) {
-	main, err := file.Written()
-	if err != nil {
-		return false, err
-	}
 	// A checkpoint that fills the disk could fail the rest of the stop.
-	if growth := int64(w.Header().PageCount)*int64(file.PageSize()) - main.Size; growth > 0 {
-		if err := space.Check(filepath.Dir(file.Main().Name()), growth); err != nil {
-			return false, err
-		}
+	if err := checkRoomToGrow(file, w.Header().PageCount); err != nil {
+		return false, err
 	}
 	if _, err := file.Checkpoint(sqlitefile.AllFrames); err != nil || file.Index().Backfill() != w.Header().MaxFrame {
 		return false, err
@@ -89,4 +88,28 @@ func checkpointAndTruncate(ctx context.Context, file *sqlitedb.DB, w *sqlitefile
 		return false, err
 	}
 	return true, file.Files().SyncWAL()
+}
+
+// checkRoomToGrow returns an error unless the disk has room for a main file with the given number of pages.
+func checkRoomToGrow(file *sqlitedb.DB, pageCount uint32) error {
+	main, err := file.Written()
+	if growth := int64(pageCount)*int64(file.PageSize()) - main.Size; err == nil && growth > 0 {
+		return space.Check(filepath.Dir(file.Main().Name()), growth)
+	}
+	return err
+}
+
+// StampRemainingWAL lets the next start notice if the WAL that a stopping single voter leaves behind is removed. The
+// caller closes the database next.
+func (d *Database) StampRemainingWAL() error {
+	last := d.TXLog.Last(d.Name)
+	switch {
+	case last.IsZero():
+		return nil
+	case d.lostWALAt == last.TXID, d.state.get().Finding == reconcile.LostWAL: // no warning has reported that loss yet
+		return d.stamps.recordLost(d.Path, last)
+	case !d.IsOpen():
+		return nil
+	}
+	return d.stamps.recordRemaining(d.File, last)
 }

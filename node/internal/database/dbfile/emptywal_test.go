@@ -67,7 +67,7 @@ func TestFileThatIsOverwrittenDuringTheFsyncIsNotRecorded(t *testing.T) {
 		w.damage(w.File.Main(), 2*4096+1000)
 	})
 	testenv.Must(t, w.EmptyWAL(t.Context()))
-	if w.emptiedAt.matches(w.File, w.last.Post) {
+	if w.stamps.stillEmptied(w.File, w.last.Post) {
 		t.Error("the overwritten file counts as logged")
 	}
 }
@@ -81,7 +81,7 @@ func TestRecordSurvivesARebootOnlyWithAnUnwrittenWAL(t *testing.T) {
 		dbtest.Run(t, "sh", "-c", script, w.Path+"-wal")
 		onFsync(t, w.Path, func(*os.File) {})
 		testenv.Must(t, w.Open(t.Context(), false))
-		if got := w.emptiedAt.matches(w.File, w.last.Post); got != want {
+		if got := w.stamps.stillEmptied(w.File, w.last.Post); got != want {
 			t.Errorf("after %q, the record matches = %t, want %t", script, got, want)
 		}
 	}

@@ -24,7 +24,7 @@ const (
 func (s *Shared) FileMayOverrideLog() bool { return s.VotingHosts == nil || s.VotingHosts() <= 2 }
 
 // SyncFiles fsyncs the database's files. Concurrent callers share one fsync. A primary's status shows a failure until an
-// fsync succeeds.
+// fsync succeeds. After a kill or a failure, the files must also pass the [DiskCheck].
 func (d *Database) SyncFiles(ctx context.Context) error {
 	_, err := d.fsyncs.Do(ctx, func() (struct{}, error) {
 		// Holding the content mutex instead would make every request for a bookmark wait for the disk.
@@ -35,6 +35,9 @@ func (d *Database) SyncFiles(ctx context.Context) error {
 		defer d.borrowers.Done()
 		ticket := d.Unsynced.Ticket(d.Name)
 		err := file.Sync(ctx)
+		if err == nil {
+			err = d.Disk.verify(context.WithoutCancel(ctx), d.inspect, d.Capture.capture.Load(), d.Logger)
+		}
 		if err == nil {
 			d.Unsynced.Remove(d.Name, ticket)
 		}

@@ -13,72 +13,161 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/internal/vdisk"
 	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// rescueRemovedWAL completes the checkpoint of a WAL that is intact but has lost its name. Clients must be locked out,
-// and the main file must be unchanged.
+// errFilesChanged ends a rescue, because an operator may have put a backup in place.
+var errFilesChanged = errors.New("the database's files have changed during the rescue of its WAL")
+
+// blindRetry is how often a rescue is repeated although the free space has not grown. A quota may have been raised.
+const blindRetry = 30 * time.Second
+
+// A walRescue completes the checkpoint of a WAL that is intact but has lost its name. Clients must be locked out. It is
+// not safe for concurrent use.
 //
 // The WAL ends with this process, so a crash during the copy would leave a torn main file. The pages therefore go first
 // into a journal, which is a new WAL with one transaction. If the disk has no room for the journal, the copy takes that
 // risk, because the commits are otherwise certain to be lost.
-func rescueRemovedWAL(in *inspector) error {
-	target, err := filepath.EvalSymlinks(in.path)
-	if err != nil {
-		return err
-	}
-	journal := target + "-wal"
-	if other, err := os.Stat(journal); err == nil && other.Size() > 0 {
-		return nil // SQLite would replay that WAL over the copied pages.
-	}
+type walRescue struct {
+	in       *inspector
+	endReads func() // ends this node's own reads of the database
+	header   sqlitefile.IndexHeader
+	// offsets locates the pages to copy. They are verified only once, because freeing space destroys the other frames.
+	offsets map[uint32]int64
+	newest  []int64 // the sorted offsets of those pages, and of the newest images that are already checkpointed
+	// matchesLog is set if each page either equals the logged one, or belongs to a later commit.
+	matchesLog bool
+
+	main    sqlitedb.Written // the main file after the rescue's own last change
+	punched bool             // the superseded frames are freed
+	// These fields describe the last attempt, if it found the disk full.
+	failedAt time.Time
+	free     int64
+}
+
+// newWALRescue verifies the open WAL. It returns nil if there is nothing to copy, the frames are damaged, or a WAL is at
+// the path. main is the state in which the caller has verified the main file.
+func newWALRescue(in *inspector, main sqlitedb.Written, endReads func()) *walRescue {
 	header, ok := in.file.Index().Header()
 	copied := in.file.Index().Backfill()
-	if !ok || copied >= header.MaxFrame || !in.framesIntact(header, copied, header.MaxFrame) {
+	r := &walRescue{in: in, endReads: endReads, header: header, main: main}
+	if !ok || copied >= header.MaxFrame || r.walAtPath() || !in.framesIntact(header, copied, header.MaxFrame) {
 		return nil
 	}
-	if err := allocate(in.file.Main(), int64(header.PageCount)*int64(header.PageSize)); err != nil {
-		return err
+	r.offsets = maps.Collect(in.newestImages(header, copied))
+	r.newest = slices.Sorted(maps.Values(maps.Collect(in.newestImages(header, 0))))
+	r.matchesLog = r.compareWithLog()
+	return r
+}
+
+// compareWithLog checks logged pages against their page checksums, and later ones against their WAL checksums.
+func (r *walRescue) compareWithLog() bool {
+	last, _ := r.in.log.LastHeader(r.in.name)
+	loggedEnd := int64(0)
+	if last.Place.Salt == r.header.Salt {
+		loggedEnd = sqlitefile.FrameOffset(last.Place.Frame+1, r.header.PageSize)
 	}
-	if err := createJournal(in, journal, header, copied); err != nil {
-		_ = os.Remove(journal) // SQLite ignores an incomplete journal, and a complete one is correct.
-		if !space.Full(err) || copiesOnWrite(target) {
-			return err
+	page := make([]byte, r.header.PageSize)
+	for no, offset := range r.offsets {
+		if _, err := r.in.file.Wal().ReadAt(page, offset); err != nil {
+			return false
+		}
+		if pagesum.Page(no, page) != r.in.table.Get(no) && (offset < loggedEnd || !r.checksumValid(page, offset)) {
+			return false
 		}
 	}
-	if err := copyFrames(in, header, copied); err != nil {
+	return true
+}
+
+// checksumValid reports whether the frame of the page at an offset continues the WAL's running checksum.
+func (r *walRescue) checksumValid(page []byte, offset int64) bool {
+	const size = sqlitefile.FrameHeaderSize
+	var own, previous [size]byte
+	_, ownErr := r.in.file.Wal().ReadAt(own[:], offset-size)
+	// The WAL's header ends with a checksum, just as a frame's header does.
+	_, err := r.in.file.Wal().ReadAt(previous[:], max(offset-size-int64(len(page)), sqlitefile.WALHeaderSize)-size)
+	f := sqlitefile.ParseFrameHeader(own[:])
+	return ownErr == nil && err == nil && f.Cksum == f.Next(r.header.BigEndian, sqlitefile.ParseFrameHeader(previous[:]).Cksum, page)
+}
+
+func (r *walRescue) journalPath() string { return r.in.file.Wal().Name() }
+
+// walAtPath reports whether there is a WAL that SQLite would replay over the copied pages.
+func (r *walRescue) walAtPath() bool {
+	wal, err := os.Stat(r.journalPath())
+	return err == nil && wal.Size() > 0
+}
+
+func (r *walRescue) mainChanged() bool {
+	now, err := r.in.file.Written()
+	return err != nil || now != r.main || !r.in.file.AtPath()
+}
+
+// try copies the pages. If the disk is full, it can be called again. An attempt briefly takes all free space, so it is
+// repeated only if it has a chance, or if insist is set.
+func (r *walRescue) try(insist bool) error {
+	if r.mainChanged() || r.walAtPath() {
+		return errFilesChanged
+	}
+	dir := filepath.Dir(r.journalPath())
+	if free, _ := space.Free(dir); !insist && time.Since(r.failedAt) < blindRetry && free <= r.free && !r.freeSuperseded() {
+		return unix.ENOSPC
+	}
+	err := r.copy()
+	if space.Full(err) {
+		r.failedAt = time.Now()
+		r.free, _ = space.Free(dir)
+	}
+	return err
+}
+
+func (r *walRescue) copy() error {
+	if err := r.withRoom(func() error { return r.writeMain(r.allocate) }); err != nil {
 		return err
 	}
-	return durable.Remove(journal)
-}
-
-// allocate reserves disk space for the first bytes of f, including the holes that a partial checkpoint leaves.
-func allocate(f *os.File, bytes int64) error {
-	info, err := f.Stat()
-	if err != nil {
+	journalErr := r.withRoom(r.createJournal)
+	if journalErr != nil && (!space.Full(journalErr) || copiesOnWrite(r.in.file.Main().Name())) {
+		return journalErr
+	}
+	err := r.writeMain(func() error { return copyPages(r.in.file.Files(), maps.All(r.offsets), r.header.PageCount) })
+	switch {
+	case journalErr != nil:
+		return err
+	case space.Full(err):
+		return nil // The journal stays as the database's WAL.
+	case err != nil && !errors.Is(err, errFilesChanged):
 		return err
 	}
-	if err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, bytes); err != nil {
-		// The truncation releases a partial allocation, which has filled the disk.
-		return errors.Join(fmt.Errorf("allocate %d bytes for %s: %w", bytes, f.Name(), err), f.Truncate(info.Size()))
+	return errors.Join(err, durable.Remove(r.journalPath()))
+}
+
+// writeMain calls write unless another process has changed the main file.
+func (r *walRescue) writeMain(write func() error) error {
+	if r.mainChanged() {
+		return errFilesChanged
 	}
-	return nil
+	writeErr := write()
+	now, err := r.in.file.Written()
+	r.main = now
+	return errors.Join(writeErr, err)
 }
 
-// copiesOnWrite reports whether a write to the file at path may need free space even if the file is allocated.
-func copiesOnWrite(path string) bool {
-	var fs unix.Statfs_t
-	return unix.Statfs(path, &fs) != nil || uint32(fs.Type) == unix.BTRFS_SUPER_MAGIC || space.Compresses(filepath.Dir(path))
-}
-
-// createJournal creates a durable WAL at path, with the newest image of each page in the frames after the given one.
-func createJournal(in *inspector, path string, header sqlitefile.IndexHeader, after uint32) (err error) {
-	main, err := in.file.Main().Stat()
+// createJournal creates a durable WAL with the pages. After an error, it leaves no file behind.
+func (r *walRescue) createJournal() (err error) {
+	if r.walAtPath() {
+		return errFilesChanged
+	}
+	path := r.journalPath()
+	main, err := r.in.file.Main().Stat()
 	if err != nil {
 		return err
 	}
@@ -87,11 +176,15 @@ func createJournal(in *inspector, path string, header sqlitefile.IndexHeader, af
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
+	defer func() {
+		if err = errors.Join(err, f.Close()); err != nil {
+			_ = os.Remove(path) // SQLite ignores an incomplete journal, and a complete one is correct.
+		}
+	}()
 	if err := durable.TakeOver(f, main); err != nil {
 		return err
 	}
-	if err := writeAsOneCommit(f, in, header, after); err != nil {
+	if err := r.writeAsOneCommit(f); err != nil {
 		return err
 	}
 	if err := vdisk.Fdatasync(f); err != nil {
@@ -101,14 +194,14 @@ func createJournal(in *inspector, path string, header sqlitefile.IndexHeader, af
 }
 
 // writeAsOneCommit writes the content of the journal.
-func writeAsOneCommit(to io.Writer, in *inspector, header sqlitefile.IndexHeader, after uint32) error {
+func (r *walRescue) writeAsOneCommit(to io.Writer) error {
+	header, offsets := r.header, r.offsets
 	wal := sqlitefile.WALHeader{PageSize: header.PageSize, Salt: sqlitefile.Salt{rand.Uint32(), rand.Uint32()}}
 	pending, sum := wal.Append(nil)
 	out := bufio.NewWriterSize(to, 256<<10)
 	page := make([]byte, header.PageSize)
-	offsets := maps.Collect(in.newestImages(header, after))
 	for i, no := range slices.Sorted(maps.Keys(offsets)) {
-		if _, err := in.file.Wal().ReadAt(page, offsets[no]); err != nil {
+		if _, err := r.in.file.Wal().ReadAt(page, offsets[no]); err != nil {
 			return fmt.Errorf("read page %d: %w", no, err)
 		}
 		frame := sqlitefile.FrameHeader{PageNo: no, Salt: wal.Salt}

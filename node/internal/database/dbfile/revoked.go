@@ -35,6 +35,8 @@ type unusable struct {
 	// emptied is set if the database file was truncated to zero bytes, as cp does before overwriting it. The
 	// old WAL would corrupt the new content, so that WAL must be deleted.
 	emptied bool
+	// rescue is set once a single voter has verified the frames of its removed WAL.
+	rescue *walRescue
 }
 
 // lockOut locks all SQLite clients out of an open database. It invalidates the wal-index, which makes their

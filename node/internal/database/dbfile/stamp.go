@@ -8,13 +8,18 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 const (
@@ -84,21 +89,27 @@ func (s filesStamp) awaitLaterClock(probe *os.File) bool {
 	return false
 }
 
-// stampFile is the path of the stamp that the files had when [Database.EmptyWAL] last emptied the WAL. A missing, torn or
-// outdated record only causes a scan, so it is never fsynced or removed.
-type stampFile string
+// stopStamps is the state directory in which a stopping single voter records one of two facts:
+//
+//   - The main file has all commits. A missing, torn or outdated record only causes a scan, so it is never fsynced or
+//     removed.
+//   - The main file needs the remaining WAL. This record is the name of an empty file, because operators remove WALs
+//     when the disk is full.
+type stopStamps string
 
-// read returns the recorded stamp, or zero.
-func (f stampFile) read() (s filesStamp) {
-	if durable.ReadJSON(string(f), stampVersion, &s) != nil {
+func (f stopStamps) emptiedPath() string { return filepath.Join(string(f), "emptied.json") }
+
+// emptied returns the stamp that the files had when [Database.EmptyWAL] last emptied the WAL, or zero.
+func (f stopStamps) emptied() (s filesStamp) {
+	if durable.ReadJSON(f.emptiedPath(), stampVersion, &s) != nil {
 		return filesStamp{}
 	}
 	return s
 }
 
-// write records that the main file has the content of the position last, unless another process has written to that
+// recordEmptied records that the main file has the content of the position last, unless another process has written to that
 // file or could still do so unnoticed. The caller holds the write lock.
-func (f stampFile) write(file *sqlitedb.DB, last walstream.Position) {
+func (f stopStamps) recordEmptied(file *sqlitedb.DB, last walstream.Position) {
 	s, err := stampFiles(file, last)
 	if err != nil || !s.awaitLaterClock(file.Shm()) {
 		return
@@ -107,11 +118,74 @@ func (f stampFile) write(file *sqlitedb.DB, last walstream.Position) {
 		return
 	}
 	text, _ := json.Marshal(s) // cannot fail for these types
-	_ = os.WriteFile(string(f), text, 0o600)
+	_ = os.WriteFile(f.emptiedPath(), text, 0o600)
 }
 
-// matches reports whether the record proves that the main file alone has the content of the position last.
-func (f stampFile) matches(file *sqlitedb.DB, last walstream.Position) bool {
+// stillEmptied reports whether the record proves that the main file alone has the content of the position last.
+func (f stopStamps) stillEmptied(file *sqlitedb.DB, last walstream.Position) bool {
 	now, err := stampFiles(file, last)
-	return err == nil && now.unchangedSince(f.read())
+	return err == nil && now.unchangedSince(f.emptied())
+}
+
+const remainingPrefix = "needs-wal-"
+
+// remainingName returns the start of the record's name for a main file and the end of its log. The WAL's ID follows.
+func remainingName(main fileStamp, last walstream.Position) string {
+	return fmt.Sprintf("%s%x-%x-%x-%x-", remainingPrefix, uint64(last.TXID), main.Inode, main.Size, main.Time)
+}
+
+// walID identifies a WAL until it restarts.
+func walID(h sqlitefile.IndexHeader) string { return fmt.Sprintf("%08x%08x", h.Salt[0], h.Salt[1]) }
+
+// remaining returns the names of the records about a remaining WAL.
+func (f stopStamps) remaining() []string {
+	names, _ := fs.Glob(os.DirFS(string(f)), remainingPrefix+"*") // the pattern is valid
+	return names
+}
+
+// recordRemaining records whether the main file needs frames of the WAL.
+func (f stopStamps) recordRemaining(file *sqlitedb.DB, last walstream.Position) error {
+	h, ok := file.Index().Header()
+	if err := f.removeRemaining(); err != nil || !ok || file.Index().Backfill() >= h.MaxFrame {
+		return err
+	}
+	s, err := stampFiles(file, last)
+	if err != nil || !(filesStamp{Main: s.Main}).awaitLaterClock(file.Shm()) {
+		return err
+	}
+	// A checkpoint may have made its last write before the stamp. Any that starts after this test changes the stamp.
+	_, copying, err := sqlitefile.Holder(file.Shm(), sqlitefile.LockCheckpoint)
+	copied := file.Index().Backfill()
+	if now, _ := file.Index().Header(); err != nil || copying || copied >= h.MaxFrame || now.Salt != h.Salt {
+		return err
+	}
+	return createEmpty(filepath.Join(string(f), remainingName(s.Main, last)+walID(h)))
+}
+
+// recordLost records that the main file at path needs a WAL that is already gone.
+func (f stopStamps) recordLost(path string, last walstream.Position) error {
+	var main unix.Stat_t
+	if err := errors.Join(unix.Stat(path, &main), f.removeRemaining()); err != nil {
+		return err
+	}
+	return createEmpty(filepath.Join(string(f), remainingName(fileStamp{main.Ino, main.Size, main.Ctim.Nano()}, last)+"lost"))
+}
+
+func (f stopStamps) removeRemaining() (err error) {
+	for _, name := range f.remaining() {
+		err = errors.Join(err, os.Remove(filepath.Join(string(f), name)))
+	}
+	return err
+}
+
+// lostWAL reports whether the recorded WAL is gone although the main file is unchanged, so that no checkpoint has run.
+func (f stopStamps) lostWAL(file *sqlitedb.DB, last walstream.Position) bool {
+	for _, name := range f.remaining() {
+		h, ok := file.Index().Header() // before the stamp, which then shows any checkpoint that has restarted the WAL
+		now, err := stampFiles(file, last)
+		if id, unchanged := strings.CutPrefix(name, remainingName(now.Main, last)); unchanged && ok && err == nil {
+			return id != walID(h)
+		}
+	}
+	return false
 }
