@@ -36,6 +36,8 @@
 // A run needs no operator. Nodes that exit are restarted, as a supervisor would do, and everything else must
 // recover automatically.
 //
+// A [Rig] offers the same clusters and faults to a suite that has its own clients and checks.
+//
 // To add a fault, write a function and add an entry to the faults table. Each topology lists the faults, or groups
 // of faults, that apply to it. The entry may request a special
 // cluster, for example with small disks, extra flags, or an external service that can be killed.

@@ -46,7 +46,12 @@ func Run(ctx context.Context, o Options, p Plan) (result Result, err error) {
 	began := time.Now()
 	result = Result{Plan: p, Dir: filepath.Join(o.Dir, fmt.Sprintf("%s-%s-%s-%x", p.Workload, p.Fault, p.Topology, p.Seed))}
 	defer func() { result.Took = time.Since(began) }()
-	s, fault, err := newScenario(o, p, result.Dir)
+	work, workErr := find(workloads, p.Workload)
+	fault, faultErr := find(faults, p.Fault)
+	if err := errors.Join(workErr, faultErr); err != nil {
+		return result, fmt.Errorf("run %s: %w", p, err)
+	}
+	s, err := newScenario(o, p, result.Dir, work, fault)
 	if err != nil {
 		return result, fmt.Errorf("run %s: %w", p, err)
 	}
@@ -101,12 +106,10 @@ func CheckAll(dir string) (results []Result, err error) {
 }
 
 // newScenario sets up the cluster and history file for a run, without starting any node.
-func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
-	work, workErr := find(workloads, p.Workload)
-	f, faultErr := find(faults, p.Fault)
+func newScenario(o Options, p Plan, dir string, work workload, f fault) (*scenario, error) {
 	t, topologyErr := find(topologies, p.Topology)
-	if err := errors.Join(workErr, faultErr, topologyErr, os.MkdirAll(dir, 0o755)); err != nil {
-		return nil, f, err
+	if err := errors.Join(topologyErr, os.MkdirAll(dir, 0o755)); err != nil {
+		return nil, err
 	}
 	up := &setup{dir: dir, Options: testcluster.Options{Binary: o.Binary, Dir: dir, Apps: o.Apps, Namespace: true,
 		Size: t.hosts + len(t.extras), Databases: work.databases}}
@@ -115,7 +118,7 @@ func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 			prepare(up, o)
 		}
 		if up.err != nil {
-			return nil, f, up.err
+			return nil, up.err
 		}
 	}
 	work.databases = up.Databases // the topology may have added one
@@ -127,20 +130,19 @@ func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 	up.Databases = slices.Concat(work.databases, up.idle)
 	var err error
 	if s.Cluster, err = testcluster.New(up.Options); err != nil {
-		return nil, f, err
+		return nil, err
 	}
 	// Some faults add idle databases to the cluster. Leave them out of s.Databases, so that the test neither
 	// writes to them nor checks them.
 	s.Databases = work.databases
 	if err := s.separateExtras(); err != nil {
-		return nil, f, errors.Join(err, s.close())
+		return nil, errors.Join(err, s.close())
 	}
 	for _, name := range s.Databases {
 		run.Replicas[name] = len(s.holders(name)) - len(s.Nodes)
 	}
 	for _, n := range s.Nodes {
 		run.Nodes = append(run.Nodes, n.Name)
-		n.Args = append(n.Args, "--changes", work.databases[0])
 		if work.sendsSQL() {
 			n.Args = append(n.Args, "--extension")
 			n.HTTP = "0.0.0.0:7480" // listen on all interfaces, because writers on other hosts send SQL to this node
@@ -161,9 +163,9 @@ func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 		s.file, err = history.Create(filepath.Join(dir, historyName), run)
 	}
 	if err != nil {
-		return nil, f, errors.Join(err, s.close())
+		return nil, errors.Join(err, s.close())
 	}
-	return s, f, nil
+	return s, nil
 }
 
 // grow adds about the given number of bytes to each database before the cluster starts.
@@ -190,22 +192,11 @@ func (s *scenario) grow(bytes int64) error {
 func (s *scenario) run(ctx context.Context, f fault) error {
 	up, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	for _, service := range s.services {
-		if err := service.Start(); err != nil {
-			return err
-		}
+	for _, n := range s.Nodes {
+		n.Args = append(n.Args, "--changes", s.Databases[0]) // for the mirrors
 	}
-	if err := s.awaitStore(up); err != nil {
+	if err := s.startCluster(up); err != nil {
 		return err
-	}
-	if err := s.Start(up); err != nil {
-		return fmt.Errorf("start: %w", err)
-	}
-	if err := s.configurePeers(); err != nil {
-		return err
-	}
-	if err := s.startExtras(up); err != nil {
-		return fmt.Errorf("start: %w", err)
 	}
 	s.watched = startWatch(ctx, s.members(), s.file)
 	defer s.watched.end()
@@ -234,6 +225,28 @@ func (s *scenario) run(ctx context.Context, f fault) error {
 		}
 	}
 	return errors.Join(s.visitors.observeCalm(ctx), s.collect(ctx))
+}
+
+// startCluster starts the external services and all members.
+func (s *scenario) startCluster(ctx context.Context) error {
+	for _, service := range s.services {
+		if err := service.Start(); err != nil {
+			return err
+		}
+	}
+	if err := s.awaitStore(ctx); err != nil {
+		return err
+	}
+	if err := s.Start(ctx); err != nil {
+		return fmt.Errorf("start: %w", err)
+	}
+	if err := s.configurePeers(); err != nil {
+		return err
+	}
+	if err := s.startExtras(ctx); err != nil {
+		return fmt.Errorf("start: %w", err)
+	}
+	return nil
 }
 
 // configurePeers gives every node the cluster token and the addresses of all other hosts, so that any node,

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -151,8 +152,8 @@ func (s *scenario) rate(most int) string { return fmt.Sprint(max(1, most/max(1, 
 func (s *scenario) startWriters(n *testcluster.Node) error {
 	h := s.hosts[n]
 	h.writers, h.unrecorded = nil, nil
-	if s.work.proxied {
-		c, err := s.startTenantsApp(n)
+	if s.work.startServer != nil {
+		c, err := s.work.startServer(s, n)
 		if err != nil {
 			return err
 		}
@@ -194,7 +195,7 @@ func (s *scenario) startWriters(n *testcluster.Node) error {
 func (s *scenario) startProbers(n *testcluster.Node) error {
 	for _, name := range s.Databases {
 		c, err := s.Apps.Start("prober", "--db", n.DB(name), "--intervals", s.observationsPath("windows", name, n),
-			"--rate", fmt.Sprint(120/len(s.Databases)), "--every", "10ms")
+			"--rate", fmt.Sprint(cmp.Or(s.work.probeRate, 120)/len(s.Databases)), "--every", "10ms")
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,11 @@
 package chaos
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/app"
+)
 
 // workload describes the applications that run on every node. Local writes succeed only on the primary.
 type workload struct {
@@ -13,6 +18,10 @@ type workload struct {
 	unrecorded []writer
 	// proxied adds a web application with one database per tenant behind each host's proxy, and its [visitors].
 	proxied bool
+	// startServer, if set, starts a host's web application. Faults kill, suspend and restart it with the writers.
+	startServer func(*scenario, *testcluster.Node) (*app.Child, error)
+	// probeRate is how often per second each host tests whether it accepts writes; default 120.
+	probeRate int
 	// faults selects the faults that apply to this workload, like topology.faults. Empty means all.
 	faults string
 }
@@ -81,6 +90,7 @@ var workloads = []workload{
 		databases:   []string{"app"},
 		writers:     []writer{{app: "bank", rate: 20}},
 		proxied:     true,
+		startServer: (*scenario).startTenantsApp,
 		// The other faults act on the files or flags of the listed databases only.
 		faults: "crashes,stalls,network,several,vote,emptied,replaced," + s3Down,
 	},
