@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/consistency/model"
+)
+
+// proxy sends the operation to the application through the node's proxy.
+func (c *client) proxy(ctx context.Context, n *testcluster.Node, o *model.Op) {
+	c.visit(ctx, n, o, proxyAddress+"/plain")
+}
+
+// proxyWithRetries retries a write through the proxy, which confirms an earlier attempt only for a limited time.
+func (c *client) proxyWithRetries(ctx context.Context, n *testcluster.Node, o *model.Op) {
+	retrying((*client).proxy)(c, ctx, n, o)
+	if o.Outcome == model.OK && now()-o.Call > model.ProxyRetryWindow {
+		o.Outcome, o.Reason = model.Unknown, "late retry"
+	}
+}
+
+// exec has the application on the node's host run the operation with lsnode_exec().
+func (c *client) exec(ctx context.Context, n *testcluster.Node, o *model.Op) {
+	c.visit(ctx, n, o, applicationAddress+"/exec")
+}
+
+func (c *client) visit(ctx context.Context, n *testcluster.Node, o *model.Op, page string) {
+	verb := http.MethodPost
+	if o.Kind == model.Read {
+		verb = http.MethodGet
+	}
+	query := url.Values{"kind": {string(o.Kind)}, "key": {o.Key}, "value": {o.Value}, "old": {o.Old}}
+	r, err := c.send(ctx, n, verb, page+"?"+query.Encode(), nil, nil)
+	o.Bookmark, o.OnWriter = r.header.Get(bookmarkHeader), r.header.Get(onWriterHeader) != ""
+	switch {
+	case err != nil:
+		o.Outcome, o.Reason = unanswered(err)
+	case r.status == http.StatusOK:
+		o.Outcome, o.Reason, o.Result = model.OK, "", string(r.body)
+	case r.status == http.StatusServiceUnavailable: // docs/proxy.md: no application received the request
+		o.Outcome, o.Reason = model.Refused, fmt.Sprint(r.status)
+	default:
+		o.Outcome, o.Reason = model.Unknown, fmt.Sprint(r.status)
+	}
+}
