@@ -52,8 +52,11 @@ func (r *bootstrapRestore) archivedDigest(ctx context.Context, p *restore.Point)
 			return errOtherState
 		}
 		digest = new(contentDigest)
-		_, failure = restore.Write(ctx, source.Store, source.Plan, digest, restore.Options{Mark: sqlitefile.MarkWAL})
-		return failure
+		_, err := restore.Write(ctx, source.Store, source.Plan, digest, restore.Options{Mark: sqlitefile.MarkWAL})
+		if failure == nil || archiver.Unusable(failure) { // an outage outranks damage, because a retry can succeed
+			failure = err
+		}
+		return err
 	})
 	if err != nil { // err can also describe destinations that lack this state, which says nothing about its damage
 		return nil, failure
