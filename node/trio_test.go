@@ -43,8 +43,8 @@ type trioNode struct {
 }
 
 // newTrio starts the three nodes. In real time they use WAN timing so that a short stall on a busy machine does not
-// cause a failover.
-func newTrio(t *testing.T) *trio {
+// cause a failover. The configure functions adjust each node's configuration.
+func newTrio(t *testing.T, configure ...func(*Config)) *trio {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts real nodes")
@@ -69,6 +69,9 @@ func newTrio(t *testing.T) *trio {
 			dbtest.CreateTable(t, n.path)
 		} else {
 			n.cfg.Peers = []string{w.nodes[0].peer()}
+		}
+		for _, adjust := range configure {
+			adjust(&n.cfg)
 		}
 		n.testNode = start(t, n.cfg)
 		w.nodes = append(w.nodes, n)
