@@ -12,14 +12,15 @@ import "fmt"
 // through a view, so that they add nothing to the client's count of changed rows.
 type Transaction struct {
 	*Writer
-	checks int
+	checks    int
+	oldSQLite bool
 }
 
 // Options configures a [Transaction]. Its strings go into the SQL unquoted, so they must be constants.
 type Options struct {
 	Name    string // one noun for the script's job, such as "undo"
 	Command string // the command that prints the script, such as "lsnode undo"
-	// OldSQLite avoids a view's column list, which requires SQLite 3.9.
+	// OldSQLite avoids a view's column list, which requires SQLite 3.9, and row values, which require 3.15.
 	OldSQLite bool
 }
 
@@ -48,7 +49,7 @@ func (w *Writer) Begin(o Options) *Transaction {
 		view = "lsnode_check AS SELECT NULL AS what, NULL AS ok"
 	}
 	w.Statement(fmt.Sprintf(prologue, o.Name, o.Command, view))
-	return &Transaction{Writer: w}
+	return &Transaction{Writer: w, oldSQLite: o.OldSQLite}
 }
 
 // CheckSchema writes a check that reports a changed schema unless "SELECT condition" returns 1.

@@ -3,6 +3,8 @@ package undo
 import (
 	"fmt"
 	"slices"
+
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 )
 
 // link is a foreign key. Its ON DELETE action is irrelevant, because frameworks such as Django cascade by themselves.
@@ -63,25 +65,19 @@ func (j *job) referenceColumns(child *table) []*column {
 }
 
 // parentsFirst orders tables so that each follows the tables that it refers to, except in a cycle.
-func (j *job) parentsFirst(tables []*table) (ordered []*table) {
-	visited := map[*table]bool{}
-	var visit func(*table)
-	visit = func(t *table) {
-		if visited[t] || !slices.Contains(tables, t) {
-			return
+func (j *job) parentsFirst(tables []*table) []*table {
+	return sqlscript.ParentsFirst(tables, func(child *table) (parents []*table) {
+		for _, l := range j.linksFrom(child) {
+			parents = append(parents, l.parent)
 		}
-		visited[t] = true
-		for _, l := range j.links {
-			if l.child == t {
-				visit(l.parent)
-			}
-		}
-		ordered = append(ordered, t)
-	}
-	for _, t := range tables {
-		visit(t)
-	}
-	return ordered
+		return parents
+	})
+}
+
+// foreignKey returns the link with its newest names.
+func (l link) foreignKey() sqlscript.ForeignKey {
+	name := func(c *column) string { return c.name }
+	return sqlscript.ForeignKey{Child: l.child.def.Name, Parent: l.parent.def.Name, From: perColumn(l.from, name), To: perColumn(l.to, name)}
 }
 
 // refers holds for a child's entry that refers to an entry of the parent that meets the conditions.

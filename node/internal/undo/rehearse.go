@@ -178,8 +178,7 @@ func (r *rehearsal) checkObjects() {
 	r.CheckSchema(fmt.Sprintf("count(*) = %d %s", r.objects, userObjects))
 }
 
-// checkForeignKeys makes the script fail if it leaves more orphans than the rehearsal did. Enforcement is no
-// substitute, because it would cascade a delete to later rows.
+// checkForeignKeys makes the script fail if it leaves more orphans than the rehearsal did.
 func (r *rehearsal) checkForeignKeys() {
 	for _, l := range r.links {
 		removes := slices.Contains(r.written, l.parent) && !l.child.dropped && r.has(l.parent, all(is(picked), not(was(deleted))))
@@ -187,9 +186,8 @@ func (r *rehearsal) checkForeignKeys() {
 		if !parentExists || !removes && !slices.Contains(r.written, l.child) {
 			continue
 		}
-		orphans := fmt.Sprintf("FROM %s AS c WHERE %s AND NOT EXISTS(SELECT 1 FROM %s AS p WHERE (%s) = (%s))",
-			l.child.quoted(), every(l.from, notNull(rowAs("c"))), l.parent.quoted(), list(l.to, rowAs("p")), list(l.from, untyped(rowAs("c"))))
-		r.CheckRows(fmt.Sprintf("count(*) <= %d %s", r.db.number("SELECT count(*) "+orphans), orphans))
+		key := l.foreignKey()
+		r.CheckOrphans(key, r.db.number(key.CountOrphans()))
 	}
 }
 

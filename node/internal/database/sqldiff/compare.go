@@ -127,6 +127,7 @@ type comparison struct {
 	// into the map.
 	taken             map[reference]bool
 	suspendedTriggers []object // triggers that the SQL drops and recreates
+	orphanLimits      []orphanLimit
 }
 
 // The read method compares the schemas and rows of two diverged databases and their common ancestor.

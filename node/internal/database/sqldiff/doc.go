@@ -28,6 +28,9 @@
 // if the definition or the triggers of a written table have changed. Each row has one plain statement, which a
 // reviewer can remove.
 //
+// Within those phases, parents are written before their children, and deleted after them. The transaction fails if it
+// leaves more rows without their parent than the dry run did.
+//
 // Triggers are dropped while the SQL runs, because their effects are already among the rows. Triggers that
 // maintain a virtual table, such as a full-text index, stay active.
 //

@@ -87,6 +87,12 @@ func (c *comparison) writeTransaction() error {
 	for _, o := range c.suspendedTriggers {
 		tx.Statement(o.sql)
 	}
+	if len(c.orphanLimits) > 0 {
+		tx.Comment("These checks fail if a later write, or an edit of this script, leaves more rows without their parent.")
+	}
+	for _, limit := range c.orphanLimits {
+		tx.CheckOrphans(limit.key, limit.allowed)
+	}
 	return tx.Commit()
 }
 

@@ -33,6 +33,7 @@ type step struct {
 	sql      string
 	match    string                  // the WHERE condition of an UPDATE or DELETE, or ""
 	checked  bool                    // the script checks match before it changes any row
+	untested bool                    // the dry run lacks an extension that sql needs
 	fallback string                  // alternative to try if sql is rejected, or ""
 	split    func() (string, string) // For an UPDATE, returns an equivalent DELETE and INSERT. May be nil.
 	row      reference
@@ -75,7 +76,6 @@ func (c *comparison) dryRun(ctx context.Context, scratch string) (err error) {
 	if len(c.steps) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(c.steps, func(a, b *step) int { return a.phase - b.phase })
 	db, err := sql.Open("sqlite3", URI(scratch, "_foreign_keys=0"))
 	if err != nil {
 		return fmt.Errorf("test the statements: %w", err)
@@ -108,10 +108,16 @@ func (t *trial) run(ctx context.Context) error {
 		}
 	}
 	before := t.orphans(ctx)
-	var done []*step
-	for at := createTables; at <= createOthers; at++ {
-		these := slices.DeleteFunc(slices.Clone(t.steps), func(s *step) bool { return s.phase != at })
-		these, err := t.runPhase(ctx, these)
+	done, err := t.runPhase(ctx, t.stepsOf(createTables, nil))
+	if err != nil {
+		return err
+	}
+	keys, err := t.readForeignKeys(ctx)
+	if err != nil {
+		return err
+	}
+	for at := deletes; at <= createOthers; at++ {
+		these, err := t.runPhase(ctx, t.stepsOf(at, keys))
 		if err != nil {
 			return err
 		}
@@ -121,7 +127,7 @@ func (t *trial) run(ctx context.Context) error {
 	if more := t.orphans(ctx) - before; more > 0 {
 		t.note("%d rows will refer to missing rows; see PRAGMA foreign_key_check", more)
 	}
-	return nil
+	return t.limitOrphans(ctx, keys)
 }
 
 // orphans counts foreign key violations, or returns 0 if it cannot.
@@ -198,6 +204,7 @@ func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 		var of sqlite3.Error
 		switch {
 		case err == nil || errors.As(err, &of) && missingExtension.MatchString(of.Error()):
+			s.untested = err != nil
 			return nil, nil
 		case !slices.Contains([]sqlite3.ErrNo{sqlite3.ErrConstraint, sqlite3.ErrError, sqlite3.ErrMismatch,
 			sqlite3.ErrTooBig}, of.Code):
