@@ -101,6 +101,7 @@ func (c *changesCmd) play(a *app, player *replay.Player, timeline *replay.Timeli
 	if err != nil {
 		return nil, err
 	}
+	summary.Finish()
 	c.warnUnknownTables(a, tables)
 	if len(summary.Tables)+len(summary.Schema) == 0 {
 		a.messagef("no rows changed in %s\n", pluralize(summary.Points, "restore point"))

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 )
 
 // Lines for each part of a summary, so that it fits on about one screen. Every table gets its total and at least one
-// restore point, and every dropped table or column is shown.
+// restore point or run, and every dropped table or column is shown.
 const (
 	deletedLines = 18
 	updatedLines = 10
@@ -37,21 +38,35 @@ func (c *changesCmd) printSummary(a *app, s *replay.Summary, undo func(flags str
 	}
 	a.messagef("These are the largest changes in %s. --table shows more of one table, and --each lists the rows.\n",
 		pluralize(s.Points, "restore point"))
+	if slices.ContainsFunc(s.Tables, func(t *replay.TableSummary) bool { return len(t.Deleted.Runs)+len(t.Updated.Runs) > 0 }) {
+		a.messagef("A run may be a script's loop, but steady traffic forms a run too. Children may have been deleted before a run starts.\n")
+	}
 	return nil
+}
+
+// nameFlag returns a space and a flag whose value is the name of a table or column.
+func nameFlag(flag, name string) string {
+	if strings.HasPrefix(name, "-") {
+		return " " + flag + "=" + shellword.Quote(name)
+	}
+	return " " + flag + " " + shellword.Quote(name)
 }
 
 func addUndoCommands(s *replay.Summary, undo func(flags string) string) {
 	command := func(p replay.Point, table, include string) string {
-		flag := "--table "
-		if strings.HasPrefix(table, "-") {
-			flag = "--table="
-		}
-		return undo(fmt.Sprintf("--txid %d %s%s%s", p.TXID, flag, shellword.Quote(table), include))
+		return undo(fmt.Sprintf("--txid %d", p.TXID) + nameFlag("--table", table) + include)
 	}
 	for _, t := range s.Tables {
 		for include, r := range map[string]replay.Ranking{"": t.Deleted, " --include updates": t.Updated, " --include inserts": t.Inserted} {
 			for i, peak := range r.Largest {
 				r.Largest[i].Undo = command(peak.Point, t.Name, include)
+			}
+			for i, run := range r.Runs {
+				flags := fmt.Sprintf("--txid %d-%d", run.First, run.TXID) + nameFlag("--table", t.Name)
+				for _, column := range run.Columns {
+					flags += nameFlag("--column", column)
+				}
+				r.Runs[i].Undo = undo(flags)
 			}
 		}
 	}
@@ -78,9 +93,31 @@ func writeRankings(b *strings.Builder, title string, s *replay.Summary, lines in
 	for _, t := range tables {
 		r := of(t)
 		fmt.Fprintf(b, "  %s: %d in %s, transactions %d-%d\n", printable(t.Name), r.Rows, pluralize(r.Points, "restore point"), r.First, r.Last)
-		for _, peak := range r.Largest[:min(len(r.Largest), each)] {
-			fmt.Fprintf(b, "    %s %8d  %s\n", peak.Time.Local().Format(time.DateTime), peak.Rows, printable(peak.Undo))
-		}
+		writeOffers(b, r, min(len(r.Largest), each))
+	}
+}
+
+// writeOffers shares a table's lines between its largest restore points and its largest runs.
+func writeOffers(b *strings.Builder, r replay.Ranking, lines int) {
+	line := func(start time.Time, length string, rows int64, command string) string {
+		return fmt.Sprintf("    %s  %-13s %8d  %s\n", start.Local().Format(time.DateTime), length, rows, printable(command))
+	}
+	runLines := lines / 2
+	if r.RunLeads() {
+		runLines = lines - lines/2
+	}
+	runLines = min(runLines, len(r.Runs))
+	var runs, peaks string
+	for _, run := range r.Runs[:runLines] {
+		runs += line(run.FirstTime, "run of "+max(run.Time.Sub(run.FirstTime).Round(time.Second), time.Second).String(), run.Rows, run.Undo)
+	}
+	for _, peak := range r.Largest[:lines-runLines] {
+		peaks += line(peak.Time, "", peak.Rows, peak.Undo)
+	}
+	if r.RunLeads() {
+		b.WriteString(runs + peaks)
+	} else {
+		b.WriteString(peaks + runs)
 	}
 }
 

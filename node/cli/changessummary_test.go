@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,6 +20,30 @@ func TestSummaryOfManyTablesShowsEveryTotal(t *testing.T) {
 	for _, text := range []string{": 852 in 4 restore points, transactions 5-8\n", " 213 "} {
 		if got, want := strings.Count(out.String(), text), len(summary.Tables); got != want {
 			t.Errorf("%q appears %d times, want %d:\n%s", text, got, want, &out)
+		}
+	}
+}
+
+func TestRunsShareTheLinesOfRestorePoints(t *testing.T) {
+	const run, peak = "--txid 2-101 --table t --column=-a --column 'b c'", "--txid 7 --table t --include updates"
+	for name, c := range map[string]struct {
+		peakRows, runRows int64
+		points            int
+		want              []string
+	}{
+		"loop":                       {12, 1000, 100, []string{run, peak}},
+		"one statement amid traffic": {300, 1000, 100, []string{peak, run}},
+		"one statement and one row":  {300, 301, 2, []string{peak, run}},
+	} {
+		r := replay.Ranking{Largest: []replay.Peak{{Point: replay.Point{TXID: 7}, Rows: c.peakRows}, {Rows: 1}},
+			Runs: []replay.Run{{First: 2, TXID: 101, Points: c.points, Rows: c.runRows, Columns: []string{"-a", "b c"}}}}
+		addUndoCommands(&replay.Summary{Tables: []*replay.TableSummary{{Name: "t", Updated: r}}}, func(flags string) string { return flags })
+		for lines := 1; lines <= 2; lines++ {
+			var out strings.Builder
+			writeOffers(&out, r, lines)
+			if got := strings.Split(strings.TrimSpace(out.String()), "\n"); !slices.EqualFunc(got, c.want[:lines], strings.HasSuffix) {
+				t.Errorf("%s: the lines are %q, want %q", name, got, c.want[:lines])
+			}
 		}
 	}
 }

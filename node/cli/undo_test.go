@@ -61,6 +61,7 @@ func TestFindAndUndoCommands(t *testing.T) {
 		{search + "--each --table order", 0, `^$`, "check the name"},
 		{search + "--summary", 0, `:03 +2  lsnode undo app --archive file:\S+ --txid 3 --table orders\n`, ""},
 		{search + "--summary", 0, `^(.*\n){5,24}.*table dropped  lsnode undo .* --txid 4 --table 'old notes'\n$`, ""},
+		{search + "--summary", 0, `:03  run of 31s +\d+  lsnode undo .* --txid 3-34 --table sessions\n`, "steady traffic forms a run too"},
 		{search + "--summary --each", 2, "", "cannot be used together"},
 		{"changes app --each --from 2026-01-02T00:00:01Z --to 2026-01-02T00:00:02Z", 0, `^(.* added: .*\n){2}$`, ""},
 		{"changes app --summary", 2, "", "require --from"},

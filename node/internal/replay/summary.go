@@ -9,16 +9,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// maxPeaks is how many restore points a [Ranking] retains.
+// maxPeaks is how many restore points, and how many runs, a [Ranking] retains.
 const maxPeaks = 10
 
 // Summary finds the restore points that are most likely to contain a mistake. It ranks them per table, so that a
-// busy table cannot hide a quiet one. Its methods Event and Done make a [Visitor].
+// busy table cannot hide a quiet one. Its methods Event and Done make a [Visitor]. Call Finish after the replay.
 type Summary struct {
 	Points int             `json:"restore_points"`
 	Tables []*TableSummary `json:"tables"` // sorted by name
 	Schema []SchemaChange  `json:"schema_changes"`
 	Gaps   []Point         `json:"gaps"`
+
+	changed []*runTracker // those with rows in the current restore point
 }
 
 // TableSummary counts the changed rows of one table.
@@ -36,8 +38,10 @@ type Ranking struct {
 	First   walstream.TXID `json:"first_txid,omitzero"`
 	Last    walstream.TXID `json:"last_txid,omitzero"`
 	Largest []Peak         `json:"largest,omitempty"` // most rows first, and then newest first
+	Runs    []Run          `json:"runs,omitempty"`    // in the same order
 
-	pending int64 // rows in the current restore point
+	pending  int64         // rows in the current restore point
+	trackers []*runTracker // one for deletions, or one for each updated column
 }
 
 // Peak is the number of rows that one restore point changed.
@@ -66,9 +70,17 @@ func NewSummary() *Summary {
 func (s *Summary) Event(p Point, e rows.Event) error {
 	switch e.Op {
 	case rows.Delete:
-		s.table(e.Table.Name).Deleted.pending++
+		r := &s.table(e.Table.Name).Deleted
+		r.pending++
+		s.countInRun(r.deletionTracker())
 	case rows.Update:
-		s.table(e.Table.Name).Updated.pending++
+		r := &s.table(e.Table.Name).Updated
+		r.pending++
+		for i := range e.After {
+			if !e.Before[i].Equal(e.After[i]) {
+				s.countInRun(r.columnTracker(e.Table.Columns[i].Name))
+			}
+		}
 	case rows.Create:
 		s.table(e.Table.Name).Inserted.pending++
 	case rows.TableCreated, rows.TableAltered, rows.TableDropped:
@@ -98,6 +110,10 @@ func (s *Summary) Done(p Point) error {
 		t.Updated.rank(p)
 		t.Inserted.rank(p)
 	}
+	for _, tracker := range s.changed {
+		tracker.extend(p, s.Points)
+	}
+	s.changed = s.changed[:0]
 	return nil
 }
 
