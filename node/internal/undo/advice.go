@@ -19,14 +19,19 @@ func (o Options) command() string {
 	if !o.LookBack {
 		flags += fmt.Sprintf("-%d", o.Last)
 	}
-	flags += repeatFlag("--table", o.Tables)
+	return o.Undo(flags + o.selection())
+}
+
+// selection returns the flags that select rows, each after a space.
+func (o Options) selection() string {
+	flags := repeatFlag("--table", o.Tables)
 	if o.Updates {
 		flags += " --include updates"
 	}
 	if o.Inserts {
 		flags += " --include inserts"
 	}
-	return o.Undo(flags + repeatFlag("--column", o.Columns))
+	return flags + repeatFlag("--column", o.Columns)
 }
 
 // repeatFlag returns the flag once for each distinct name.
@@ -50,42 +55,114 @@ func (j *job) withTables(names ...string) Options {
 	return o
 }
 
-// adviseTables prints the command for the deleted rows that are left. Without declared foreign keys, nothing shows
-// whether they belong to the restored rows.
-func (j *job) adviseTables() {
-	var others []string
+// advise adds the choices. Those that resolve conflicts come first.
+func (j *job) advise() {
+	j.adviseParents()
 	for _, t := range j.touched() {
-		staysDropped := !t.selected && len(t.recreate) > 0
-		if staysDropped || j.has(t, all(was(deleted), is(left))) {
-			others = append(others, t.def.Name)
+		j.adviseOnTakenValues(t)
+		j.adviseOnReusedIDs(t)
+		j.adviseOnReplacedRows(t)
+	}
+	j.adviseColumns()
+	for _, t := range j.selected() {
+		j.adviseOnLastValues(t)
+	}
+	j.adviseTables()
+}
+
+func (j *job) offer(c Choice) { j.result.Choices = append(j.result.Choices, c) }
+
+// widerChoice returns the choice of a larger selection, and says what that does to the left rows of its tables.
+func (j *job) widerChoice(condition string, o Options) Choice {
+	wider := job{Options: o}
+	var sum Counts
+	for _, t := range j.touched() {
+		if wider.chose(t) {
+			c := j.countByOp(t, all(is(left), wider.included(t)))
+			sum = Counts{sum.Deleted + c.Deleted, sum.Updated + c.Updated, sum.Inserted + c.Inserted}
 		}
 	}
-	if len(others) > 0 {
-		j.result.note("Other tables lost rows too. If those belong to the mistake, run:\n  %s", j.withTables(others...).command())
+	return Choice{condition: condition, details: describeReversal(sum), command: o.command()}
+}
+
+// adviseParents offers only the tables without which selected rows cannot return.
+func (j *job) adviseParents() {
+	var parents []string
+	for _, l := range j.links {
+		if slices.Contains(l.child.reasons, l.whyParentLeft()) && !hasName(parents, l.parent.def.Name) {
+			parents = append(parents, l.parent.def.Name)
+		}
+	}
+	if len(parents) > 0 {
+		j.offer(j.widerChoice("the parents in "+strings.Join(parents, ", ")+" were deleted by mistake too", j.withTables(parents...)))
 	}
 }
 
-// adviseColumns suggests the changed columns that have no conflict.
+// adviseTables offers the deleted rows that are left. Without declared foreign keys, nothing shows whether they belong
+// to the restored rows.
+func (j *job) adviseTables() {
+	var others, gaining []string
+	for _, c := range j.result.Changes {
+		if c.state == left && c.op == deleted {
+			others = append(others, c.table)
+		}
+		if c.gained > 0 {
+			gaining = append(gaining, fmt.Sprintf("%s (lost %d, gained %d)", c.table, c.rows, c.gained))
+		}
+	}
+	o := j.withTables(others...)
+	if len(others) == 0 || slices.ContainsFunc(j.result.Choices, func(c Choice) bool { return c.command == o.command() }) {
+		return
+	}
+	choice := j.widerChoice("all the other tables lost their rows by mistake too", o)
+	if len(gaining) > 0 {
+		choice.details += "\nThese tables also gained rows, as they would in normal use: " + strings.Join(gaining, ", ") + ".\n" +
+			"Remove the --table of each table whose rows were deleted on purpose."
+	}
+	j.offer(choice)
+}
+
+// adviseColumns offers the changed columns that have no conflict, if that reverses most of the selected updates.
+// Otherwise the conflicts are in the very column that the user wants back.
 func (j *job) adviseColumns() {
-	if len(j.overwritten) == 0 || !j.Updates {
+	var overwritten []string
+	for _, t := range j.selected() {
+		for _, c := range t.overwrittenColumns() {
+			if !hasName(overwritten, c.original) {
+				overwritten = append(overwritten, c.original)
+			}
+		}
+	}
+	if len(overwritten) == 0 || !j.Updates {
 		return
 	}
 	o := j.withTables()
 	o.Columns = nil
+	var selected, reversible int64
 	for _, t := range j.selected() {
-		for _, c := range t.writable() {
-			eligible := j.chose(t) && j.reversesColumn(c) && !hasName(j.overwritten, c.original)
-			if eligible && j.has(t, all(was(updated), anyOf(is(picked), is(conflicting)), changed(c))) {
-				o.Columns = append(o.Columns, c.original)
-			}
+		if !j.chose(t) {
+			continue
 		}
+		columnConflicts := perColumn(t.overwrittenColumns(), func(c *column) condition { return conflictsBecause(whyOverwritten(c)) })
+		candidate := all(was(updated), anyOf(is(picked), anyOf(columnConflicts...)))
+		columns := slices.DeleteFunc(t.writable(), func(c *column) bool {
+			return !j.reversesColumn(c) || hasName(overwritten, c.original) || !j.has(t, all(candidate, changed(c)))
+		})
+		o.Columns = append(o.Columns, perColumn(columns, func(c *column) string { return c.original })...)
+		selected += j.count(t, all(was(updated), anyOf(is(picked), is(conflicting))))
+		reversible += j.count(t, all(candidate, changed(columns...)))
 	}
-	if len(o.Columns) > 0 {
-		j.result.note("To reverse only the columns that have no conflict, run:\n  %s", o.command())
+	if 2*reversible > selected {
+		j.offer(Choice{
+			condition: "all rows may keep their current " + strings.Join(overwritten, ", "),
+			details: fmt.Sprintf("This reverses the other columns, in %d of %s. Remove each --column that was changed on purpose.",
+				reversible, plural(selected, "updated row")),
+			command: o.command(),
+		})
 	}
 }
 
-// adviseOnLastValues names the columns in which restored rows keep an update of the range. No count shows those
+// adviseOnLastValues offers the columns in which restored rows keep an update of the range. No count shows those
 // updates, and a parent's counter would silently disagree with its restored children.
 func (j *job) adviseOnLastValues(t *table) {
 	updatedThenDeleted := all(was(deleted), is(picked), notNull(after)(t.rowid))
@@ -98,45 +175,38 @@ func (j *job) adviseOnLastValues(t *table) {
 			names = append(names, c.original)
 		}
 	}
-	if len(names) > 0 {
-		j.result.note("Some rows of %s were updated before their deletion, and return with their last values, such as a lowered counter.\n"+
-			"To reverse the range's updates of those columns, in other rows too, also pass%s.", t.quoted(), repeatFlag("--column", names))
-	}
-}
-
-// adviseOnReusedIDs explains the IDs of t that another row has, or may have.
-func (j *job) adviseOnReusedIDs(t *table, account Table) {
-	sync := "run lsnode sync NAME --archived on the primary"
-	if j.litestream {
-		sync = "wait until Litestream has synced"
-	}
-	if len(t.key()) == 1 && j.has(t, all(conflictsBecause(whyKeyTaken), every(t.key(), isInteger(before)))) {
-		j.result.note("If a newer row of %s has reused an ID, move that row and all references to it to an unused ID,\n"+
-			"higher than the deleted ones, in one transaction that changes nothing else.\n"+
-			"Then %s, and run lsnode undo again.\n"+
-			"Do not move a row that an earlier undo restored and that has changed since.", t.quoted(), sync)
-	}
-	if t.reset != nil && account.Conflicts.Updated > 0 && j.updatedRowHasChildren(t, is(conflicting), all(is(conflicting), t.mayBeReplaced())) {
-		o := j.withTables(t.def.Name)
-		o.Updates = true
-		o.Columns = nil
-		j.result.note("Table %s may have been emptied and seeded, so compare both versions of its updated rows in the conflicts.\n"+
-			"--include updates would overwrite the newer version with the older one, and restore the rows that refer to it:\n  %s\n"+
-			"If that has conflicts too, write the older values yourself, %s, and run lsnode undo again.", t.quoted(), o.command(), sync)
-	}
-	assignsOldIDs := t.reusesIDs() || t.reset != nil
-	if account.Left.Updated == 0 || !assignsOldIDs {
+	if len(names) == 0 {
 		return
 	}
-	if account.Reversed.Deleted > 0 || j.updatedRowHasChildren(t, is(picked), is(left)) {
-		j.result.note("An updated row of %s may be a deleted row whose ID was reused immediately; "+
-			"lsnode changes --each shows its old values.", t.quoted())
-	}
+	o := j.withTables(t.def.Name)
+	o.Updates = true
+	o.Columns = slices.Concat(j.Columns, names)
+	choice := j.widerChoice(fmt.Sprintf("the mistake also changed %s in rows of %s before it deleted them", strings.Join(names, ", "), t.quoted()), o)
+	choice.details = "Without this command, those rows return with their last values, such as a lowered counter.\n" + choice.details
+	j.offer(choice)
 }
 
-// updatedRowHasChildren reports whether the reversal of such a child writes a reference to such an updated row of t.
-func (j *job) updatedRowHasChildren(t *table, child, parent condition) bool {
-	return slices.ContainsFunc(j.links, func(l link) bool {
-		return l.parent == t && l.child.selected && j.has(l.child, all(child, l.needs(was(updated), parent)))
+// adviseOnEarlierLosses offers both readings of the rows that the look-back has found. The other choices depend on the
+// range, so these come first.
+func (j *job) adviseOnEarlierLosses() {
+	if len(j.result.Earlier) == 0 {
+		return
+	}
+	exact := j.withTables()
+	exact.LookBack = false
+	wider := exact
+	for _, loss := range j.result.Earlier {
+		wider.First = min(wider.First, loss.first.First)
+	}
+	exact.Tables = j.Tables
+	j.result.Choices = slices.Insert(j.result.Choices, 0, Choice{
+		condition: "the earlier rows were part of the mistake, as in a deletion that removes children first",
+		details: "Run this before you apply any SQL. It includes them, but may revive other rows too.\n" +
+			"The check covers one minute or one compacted restore point; lsnode changes --summary shows longer runs.",
+		command: wider.command(),
+	}, Choice{
+		condition: "the earlier rows were removed on purpose, like finished jobs or revoked tokens",
+		details:   "This prints the same SQL, and skips the check.",
+		command:   exact.command(),
 	})
 }

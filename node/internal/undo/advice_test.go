@@ -25,11 +25,11 @@ func TestPrintedCommandCompletesTheUndo(t *testing.T) {
 		o                           Options
 		succeeds                    bool // already before the advice is followed
 	}{
-		"children deleted first":  {mistake: deleteItem2 + " | " + delete2, o: single, says: "app --txid 2-3 --table orders\n"},
-		"children detached first": {mistake: "UPDATE tickets SET order_id = NULL | " + delete2, o: single, says: `1 of "tickets"`},
+		"children deleted first":  {mistake: deleteItem2 + " | " + delete2, o: single, says: "app --txid 2-3 --table orders If"},
+		"children detached first": {mistake: "UPDATE tickets SET order_id = NULL | " + delete2, o: single, says: "earlier tickets 1 lost"},
 		"grandchildren deleted first": {setup: parts, mistake: "DELETE FROM parts WHERE item = 2 | " + deleteItem2 + " | " + delete2,
-			o: single, says: `1 of "items", 2 of "parts"`},
-		"children renamed since": {mistake: deleteItem2 + " | " + delete2, o: single, says: `1 of "lines"`,
+			o: single, says: "earlier parts 2 lost"},
+		"children renamed since": {mistake: deleteItem2 + " | " + delete2, o: single, says: "earlier lines 1 lost",
 			later: "ALTER TABLE items RENAME TO lines | ALTER TABLE lines RENAME order_id TO sale"},
 		"unrelated tables":  {mistake: delete2 + "; DELETE FROM sessions"},
 		"other tables left": {mistake: delete2 + "; DELETE FROM sessions; DROP TABLE log", o: orders, succeeds: true},
@@ -37,6 +37,11 @@ func TestPrintedCommandCompletesTheUndo(t *testing.T) {
 			says: "VALUES (1, 'a', 10, 'first')\n--   now: (\"id\", \"code\", \"price\", \"note\") VALUES (1, 'seed', NULL, NULL)"},
 		"seeded parent and one column": {mistake: "DELETE FROM orders; INSERT INTO orders(code) VALUES('seed')",
 			o: Options{Tables: []string{"orders", "items"}, Updates: true, Columns: []string{"price"}}, says: "would overwrite the newer"},
+		"parent deleted too":            {mistake: "DELETE FROM orders", o: Options{Tables: []string{"items"}}, says: "If the parents in orders"},
+		"unique value reloaded":         {mistake: delete2 + "; INSERT INTO orders VALUES(9, 'b', 0, '')", says: "would also delete 1 row"},
+		"key reloaded":                  {mistake: "DELETE FROM sessions | INSERT INTO sessions VALUES('s', 9)"},
+		"seeded table without children": {mistake: "DELETE FROM items; INSERT INTO items VALUES(1, 1, 'seed')"},
+		"seeded table without a key":    {mistake: "DELETE FROM log; INSERT INTO log VALUES('seed')"},
 		"timestamp": {mistake: "UPDATE orders SET price = 0, note = 'monday'", later: "UPDATE orders SET note = 'tuesday'", o: updates,
 			says: `has changed since: "note"`},
 	} {
@@ -49,7 +54,7 @@ func TestPrintedCommandCompletesTheUndo(t *testing.T) {
 			if (err == nil) != c.succeeds {
 				t.Fatalf("error = %v, want success %t:\n%s", err, c.succeeds, script)
 			}
-			if !strings.Contains(script, c.says) {
+			if !says(script, c.says) {
 				t.Errorf("the output lacks %q:\n%s", c.says, script)
 			}
 			h.undoCompletely(h.advised(script, err))

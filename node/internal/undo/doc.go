@@ -1,7 +1,7 @@
 // Package undo generates SQL that reverses a range of archived transactions, called the mistake, and keeps all later
 // writes. It only reads the archive.
 //
-//	record ─▶ select ─▶ merge ─▶ rehearse ─▶ report ─▶ look back
+//	record ─▶ select ─▶ merge ─▶ rehearse ─▶ account ─▶ advise ─▶ look back
 //
 // Record replays the archive from the restore point before the mistake to its end. Each row that the mistake changed
 // becomes an entry in a scratch database, so the number of rows does not affect memory. The replay of later
@@ -13,6 +13,9 @@
 //
 // Rehearse writes the script while it runs the same statements on the newest state. A row that SQLite rejects, or that
 // breaks a foreign key, becomes a conflict. So do the rows that depend on it, and the rehearsal starts again.
+//
+// Account counts the entries, and advise adds the choices. Both store facts in the [Result], and report.go formats them.
+// The archive does not show what was intended, so every choice states the condition under which it is right.
 //
 // Look back replays the minute before a single transaction, to find the children of restored rows that were deleted
 // first. It only warns, and does not change the script.

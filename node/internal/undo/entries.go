@@ -15,13 +15,14 @@ import (
 //	live   the row's key while the row exists, and NULL after its deletion, because the key may be reused
 //	state  the [state]
 //	only   if only some columns of an update are picked, their tags
+//	rest   in the entry for the other columns of such an update, the tags of those that changed
 //	since  the tags of the columns that were updated after the mistake, even if their values are the same again
 //	why    the reason for a conflict
 //	txid   for a change outside the mistake, the first transaction of its restore point
 //
 // The flags moved and followed store [movedToAnotherID] and [followedParent].
 // The rowid and each column of the application add two more, for the versions [before] and [after].
-const entryColumns = "id INTEGER PRIMARY KEY, op, live, state DEFAULT '" + string(left) + "', only, since DEFAULT '', why, txid, moved, followed"
+const entryColumns = "id INTEGER PRIMARY KEY, op, live, state DEFAULT '" + string(left) + "', only, rest, since DEFAULT '', why, txid, moved, followed"
 
 // operation is what happened to an entry's row.
 type operation string
@@ -72,6 +73,8 @@ const (
 	deletedSince condition = "e.live IS NULL"
 	// partlyPicked holds if only some columns of an update are to be reversed; see [columnPicked].
 	partlyPicked condition = "e.only NOT NULL"
+	// restOfUpdate holds for the entry that represents the other columns of such an update.
+	restOfUpdate condition = "e.rest NOT NULL"
 )
 
 // before is the row before the mistake. It is also the only version of an inserted or deleted row.
@@ -98,6 +101,11 @@ func unchanged(c *column) condition { return identical(before, after)(c) }
 
 // changed holds if the mistake's update changed one of the columns.
 func changed(columns ...*column) condition { return not(every(columns, unchanged)) }
+
+// coversColumn holds if an update's entry represents a change of the column.
+func coversColumn(c *column) condition {
+	return conditionf("iif(%s, instr(e.rest, '%s'), %s)", restOfUpdate, tag(c), changed(c))
+}
 
 // everyChanged holds if all the columns that the mistake's update changed pass the test.
 func (t *table) everyChanged(test columnTest) condition {

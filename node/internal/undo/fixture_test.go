@@ -100,6 +100,12 @@ func (h *history) undo(o Options) (string, error) {
 	return out.String(), result.Err()
 }
 
+// says reports whether the output contains a phrase, whatever its alignment, line breaks and comment marks.
+func says(output, phrase string) bool {
+	words := func(s string) string { return strings.Join(without(strings.Fields(s), []string{"--"}), " ") }
+	return strings.Contains(words(output), words(phrase))
+}
+
 // undoCompletely requires status 0, and applies the SQL.
 func (h *history) undoCompletely(o Options) {
 	h.t.Helper()

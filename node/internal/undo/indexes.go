@@ -47,8 +47,12 @@ func (x *index) identifiesRows() bool {
 
 // sameValues holds if the current row has the entry's values in the index.
 func (x *index) sameValues() condition {
-	collated := func(c *column) string { return current(c) + " COLLATE " + sqltext.QuoteName(x.collations[c]) }
-	return every(x.columns, equal(collated, untyped(before)))
+	return every(x.columns, equal(x.collated, untyped(before)))
+}
+
+// collated is the [current] row, compared as in the index.
+func (x *index) collated(c *column) string {
+	return current(c) + " COLLATE " + sqltext.QuoteName(x.collations[c])
 }
 
 // adviseReindex returns a note if SQLite computes values for an index of the written tables.

@@ -153,3 +153,7 @@ func (l link) stillReferenced() condition {
 }
 
 func (l link) whyReferenced() string { return "a row of " + l.child.quoted() + " refers to it" }
+
+func (l link) whyParentLeft() string {
+	return "it refers to a row of " + l.parent.quoted() + " that was deleted too; pass --table for that table"
+}

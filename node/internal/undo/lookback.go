@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/replay"
@@ -24,14 +23,15 @@ const maxFilterKeys = 50_000
 // so the restore point that deleted a parent may hold only the last of its children.
 type lookBack struct {
 	*job
-	descent map[*table][]link // by child, the foreign keys that lead to a restored table
+	descent map[*table][]link               // by child, the foreign keys that lead to a restored table
+	points  map[walstream.TXID]replay.Point // the replayed restore points, by their first transaction
 }
 
 // checkEarlierDeletions warns if descendants of restored rows were lost shortly before the mistake. It adds entries
 // that the script does not reverse, so it runs last. If the replay fails, it checks the entries recorded until then,
 // and returns the replay's error.
 func (j *job) checkEarlierDeletions(timeline *replay.Timeline) error {
-	b := lookBack{job: j, descent: map[*table][]link{}}
+	b := lookBack{job: j, descent: map[*table][]link{}, points: map[walstream.TXID]replay.Point{}}
 	for _, t := range j.selected() {
 		if j.reverses(t, deleted) {
 			b.addChildren(t)
@@ -93,7 +93,8 @@ func (b lookBack) replayPeriod(timeline *replay.Timeline) error {
 	}
 	defer player.Close()
 	recorders := map[*rows.Table]func(rows.Event) error{}
-	event := func(_ replay.Point, e rows.Event) error {
+	event := func(p replay.Point, e rows.Event) error {
+		b.points[p.First] = p
 		if recorders[e.Table] == nil {
 			recorders[e.Table] = b.rowRecorder(player, e.Table)
 		}
@@ -250,10 +251,6 @@ func (l link) childIsBack() condition {
 }
 
 func (b lookBack) reportMissing() {
-	wider := b.Options
-	wider.LookBack = false
-	wider.Tables = b.chosen
-	var counts []string
 	for _, t := range b.tables {
 		if t.entries == "" {
 			continue
@@ -262,19 +259,13 @@ func (b lookBack) reportMissing() {
 		for _, l := range b.descent[t] {
 			missing = append(missing, all(l.descendsFromRestored(), not(l.childIsBack())))
 		}
-		b.db.each("SELECT count(*), min(txid)"+t.where(anyOf(missing...)), func(row []any) {
-			if first, found := row[1].(int64); found {
-				counts = append(counts, fmt.Sprintf("%d of %s", row[0], t.quoted()))
-				wider.First = min(wider.First, walstream.TXID(first))
+		b.db.each("SELECT count(*), count(DISTINCT txid), min(txid), max(txid)"+t.where(anyOf(missing...)), func(row []any) {
+			point := func(txid any) replay.Point { return b.points[walstream.TXID(txid.(int64))] }
+			if n := row[0].(int64); n > 0 {
+				b.result.Earlier = append(b.result.Earlier,
+					EarlierLoss{table: t.def.Name, rows: n, points: row[1].(int64), first: point(row[2]), last: point(row[3])})
 			}
 		})
 	}
-	if len(counts) == 0 {
-		return
-	}
-	b.result.startedEarlier = true
-	b.result.warn("Rows that belonged to the restored rows were deleted or detached shortly before, and are not back: %s.\n"+
-		"Run this command before you apply any SQL. It includes them, but may restore other rows too:\n  %s\n"+
-		"The check covers one minute or one compacted restore point; lsnode changes --summary shows if the deletion took longer.\n"+
-		"An explicit range, including --txid %[3]d-%[3]d, skips this check.", strings.Join(counts, ", "), wider.command(), b.Last)
+	b.adviseOnEarlierLosses()
 }

@@ -183,11 +183,19 @@ func (j *job) mergeOverwrittenColumns(t *table) {
 	if !j.has(t, all(is(picked), was(updated), not(t.hasRow(t.sameKey(), t.everyChanged(reversible))))) {
 		return
 	}
-	columns := slices.DeleteFunc(t.writable(), func(c *column) bool { return !j.has(t, all(is(picked), overwritten(c))) })
-	for _, c := range columns {
-		j.conflict(t, "the same column has changed since: "+columnName(c), overwritten(c))
-		j.overwritten = append(j.overwritten, c.original)
+	for _, c := range t.writable() {
+		c.overwritten = j.count(t, all(is(picked), overwritten(c)))
 	}
+	for _, c := range t.overwrittenColumns() {
+		j.conflict(t, whyOverwritten(c), overwritten(c))
+	}
+}
+
+func whyOverwritten(c *column) string { return "the same column has changed since: " + columnName(c) }
+
+// overwrittenColumns returns the columns whose later changes cause conflicts.
+func (t *table) overwrittenColumns() []*column {
+	return slices.DeleteFunc(t.writable(), func(c *column) bool { return c.overwritten == 0 })
 }
 
 // reversible holds if writing the column's old value loses no later write.

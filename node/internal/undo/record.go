@@ -167,6 +167,7 @@ func (r *recorder) mistakenRow(t *table, e rows.Event) {
 	if e.Op != rows.Delete {
 		key := []byte(e.Table.Key(e.Rowid, e.After))
 		if e.Op == rows.Create {
+			t.gained++
 			r.db.repeat(q.add, append(arguments(key, e.Rowid, e.After), string(inserted))...)
 		} else if !r.Inserts || r.db.repeat(q.amendInsert, arguments(key, e.Rowid, e.After)...) == 0 {
 			r.db.repeat(q.update, arguments(key, e.Rowid, e.Before, e.After)...)

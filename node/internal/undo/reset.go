@@ -3,6 +3,7 @@ package undo
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
 )
@@ -11,11 +12,6 @@ import (
 // point, that looks like an update, and the deleted row's children would go to the new row.
 
 const whyReplaced = "it looks updated, but may be a new row that reused the ID of a deleted row"
-
-// reset describes a table in which SQLite may have assigned IDs again during the mistake.
-type reset struct {
-	highestUnchanged int64 // a new row's ID is higher than all existing IDs, so lower IDs were not reused
-}
 
 // readCounters returns the AUTOINCREMENT counters at the current restore point.
 func (r *recorder) readCounters() map[string]int64 {
@@ -36,26 +32,42 @@ func (r *recorder) findResets(oldCounters map[string]int64) {
 		keyIsRowid := t.def.Alias >= 0
 		counterFell := counters[t.def.Name] < oldCounters[t.names[0]]
 		assignsOldIDs := t.reusesIDs() || counterFell
-		if !t.dropped && t.open && keyIsRowid && assignsOldIDs && r.has(t, was(deleted)) {
-			t.reset = &reset{highestUnchanged: r.highestUnchanged(t)}
+		if t.dropped || !t.open || !assignsOldIDs || !keyIsRowid && !t.keyless() {
+			continue
+		}
+		lostRows := r.has(t, was(deleted))
+		t.reset = keyIsRowid && lostRows
+		mayBeChild := func(other *table) bool { return other != t && mentions(other.def.SQL, t.def.Name) }
+		if lostRows || slices.ContainsFunc(r.touched(), mayBeChild) {
+			t.highestUnchanged = r.highestUnchanged(t)
 		}
 	}
 	r.db.exec("DETACH mistaken; BEGIN")
 }
 
 func (r *recorder) highestUnchanged(t *table) int64 {
+	id := list(t.key(), columnName)
+	if t.keyless() {
+		if id = "_rowid_"; t.index(id) >= 0 { // A column hides the rowid.
+			return math.MaxInt64
+		}
+	}
 	changedIDs := "SELECT " + before(t.rowid) + t.where(not(deletedSince))
 	return r.db.number(fmt.Sprintf("SELECT ifnull((SELECT %s FROM mistaken.%s WHERE %[1]s NOT IN (%[3]s) ORDER BY 1 DESC), %d)",
-		list(t.key(), columnName), t.quoted(), changedIDs, int64(math.MinInt64)))
+		id, t.quoted(), changedIDs, int64(math.MinInt64)))
+}
+
+// noHigherIDSurvived holds if SQLite could have assigned the entry's ID again.
+func (t *table) noHigherIDSurvived() condition {
+	return conditionf("%s > %d", before(t.rowid), t.highestUnchanged)
 }
 
 // suspectedUpdate holds for an update that may really be a delete and an insert, if it also meets the given condition.
 func (t *table) suspectedUpdate(c condition) condition {
-	if t.reset == nil || !t.present() {
+	if !t.reset || !t.present() {
 		return never
 	}
-	noHigherIDSurvived := conditionf("%s > %d", before(t.rowid), t.reset.highestUnchanged)
-	return all(was(updated), noHigherIDSurvived, c)
+	return all(was(updated), t.noHigherIDSurvived(), c)
 }
 
 func (t *table) mayBeReplaced() condition     { return t.suspectedUpdate(not(t.valuesAreBack())) }
@@ -65,4 +77,32 @@ func (t *table) replacedRowIsBack() condition { return t.suspectedUpdate(t.value
 func (j *job) suspectParents(l link) {
 	gainsChildren := matches(l.to, before, l.children(is(picked), l.restoresReference()))
 	j.move(l.parent, left, conflicting, whyReplaced, all(l.parent.mayBeReplaced(), gainsChildren))
+}
+
+// suspectFirstRows reports left updates as conflicts if their IDs are the first that SQLite would have assigned after
+// the deletion. An update above a deleted ID is ordinary, because a new row would have taken that ID first. So is an
+// update of which the user has selected a column. This runs after the rehearsal, and holds back no other row.
+func (j *job) suspectFirstRows(t *table) {
+	if !t.selected || t.doubt != "" || t.highestUnchanged == math.MaxInt64 || !j.has(t, was(deleted)) {
+		return
+	}
+	aboveFreeID := conditionf("%s > (SELECT min(%[1]s)%s)", before(t.rowid), t.where(all(was(deleted), t.noHigherIDSurvived())))
+	j.move(t, left, conflicting, whyReplaced,
+		all(was(updated), not(restOfUpdate), t.noHigherIDSurvived(), not(aboveFreeID), not(t.valuesAreBack())))
+}
+
+// noteReusedParent covers a table that shows no deletion, because every deleted ID was reused. The only trace is an
+// updated row at the end of the table that has lost children.
+func (j *job) noteReusedParent(t *table) {
+	if !t.reset && t.highestUnchanged < math.MaxInt64 && j.updatedRowHasChildren(t, is(picked), all(is(left), t.noHigherIDSurvived())) {
+		j.result.note("An updated row of %s gets children back, but may be a deleted row whose ID was reused immediately; "+
+			"lsnode changes --each shows its old values.", t.quoted())
+	}
+}
+
+// updatedRowHasChildren reports whether the reversal of such a child writes a reference to such an updated row of t.
+func (j *job) updatedRowHasChildren(t *table, child, parent condition) bool {
+	return slices.ContainsFunc(j.links, func(l link) bool {
+		return l.parent == t && l.child.selected && j.has(l.child, all(child, l.needs(was(updated), parent)))
+	})
 }

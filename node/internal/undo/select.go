@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 )
 
 // UnrelatedError means that the transactions made independent changes to several tables. Some are probably innocent.
@@ -130,11 +132,14 @@ func (j *job) pickCascades() {
 func (j *job) narrow(t *table) {
 	leavesChanges := all(partlyPicked, not(t.everyChanged(columnPicked)))
 	fields := "op"
-	if t.reset != nil { // The row may have been replaced, and then a conflict shows its values.
+	if t.reset { // The row may have been replaced, and then a conflict shows its values.
 		columns := slices.Concat([]*column{t.rowid}, t.columns, t.removed)
 		fields += ", " + list(columns, beforeField) + ", " + list(columns, afterField)
 	}
-	j.db.exec(fmt.Sprintf("INSERT INTO %s(%s) SELECT %[2]s%s", t.entries, fields, t.where(leavesChanges)))
+	rest := sqlscript.Join(perColumn(t.writable(), func(c *column) string {
+		return fmt.Sprintf("iif(%s, '', '%s')", anyOf(unchanged(c), columnPicked(c)), tag(c))
+	}), " || ")
+	j.db.exec(fmt.Sprintf("INSERT INTO %s(%s, rest) SELECT %[2]s, %s%s", t.entries, fields, rest, t.where(leavesChanges)))
 	j.set(t, assign(slices.Concat(t.columns, t.removed), beforeField, choose(columnPicked, before, after)), partlyPicked)
 }
 
@@ -156,6 +161,9 @@ func (j *job) requireRelated() {
 			line = t.def.Name + ": dropped"
 		} else if counts.Total() == 0 {
 			continue
+		}
+		if t.gained > 0 && !j.Inserts {
+			line += "; " + describeGain(t.gained)
 		}
 		affected = append(affected, t.def.Name)
 		if counts.Total() == 0 || j.has(t, all(included, not(anyOf(follows...)))) {

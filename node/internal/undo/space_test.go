@@ -88,7 +88,7 @@ func TestLookBackFindsReferencesOfEveryType(t *testing.T) {
 				CREATE TABLE c(id INTEGER PRIMARY KEY, p REFERENCES p(code), code UNIQUE); INSERT INTO c VALUES(1, `+reference+`, 'c');
 				CREATE TABLE g(id INTEGER PRIMARY KEY, c REFERENCES c(code)); INSERT INTO g VALUES(1, 'c')`)
 			script, _ := h.undo(h.mistake("DELETE FROM g | DELETE FROM c | DELETE FROM p", single))
-			if !strings.Contains(script, `1 of "c", 1 of "g"`) {
+			if !says(script, "earlier c 1 lost") || !says(script, "earlier g 1 lost") {
 				t.Errorf("the child and grandchild are not reported:\n%s", script)
 			}
 		})

@@ -105,7 +105,7 @@ func (j *job) spreadConflicts() {
 
 		j.suspectParents(l)
 		why := "it refers to a row of " + l.parent.quoted() + " that "
-		j.conflict(l.child, why+"was deleted too; pass --table for that table", parentLeft)
+		j.conflict(l.child, l.whyParentLeft(), parentLeft)
 		j.conflict(l.child, why+"has been deleted since", parentDeletedSince)
 
 		parentIsGone := anyOf(was(deleted), l.parent.mayBeReplaced())

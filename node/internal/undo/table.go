@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"math"
 	"slices"
 
 	"github.com/lsnode/lsnode/walstream/rows"
@@ -32,10 +33,16 @@ type table struct {
 	notes    []string // shown if the table is selected
 	warnings []string // like notes, for parts of the mistake that are not undone
 	selected bool
+	gained   int64    // rows that the mistake inserted, even if it deleted them again
+	reasons  []string // for its conflicts, once those are final
 
-	reset       *reset // nil unless the mistake may have emptied and seeded the table
-	keepsRowids bool   // restored rows get their old rowids, although those are not the key
-	renumbers   bool   // some restored rows get new rowids
+	// highestUnchanged is the rowid above which SQLite may have assigned IDs again during the mistake: a new row's ID is
+	// higher than all existing IDs.
+	highestUnchanged int64
+
+	reset       bool // the mistake may have emptied and seeded the table
+	keepsRowids bool // restored rows get their old rowids, although those are not the key
+	renumbers   bool // some restored rows get new rowids
 }
 
 // column is a stored column, followed through its renames.
@@ -47,10 +54,12 @@ type column struct {
 	late      bool   // added after the mistake, so a restored row gets its default
 	guessed   bool   // matched by position with a column of another name, in the current restore point
 	generated bool
+
+	overwritten int64 // selected updates that conflict because the column has changed since
 }
 
 func newTable(def *rows.Table) *table {
-	t := &table{def: def, names: []string{def.Name}, rowid: &column{}, seen: map[rows.Op]bool{}}
+	t := &table{def: def, names: []string{def.Name}, rowid: &column{}, seen: map[rows.Op]bool{}, highestUnchanged: math.MaxInt64}
 	for i, c := range def.Columns {
 		t.columns = append(t.columns, &column{id: i + 1, name: c.Name, original: c.Name})
 	}

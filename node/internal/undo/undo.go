@@ -40,9 +40,8 @@ type job struct {
 	virtual []virtualTable
 	result  *Result
 
-	litestream  bool     // Litestream wrote the archive
-	chosen      []string // Options.Tables, or else the tables whose changes follow no other table's
-	overwritten []string // original names of the columns whose later changes cause conflicts
+	litestream bool     // Litestream wrote the archive
+	chosen     []string // Options.Tables, or else the tables whose changes follow no other table's
 }
 
 // Generate prepares the SQL that reverses a mistake. The caller must close the result. The error is an
@@ -79,7 +78,8 @@ func Generate(ctx context.Context, timeline *replay.Timeline, o Options) (_ *Res
 	j.selectEntries()
 	j.merge()
 	j.rehearse()
-	j.report()
+	j.account()
+	j.advise()
 	if !o.LookBack || j.db.err != nil {
 		return j.result, j.db.close()
 	}

@@ -53,7 +53,7 @@ func TestUndo(t *testing.T) {
 		says                  string
 		fails                 bool
 	}{
-		"cascade and nulled key": {mistake: delete2, later: insert4, says: "tickets: reverses 1 updated row"},
+		"cascade and nulled key": {mistake: delete2, later: insert4, says: "reversed tickets 1 updated columns: order_id 1"},
 		"column added since":     {mistake: delete2, later: "ALTER TABLE orders ADD paid NOT NULL DEFAULT 7"},
 		"column added in range":  {mistake: delete2 + " | ALTER TABLE orders ADD paid DEFAULT 7 | " + delete3, remains: "ALTER TABLE orders ADD paid DEFAULT 7"},
 		"column renamed since":   {mistake: delete2, later: "ALTER TABLE orders RENAME note TO remark", says: "note renamed to remark"},
@@ -61,7 +61,7 @@ func TestUndo(t *testing.T) {
 		"table renamed since":    {mistake: delete2, later: "ALTER TABLE orders RENAME TO sales | VACUUM", o: orders},
 		"table rebuilt since": {mistake: "DELETE FROM sessions WHERE data = 1", later: "CREATE TABLE s(data, token TEXT PRIMARY KEY) | " +
 			"INSERT INTO s SELECT data, token FROM sessions | DROP TABLE sessions | ALTER TABLE s RENAME TO sessions"},
-		"dropped table":                 {setup: audit, mistake: "DROP TABLE items", later: insert4, says: "items: creates the dropped table"},
+		"dropped table":                 {setup: audit, mistake: "DROP TABLE items", later: insert4, says: "items 3 deleted creates the dropped table"},
 		"dropped parent":                {mistake: "DROP TABLE orders"},
 		"dropped parent and child":      {mistake: "DROP TABLE items; DROP TABLE orders", o: orders},
 		"dropped empty table":           {setup: "DELETE FROM log", mistake: "DROP TABLE log"},
@@ -90,13 +90,13 @@ func TestUndo(t *testing.T) {
 		"a row returns as it last was": {mistake: insert4 + " | UPDATE orders SET price = 1 | DELETE FROM orders",
 			remains: insert4 + "; UPDATE orders SET price = 1"},
 		"updates and inserts stay": {mistake: delete2 + "; UPDATE orders SET price = 0 WHERE id = 1;" + insert4,
-			remains: "UPDATE orders SET price = 0 WHERE id = 1;" + insert4, says: "orders: leaves 1 updated row, 1 inserted row"},
+			remains: "UPDATE orders SET price = 0 WHERE id = 1;" + insert4, says: "left orders 1 inserted --include inserts would delete 1"},
 		"only the nulled key returns": {mistake: "UPDATE tickets SET state = 'closed', order_id = 3 | " + delete3,
-			remains: "UPDATE tickets SET state = 'closed', order_id = 3", says: "tickets: leaves 1 updated row"},
+			remains: "UPDATE tickets SET state = 'closed', order_id = 3", says: "left tickets 1 updated columns: state 1 --include"},
 		"unrelated tables": {mistake: delete2 + "; DELETE FROM sessions", remains: all, fails: true, says: "pass --table"},
 		"unrelated rows":   {mistake: delete2 + "; DELETE FROM items", remains: all, fails: true, says: "pass --table"},
 		"a table brings only its own children": {mistake: "DELETE FROM items; DELETE FROM sessions;" + delete2, o: orders,
-			remains: "DELETE FROM items WHERE id <> 2; DELETE FROM sessions", says: "sessions: leaves 2 deleted rows"},
+			remains: "DELETE FROM items WHERE id <> 2; DELETE FROM sessions", says: "left sessions 2 deleted --table sessions would revive 2"},
 		"child without its parent": {mistake: delete2, o: Options{Tables: []string{"items"}}, remains: all, fails: true, says: "deleted too"},
 		"unknown table":            {mistake: delete2, o: Options{Tables: []string{"order"}}, remains: all, fails: true, says: "no table"},
 		"only updates":             {mistake: "UPDATE orders SET price = 0", remains: all, fails: true, says: "--include updates"},
@@ -108,7 +108,7 @@ func TestUndo(t *testing.T) {
 		"same value set again since": {mistake: "UPDATE orders SET price = 0", later: "UPDATE orders SET price = 5 | UPDATE orders SET price = 0",
 			o: updates, fails: true, says: "same column has changed"},
 		"exchanged unique values": {mistake: "UPDATE orders SET code = NULL; UPDATE orders SET code = char(100 - id)", o: updates, remains: all,
-			fails: true, says: "CONFLICT for 2 updated rows"},
+			fails: true, says: "CONFLICT orders 2 updated"},
 		"updated row replaced since": {mistake: "UPDATE orders SET price = 0", later: delete3 + " | INSERT INTO orders VALUES(3, 'n', 0, '')",
 			o: updates, fails: true, says: "deleted since"},
 		"insert":                  {mistake: insert4 + " | INSERT INTO items VALUES(4, 4, 'new'); UPDATE orders SET price = 1 WHERE id = 4", o: inserts},
@@ -116,9 +116,9 @@ func TestUndo(t *testing.T) {
 		"insert changed since":    {mistake: insert4, later: "UPDATE orders SET note = ''", o: inserts, remains: all, fails: true, says: "changed since"},
 		"replaced rows":           {mistake: delete3 + " | INSERT INTO orders VALUES(3, 'c', 0, '')", o: inserts},
 		"reused ID": {mistake: "DELETE FROM orders WHERE id > 1", later: "INSERT INTO orders VALUES(3, 'n', 0, '')", remains: delete3,
-			fails: true, says: "items: CONFLICT for 1 deleted row"},
+			fails: true, says: "CONFLICT items 1 deleted"},
 		"ID reused in the restore point": {mistake: "DELETE FROM items; INSERT INTO items VALUES(1, 1, 'new')",
-			remains: "UPDATE items SET name = 'new' WHERE id = 1", says: "reused immediately"},
+			remains: "UPDATE items SET name = 'new' WHERE id = 1", fails: true, says: `(1, 1, 'pen') now: ("id", "order_id", "name") VALUES (1, 1, 'new')`},
 		"parent's ID reused in the restore point": {mistake: delete3 + "; INSERT INTO orders VALUES(3, 'n', 0, '')",
 			remains: "UPDATE orders SET code = 'n', price = 0, note = '' WHERE id = 3", says: "reused immediately"},
 		"key nulled and then its row deleted": {mistake: delete2 + " | UPDATE tickets SET state = 'closed' | DELETE FROM tickets",
@@ -143,10 +143,10 @@ func TestUndo(t *testing.T) {
 		"earlier child moved away":        {mistake: "UPDATE items SET order_id = 1 | " + delete2, o: single, remains: "UPDATE items SET order_id = 1"},
 		"earlier child inserted again":    {mistake: deleteItem2 + " | INSERT INTO items VALUES(2, 2, 'ink') | " + delete2, o: single},
 		"earlier child is back":           {mistake: deleteItem2 + " | " + delete2, o: single, later: "PRAGMA foreign_keys=0; REPLACE INTO items VALUES(2, 2, 'ink')"},
-		"earlier child is missing":        {mistake: deleteItem2 + " | " + delete2, o: single, remains: deleteItem2, fails: true, says: "--txid 3-3, skips"},
+		"earlier child is missing":        {mistake: deleteItem2 + " | " + delete2, o: single, remains: deleteItem2, fails: true, says: "app --txid 3-3"},
 
 		"updated parent below a survivor": {mistake: delete2 + "; DELETE FROM items; UPDATE orders SET price = 0 WHERE id = 1",
-			o: Options{Tables: []string{"orders", "items"}}, remains: "UPDATE orders SET price = 0 WHERE id = 1", says: "reused immediately"},
+			o: Options{Tables: []string{"orders", "items"}}, remains: "UPDATE orders SET price = 0 WHERE id = 1"},
 		"updated parent with an intact counter": {setup: counted, mistake: "DELETE FROM c; DELETE FROM p WHERE id = 2; UPDATE p SET n = 0",
 			o: Options{Tables: []string{"p", "c"}}, remains: "UPDATE p SET n = 0 WHERE id = 1"},
 		"seeded parent with a reset counter": {setup: counted, mistake: "DELETE FROM c; DELETE FROM p; DELETE FROM sqlite_sequence; INSERT INTO p(n) VALUES(0)",
@@ -165,7 +165,7 @@ func TestUndo(t *testing.T) {
 		"Litestream's counter": {setup: "CREATE TABLE _litestream_seq(id INTEGER PRIMARY KEY, seq); INSERT INTO _litestream_seq VALUES(1, 1)",
 			mistake: "UPDATE orders SET price = 0; UPDATE _litestream_seq SET seq = 2", o: updates, remains: "UPDATE _litestream_seq SET seq = 2"},
 		"one column": {mistake: "UPDATE orders SET price = 0, note = ''; UPDATE sessions SET data = 0", o: prices,
-			remains: "UPDATE orders SET note = ''; UPDATE sessions SET data = 0", says: "orders: leaves 3 updated rows"},
+			remains: "UPDATE orders SET note = ''; UPDATE sessions SET data = 0", says: "left orders 3 updated columns: note 3 --column note would overwrite 3"},
 		"one column and a nulled key": {mistake: "UPDATE orders SET price = 0, note = ''; UPDATE tickets SET order_id = 3 | " + delete3, o: prices,
 			remains: "UPDATE orders SET note = ''; UPDATE tickets SET order_id = 3"},
 		"unknown column":    {mistake: delete2, o: Options{Updates: true, Columns: []string{"prize"}}, remains: all, fails: true, says: `no column "prize"`},
@@ -174,7 +174,7 @@ func TestUndo(t *testing.T) {
 			o: Options{Updates: true, Columns: []string{"cost"}}, remains: all, fails: true, says: "pass --column price"},
 
 		"pair's rowid taken":     {setup: pairs, mistake: "DELETE FROM pairs", later: "INSERT INTO pairs(a, b) VALUES(9, 9)"},
-		"pair back elsewhere":    {setup: pairs, mistake: "DELETE FROM pairs", later: "REPLACE INTO pairs(a, b) VALUES(3, 3)", says: "already reversed: 1"},
+		"pair back elsewhere":    {setup: pairs, mistake: "DELETE FROM pairs", later: "REPLACE INTO pairs(a, b) VALUES(3, 3)", says: "already reversed pairs 1"},
 		"pair deleted twice":     {setup: pairs, mistake: "DELETE FROM pairs | INSERT INTO pairs(a, b) VALUES(3, 3) | DELETE FROM pairs"},
 		"equal pair is removed":  {setup: pairs, mistake: "DELETE FROM pairs | INSERT INTO pairs(a, b) VALUES(3, 3)", o: inserts},
 		"pair with other values": {setup: pairs, mistake: "DELETE FROM pairs", later: "REPLACE INTO pairs VALUES(1, 1, 'new')", fails: true, says: "UNIQUE"},
@@ -196,7 +196,7 @@ func TestUndo(t *testing.T) {
 		"update of an unindexed column": {setup: manualSearch, mistake: "UPDATE orders SET price = 0;" + insert4 + ";" + rebuild,
 			o: Options{Tables: orders.Tables, Updates: true}, remains: insert4},
 		"counter lowered before the delete": {mistake: "UPDATE orders SET price = 0 WHERE id = 2 | " + delete2,
-			remains: "UPDATE orders SET price = 0 WHERE id = 2", says: "also pass --column price."},
+			remains: "UPDATE orders SET price = 0 WHERE id = 2", says: "--include updates --column price"},
 		"index of another table": {setup: search + "DROP TRIGGER search_add", mistake: delete2 + "; DELETE FROM log",
 			o: Options{Tables: []string{"log"}}, remains: delete2},
 		"trigger that amends other rows": {setup: search + "CREATE TRIGGER amend AFTER UPDATE ON log BEGIN UPDATE search SET note = new.line; END",
@@ -206,7 +206,7 @@ func TestUndo(t *testing.T) {
 			fails: true, says: `"f" are not undone`},
 		"computed indexes": {setup: `CREATE INDEX a ON orders(round(price)); CREATE INDEX b ON orders(note) WHERE price > 1;
 			ALTER TABLE orders ADD twice AS (2 * price); CREATE INDEX c ON orders(twice); CREATE INDEX unwritten ON log(lower(line))`,
-			mistake: delete2, says: `--   REINDEX "a"; REINDEX "b"; REINDEX "c";` + "\n"},
+			mistake: delete2, says: `malformed: REINDEX "a"; REINDEX "b"; REINDEX "c"; To omit`},
 		"computed index of a dropped table": {setup: "CREATE INDEX a ON log(lower(line))", mistake: "DROP TABLE log", says: `REINDEX "a";`},
 
 		"DROP COLUMN":  {mistake: "ALTER TABLE orders DROP note", remains: all, fails: true, says: `Column "note" of table "orders" was dropped, which is not undone`},
@@ -240,7 +240,7 @@ func TestUndo(t *testing.T) {
 			if (err != nil) != c.fails {
 				t.Fatalf("error = %v, want failure %t:\n%s", err, c.fails, script)
 			}
-			if !strings.Contains(fmt.Sprint(script, err), c.says) {
+			if !says(fmt.Sprint(script, err), c.says) {
 				t.Errorf("the output lacks %q: %v\n%s", c.says, err, script)
 			}
 			h.apply(script)
