@@ -16,7 +16,7 @@ const emptyWALsTime = 2 * time.Second
 func (n *Node) leaveWALs(orderly bool) error {
 	var group errgroup.Group // without a limit, because a recovery mostly waits for the files to be still
 	for _, d := range n.databases.All() {
-		if d.LostWAL() {
+		if d.WALRemoved() {
 			group.Go(func() error { return d.RestoreLostWALAtStop(context.Background()) })
 		}
 	}

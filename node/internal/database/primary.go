@@ -381,7 +381,7 @@ func unrecoverable(err error) bool {
 // commits that applications made while lsnode was not watching.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
-	if r.Session.Sole() && d.LostWAL() { // its rescue waits for disk space, or it was removed between two terms
+	if d.WALRemoved() && r.Session.Sole() { // its rescue waits for disk space, or it was removed between two terms
 		return nil, errWALLost
 	}
 	if err := r.restoreReserved(ctx); err != nil {

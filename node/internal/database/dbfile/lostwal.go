@@ -25,13 +25,20 @@ var (
 )
 
 // LostWAL reports whether an open, replicated database has lost its WAL or wal-index while its main file is
-// still in place and not empty. It stays true while [Database.RestoreLostWAL] waits for disk space.
+// still in place and not empty.
 func (d *Database) LostWAL() bool {
+	files, _ := d.health()
+	return d.IsOpen() && d.History.exists() && files == reconcile.BrokenWAL && !d.File.Emptied()
+}
+
+// WALRemoved is like LostWAL, but only for a file that has left its path while this node had it open. It stays true while
+// the rescue waits for disk space, even if the main file is replaced.
+func (d *Database) WALRemoved() bool {
 	if !d.IsOpen() {
 		return false
 	}
-	files, _ := d.health()
-	return d.unusable != nil && d.unusable.rescue != nil || d.History.exists() && files == reconcile.BrokenWAL && !d.File.Emptied()
+	removed, _ := d.File.Replaced()
+	return removed && (d.unusable != nil && d.unusable.rescue != nil || d.LostWAL())
 }
 
 // RestoreLostWAL recovers from a lost WAL on the cluster's only voter. The caller must have stopped reading the
@@ -47,12 +54,9 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	return walRecovery{d: d}.run(ctx, valid)
 }
 
-// RestoreLostWALAtStop is the last attempt of a stopping node, if [Database.LostWAL] holds. Without disk space for the
-// open WAL's pages, it resorts to the log. If that fails too, it closes the database, and the next start warns.
+// RestoreLostWALAtStop is the last attempt of a stopping node for which [Database.WALRemoved] holds. Without disk space
+// for the open WAL's pages, it resorts to the log. If that fails too, the next start warns.
 func (d *Database) RestoreLostWALAtStop(ctx context.Context) error {
-	if !d.LostWAL() {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout) // limits the wait for a write transaction
 	defer cancel()
 	err := walRecovery{d: d, final: true}.run(ctx, func() bool { return true })
