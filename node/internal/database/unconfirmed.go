@@ -85,6 +85,6 @@ func (r *Primary) noteCommit(pos walstream.Position, age time.Duration) {
 // that has it. Its age depends on the previous primary's clock.
 func (r *Primary) noteInherited(last walstream.Header) {
 	if last.Kind != walstream.KindEpoch {
-		r.noteCommit(last.Post, r.Database.History.Now().Sub(last.Time))
+		r.noteCommit(last.Post, max(0, r.Database.History.Now().Sub(last.Time)))
 	}
 }
