@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,7 +16,9 @@ import (
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -73,6 +77,35 @@ func TestStuckTenantFailsSyncedWritesOnlyBriefly(t *testing.T) {
 			t.Errorf("later requests still visit %v", left)
 		}
 	})
+}
+
+// A request that changes nothing may have read a commit that a stalled capture has not even logged.
+func TestSyncedRequestWaitsForUncapturedCommit(t *testing.T) {
+	testenv.Extended(t, "waits for a timeout")
+	t.Parallel()
+	dir, address := t.TempDir(), freeAddress(t)
+	path := filepath.Join(dir, "app.db")
+	dbtest.CreateTable(t, path)
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, 0) }))
+	defer app.Close()
+	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}},
+		Proxies: []proxy.Route{{Listen: address, Target: app.Listener.Addr().String()}}, ProxyRules: proxy.Rules{Sync: true}}
+	host, b := &trioNode{testNode: start(t, cfg), cfg: cfg, proxyAddr: address}, newTenantBrowser(t)
+	host.waitFor("a term as primary", func() bool { return host.state("app") == api.StatePrimary })
+	n, stalled, resumed := host.node.Load(), make(chan struct{}), make(chan struct{})
+	term, resume := n.roles.Session(), sync.OnceFunc(func() { close(resumed) })
+	defer resume()
+	term.OnWrite = sync.OnceFunc(func() { close(stalled); <-resumed })
+	b.want(host, http.MethodPost, "", http.StatusOK, 0)
+
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES('stalls capture')")
+	dbtest.Within(t, stalled, "the stall")
+	term.Unconfirmed.Confirm("app", n.shared.TXLog.Last("app")) // only the next commit counts
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES('first attempt')")
+	catalog.NextFileTick()
+	b.want(host, http.MethodPost, "", http.StatusBadGateway, 0)
+	resume()
+	b.want(host, http.MethodPost, "", http.StatusOK, 0)
 }
 
 // executeSQL runs one statement on the database app with write permission.
