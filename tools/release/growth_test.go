@@ -14,15 +14,21 @@ type reader struct {
 	public []string // the addresses at which the site must accept writes
 
 	// The README's code blocks.
-	backUp, prepare, addHost, tryFailover, addReplica, joinReplica string
+	backUp, checkFlags, prepare, goBack, addHost, tryFailover, everyHost, addReplica, joinReplica string
 }
 
-// codeBlocks returns the unmarked code blocks of a page's section, with the lab's values. There must be count of them.
-func codeBlocks(t *testing.T, page, section string, count int) (blocks []string) {
+// codeBlocks returns the unmarked code blocks of a page's section, with the values for site.py. There must be count of them.
+func codeBlocks(t *testing.T, page, section string, count int) []string {
 	t.Helper()
-	values := strings.NewReplacer("APPUSER", "app", "APPSERVICE", "site", "FIRST-HOST", "10.0.0.1",
-		"s3://BUCKET/PREFIX", archiveURL("site"), "COMMAND", "'exec python3 -I /opt/test/site.py'")
-	text := manual(t, page, `(?s)\n## `+section+`\n(.*?)\n## `)
+	return filledBlocks(t, page, section, count,
+		"APPUSER", "app", "APPSERVICE", "site", "APPDIR", "/opt/test", "COMMAND", "exec python3 -I site.py")
+}
+
+// filledBlocks is like codeBlocks for any application. It takes pairs of a placeholder and its value.
+func filledBlocks(t *testing.T, page, section string, count int, pairs ...string) (blocks []string) {
+	t.Helper()
+	values := strings.NewReplacer(append(pairs, "FIRST-HOST", "10.0.0.1", "s3://BUCKET/PREFIX", archiveURL("site"))...)
+	text := manual(t, page, `(?s)\n## `+section+`\n(.*?)(?:\n## |$)`)
 	for _, match := range regexp.MustCompile("(?s)```(\\w*)\n(.*?)\n```").FindAllStringSubmatch(text, -1) {
 		if match[1] == "" {
 			blocks = append(blocks, values.Replace(match[2]))
@@ -35,12 +41,13 @@ func codeBlocks(t *testing.T, page, section string, count int) (blocks []string)
 }
 
 func newReader(t *testing.T, files labFiles) *reader {
-	failOver := codeBlocks(t, "README.md", "Fail over", 3)
+	failOver := codeBlocks(t, "README.md", "Fail over", 5)
 	replica := codeBlocks(t, "README.md", "Add a read replica", 2)
 	return &reader{
-		site:    newSite(t, files, 0o600),
-		backUp:  codeBlocks(t, "README.md", "Back up and restore one server", 1)[0],
-		prepare: failOver[0], addHost: failOver[1], tryFailover: failOver[2],
+		site:       newSite(t, files, 0o600),
+		backUp:     codeBlocks(t, "README.md", "Back up and restore one server", 1)[0],
+		checkFlags: failOver[0], prepare: failOver[1], goBack: failOver[2], addHost: failOver[3], tryFailover: failOver[4],
+		everyHost:  codeBlocks(t, "README.md", "Serve reads on every host", 1)[0],
 		addReplica: replica[0], joinReplica: replica[1],
 	}
 }
@@ -51,6 +58,7 @@ func TestServersReadme(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]func(*reader){
 		"in order":           (*reader).followInOrder,
+		"way back":           (*reader).goBackAndRetry,
 		"only read replicas": (*reader).addOnlyReadReplicas,
 		"own service":        (*reader).keepOwnService,
 		"existing cluster":   (*reader).changeExistingCluster,
@@ -72,17 +80,44 @@ func (r *reader) backUpFirstServer() {
 	r.restartEachNode()
 }
 
+// followInOrder runs the application on the primary only, and then on every host.
 func (r *reader) followInOrder() {
+	r.hosts[0].do(r.checkFlags)
+	r.expectWrites()
+	r.primaryOnly = true
 	r.growToThree(r.prepare, func(h *host) { h.do(r.addHost) })
 
 	// The switchover makes the primary a follower, where the drill must run. --yes answers the drill's question.
-	r.primary.do(strings.NewReplacer("HOST", r.others(r.primary)[0].name, "--kill", "--kill --yes").Replace(r.tryFailover))
+	r.primary.do(strings.NewReplacer("NAME", r.others(r.primary)[0].name, "--kill", "--kill --yes").Replace(r.tryFailover))
 	for _, h := range r.hosts {
 		h.await("lsnode health")
 	}
 	r.restartEachNode()
 
+	for _, h := range append(r.others(r.primary), r.primary) {
+		h.do(r.everyHost)
+		r.expectWrites()
+	}
+	r.primaryOnly = false
+	r.restartEachNode()
+
 	r.addWithOwnService(r.addReplica)
+	r.restartEachNode()
+}
+
+// goBackAndRetry returns to the application's own service after a mistyped command, with the backups still running.
+func (r *reader) goBackAndRetry() {
+	h := r.hosts[0]
+	h.do(r.checkFlags)
+	if out, err := h.try(strings.Replace(r.prepare, "site.py", "mistyped.py", 1)); err == nil {
+		r.t.Fatalf("setup reports that a mistyped command works: %s", out)
+	}
+	h.do(r.goBack)
+	r.expectWorking()
+	h.do("! curl -s localhost:80") // the old service may need that port
+
+	h.do(r.prepare)
+	r.publishProxies()
 	r.restartEachNode()
 }
 
@@ -114,13 +149,14 @@ func (r *reader) changeExistingCluster() {
 		r.expectWrites()
 		h.do(r.prepare)
 	}
+	r.primaryOnly = true
 	r.publishProxies()
 	r.restartEachNode()
 }
 
 // addHostWith returns the README's commands for a new host, with other flags for the application.
 func (r *reader) addHostWith(flags string) string {
-	return regexp.MustCompile(`--exec .*`).ReplaceAllLiteralString(r.addHost, flags)
+	return applicationFlags.ReplaceAllLiteralString(r.addHost, flags)
 }
 
 func (r *reader) addWithOwnService(commands string) {
@@ -177,6 +213,7 @@ func TestServersCorrectedName(t *testing.T) {
 	t.Parallel()
 	r.backUpFirstServer()
 	r.hosts[0].do(r.prepare)
+	r.primaryOnly = true
 
 	h := r.provision(currentPackage)
 	h.do(strings.NewReplacer("--db app=", "--db other=", "lsnode setup --await", "").Replace(r.addHost))

@@ -44,8 +44,9 @@ type labFiles struct {
 	installed string // a disk image with the current package, which saves each host the installation
 }
 
-// prepareLabs builds the shared files, or skips the test.
-func prepareLabs(t *testing.T) labFiles {
+// prepareLabs builds the shared files, or skips the test. The hosts also get the given Debian packages, whose services
+// are disabled.
+func prepareLabs(t *testing.T, packages ...string) labFiles {
 	t.Helper()
 	long(t)
 	if _, err := exec.LookPath("systemd-nspawn"); err != nil || os.Getuid() != 0 {
@@ -57,8 +58,9 @@ func prepareLabs(t *testing.T) labFiles {
 	}
 	s3Server, err := output(exec.CommandContext(t.Context(), "go", "tool", "-C", filepath.Join("..", "versitygw"), "-n", "versitygw"))
 	must(t, err)
+	packages = append([]string{"polkitd", "haproxy", "rpm", "iputils-arping"}, packages...)
 	files := labFiles{
-		debian:   debian(t, "systemd-sysv,dbus,sqlite3,python3,curl,iproute2", "polkitd", "haproxy", "rpm", "iputils-arping"),
+		debian:   debian(t, "systemd-sysv,dbus,sqlite3,python3,curl,iproute2", packages...),
 		s3Server: strings.TrimSpace(s3Server),
 	}
 	if *testedCommit != "" {
@@ -67,6 +69,7 @@ func prepareLabs(t *testing.T) labFiles {
 		files.current = packaged(t, "v1.0.0")
 	}
 	h := newLab(t, files).newHost(1, t.TempDir())
+	h.do("rm -f /etc/systemd/system/multi-user.target.wants/*.service")
 	h.install(currentPackage)
 	h.shutDown()
 	files.installed = filepath.Join(h.dir, "disk")

@@ -10,6 +10,8 @@ const (
 	withToken  = " --token-file cluster.token"
 	readToken  = "cat /var/lib/lsnode/cluster.token"
 	killNode   = "systemctl kill --kill-whom=main --signal=KILL lsnode"
+
+	hasThreeVoters = `[ "$(lsnode status --json | grep -c '"voter": true')" -ge 3 ]`
 )
 
 // operator administers a site with the manual's commands.
@@ -127,7 +129,7 @@ func (o *operator) replaceRunningHost() {
 // awaitVoters waits until three hosts vote. A new host is ready slightly earlier.
 func (o *operator) awaitVoters() {
 	for _, h := range o.hosts {
-		h.await(`[ "$(lsnode status --json | grep -c '"voter": true')" -ge 3 ]`)
+		h.await(hasThreeVoters)
 	}
 }
 

@@ -217,7 +217,11 @@ func debian(t *testing.T, packages string, later ...string) string {
 	command(t, "debootstrap", "--variant=minbase", "--include="+packages, "stable", root, "http://deb.debian.org/debian")
 	if len(later) > 0 {
 		install := []string{"chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "--no-install-recommends"}
+		// The chroot shares this machine's network, so the packages must not start their services.
+		policy := filepath.Join(root, "usr", "sbin", "policy-rc.d")
+		must(t, os.WriteFile(policy, []byte("#!/bin/sh\nexit 101\n"), 0o755))
 		command(t, append(install, later...)...)
+		must(t, os.Remove(policy))
 	}
 	if err := os.WriteFile(complete, nil, 0o644); err != nil {
 		t.Fatal(err)

@@ -25,6 +25,17 @@ func archiveURL(prefix string) string {
 	return "'s3://archive/" + prefix + "?endpoint=http://" + labAddress + ":7070&region=us-east-1&path-style=true'"
 }
 
+// serveArchive starts the S3 server, with an empty bucket.
+func (l *lab) serveArchive() {
+	store := l.t.TempDir()
+	must(l.t, os.Mkdir(filepath.Join(store, "archive"), 0o755))
+	l.serve(l.s3Server, "--quiet", "--port", labAddress+":7070", "--access", "lsnodetest", "--secret", "lsnodetestsecret", "posix", store)
+	eventually(l.t, func() error {
+		_, err := l.try("curl -sS " + labAddress + ":7070")
+		return err
+	})
+}
+
 // manual returns the first group of a pattern's first match in a page of the manual.
 func manual(t *testing.T, page, pattern string) string {
 	t.Helper()
@@ -49,6 +60,8 @@ type site struct {
 	volumes   bool    // whether hosts keep the database on a separate volume
 	mode      fs.FileMode
 	confirmed int // the rows from 0 to this one are written and archived
+
+	primaryOnly bool // whether the application must run only on the primary
 }
 
 // newSite starts the S3 server and HAProxy. The database's files may have at most the permissions in mode.
@@ -57,9 +70,7 @@ func newSite(t *testing.T, files labFiles, mode fs.FileMode) *site {
 	s.flags = " " + manual(t, "docs/load-balancers.md", "`(--http \\S+)`") +
 		" " + manual(t, "docs/applications.md", `lsnode setup (--on-promote '.*')`)
 
-	store := t.TempDir()
-	must(t, os.Mkdir(filepath.Join(store, "archive"), 0o755))
-	s.serve(s.s3Server, "--quiet", "--port", labAddress+":7070", "--access", "lsnodetest", "--secret", "lsnodetestsecret", "posix", store)
+	s.serveArchive()
 
 	config := manual(t, "docs/load-balancers.md", "(?s)Without the proxies, this.*?```haproxy\n(.*?)```")
 	config = strings.ReplaceAll(config, "server n3", "server n4 10.0.0.4:3000 port 7480\n    server n3")
@@ -67,7 +78,7 @@ func newSite(t *testing.T, files labFiles, mode fs.FileMode) *site {
 	must(t, os.WriteFile(path, []byte(config), 0o644))
 	s.serve("haproxy", "-q", "-n", "100", "-f", path)
 	eventually(t, func() error {
-		_, err := s.try("curl -sS " + labAddress + ":7070 && curl -sS " + labAddress)
+		_, err := s.try("curl -sS " + labAddress)
 		return err
 	})
 	return s
@@ -214,6 +225,12 @@ func (s *site) checkReplicas() error {
 			s.t.Fatalf("%s has files that are more open than %04o:\n%s", h.name, s.mode, open)
 		}
 		rows, err := s.try(curl + h.address + ":3000")
+		if s.primaryOnly && h != s.primary {
+			if err == nil {
+				return fmt.Errorf("the application runs on the standby %s", h.name)
+			}
+			rows, err = h.try("runuser -u app -- sqlite3 -readonly /srv/app/app.db 'SELECT n FROM notes'")
+		}
 		if err == nil {
 			err = hasRows(rows, s.confirmed)
 		}

@@ -1,0 +1,19 @@
+prepare() {
+	install -d -o _ntfy -g _ntfy /var/lib/ntfy /var/cache/ntfy
+	systemctl --quiet enable --now nginx
+}
+
+create() {
+	cat >/etc/ntfy/server.yml <<-END
+		listen-http: 127.0.0.1:3000
+		behind-proxy: true
+		cache-file: /var/cache/ntfy/cache.db
+		auth-file: /var/lib/ntfy/user.db
+		auth-default-access: deny-all
+		visitor-request-limit-burst: 100000
+	END
+	runuser -u _ntfy -- touch /var/lib/ntfy/user.db
+	NTFY_PASSWORD=$PASSWORD runuser -u _ntfy -- ntfy user add --role admin alice
+	echo 'server { listen 80; location / { proxy_pass http://127.0.0.1:3000; } }' >/etc/nginx/sites-available/default
+	systemctl restart nginx
+}
