@@ -49,8 +49,10 @@ func TestCommitsSyncedAfterAFailedFsyncReachTheDisk(t *testing.T) {
 				s.failFsync(disk, largeCommit, s.path+"-wal")
 				restart(s)
 				stop := s.lead(2)
-				dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(1)")
 				testenv.Succeeds(t, "a sync", func() error { return s.d.SyncFiles(t.Context()) })
+				s.wantEmptyWAL(true)
+				dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(1)")
+				testenv.Must(t, s.d.SyncFiles(t.Context()))
 				stop()
 				s.close()
 				disk.Remount()
@@ -82,7 +84,7 @@ func TestReaderDelaysSyncsOnlyAfterAFailedFsync(t *testing.T) {
 	})
 }
 
-func TestFailedWriteOfTheMainFileFailsSyncsUntilItIsCopied(t *testing.T) {
+func TestFailedWriteOfTheMainFileFailsSyncsUntilItIsRepaired(t *testing.T) {
 	t.Parallel()
 	ondisktest.Each(t, func(t *testing.T, disk *ondisktest.ThinDisk) {
 		s := newNodeIn(t, disk.Dir)
@@ -90,20 +92,25 @@ func TestFailedWriteOfTheMainFileFailsSyncsUntilItIsCopied(t *testing.T) {
 		app := dbtest.NewApplication(t, s.path) // keeps the wal-index, which records the checkpoint
 		app.Run(largeCommit + "INSERT INTO t VALUES(1);")
 		s.failFsync(disk, "PRAGMA wal_checkpoint", s.path)
+		repeated := s.d.File.Index().Backfill() == 0 // XFS fails the checkpoint, and the next one repairs the file
 		s.crash()
 		stop := s.lead(2)
-		s.wantSyncError("with a copy")
-		stop()
-		app.Quit()
-		if s.d.EmptyWAL(t.Context()) == nil {
-			t.Error("the stop reports no error")
-		}
-		s.wantEmptyWAL(false)
+		if repeated {
+			app.Quit()
+		} else {
+			s.wantSyncError("with a copy")
+			stop()
+			app.Quit()
+			if s.d.EmptyWAL(t.Context()) == nil {
+				t.Error("the stop reports no error")
+			}
+			s.wantEmptyWAL(false)
 
-		s.restart()
-		s.spoil(`for f in $1 $1-wal; do cp --attributes-only -p $f $f.new && dd if=$f of=$f.new bs=1M conv=fsync && mv $f.new $f; done`)
-		stop = s.lead(3)
-		testenv.Must(t, s.d.SyncFiles(t.Context()))
+			s.restart()
+			s.spoil(`for f in $1 $1-wal; do cp --attributes-only -p $f $f.new && dd if=$f of=$f.new bs=1M conv=fsync && mv $f.new $f; done`)
+			stop = s.lead(3)
+		}
+		testenv.Succeeds(t, "a sync", func() error { return s.d.SyncFiles(t.Context()) })
 		dbtest.WantOutput(t, s.status().Warning, "")
 		stop()
 		s.close()
@@ -136,6 +143,8 @@ func TestReplicaThatIsAheadOfItsShrunkenLogIsVerified(t *testing.T) {
 	for _, shrinks := range []bool{false, true} {
 		primary, s := stoppingSole(t)
 		primary.lead(1)
+		_, err := s.settle(timelineOf(), false) // the follower may have stopped before it opened its new replica
+		testenv.Must(t, err)
 		testenv.Must(t, s.d.Replica().Sync(t.Context()))
 		s.spoil(`cd $(dirname $1); cp -a log log.old; cp -a state state.old`)
 		dbtest.SQLite(t, primary.path, "INSERT INTO t VALUES(2)")
@@ -147,7 +156,7 @@ func TestReplicaThatIsAheadOfItsShrunkenLogIsVerified(t *testing.T) {
 			s.spoil(`cd $(dirname $1); rm -r log; mv log.old log`)
 		}
 		s.open()
-		_, err := s.settle(timelineOf(), false)
+		_, err = s.settle(timelineOf(), false)
 		testenv.Must(t, err)
 		dbtest.WantOutput(t, s.d.Replica().Start().String(), "after a crash")
 		if scanned := s.d.Counts.Scans.Value() > 0; scanned != shrinks {
