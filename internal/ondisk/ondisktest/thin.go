@@ -4,12 +4,14 @@
 package ondisktest
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -38,7 +40,7 @@ func newThinDisk(t *testing.T, mkfs, options string) *ThinDisk {
 	testenv.Tmpfs(t, filepath.Join(base, "pool"), 400<<20)
 	testenv.Tool(t, mkfs, "losetup", "fstrim")
 	d := &ThinDisk{Dir: filepath.Join(base, "disk"), t: t, base: base, device: addLoopDevice(t)}
-	t.Cleanup(func() { _ = d.run("umount -l disk || true; losetup -d /dev/$0") })
+	t.Cleanup(func() { _ = d.run("umount -l disk && rmdir disk || true; losetup -d /dev/$0") })
 	// A loop device can report a partial write as a success, so this one gets a single block at a time.
 	if err := d.run("mkdir disk; truncate -s 320m pool/image; " + mkfs + " " + options + " pool/image; fallocate -l 320m pool/image; " +
 		"losetup /dev/$0 pool/image; echo 4 >/sys/block/$0/queue/max_sectors_kb; mount /dev/$0 disk"); err != nil {
@@ -58,7 +60,11 @@ func addLoopDevice(t *testing.T) string {
 	if err := unix.IoctlSetInt(int(control.Fd()), unix.LOOP_CTL_ADD, no); err != nil {
 		testenv.Missing(t, testenv.Loop, "add a loop device: %v", err)
 	}
-	t.Cleanup(func() { _ = unix.IoctlSetInt(int(control.Fd()), unix.LOOP_CTL_REMOVE, no) })
+	t.Cleanup(func() { // The kernel can release the device a moment after it is detached.
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		_ = testenv.Retry(ctx, func() error { return unix.IoctlSetInt(int(control.Fd()), unix.LOOP_CTL_REMOVE, no) })
+	})
 	return fmt.Sprint("loop", no)
 }
 
@@ -83,5 +89,6 @@ func (d *ThinDisk) WhileFull(do func()) {
 func (d *ThinDisk) Remount() {
 	d.t.Helper()
 	testenv.Succeeds(d.t, "unmounting", func() error { return d.run("umount disk") })
-	testenv.Must(d.t, d.run("mount /dev/$0 disk"))
+	// Removing the mount point also ends the copies of the mount in namespaces that other tests have created meanwhile.
+	testenv.Must(d.t, d.run("rmdir disk; mkdir disk; mount /dev/$0 disk"))
 }
