@@ -495,7 +495,7 @@ func (n *Node) close() error {
 	defer cancel()
 	defer n.claims.Release()
 	fence := n.handover.EndingWrites() && !n.cluster.SoleVoter()
-	sole := len(n.databases.All()) > 0 && n.cluster.SoleVoter()
+	sole := n.cluster != nil && n.cluster.Raft != nil && n.cluster.SoleVoter() // a failed start may lack either
 	// This node may be reading its database files so that another node can compare them with its own. Cancel
 	// the reading now, or cluster.Close would wait for it.
 	n.initial.Close()
