@@ -104,7 +104,7 @@ func (w *world) corruptLog(n *testcluster.Node) string {
 	return filepath.Join(filepath.Dir(db)+".old", filepath.Base(db))
 }
 
-// The test follows the section "open log: read log segment" of docs/troubleshooting.md.
+// The test follows the section "read log segment" of docs/troubleshooting.md.
 func TestStepsForACorruptLog(t *testing.T) {
 	if !long() {
 		t.Skip("starts three clusters; set LSNODE_LONG=1")
