@@ -72,13 +72,13 @@ func (j *job) advise() {
 
 func (j *job) offer(c Choice) { j.result.Choices = append(j.result.Choices, c) }
 
-// widerChoice returns the choice of a larger selection, and says what that does to the left rows of its tables.
+// widerChoice returns the choice of a larger selection, and says what that does to the further rows of its tables.
 func (j *job) widerChoice(condition string, o Options) Choice {
 	wider := job{Options: o}
 	var sum Counts
 	for _, t := range j.touched() {
 		if wider.chose(t) {
-			c := j.countByOp(t, all(is(left), wider.included(t)))
+			c := j.countByOp(t, all(anyOf(is(left), conflictsBecause(whyReplaced)), wider.included(t)))
 			sum = Counts{sum.Deleted + c.Deleted, sum.Updated + c.Updated, sum.Inserted + c.Inserted}
 		}
 	}

@@ -40,7 +40,7 @@ func TestPrintedCommandCompletesTheUndo(t *testing.T) {
 		"parent deleted too":            {mistake: "DELETE FROM orders", o: Options{Tables: []string{"items"}}, says: "If the parents in orders"},
 		"unique value reloaded":         {mistake: delete2 + "; INSERT INTO orders VALUES(9, 'b', 0, '')", says: "would also delete 1 row"},
 		"key reloaded":                  {mistake: "DELETE FROM sessions | INSERT INTO sessions VALUES('s', 9)"},
-		"seeded table without children": {mistake: "DELETE FROM items; INSERT INTO items VALUES(1, 1, 'seed')"},
+		"seeded table without children": {mistake: "DELETE FROM items; INSERT INTO items VALUES(1, 1, 'seed')", says: "also overwrite 1 row"},
 		"seeded table without a key":    {mistake: "DELETE FROM log; INSERT INTO log VALUES('seed')"},
 		"timestamp": {mistake: "UPDATE orders SET price = 0, note = 'monday'", later: "UPDATE orders SET note = 'tuesday'", o: updates,
 			says: `has changed since: "note"`},

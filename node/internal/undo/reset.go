@@ -80,13 +80,17 @@ func (j *job) suspectParents(l link) {
 }
 
 // suspectFirstRows reports left updates as conflicts if their IDs are the first that SQLite would have assigned after
-// the deletion. An update above a deleted ID is ordinary, because a new row would have taken that ID first. So is an
-// update of which the user has selected a column. This runs after the rehearsal, and holds back no other row.
+// the deletion. An update of which the user has selected a column counts as ordinary. This runs after the rehearsal, and
+// holds back no other row.
 func (j *job) suspectFirstRows(t *table) {
 	if !t.selected || t.doubt != "" || t.highestUnchanged == math.MaxInt64 || !j.has(t, was(deleted)) {
 		return
 	}
-	aboveFreeID := conditionf("%s > (SELECT min(%[1]s)%s)", before(t.rowid), t.where(all(was(deleted), t.noHigherIDSurvived())))
+	aboveFreeID := conditionf("%s >= (SELECT min(%[1]s)%s)", before(t.rowid), t.where(all(was(deleted), t.noHigherIDSurvived())))
+	// A new row would have taken the free ID first. So an old row above it has survived, and no lower ID was reused.
+	if j.has(t, all(was(updated), aboveFreeID, not(t.shares([]*column{t.rowid}, before, was(inserted))))) {
+		return
+	}
 	j.move(t, left, conflicting, whyReplaced,
 		all(was(updated), not(restOfUpdate), t.noHigherIDSurvived(), not(aboveFreeID), not(t.valuesAreBack())))
 }

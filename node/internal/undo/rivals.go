@@ -92,7 +92,8 @@ func (j *job) adviseOnReplacedRows(t *table) {
 	j.offer(overwrite)
 	j.offer(Choice{
 		condition: "the two versions in a conflict of " + t.quoted() + " are different rows, and both are needed",
-		details:   "Apply this SQL. Then insert the older version yourself under an unused ID, with any children that are listed.",
+		details: "Apply this SQL. Then insert the older version yourself under an unused ID, with any children that are listed.\n" +
+			"If the range updated the row several times, take its original values from lsnode changes --each --json.",
 	})
 	if !holdsChildren {
 		j.offer(Choice{

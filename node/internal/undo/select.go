@@ -98,7 +98,7 @@ func (j *job) reversedColumns(t *table) []*column {
 func (j *job) included(t *table) condition {
 	wantedUpdate := when(j.Updates)
 	if len(j.Columns) > 0 {
-		wantedUpdate = changed(j.reversedColumns(t)...)
+		wantedUpdate = anyOf(perColumn(j.reversedColumns(t), coversColumn)...)
 	}
 	return anyOf(was(deleted), all(was(updated), wantedUpdate), all(was(inserted), when(j.Inserts)))
 }
