@@ -108,6 +108,13 @@ func (c Change) details() (lines []string) {
 	} else if c.dropped {
 		lines = append(lines, "creates the dropped table")
 	}
+	if c.flags != "" {
+		effect := fmt.Sprintf("%s would %s %d", c.flags, reversalVerbs[c.op], c.rows)
+		if c.gained > 0 {
+			effect += "; " + describeGain(c.gained)
+		}
+		lines = append(lines, effect)
+	}
 	var columns []string
 	for _, column := range c.columns {
 		count := fmt.Sprint(column.name, " ", column.rows)
@@ -118,13 +125,6 @@ func (c Change) details() (lines []string) {
 	}
 	if len(columns) > 0 {
 		lines = append(lines, "columns: "+strings.Join(columns, ", "))
-	}
-	if c.flags != "" {
-		effect := fmt.Sprintf("%s would %s %d", c.flags, reversalVerbs[c.op], c.rows)
-		if c.gained > 0 {
-			effect += "; " + describeGain(c.gained)
-		}
-		lines = append(lines, effect)
 	}
 	return append(lines, c.reasons...)
 }
