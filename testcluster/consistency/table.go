@@ -24,7 +24,7 @@ func statement(o *model.Op, host string) (sql string, args []any) {
 	case model.Append:
 		return upsert + "v = v || ?2 RETURNING v", args
 	case model.Add:
-		return upsert + "v = v || ?2 WHERE NOT instr(' ' || v, ' ' || ?2) RETURNING ''", args
+		return upsert + "v = v || ?2 WHERE NOT instr(' ' || v, ' ' || ?2) RETURNING 'added'", args
 	case model.Swap:
 		return "UPDATE kv SET v = iif(v = ?3, ?2, v) WHERE k = ?1 RETURNING v", []any{o.Key, o.Value, o.Old}
 	}

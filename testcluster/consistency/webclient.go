@@ -18,7 +18,8 @@ func (c *client) proxy(ctx context.Context, n *testcluster.Node, o *model.Op) {
 // proxyWithRetries retries a write through the proxy, which confirms an earlier attempt only for a limited time.
 func (c *client) proxyWithRetries(ctx context.Context, n *testcluster.Node, o *model.Op) {
 	retrying((*client).proxy)(c, ctx, n, o)
-	if o.Outcome == model.OK && now()-o.Call > model.ProxyRetryWindow {
+	changedNothing := o.Outcome == model.OK && o.Result == ""
+	if changedNothing && now()-o.Call > model.ProxyRetryWindow {
 		o.Outcome, o.Reason = model.Unknown, "late retry"
 	}
 }
