@@ -12,6 +12,7 @@ import (
 	"math"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -73,7 +74,10 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 	if !mayWrite(conn, s.path) {
 		return "", fmt.Errorf("run a statement on %s: this user may only read the file: %w", s.path, os.ErrPermission)
 	}
-	batch, err := batchOf(sql, values[1:])
+	pragmas, sql := cutSettings(sql)
+	archived := slices.Contains(pragmas, archiveSetting)
+	pragmas = slices.DeleteFunc(pragmas, func(pragma string) bool { return pragma == archiveSetting })
+	batch, err := batchOf(pragmas, sql, values[1:])
 	if err != nil {
 		return "", err
 	}
@@ -81,7 +85,7 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 	if err != nil {
 		return "", err
 	}
-	answer, err := s.node.SQL(ctx, api.SQLRequest{Database: s.database, Write: true, Pipeline: pipeline, Visible: timeout})
+	answer, err := s.node.SQL(ctx, api.SQLRequest{Database: s.database, Write: true, Archived: archived, Pipeline: pipeline, Visible: timeout})
 	if err != nil {
 		return "", err
 	}
@@ -105,8 +109,7 @@ func receive(conn net.Conn, in io.Reader, w io.Writer, length int) error {
 // The SQLite extension always sends foreign_keys as the first pragma, and the statement runs only if that
 // pragma succeeds. Later pragmas may fail, because older primaries do not support them and writes must keep
 // working during a rolling upgrade.
-func batchOf(text string, args []any) (*hrana.Batch, error) {
-	pragmas, sql := cutSettings(text)
+func batchOf(pragmas []string, sql string, args []any) (*hrana.Batch, error) {
 	if !utf8.ValidString(sql) {
 		return nil, errors.New("lsnode_exec: the statement is not valid UTF-8; convert it, or pass the bytes as a blob argument")
 	}

@@ -12,6 +12,9 @@ import (
 // A comment keeps the request valid for nodes of earlier versions, which ignore it.
 const settingsPrefix = "/*lsnode:"
 
+// archiveSetting means that the caller's durability level is "archive". It is meant for the node, not for SQLite.
+const archiveSetting = "PRAGMA lsnode_commit_waits=archive"
+
 // knownSettings lists the pragmas that lsnode.so may send after settingsPrefix. It must match exec.c.
 var knownSettings = []string{
 	"PRAGMA foreign_keys=ON",
@@ -20,6 +23,7 @@ var knownSettings = []string{
 	"PRAGMA ignore_check_constraints=ON",
 	"PRAGMA legacy_alter_table=ON",
 	"PRAGMA case_sensitive_like=ON",
+	archiveSetting,
 }
 
 // cutSettings splits the text of an exec request into the caller's pragma settings and the statement. The

@@ -39,13 +39,15 @@ static int is_on(sqlite3 *db, const char *query) {
 
 /* read_settings builds the PRAGMA statements that reproduce db's settings. It writes them to the pragmas
 ** buffer, which must hold SETTINGS bytes. */
-static void read_settings(sqlite3 *db, char *pragmas) {
+static void read_settings(sqlite3 *db, int archive, char *pragmas) {
 	int keys = 0;
 	sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &keys);
 	int used = snprintf(pragmas, SETTINGS, "PRAGMA foreign_keys=%s;", keys ? "ON" : "OFF");
 	for (size_t i = 0; i < sizeof optional / sizeof *optional; i++) {
 		if (is_on(db, optional[i].query)) used += snprintf(pragmas + used, SETTINGS - used, "PRAGMA %s=ON;", optional[i].name);
 	}
+	/* This is archiveSetting in settings.go. SQLite ignores a pragma that it does not know. */
+	if (archive) snprintf(pragmas + used, SETTINGS - used, "PRAGMA lsnode_commit_waits=archive;");
 }
 
 static void put(char **at, char type, const void *bytes, int length) {
@@ -173,7 +175,7 @@ static int starts_transaction(const char *sql) {
 	return strncasecmp(sql, "BEGIN", 5) == 0 || strncasecmp(sql, "SAVEPOINT", 9) == 0;
 }
 
-void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int count, sqlite3_value **args) {
+void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int archive, int timeout, int count, sqlite3_value **args) {
 	int writes = sqlite3_libversion_number() < HAS_TXN_STATE ? !sqlite3_get_autocommit(db) : sqlite3_txn_state(db, "main") == SQLITE_TXN_WRITE;
 	const char *wrong = NULL;
 	char reply[LINE_MAX_BYTES], pragmas[SETTINGS], *value = NULL;
@@ -187,7 +189,7 @@ void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int co
 		sqlite3_result_error(ctx, wrong, -1);
 		return;
 	}
-	read_settings(db, pragmas);
+	read_settings(db, archive, pragmas);
 	char *message = encode(pragmas, count, args, &length);
 	if (!message) {
 		sqlite3_result_error_code(ctx, SQLITE_NOMEM);

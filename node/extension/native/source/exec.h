@@ -5,6 +5,7 @@
 #include "node.h"
 #include "sqlite.h"
 
-/* exec implements lsnode_exec. n is the main database's state, or NULL if that database is in memory. */
-void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int count, sqlite3_value **args);
+/* exec implements lsnode_exec. n is the main database's state, or NULL if that database is in memory. If
+** archive is nonzero, the commit waits for the archive as well as for a majority. */
+void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int archive, int timeout, int count, sqlite3_value **args);
 #endif

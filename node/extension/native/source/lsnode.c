@@ -424,7 +424,7 @@ static void exec_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 	int rc;
 	struct node *n = node_of(c, "main", &rc);
 	c->busy = 1; /* hide from the trace callback the queries that read the connection's settings */
-	if (rc == SQLITE_OK) exec(ctx, c->db, n, c->timeout, count, args);
+	if (rc == SQLITE_OK) exec(ctx, c->db, n, c->waits == ARCHIVE, c->timeout, count, args);
 	else sqlite3_result_error_code(ctx, rc);
 	c->busy = 0;
 }
