@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/extension/native"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
@@ -70,7 +72,7 @@ func TestStuckTenantFailsSyncedWritesOnlyBriefly(t *testing.T) {
 		requests.Wait()
 
 		commit()
-		time.AfterFunc(time.Second, resume)
+		time.AfterFunc(15*time.Second, resume) // like a large import, this takes longer than a request's own commits may
 		post("when the tenant recovers during the wait", http.StatusOK)
 		w.wantOnMajority(primary, "stuck")
 		if left := primary.node.Load().roles.Session().Unconfirmed.Recent(time.Now()); len(left) > 0 {
@@ -81,7 +83,7 @@ func TestStuckTenantFailsSyncedWritesOnlyBriefly(t *testing.T) {
 
 // A request that changes nothing may have read a commit that a stalled capture has not even logged.
 func TestSyncedRequestWaitsForUncapturedCommit(t *testing.T) {
-	testenv.Extended(t, "waits for a timeout")
+	testenv.Extended(t, "outlasts a timeout")
 	t.Parallel()
 	dir, address := t.TempDir(), freeAddress(t)
 	path := filepath.Join(dir, "app.db")
@@ -103,9 +105,13 @@ func TestSyncedRequestWaitsForUncapturedCommit(t *testing.T) {
 	term.Unconfirmed.Confirm("app", n.shared.TXLog.Last("app")) // only the next commit counts
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES('first attempt')")
 	catalog.NextFileTick()
-	b.want(host, http.MethodPost, "", http.StatusBadGateway, 0)
-	resume()
+	time.AfterFunc(6*time.Second, resume) // longer than a request's own commits may take
 	b.want(host, http.MethodPost, "", http.StatusOK, 0)
+	select {
+	case <-resumed:
+	default:
+		t.Error("the request was confirmed while capture was stalled")
+	}
 }
 
 // executeSQL runs one statement on the database app with write permission.
@@ -159,6 +165,46 @@ func TestSQLRetryWaitsOnceForItsLevel(t *testing.T) {
 	}
 	restore()
 	insert("2", archive, dbtest.Soon, ok)
+}
+
+// A call of lsnode_exec that changes nothing confirms the row that it finds, at the calling connection's level.
+func TestExecRetryWaitsForItsLevel(t *testing.T) {
+	t.Parallel()
+	testenv.Tool(t, "sqlite3")
+	dir := t.TempDir()
+	path, store, so := filepath.Join(dir, "app.db"), filepath.Join(dir, "archive"), filepath.Join(dir, "lsnode.so")
+	library, err := native.Load(t.Context())
+	testenv.Must(t, err)
+	testenv.Must(t, os.WriteFile(so, library, 0o600))
+	dbtest.CreateTable(t, path)
+	r := start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}},
+		Archive: "file://" + store, Extension: true, Worker: []string{os.Args[0], workerArgument}})
+	r.waitFor("a term as primary", func() bool { return r.state("app") == api.StatePrimary })
+	run := func(level string, timeout time.Duration, sql, want string) {
+		t.Helper()
+		out, err := exec.CommandContext(t.Context(), "sqlite3", path, ".timeout 5000", ".load "+so,
+			fmt.Sprintf("SELECT lsnode_commit_waits('%s', %g)", level, timeout.Seconds()), sql).CombinedOutput()
+		if !strings.Contains(string(out), want) {
+			t.Fatalf("%s: got %q, %v; want %q", sql, out, err, want)
+		}
+	}
+	const (
+		insert = "INSERT INTO t(rowid) VALUES(7) ON CONFLICT DO NOTHING"
+		retry  = "SELECT 'changed ' || lsnode_exec('" + insert + "')"
+	)
+	run("archive", dbtest.Soon, "SELECT 'synced', lsnode_sync()", "synced|")
+	d := r.node.Load().databases.Known("app")
+	restore := sync.OnceFunc((&testArchive{t: t, dir: store}).makeUnavailable())
+	defer restore()
+	dbtest.SQLite(t, path, insert)
+	synced := d.LastSync.Load()
+	run("majority", dbtest.Soon, retry, "changed 0")
+	if d.LastSync.Load().TXID == synced.TXID {
+		t.Error("the retry did not sync its first attempt")
+	}
+	run("archive", time.Second, retry, "(28)")
+	restore()
+	run("archive", dbtest.Soon, retry, "changed 0")
 }
 
 // A read on the primary can see a commit that is still being captured. Its bookmark includes that commit.

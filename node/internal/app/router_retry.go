@@ -7,12 +7,18 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/internal/database"
 )
+
+// earlierTimeout limits the wait for commits from before a request. It is longer than syncTimeout, because they may be
+// another tenant's large import, which should delay the request rather than fail it. They cannot be skipped: nothing
+// shows which databases a request has read. The wait ends sooner if the term ends or too few voters are reachable.
+const earlierTimeout = 20 * time.Second
 
 // captured returns a proxied database whose commits are being replicated, and otherwise nil. The earlier commits of any
 // other database never fail a request.
@@ -40,6 +46,8 @@ func (w *syncWindow) syncEarlier(ctx context.Context) error {
 	if len(w.earlier) == 0 {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, earlierTimeout)
+	defer cancel()
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentSyncs)
 	for _, c := range w.earlier {

@@ -172,6 +172,9 @@ type syncWindow struct {
 	open map[string]dbfile.Journal
 	// earlier holds the recent commits that were unconfirmed at the start.
 	earlier []database.Commit
+	// loggedEarlier is set if the window has waited for the capture of earlier commits, which the ledger then lists
+	// among the window's own.
+	loggedEarlier bool
 }
 
 // TrackChanges implements [proxy.ChangeTracker].
@@ -232,7 +235,19 @@ func (w *syncWindow) sync(ctx context.Context) (err error) {
 	if err := w.flushModified(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	if err := w.syncLogged(ctx); err != nil {
+		return err
+	}
+	return w.syncEarlier(ctx)
+}
+
+// syncLogged waits until the commits that were logged in the window are on a quorum.
+func (w *syncWindow) syncLogged(ctx context.Context) (err error) {
+	timeout := syncTimeout
+	if w.loggedEarlier {
+		timeout = earlierTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	names, number := w.term.Ledger.CommittedAfter(w.synced)
 	names = slices.DeleteFunc(names, func(name string) bool { return !proxied(w.Config, name) })
@@ -249,11 +264,10 @@ func (w *syncWindow) sync(ctx context.Context) (err error) {
 		}
 		err = group.Wait()
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		w.synced = number
 	}
-	w.synced = number
-	return w.syncEarlier(ctx)
+	return err
 }
 
 // flushModified logs all commits of the window. It waits for modified databases that are being adopted or reopened.
@@ -287,6 +301,9 @@ func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Tim
 	timeout := syncTimeout
 	if d := w.Databases.Known(name); d != nil && d.Capture.Running() { // another database's adoption may have used up the time
 		timeout = max(timeout, min(time.Since(began), adoptionTimeout)+flushPatience)
+	}
+	if !w.modified(name) && w.lagsBehindEarlier(name) {
+		timeout, w.loggedEarlier = earlierTimeout, true
 	}
 	for first := true; w.modified(name) || w.lagsBehindEarlier(name); first = false { // the application may remove the file meanwhile
 		if d := w.Databases.Known(name); d != nil && d.Progress.NotCreated() {
