@@ -108,7 +108,7 @@ func (n *Node) startArchiving(r *role.Session) (wait func()) {
 	}
 	a := n.archives()
 	for _, task := range []func(context.Context) error{
-		r.Archiver.Run, a.MaintainOwnerRecords, a.Consolidate,
+		r.Archiver.Run, a.MaintainOwnerRecords, a.Consolidate, a.ConsultClocks,
 		func(ctx context.Context) error { return a.MaintainRetention(ctx, r) },
 		func(ctx context.Context) error { return a.MaintainTaskRecords(ctx, r) },
 	} {
