@@ -16,8 +16,8 @@ const emptyWALsTime = 2 * time.Second
 func (n *Node) leaveWALs(orderly bool) error {
 	var group errgroup.Group // without a limit, because a recovery mostly waits for the files to be still
 	for _, d := range n.databases.All() {
-		if d.WALRemoved() {
-			group.Go(func() error { return d.RestoreLostWALAtStop(context.Background()) })
+		if d.SoleWAL.Removed() {
+			group.Go(func() error { return d.SoleWAL.RestoreAtStop(context.Background()) })
 		}
 	}
 	err := group.Wait()
@@ -25,7 +25,7 @@ func (n *Node) leaveWALs(orderly bool) error {
 		n.emptyWALs()
 	}
 	for _, d := range n.databases.All() {
-		if err := d.StampRemainingWAL(); err != nil {
+		if err := d.SoleWAL.StampRemaining(); err != nil {
 			n.log.Warn("cannot record that the database needs its -wal file; keep them together", "database", d.Name, "error", err)
 		}
 	}
@@ -46,7 +46,7 @@ func (n *Node) emptyWALs() {
 		group.Go(func() error {
 			if time.Since(began) >= emptyWALsTime {
 				skipped.Add(1)
-			} else if err := d.EmptyWAL(context.Background()); err != nil {
+			} else if err := d.SoleWAL.Empty(context.Background()); err != nil {
 				n.log.Warn("cannot empty the WAL before stopping; keep the -wal file with its database", "database", d.Name, "error", err)
 			}
 			return nil

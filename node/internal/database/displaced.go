@@ -50,7 +50,7 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 			d.MarkOverwritten(ctx)
 			return reason
 		}
-		if d.LostWAL() {
+		if d.SoleWAL.Lost() {
 			r.drainLostWAL(ctx, c)
 			return errWALLost
 		}
@@ -109,7 +109,7 @@ const lostWALWait = 2 * time.Second
 // drainLostWAL tries to rescue the last commits after someone has deleted the -wal or -shm file, which this
 // process still has open. It appends them to the transaction log and then makes the database read-only.
 //
-// If it fails, [dbfile.Database.RestoreLostWAL] later tries to save the unlogged commits in the quarantine
+// If it fails, [dbfile.SoleWAL.Restore] later tries to save the unlogged commits in the quarantine
 // directory.
 func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 	d := r.Database

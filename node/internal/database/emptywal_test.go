@@ -74,7 +74,7 @@ func TestChangesAfterTheWALWasEmptiedAreReplicated(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, replica := stoppingSole(t)
-			testenv.Must(t, s.d.EmptyWAL(t.Context()))
+			testenv.Must(t, s.d.SoleWAL.Empty(t.Context()))
 			s.restart()
 			s.wantEmptyWAL(true)
 			s.spoil(c.script)
@@ -89,7 +89,7 @@ func TestRestartsWithoutCommitsScanNothing(t *testing.T) {
 	s, _ := stoppingSole(t)
 	for i, clean := range []bool{true, true, false, true} {
 		if clean {
-			testenv.Must(t, s.d.EmptyWAL(t.Context()))
+			testenv.Must(t, s.d.SoleWAL.Empty(t.Context()))
 		}
 		s.restart()
 		s.wantEmptyWAL(true)
@@ -102,7 +102,7 @@ func TestRestartsWithoutCommitsScanNothing(t *testing.T) {
 func TestRecordOfAnEarlierStopDoesNotHideALostWAL(t *testing.T) {
 	t.Parallel()
 	s, _ := stoppingSole(t)
-	testenv.Must(t, s.d.EmptyWAL(t.Context()))
+	testenv.Must(t, s.d.SoleWAL.Empty(t.Context()))
 	s.restart()
 	stop := s.lead(2)
 	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(2)")
@@ -136,7 +136,7 @@ func TestWALStaysIfItIsInUseOrNotLogged(t *testing.T) {
 			t.Parallel()
 			s, replica := stoppingSole(t)
 			c.happen(s)
-			testenv.Must(t, s.d.EmptyWAL(t.Context()))
+			testenv.Must(t, s.d.SoleWAL.Empty(t.Context()))
 			s.restart()
 			s.wantEmptyWAL(c.empty)
 			s.wantReplicated(replica, c.rows)
@@ -147,11 +147,11 @@ func TestWALStaysIfItIsInUseOrNotLogged(t *testing.T) {
 func TestBackupCopiedDuringTheStopIsNotRecordedAsLogged(t *testing.T) {
 	t.Parallel()
 	s, replica := stoppingSole(t)
-	testenv.Must(t, s.d.EmptyWAL(t.Context()))
+	testenv.Must(t, s.d.SoleWAL.Empty(t.Context()))
 	s.restart()
 	s.lead(1)()
 	s.spoil(`cp $1.backup $1`)
-	testenv.Must(t, s.d.EmptyWAL(t.Context()))
+	testenv.Must(t, s.d.SoleWAL.Empty(t.Context()))
 	s.restart()
 	s.wantReplicated(replica, "77")
 }

@@ -101,7 +101,7 @@ func TestFailedWriteOfTheMainFileFailsSyncsUntilItIsRepaired(t *testing.T) {
 			s.wantSyncError("with a copy")
 			stop()
 			app.Quit()
-			if s.d.EmptyWAL(t.Context()) == nil {
+			if s.d.SoleWAL.Empty(t.Context()) == nil {
 				t.Error("the stop reports no error")
 			}
 			s.wantEmptyWAL(false)

@@ -255,7 +255,7 @@ func (r *Primary) runOnce(ctx context.Context) (err error) {
 	}
 	if errors.Is(err, errWALLost) {
 		valid := func() bool { return r.Session.Sole() || r.Session.mayWrite() }
-		err = errors.Join(err, r.Database.RestoreLostWAL(ctx, valid))
+		err = errors.Join(err, r.Database.SoleWAL.Restore(ctx, valid))
 	}
 	switch {
 	case errors.Is(err, errAbandoned):
@@ -381,7 +381,7 @@ func unrecoverable(err error) bool {
 // commits that applications made while lsnode was not watching.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
-	if d.WALRemoved() && r.Session.Sole() { // its rescue waits for disk space, or it was removed between two terms
+	if d.SoleWAL.Removed() && r.Session.Sole() { // its rescue waits for disk space, or it was removed between two terms
 		return nil, errWALLost
 	}
 	if err := r.restoreReserved(ctx); err != nil {

@@ -26,7 +26,7 @@ func soleWithLongWAL(t *testing.T, dir string) (s *testNode, reader *dbtest.Appl
 func TestWALThatIsRemovedFromAFullDiskStaysOpen(t *testing.T) {
 	t.Parallel()
 	restart := func(s *testNode, want error) {
-		if err := s.d.RestoreLostWALAtStop(s.t.Context()); !errors.Is(err, want) {
+		if err := s.d.SoleWAL.RestoreAtStop(s.t.Context()); !errors.Is(err, want) {
 			s.t.Errorf("the stop has the error %v, want %v", err, want)
 		}
 		s.restart()
@@ -94,7 +94,7 @@ func TestWALThatIsRemovedAfterAStopIsReported(t *testing.T) {
 			t.Parallel()
 			s, reader, stop := soleWithLongWAL(t, t.TempDir())
 			stop()
-			testenv.Must(t, s.d.StampRemainingWAL())
+			testenv.Must(t, s.d.SoleWAL.StampRemaining())
 			s.restart()
 			reader.Kill()
 			s.spoil(c.script)

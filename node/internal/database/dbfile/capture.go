@@ -171,7 +171,7 @@ func (d *Database) Unexplained() bool { return d.state.get().Finding == reconcil
 // Resume starts copying application commits from SQLite's WAL into the transaction log. The caller passes the
 // header of the log's newest record. The database file must already contain every logged commit.
 //
-// Resume looks in the WAL for the last logged commit, and continues from there. After [Database.EmptyWAL], it
+// Resume looks in the WAL for the last logged commit, and continues from there. After [SoleWAL.Empty], it
 // continues from the WAL's first frame while the main file is unchanged. If neither is possible,
 // Resume compares all pages and replicates the differences as one transaction.
 //
@@ -244,7 +244,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 		d.Progress.SetDamaged(0)
 	}
 	d.state.note(reconcile.NoFinding)
-	d.lostWALAt = 0
+	d.SoleWAL.lostAt = 0
 	return c, nil
 }
 
@@ -260,14 +260,14 @@ func (d *Database) newCapture(ctx context.Context, w CaptureOptions, last walstr
 		if err != nil {
 			return nil, err
 		}
-		sink.PrimarySink = soleSink{PrimarySink: w.Sink, d: d, last: last, lostTail: lostTail, lostWAL: d.lostWALAt == last.Post.TXID}
+		sink.PrimarySink = soleSink{PrimarySink: w.Sink, d: d, last: last, lostTail: lostTail, lostWAL: d.SoleWAL.lostSinceStop(last.Post)}
 	}
 	return capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
 		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
 		OnActivity: func() { d.Nominees.Add(d.Name) }, OnUnsealed: onUnsealed,
 		OnScan:      func(s *sqlitedb.Snapshot) { d.Pacer.watchScan(ctx, s, pacesRescan(w.Sole, last)) },
-		FileAtStart: func() bool { return w.Sole && d.stamps.stillEmptied(d.File, last.Post) },
+		FileAtStart: func() bool { return w.Sole && d.SoleWAL.stamps.stillEmptied(d.File, last.Post) },
 
 		KeepsPreviousPages: sink.KeepsPreviousPages, NeedsPreviousPages: sink.NeedsPreviousPages, Busy: sink.Busy,
 	})

@@ -130,10 +130,10 @@ type Database struct {
 	Modes      Modes
 	Handover   Handover
 	Disk       DiskCheck
+	SoleWAL    SoleWAL
 	unsealed   unsealedMarker
 	comparison comparisonFile
 	legacy     doubtFile
-	stamps     stopStamps
 
 	// This mutex is held while a follower changes the database file, while the file is opened or closed, and
 	// while a snapshot starts.
@@ -161,10 +161,6 @@ type Database struct {
 	longReads longread.Group
 	fsyncs    batch.Group[struct{}]           // batches concurrent SyncFiles calls
 	flushes   batch.Group[walstream.Position] // batches concurrent FlushShared calls
-
-	// lostWALAt is the end of the log at which Open found the last stop's WAL gone, or zero. It outlasts Close, because the
-	// node's own writes to the main file invalidate the stamp.
-	lostWALAt walstream.TXID
 
 	// SchemaRenewal is the last transaction that [Database.RenewSchema] logged in this process, or nil.
 	SchemaRenewal atomic.Pointer[walstream.Header]
@@ -218,7 +214,7 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.unsealed = unsealedMarker{node: s, name: name, at: &d.Location}
 	d.comparison = comparisonFile(filepath.Join(dir, "comparison.json"))
 	d.legacy = doubtFile(filepath.Join(dir, "doubt"))
-	d.stamps = stopStamps(dir)
+	d.SoleWAL = SoleWAL{d: d, stamps: stopStamps(dir)}
 	d.Disk.marker = filepath.Join(dir, "unchecked")
 	d.Progress.OnStateChange = d.emitStateChange
 	d.Progress.OnAdvance = moved
@@ -315,9 +311,7 @@ func (d *Database) reviewLastRun() {
 	if ok && d.replica.Record().Open && mayBeUnsynced(last, d.History.Now()) {
 		d.Unsynced.Add(d.Name)
 	}
-	if d.stamps.lostWAL(d.File, last.Post) {
-		d.lostWALAt = last.Post.TXID
-	}
+	d.SoleWAL.opened(last.Post)
 	if d.replica.Start() == apply.StartCrashed && d.inspect.aheadOfLog(d.replica.Applied()) {
 		d.replica.Distrust()
 	}

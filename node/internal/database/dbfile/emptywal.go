@@ -14,12 +14,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// EmptyWAL checkpoints and truncates the WAL of a stopping single voter, if the log has all its commits and no
+// Empty checkpoints and truncates the WAL of a stopping single voter, if the log has all its commits and no
 // application has it open. It then records the files' state, so that [Database.Resume] needs no scan. It waits for no
 // application. Capture must have ended, and the caller closes the database next.
 //
 // After an error or a crash at any point, either the WAL is complete, or the main file has all commits on disk.
-func (d *Database) EmptyWAL(ctx context.Context) (err error) {
+func (s *SoleWAL) Empty(ctx context.Context) (err error) {
+	d := s.d
 	if files, _ := d.health(); files != reconcile.Usable {
 		return nil
 	}
@@ -42,23 +43,24 @@ func (d *Database) EmptyWAL(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, w.Release()) }()
 	// Capture vouches for the writes to the main file so far. StillTouched reports the later ones of other processes.
-	if _, err := d.File.Touched(); err != nil || !d.mayEmptyWALLocked(ctx, w.Header()) {
+	if _, err := d.File.Touched(); err != nil || !s.mayEmptyLocked(ctx, w.Header()) {
 		return err
 	}
 	last := d.TXLog.Last(d.Name)
-	if now, err := stampFiles(d.File, last); err != nil || now == d.stamps.emptied() {
+	if now, err := stampFiles(d.File, last); err != nil || now == s.stamps.emptied() {
 		return err
 	}
 	if emptied, err := checkpointAndTruncate(ctx, d.File, w); err != nil || !emptied {
 		return err
 	}
-	d.stamps.recordEmptied(d.File, last)
+	s.stamps.recordEmptied(d.File, last)
 	return nil
 }
 
-// mayEmptyWALLocked reports whether the files have exactly the logged content, and no application uses the WAL's frames.
+// mayEmptyLocked reports whether the files have exactly the logged content, and no application uses the WAL's frames.
 // The caller also holds the write lock.
-func (d *Database) mayEmptyWALLocked(ctx context.Context, h sqlitefile.IndexHeader) bool {
+func (s *SoleWAL) mayEmptyLocked(ctx context.Context, h sqlitefile.IndexHeader) bool {
+	d := s.d
 	_, open, err := sqlitefile.Holder(d.File.Shm(), sqlitefile.LockDMS)
 	inUse := open && h.MaxFrame > 0
 	if err != nil || inUse || !d.endedCapture.Unchanged() {
@@ -99,17 +101,18 @@ func checkRoomToGrow(file *sqlitedb.DB, pageCount uint32) error {
 	return err
 }
 
-// StampRemainingWAL lets the next start notice if the WAL that a stopping single voter leaves behind is removed. The
+// StampRemaining lets the next start notice if the WAL that a stopping single voter leaves behind is removed. The
 // caller closes the database next.
-func (d *Database) StampRemainingWAL() error {
+func (s *SoleWAL) StampRemaining() error {
+	d := s.d
 	last := d.TXLog.Last(d.Name)
 	switch {
 	case last.IsZero():
 		return nil
-	case d.lostWALAt == last.TXID, d.state.get().Finding == reconcile.LostWAL: // no warning has reported that loss yet
-		return d.stamps.recordLost(d.Path, last)
+	case s.lostSinceStop(last), d.state.get().Finding == reconcile.LostWAL: // no warning has reported that loss yet
+		return s.stamps.recordLost(d.Path, last)
 	case !d.IsOpen():
 		return nil
 	}
-	return d.stamps.recordRemaining(d.File, last)
+	return s.stamps.recordRemaining(d.File, last)
 }

@@ -31,7 +31,7 @@ func TestCrashWhileEmptyingTheWALLosesNothing(t *testing.T) {
 			w := newStoppingWAL(t)
 			synced := w.checkCrashes(func() {
 				w.exec(sql)
-				testenv.Must(t, w.EmptyWAL(t.Context()))
+				testenv.Must(t, w.SoleWAL.Empty(t.Context()))
 			}, "1 2 3")
 			if synced.wal != "" {
 				t.Error("a power failure can bring back the WAL")
@@ -44,7 +44,7 @@ func TestEmptyingTheWALStopsAtAFailedFsync(t *testing.T) {
 	const main, wal = "../#/app.db", "../#/app.db-wal"
 	durabletest.CheckFsyncs(t, func(string) func() error {
 		w := newStoppingWAL(t)
-		return func() error { return w.EmptyWAL(t.Context()) }
+		return func() error { return w.SoleWAL.Empty(t.Context()) }
 	}, wal, main, wal, main, wal+" (empty)")
 }
 
@@ -52,7 +52,7 @@ func TestDamagedFrameIsNotCheckpointedAtAStop(t *testing.T) {
 	w := newStoppingWAL(t)
 	w.damage(w.File.Wal(), sqlitefile.FrameOffset(3, 4096)+1000)
 	before := w.image()
-	testenv.Must(t, w.EmptyWAL(t.Context()))
+	testenv.Must(t, w.SoleWAL.Empty(t.Context()))
 	if w.image() != before {
 		t.Error("the files have changed")
 	}
@@ -66,8 +66,8 @@ func TestFileThatIsOverwrittenDuringTheFsyncIsNotRecorded(t *testing.T) {
 		now.awaitLaterClock(w.File.Shm())
 		w.damage(w.File.Main(), 2*4096+1000)
 	})
-	testenv.Must(t, w.EmptyWAL(t.Context()))
-	if w.stamps.stillEmptied(w.File, w.last.Post) {
+	testenv.Must(t, w.SoleWAL.Empty(t.Context()))
+	if w.SoleWAL.stamps.stillEmptied(w.File, w.last.Post) {
 		t.Error("the overwritten file counts as logged")
 	}
 }
@@ -76,12 +76,12 @@ func TestFileThatIsOverwrittenDuringTheFsyncIsNotRecorded(t *testing.T) {
 func TestRecordSurvivesARebootOnlyWithAnUnwrittenWAL(t *testing.T) {
 	for script, want := range map[string]bool{`true`: true, `echo >$0; : >$0`: false, `rm $0`: false} {
 		w := newStoppingWAL(t)
-		testenv.Must(t, w.EmptyWAL(t.Context()))
+		testenv.Must(t, w.SoleWAL.Empty(t.Context()))
 		testenv.Must(t, w.Close(t.Context()))
 		dbtest.Run(t, "sh", "-c", script, w.Path+"-wal")
 		onFsync(t, w.Path, func(*os.File) {})
 		testenv.Must(t, w.Open(t.Context(), false))
-		if got := w.stamps.stillEmptied(w.File, w.last.Post); got != want {
+		if got := w.SoleWAL.stamps.stillEmptied(w.File, w.last.Post); got != want {
 			t.Errorf("after %q, the record matches = %t, want %t", script, got, want)
 		}
 	}

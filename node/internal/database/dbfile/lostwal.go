@@ -24,24 +24,26 @@ var (
 		"start lsnode, and run the rollback command that lsnode status shows")
 )
 
-// LostWAL reports whether an open, replicated database has lost its WAL or wal-index while its main file is
+// Lost reports whether an open, replicated database has lost its WAL or wal-index while its main file is
 // still in place and not empty.
-func (d *Database) LostWAL() bool {
+func (s *SoleWAL) Lost() bool {
+	d := s.d
 	files, _ := d.health()
 	return d.IsOpen() && d.History.exists() && files == reconcile.BrokenWAL && !d.File.Emptied()
 }
 
-// WALRemoved is like LostWAL, but only for a file that has left its path while this node had it open. It stays true while
+// Removed is like Lost, but only for a file that has left its path while this node had it open. It stays true while
 // the rescue waits for disk space, even if the main file is replaced.
-func (d *Database) WALRemoved() bool {
+func (s *SoleWAL) Removed() bool {
+	d := s.d
 	if !d.IsOpen() {
 		return false
 	}
 	removed, _ := d.File.Replaced()
-	return removed && (d.unusable != nil && d.unusable.rescue != nil || d.LostWAL())
+	return removed && (d.unusable != nil && d.unusable.rescue != nil || s.Lost())
 }
 
-// RestoreLostWAL recovers from a lost WAL on the cluster's only voter. The caller must have stopped reading the
+// Restore recovers from a lost WAL on the cluster's only voter. The caller must have stopped reading the
 // WAL. The steps are:
 //   - Lock out existing connections. Applications must reconnect.
 //   - Restore the missing commits from the open WAL if it is intact, and otherwise from the transaction log. This
@@ -49,19 +51,20 @@ func (d *Database) WALRemoved() bool {
 //     backup in place. It is unnecessary if only checkpointed frames were lost.
 //   - Make the database writable again, if the callback confirms that this node may still act as primary.
 //
-// After [ErrRescueWaits], the caller must leave the database open and call RestoreLostWAL again.
-func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
-	return walRecovery{d: d}.run(ctx, valid)
+// After [ErrRescueWaits], the caller must leave the database open and call Restore again.
+func (s *SoleWAL) Restore(ctx context.Context, valid func() bool) error {
+	return walRecovery{d: s.d}.run(ctx, valid)
 }
 
-// RestoreLostWALAtStop is the last attempt of a stopping node for which [Database.WALRemoved] holds. Without disk space
+// RestoreAtStop is the last attempt of a stopping node for which [SoleWAL.Removed] holds. Without disk space
 // for the open WAL's pages, it resorts to the log. If that fails too, the next start warns.
-func (d *Database) RestoreLostWALAtStop(ctx context.Context) error {
+func (s *SoleWAL) RestoreAtStop(ctx context.Context) error {
+	d := s.d
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout) // limits the wait for a write transaction
 	defer cancel()
 	err := walRecovery{d: d, final: true}.run(ctx, func() bool { return true })
-	if err != nil && (d.state.get().Finding == reconcile.LostWAL || d.LostWAL()) {
-		err = errors.Join(ErrWALAbandoned, err, d.Close(context.WithoutCancel(ctx)), d.stamps.recordLost(d.Path, d.TXLog.Last(d.Name)))
+	if err != nil && (d.state.get().Finding == reconcile.LostWAL || s.Lost()) {
+		err = errors.Join(ErrWALAbandoned, err, d.Close(context.WithoutCancel(ctx)), s.stamps.recordLost(d.Path, d.TXLog.Last(d.Name)))
 	}
 	if err != nil {
 		return fmt.Errorf("recover %s: %w", d.Path, err)

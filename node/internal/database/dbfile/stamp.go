@@ -99,7 +99,7 @@ type stopStamps string
 
 func (f stopStamps) emptiedPath() string { return filepath.Join(string(f), "emptied.json") }
 
-// emptied returns the stamp that the files had when [Database.EmptyWAL] last emptied the WAL, or zero.
+// emptied returns the stamp that the files had when [SoleWAL.Empty] last emptied the WAL, or zero.
 func (f stopStamps) emptied() (s filesStamp) {
 	if durable.ReadJSON(f.emptiedPath(), stampVersion, &s) != nil {
 		return filesStamp{}
