@@ -36,7 +36,7 @@ func (c *changesCmd) printSummary(a *app, s *replay.Summary, undo func(flags str
 	if _, err := io.WriteString(a.out, b.String()); err != nil || b.Len() == 0 {
 		return err
 	}
-	a.messagef("These are the largest changes in %s. --table shows more of one table, and --each lists the rows.\n",
+	a.messagef("These are the largest changes in %s. --table shows more of one table, including its inserts, and --each lists the rows.\n",
 		pluralize(s.Points, "restore point"))
 	if slices.ContainsFunc(s.Tables, func(t *replay.TableSummary) bool { return len(t.Deleted.Runs)+len(t.Updated.Runs) > 0 }) {
 		a.messagef("A run may be a script's loop, but steady traffic forms a run too. Children may have been deleted before a run starts.\n")

@@ -59,6 +59,9 @@ func (j *job) changes(t *table, s state) (changes []Change) {
 		if s == left {
 			c.flags = j.missingFlags(t, c)
 		}
+		if s == left && !j.chose(t) && counts.Total() > c.rows {
+			c.also = j.countByOp(t, all(is(left), not(was(c.op)), j.included(t)))
+		}
 		if s == left && c.op == deleted {
 			c.gained = t.gained
 		}

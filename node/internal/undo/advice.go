@@ -155,8 +155,10 @@ func (j *job) adviseColumns() {
 	if 2*reversible > selected {
 		j.offer(Choice{
 			condition: "all rows may keep their current " + strings.Join(overwritten, ", "),
-			details: fmt.Sprintf("This reverses the other columns, in %d of %s. Remove each --column that was changed on purpose.",
-				reversible, plural(selected, "updated row")),
+			details: fmt.Sprintf("This reverses the other columns, in %d of %s. Remove each --column that was changed on purpose.\n"+
+				"If a kept column was part of the mistake, apply this command's SQL, %s,\n"+
+				"and then undo that column alone. Only its later edits then stay.",
+				reversible, plural(selected, "updated row"), j.syncAdvice()),
 			command: o.command(),
 		})
 	}

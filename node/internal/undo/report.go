@@ -110,6 +110,11 @@ func (c Change) details() (lines []string) {
 	}
 	if c.flags != "" {
 		effect := fmt.Sprintf("%s would %s %d", c.flags, reversalVerbs[c.op], c.rows)
+		for i, op := range []operation{deleted, updated, inserted} {
+			if n := []int64{c.also.Deleted, c.also.Updated, c.also.Inserted}[i]; n > 0 {
+				effect += fmt.Sprintf(" and %s %d", reversalVerbs[op], n)
+			}
+		}
 		if c.gained > 0 {
 			effect += "; " + describeGain(c.gained)
 		}

@@ -63,6 +63,11 @@ func TestReportOffersOnlyChoicesThatApply(t *testing.T) {
 		"unselected table emptied": {mistake: delete2 + "; DELETE FROM log; INSERT INTO log VALUES('new')", o: orders, omits: "reused"},
 		"short-lived rows of another table": {mistake: delete2 + "; INSERT INTO sessions VALUES('u', 3) | DELETE FROM sessions", o: orders,
 			says: "sessions (lost 3, gained 1)"},
+		"flags for updates also revive rows": {mistake: "DELETE FROM sessions; UPDATE orders SET price = 0;" + delete2 + ";" + insert4,
+			o: Options{Tables: []string{"sessions"}}, says: "--table orders --include updates would overwrite 2 and revive 1 columns"},
+		"flags for deletes also delete rows": {mistake: "DELETE FROM sessions;" + delete2 + ";" + insert4,
+			o: Options{Tables: []string{"sessions"}, Inserts: true}, says: "--table orders would revive 1 and delete 1;"},
+		"newer row may be a replacement": {mistake: delete2, later: takeB, says: "If the newer row replaces the older one, apply this SQL"},
 		"times of earlier rows": {mistake: deleteItem2 + " | SELECT 1 | DELETE FROM items | DELETE FROM orders", o: single,
 			says: "earlier items 3 lost in 2 restore points, from " + local(sqlarchive.Time(2)) + " to " + local(sqlarchive.Time(4))},
 	} {
@@ -77,6 +82,26 @@ func TestReportOffersOnlyChoicesThatApply(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSecondUndoReversesTheColumnThatHadConflicts(t *testing.T) {
+	t.Parallel()
+	const later = "UPDATE orders SET note = 'x' WHERE id = 1"
+	h := newHistory(t, shop)
+	o := h.mistake("UPDATE orders SET price = 0, note = ''", updates)
+	h.commit(later)
+	script, err := h.undo(o)
+	if !says(script, "then undo that column alone") {
+		t.Errorf("the report lacks the second step:\n%s", script)
+	}
+	o = h.advised(script, err)
+	h.undoCompletely(o)
+	o.Columns = []string{"note"}
+	if script, err = h.undo(o); err == nil {
+		t.Error("the later note is not a conflict")
+	}
+	h.commit(script)
+	h.checkEquals(shop, later)
 }
 
 func TestChangingTheNewerRowResolvesAUniqueValue(t *testing.T) {

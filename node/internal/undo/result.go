@@ -40,6 +40,7 @@ type Change struct {
 	columns []columnChange // for updates
 	reasons []string       // for conflicts
 	flags   string         // for left rows, the further flags that select them
+	also    Counts         // the table's left rows with other operations that those flags select too
 	gained  int64          // for left deletes, the rows that the transactions inserted into the table
 }
 

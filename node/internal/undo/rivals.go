@@ -35,8 +35,9 @@ func (j *job) adviseOnTakenValues(t *table) {
 	}
 	if len(taken) > 0 {
 		j.offer(Choice{
-			condition: "the newer row of " + t.quoted() + " that has a unique value should stay",
-			details: fmt.Sprintf("Change that value in the newer row (%s).\nThen %s, and run undo again. Both rows then exist.",
+			condition: "a newer row of " + t.quoted() + " has taken a unique value, and both rows are needed",
+			details: fmt.Sprintf("Change that value in the newer row (%s).\nThen %s, and run undo again. Both rows then exist.\n"+
+				"If the newer row replaces the older one, apply this SQL instead. The conflicts then stay as they are.",
 				strings.Join(taken, "; "), j.syncAdvice()),
 			command: j.command(),
 		})
