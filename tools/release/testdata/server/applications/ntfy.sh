@@ -14,6 +14,9 @@ create() {
 	END
 	runuser -u _ntfy -- touch /var/lib/ntfy/user.db
 	NTFY_PASSWORD=$PASSWORD runuser -u _ntfy -- ntfy user add --role admin alice
+	# Without a tier, concurrent requests from one address share their login, and occasionally get status 403.
+	runuser -u _ntfy -- ntfy tier add --message-limit 1000000 members
+	runuser -u _ntfy -- ntfy user change-tier alice members
 	echo 'server { listen 80; location / { proxy_pass http://127.0.0.1:3000; } }' >/etc/nginx/sites-available/default
 	systemctl restart nginx
 }
