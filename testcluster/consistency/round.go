@@ -36,10 +36,10 @@ func runRound(ctx context.Context, o chaos.Options, p chaos.RigPlan, flags []str
 	}
 	var result verdicts
 	if err = r.start(ctx, p, flags); err == nil {
-		err = play(r, ctx)
-	}
-	if err == nil {
+		// A cluster that did not recover under load may do so now, and its history is especially worth judging.
+		playErr := play(r, ctx)
 		result, err = r.judge(ctx)
+		err = errors.Join(playErr, err)
 	}
 	violations := result.promised().Violations
 	if err = errors.Join(err, r.Close()); err == nil && len(violations) == 0 && !o.Keep {
