@@ -23,7 +23,7 @@ var (
 const (
 	oldestPackage   = "7c9b20a9"
 	bindingPackage  = "0986a4ac" // its setup bind-mounts the databases' directories
-	previousPackage = "62665907"
+	previousPackage = "be9a903b"
 	currentPackage  = "current"
 )
 
