@@ -104,8 +104,9 @@ func TestHostsAreTestedOnlyDuringAStall(t *testing.T) {
 		began := time.Now()
 		rounds := map[int]int{} // by minute
 		minute := func() int { return int(time.Since(began).Minutes()) }
-		w := &Watcher{Logger: slog.New(slog.DiscardHandler),
-			Cluster:  &stuckCluster{state: state.State{Nodes: map[string]state.Node{"b": {ID: "b"}}}},
+		cluster := &stuckCluster{state: state.State{Primary: state.Primary{Epoch: 1}, Nodes: map[string]state.Node{"b": {ID: "b"}}}}
+		w := &Watcher{Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
+			Facts:    func() gate.Facts { return gate.Facts{State: cluster.State(), Epoch: 1} },
 			Stalled:  func() bool { return minute() != 1 },
 			TestHost: func(context.Context, string) error { rounds[minute()]++; return errors.New("denied") }}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
