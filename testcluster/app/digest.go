@@ -58,7 +58,7 @@ func runDigest(ctx context.Context, r *run) error {
 	// Read and close the raw files before SQLite opens the database. Closing a descriptor for them later would
 	// release the POSIX locks that SQLite holds in this process.
 	if r.raw {
-		if err := d.readPages(r.db); err != nil {
+		if err := d.readStillPages(r.db); err != nil {
 			return err
 		}
 	}
@@ -66,6 +66,32 @@ func runDigest(ctx context.Context, r *run) error {
 		return err
 	}
 	return r.out.Encode(d)
+}
+
+// readStillPages repeats readPages if the files have changed meanwhile. The raw read holds no lock, and a node
+// checkpoints and truncates the WAL even after the last commit.
+func (d *Digest) readStillPages(path string) (err error) {
+	const attempts = 5
+	for range attempts {
+		before := fileVersions(path)
+		if err = d.readPages(path); fileVersions(path) == before {
+			break
+		}
+	}
+	return err
+}
+
+// fileVersion is the size and modification time of a file, or zero if it is missing.
+type fileVersion struct{ size, modified int64 }
+
+// fileVersions returns the versions of a database's main file and WAL.
+func fileVersions(path string) (versions [2]fileVersion) {
+	for i, name := range []string{path, path + "-wal"} {
+		if info, err := os.Stat(name); err == nil {
+			versions[i] = fileVersion{info.Size(), info.ModTime().UnixNano()}
+		}
+	}
+	return versions
 }
 
 const walHeaderSize, frameHeaderSize = 32, 24
