@@ -131,7 +131,7 @@ func (s *Session) runInput(ctx context.Context, e *editor, input string) error {
 	failed, ok := errors.AsType[*statementError](err)
 	switch {
 	case ok && failed.lastUnknown != nil:
-		return fmt.Errorf("%w\nThe outcome is unknown: check the database before you run this again", err)
+		return fmt.Errorf("%w\nThe outcome is unknown: check it between BEGIN IMMEDIATE and COMMIT before you run this again", err)
 	case ok && r.loader.count > 1:
 		return fmt.Errorf("%w\n  stopped at statement %d: %s%s", err, failed.at.number, excerpt(failed.at.text), failed.advice())
 	case ok:

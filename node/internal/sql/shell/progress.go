@@ -70,7 +70,8 @@ func (p *progress) account(open bool, failed *statementError) string {
 		if open {
 			first = p.begin
 		}
-		say("The outcome of statements %d to %d (lines %d to %d) is unknown: check the database before you run them again.",
+		say("The outcome of statements %d to %d (lines %d to %d) is unknown: "+
+			"check it between BEGIN IMMEDIATE and COMMIT before you run them again.",
 			first.number, failed.lastUnknown.number, first.line, failed.lastUnknown.line)
 	case open:
 		say("The transaction that began on line %d was rolled back.", p.begin.line)
