@@ -52,6 +52,7 @@ func (s *sqlStream) run(n *testcluster.Node, sql string) string {
 		return err.Error()
 	}
 	if s.baton = answer.Baton; answer.Results[0].Error != nil {
+		s.w.t.Logf("%s: %s", sql, answer.Results[0].Error.Message)
 		return answer.Results[0].Error.Code
 	}
 	return done
@@ -200,7 +201,7 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 		{"dead", func(n *testcluster.Node) error { n.Crash(); return nil }, m.StartNode, []string{hrana.TransactionLost}},
 		{"stopped", (*testcluster.Node).Stop, (*testcluster.Node).Cont, []string{done, hrana.TransactionLost}},
 	} {
-		// The test needs a definite result, but unlucky timing, such as a slow election, can leave the commit's
+		// The test needs a definite result, but a kill before the primary's response leaves the commit's
 		// outcome unknown. Try up to four times.
 		for try := 1; ; try++ {
 			key, old := fmt.Sprint(voters.are, try), m.primary()
@@ -214,10 +215,13 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 					return c.Row("SELECT 1 FROM keys WHERE key = '"+key+"'", new(int)) == nil
 				})
 			})
-			old.Kill()
+			// The commit can overtake the response that tells the replica its position. A read in the same SQL
+			// worker gives that response time to arrive. Its result does not matter, because the lease may have ended.
+			(&sqlStream{w: m.world}).run(old, "SELECT count(*) FROM keys")
 			// Suspend the nonvoting replica during the election. Otherwise it could supply the commit that this
-			// test is trying to lose.
+			// test is trying to lose. If it noticed the kill first, the election would use up its wait for a primary.
 			testenv.Must(m.t, m.replica.Stop())
+			old.Kill()
 			for _, n := range m.otherVoters(old) {
 				testenv.Must(m.t, voters.back(n))
 			}
