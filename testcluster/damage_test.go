@@ -244,17 +244,23 @@ func TestAuditRepairs(t *testing.T) {
 	_, err = w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	testenv.Must(w.t, err)
 	for _, n := range []*testcluster.Node{w.Nodes[1], w.Nodes[0]} {
-		w.checkpoint(n)
-		argv := damages[0].do(n.DB(testcluster.DatabaseName))
-		if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
-			t.Fatal(err, string(out))
-		}
-		for !strings.Contains(n.LogTail(1<<20), "damage is repaired") {
-			if w.ctx.Err() != nil {
-				t.Fatalf("%s has repaired nothing", n.Name)
+		path := n.DB(testcluster.DatabaseName)
+		logged := func(message string) bool { return strings.Contains(n.LogTail(1<<20), message) }
+		// A node also notices foreign writes to its file. If that check repairs the damage before the audit, try again.
+		for !logged("damage found") {
+			w.checkpoint(n)
+			argv := damages[0].do(path)
+			if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
+				t.Fatal(err, string(out))
 			}
-			time.Sleep(50 * time.Millisecond)
+			w.waitUntil("an intact file on "+n.Name, func() bool {
+				out, _ := exec.Command("sqlite3", "-readonly", path, "PRAGMA quick_check").Output()
+				return string(out) == "ok\n"
+			})
+			_, err = w.WaitEqual(w.ctx, testcluster.DatabaseName)
+			testenv.Must(w.t, err)
 		}
+		w.waitUntil("the audit's result on "+n.Name, func() bool { return logged("damage is repaired") })
 	}
 	if out, err := w.runVerify("--deep"); err != nil {
 		t.Errorf("afterwards: %v: %s", err, out)
