@@ -26,12 +26,13 @@ import (
 )
 
 // While a host is down, the remaining follower stops storing one tenant's commits. Any request may have read those, so
-// none is confirmed, but only until the commits are old.
+// no write is confirmed, but only until the commits are old. Pages stay readable, even on an always-primary path.
 func TestStuckTenantFailsSyncedWritesOnlyBriefly(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		w := newTrio(t, func(cfg *Config) {
 			path := filepath.Join(filepath.Dir(cfg.Databases[0].Path), "stuck.db")
 			cfg.Databases, cfg.ProxyRules.Sync = append(cfg.Databases, Database{Name: "stuck", Path: path}), true
+			cfg.ProxyRules.AlwaysPrimary = []string{"*"}
 			if len(cfg.Peers) == 0 {
 				dbtest.CreateTable(t, path)
 			}
@@ -63,6 +64,11 @@ func TestStuckTenantFailsSyncedWritesOnlyBriefly(t *testing.T) {
 		commit() // The follower logs this commit, and then blocks.
 		time.Sleep(time.Second)
 		commit()
+		page, err := primary.http.Get("http://" + primary.proxyAddr)
+		testenv.Must(t, err)
+		if page.Body.Close(); page.StatusCode != http.StatusOK {
+			t.Errorf("a page view right after the commit got %s", page.Status)
+		}
 		var requests sync.WaitGroup
 		requests.Go(func() { post("right after the commit", http.StatusBadGateway) })
 		time.Sleep(database.RetryWindow - time.Second)

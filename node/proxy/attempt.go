@@ -119,8 +119,8 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, node string) error
 		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}
-		if tracker, ok := t.p.cfg.Cluster.(ChangeTracker); ok && t.p.cfg.Rules.Sync {
-			t.syncChanges = tracker.TrackChanges()
+		if t.p.cfg.Rules.Sync {
+			t.syncChanges = t.trackChanges()
 		}
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
@@ -251,7 +251,8 @@ func (a *attempt) respond(resp *http.Response) error {
 	if syncAtEnd {
 		resp.Body = &syncedBody{ReadCloser: resp.Body, ctx: resp.Request.Context(), delivery: t, left: resp.ContentLength}
 	}
-	if isEndless || streamsJSONLines(resp) {
+	// On other paths, JSON lines do not count as a running write, so an export may finish while the application stops.
+	if isEndless || t.class == primaryRead && streamsJSONLines(resp) {
 		a.startStream(resp)
 	}
 	if resp.ContentLength < 0 {

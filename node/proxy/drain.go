@@ -15,7 +15,7 @@ var (
 // Drain stops passing requests to the local application, and blocks until those in flight have finished or
 // ctx is done. It closes WebSockets and event streams, which would keep the application from exiting; their clients
 // reconnect. An event stream that responds to a write usually ends by itself, so it is closed only at ctx's deadline.
-// So is a stream of JSON lines, which may be an export.
+// So is a stream of JSON lines on an always-primary path, which may be an export.
 //
 // Until resume is called, reads go to another node's application. Other requests for the local application are held.
 // Calling resume more than once has no further effect.

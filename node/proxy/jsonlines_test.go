@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"testing"
 	"time"
@@ -67,4 +68,33 @@ func TestDrainClosesJSONLinesAtItsDeadline(t *testing.T) {
 		t.Error("Drain did not wait for the export")
 	}
 	c.wantClosed(t)
+}
+
+func TestExportOnOrdinaryPathOutlastsDrain(t *testing.T) {
+	drained, finish := context.WithCancel(t.Context())
+	defer finish()
+	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+		return func(rw http.ResponseWriter, r *http.Request) {
+			rw.Header().Set("Content-Type", "application/x-ndjson")
+			fmt.Fprintln(rw, "1")
+			_ = http.NewResponseController(rw).Flush()
+			<-drained.Done()
+			select {
+			case <-r.Context().Done():
+			case <-time.After(50 * time.Millisecond): // a drain closes streams asynchronously
+				fmt.Fprintln(rw, "2")
+			}
+		}
+	})
+	resp, err := http.ReadResponse(request(t, w.node("n1").front.URL, "GET / HTTP/1.1", "").in, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	w.node("n1").proxy.Drain(expired)
+	finish()
+	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "1\n2\n" {
+		t.Errorf("got %q and error %v, want both lines", body, err)
+	}
 }

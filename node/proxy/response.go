@@ -134,6 +134,18 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	return marks, nil
 }
 
+// trackChanges returns the function that confirms the request's commits, or nil unless the cluster is a [ChangeTracker].
+// A page view does not wait for earlier commits, because the site would then be unreadable whenever syncs fail.
+func (t *delivery) trackChanges() func(context.Context) error {
+	if tracker, ok := t.p.cfg.Cluster.(readTracker); ok && t.class == primaryRead {
+		return tracker.TrackRead()
+	}
+	if tracker, ok := t.p.cfg.Cluster.(ChangeTracker); ok {
+		return tracker.TrackChanges()
+	}
+	return nil
+}
+
 // syncBaseline returns the database positions before a request, so that the proxy can later wait for a quorum
 // on just the databases that changed. The result is empty unless Rules.Sync enables that wait.
 func (p *Proxy) syncBaseline() Marks {

@@ -30,10 +30,10 @@ func (r *router) captured(name string) *database.Database {
 	return d
 }
 
-// lagsBehindEarlier reports whether a running capture has yet to log commits from shortly before the window.
+// lagsBehindEarlier reports whether a running capture has yet to log earlier commits that the window covers.
 func (w *syncWindow) lagsBehindEarlier(name string) bool {
 	d := w.captured(name)
-	return d != nil && d.Capture.Behind() && w.Databases.ModifiedSince(name, w.since.Add(-database.RetryWindow))
+	return w.coversEarlier && d != nil && d.Capture.Behind() && w.Databases.ModifiedSince(name, w.since.Add(-database.RetryWindow))
 }
 
 // syncEarlier waits until the commits that were unconfirmed at the start of the window are on a quorum. Call it after

@@ -170,6 +170,8 @@ type syncWindow struct {
 	since  time.Time // by [catalog.FileClock]
 	// open holds the transactions that were unfinished at the start, in databases whose commits are not captured.
 	open map[string]dbfile.Journal
+	// coversEarlier is set if the request also waits for the commits from shortly before the window.
+	coversEarlier bool
 	// earlier holds the recent commits that were unconfirmed at the start.
 	earlier []database.Commit
 	// loggedEarlier is set if the window has waited for the capture of earlier commits, which the ledger then lists
@@ -179,6 +181,19 @@ type syncWindow struct {
 
 // TrackChanges implements [proxy.ChangeTracker].
 func (r *router) TrackChanges() (sync func(context.Context) error) {
+	w := r.openWindow()
+	w.coversEarlier = true
+	if w.term != nil {
+		w.earlier = w.term.Unconfirmed.Recent(time.Now()) // after the ledger's number, so that no commit falls between the two
+	}
+	return w.sync
+}
+
+// TrackRead is like TrackChanges for a read on an always-primary path, which waits only for the commits of its window.
+func (r *router) TrackRead() (sync func(context.Context) error) { return r.openWindow().sync }
+
+// openWindow starts the window of a request that the application is about to receive.
+func (r *router) openWindow() *syncWindow {
 	w := &syncWindow{router: r, term: r.Roles.Session(), since: catalog.FileClock()}
 	uncaptured := slices.DeleteFunc(r.Shared.Nominees.Names(), func(name string) bool {
 		d := r.Databases.Known(name)
@@ -199,9 +214,8 @@ func (r *router) TrackChanges() (sync func(context.Context) error) {
 	}
 	if w.term != nil {
 		w.synced = w.term.Ledger.Mark().Number
-		w.earlier = w.term.Unconfirmed.Recent(time.Now()) // after the number, so that no commit falls between the two
 	}
-	return w.sync
+	return w
 }
 
 // journal returns the unfinished transaction of a database that is not in WAL mode yet.
