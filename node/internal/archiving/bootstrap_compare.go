@@ -12,7 +12,10 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -23,20 +26,28 @@ func (r *bootstrapRestore) confirmFile(ctx context.Context, b plannedRestore) (f
 	log := b.d.Logger.With("database", b.d.Name, "path", b.d.Path, "position", b.point.Position)
 	log.Info("comparing the existing file with the archive", "bytes", b.point.Plan.Bytes())
 	archived, err := r.archivedDigest(ctx, b.point)
-	if archiver.Unusable(err) { // the file may be the only complete copy
+	// The file may be the only complete copy, or the only one outside cold storage.
+	if archiver.Unusable(err) || errors.Is(err, store.ErrDenied) {
 		log.Warn("the archive cannot be restored; keeping the existing file, which has the newest state's checksum "+
 			"but could not be compared page by page", "reason", err)
 		return keepFile, nil
 	}
 	var local contentDigest
+	checksum := walstream.ChecksumFlag
 	if err == nil {
-		err = database.EachPageOf(ctx, b.d.Path, b.d.Embedded, local.addPage)
+		err = database.EachPageOf(ctx, b.d.Path, b.d.Embedded, func(no uint32, data []byte) {
+			local.addPage(no, data)
+			checksum = checksum.XOR(pagesum.Page(no, data))
+		})
 	}
 	if err != nil {
 		return 0, fmt.Errorf("compare %s with the archive: %w", b.d.Path, err)
 	}
 	if local.sum == archived.sum {
 		return keepFile, nil
+	}
+	if checksum != b.point.Position.Checksum { // the file is newer than the archive
+		return 0, changedDuringRecovery(b.d.Path)
 	}
 	log.Warn("the existing file differs from the archive's newest state despite an equal checksum; " +
 		"renaming the file and restoring the archive")

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/layout"
@@ -77,6 +78,22 @@ func TestBootstrapComparesThePagesOfAFileWithTheNewestChecksum(t *testing.T) {
 		"a damaged archive leaves only the file": func(t *testing.T, n *testNode) {
 			n.store().Corrupt(n.backUpContent(twinPages("paid")), []byte("damaged"))
 			recoverOver(t, n, twinPages("paid"), false)
+		},
+		"cold storage leaves only the file": func(t *testing.T, n *testNode) {
+			key := n.backUpContent(twinPages("paid"))
+			n.store().Inject(store.Fault{Kind: store.KindGet, Key: key, Err: store.ErrDenied})
+			recoverOver(t, n, twinPages("paid"), false)
+		},
+		"a commit during the download stays": func(t *testing.T, n *testNode) {
+			key := n.backUpContent(twinPages("paid"))
+			path, newer := n.occupyPath(twinPages("paid")), twinPages("paid")
+			copy(newer[700:], "new row")
+			n.store().Inject(store.Fault{Kind: store.KindGet, Key: key, Delay: 2 * time.Minute, Times: 1})
+			time.AfterFunc(time.Minute, func() { n.occupyPath(newer) })
+			n.wantRefusal("has changed during the recovery", n.bootstrap)
+			if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, newer) {
+				t.Errorf("the file has lost the commit: %v", err)
+			}
 		},
 		"an outage decides nothing": func(t *testing.T, n *testNode) {
 			key := n.backUpContent(twinPages("paid"))

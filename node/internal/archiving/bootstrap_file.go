@@ -149,9 +149,14 @@ func (b plannedRestore) prepareFile(ctx context.Context) error {
 			return at, nil
 		})
 		if err == nil && !known {
-			err = fmt.Errorf("%s has changed during the recovery; stop the application, and move the file away or pass --replace", d.Path)
+			err = changedDuringRecovery(d.Path)
 		}
 		return errors.Join(err, d.Thaw())
 	}
 	return nil
+}
+
+// changedDuringRecovery refuses a file that an application has written to since planFile read it.
+func changedDuringRecovery(path string) error {
+	return fmt.Errorf("%s has changed during the recovery; stop the application, and move the file away or pass --replace", path)
 }
