@@ -44,6 +44,11 @@ func (s *step) table() string {
 	return sqltext.Fold(s.stats.Name)
 }
 
+// mayChange reports whether the step can add, change or remove a value in one of the given columns of its table.
+func (s *step) mayChange(columns []string) bool {
+	return slices.ContainsFunc(columns, func(name string) bool { return !slices.Contains(s.leaves, sqltext.Fold(name)) })
+}
+
 // stepsOf returns the steps of one phase. Parents precede their children, except that children are deleted first.
 func (c *comparison) stepsOf(phase int, keys []sqlscript.ForeignKey) (steps []*step) {
 	var tables []string
@@ -80,7 +85,8 @@ func (t *trial) limitOrphans(ctx context.Context, keys []sqlscript.ForeignKey) e
 	for _, k := range keys {
 		child, parent := sqltext.Fold(k.Child), sqltext.Fold(k.Parent)
 		mayOrphan := func(s *step) bool {
-			return s.table() == child && s.phase != deletes || s.table() == parent && s.phase != inserts
+			return s.table() == child && s.phase != deletes && s.mayChange(k.From) ||
+				s.table() == parent && s.phase != inserts && s.mayChange(k.To)
 		}
 		if !slices.ContainsFunc(t.steps, mayOrphan) {
 			continue

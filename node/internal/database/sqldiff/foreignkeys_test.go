@@ -33,6 +33,15 @@ func TestScriptLeavesNoNewOrphans(t *testing.T) {
 	}
 }
 
+func TestUpdateOfAnotherColumnIgnoresNewOrphans(t *testing.T) {
+	t.Parallel()
+	now, script, _ := threeWayDiff(t, blog, "UPDATE posts SET title = 'c' WHERE id = 2", "")
+	sqlite(t, now, "INSERT INTO comments VALUES(1, 77)")
+	if got := sqlite(t, now, script+"SELECT title FROM posts WHERE id = 2"); got != "c" {
+		t.Errorf("the title is %q, want c:\n%s", got, script)
+	}
+}
+
 func TestInvalidForeignKeyDoesNotBlockTheScript(t *testing.T) {
 	t.Parallel()
 	now, script, _ := threeWayDiff(t, blog+"CREATE TABLE odd(a REFERENCES nowhere, b REFERENCES quotes)", "INSERT INTO odd VALUES(1, 1)", "")

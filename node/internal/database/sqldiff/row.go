@@ -65,11 +65,22 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	default:
 		s.phase, s.sql = updates, t.update(key, kept, was)
 		s.match = t.unchanged(key, kept, was)
+		s.leaves = t.equalColumns(kept, was)
 		if t.allColumns {
 			s.split = func() (string, string) { return t.delete(key, was), t.insert(key, kept) }
 		}
 	}
 	t.steps = append(t.steps, s)
+}
+
+// equalColumns returns the folded names of the columns in which two versions of a row agree.
+func (t *tableDiff) equalColumns(a, b []any) (names []string) {
+	for i, name := range t.columns {
+		if same(a[i], b[i]) {
+			names = append(names, sqltext.Fold(name))
+		}
+	}
+	return names
 }
 
 // reportConflict adds an SQL comment about a row that is unsafe to change automatically, so that an operator

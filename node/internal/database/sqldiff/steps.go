@@ -38,6 +38,7 @@ type step struct {
 	split    func() (string, string) // For an UPDATE, returns an equivalent DELETE and INSERT. May be nil.
 	row      reference
 	parents  []reference // rows that the written row references through foreign keys
+	leaves   []string    // for an UPDATE, the columns that certainly keep their values, which excludes generated ones
 }
 
 // dropMisdirectedChildren edits the generated SQL, which restores rows that a failover discarded. It turns a
