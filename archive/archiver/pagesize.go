@@ -8,6 +8,7 @@ import (
 	"github.com/lsnode/lsnode/archive/compose"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -22,7 +23,7 @@ func (a *Archiver) checkPageSize(ctx context.Context, s store.Store, d *Database
 		d.pageSize, err = a.archivedPageSize(ctx, s, d)
 	}
 	switch {
-	case Unusable(err) || errors.Is(err, store.ErrDenied): // as for an object in cold storage
+	case Unusable(err) || errors.Is(err, store.ErrDenied) || errors.Is(err, coldstorage.ErrOffline):
 		return fmt.Errorf("%w: %w", compose.ErrGap, err)
 	case err == nil && d.pageSize != 0 && d.pageSize != f.header.PageSize:
 		return fmt.Errorf("%w from %d to %d bytes", errResized, d.pageSize, f.header.PageSize)

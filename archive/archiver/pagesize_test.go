@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -103,7 +104,7 @@ func TestStreamedTransactionChangesThePageSize(t *testing.T) {
 
 func TestUnreadablePageSizeDoesNotStopUploads(t *testing.T) {
 	t.Parallel()
-	for _, fault := range []error{store.ErrDenied, store.ErrDamaged} {
+	for _, fault := range []error{store.ErrDenied, store.ErrDamaged, coldstorage.ErrOffline} {
 		inWorld(t, func(w *world) {
 			w.idleArchiver()
 			w.store.Inject(store.Fault{Kind: store.KindGet, Key: "app/*2/000?/*", Err: fault})

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/exchange"
 	"github.com/lsnode/lsnode/archive/store/internal/parts"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 )
 
 // responseError formats a service error on one line. The SDK's own message takes about twenty lines.
@@ -77,6 +78,8 @@ func (s *Store) classify(err error) error {
 		return fmt.Errorf("%w: %w", store.ErrChanged, err)
 	case bloberror.BlobImmutableDueToPolicy, blobImmutableDueToLegalHold:
 		return fmt.Errorf("%w: %w", store.ErrDenied, err)
+	case bloberror.BlobArchived:
+		return fmt.Errorf("%w: %w", coldstorage.ErrOffline, err)
 	default:
 		if hint := deniedHints[c]; hint != "" {
 			return fmt.Errorf("%w: %s: %w", store.ErrDenied, hint, err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 )
 
 // A delimited listing that starts after "a/" does not include "a/", even if the server returns that prefix.
@@ -135,7 +136,8 @@ func TestForbiddenNamesItsCause(t *testing.T) {
 		}))
 		defer fake.Close()
 		_, _, err := open(t, options(fake.URL)).Get(t.Context(), "a", 0, -1)
-		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, store.ErrDenied) != (code == "AccessDenied") {
+		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, store.ErrDenied) != (code == "AccessDenied") ||
+			errors.Is(err, coldstorage.ErrOffline) != (code == "InvalidObjectState") {
 			t.Errorf("%s: %v", code, err)
 		}
 	}

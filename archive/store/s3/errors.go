@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/exchange"
 	"github.com/lsnode/lsnode/archive/store/internal/parts"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 )
 
 // S3 error codes that are more specific than the HTTP status.
@@ -68,8 +69,7 @@ func (s *Store) classify(err error) error {
 	case strings.Contains(code(err), "Quota"):
 		return fmt.Errorf("the store is full or over its quota: %w", err)
 	case code(err) == codeArchived:
-		return fmt.Errorf("the object is in a storage class that cannot be read directly; "+
-			"restore it at the provider, and remove the lifecycle rule that moved it: %w", err)
+		return wrap(coldstorage.ErrOffline)
 	}
 	if unimplemented(err) {
 		return fmt.Errorf("the store does not support this operation: %w; see docs/stores.md for supported stores", err)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/restore"
-	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -27,7 +27,7 @@ func (r *bootstrapRestore) confirmFile(ctx context.Context, b plannedRestore) (f
 	log.Info("comparing the existing file with the archive", "bytes", b.point.Plan.Bytes())
 	archived, err := r.archivedDigest(ctx, b.point)
 	// The file may be the only complete copy, or the only one outside cold storage.
-	if archiver.Unusable(err) || errors.Is(err, store.ErrDenied) {
+	if archiver.Unusable(err) || errors.Is(err, coldstorage.ErrOffline) {
 		log.Warn("the archive cannot be restored; keeping the existing file, which has the newest state's checksum "+
 			"but could not be compared page by page", "reason", err)
 		return keepFile, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -81,7 +82,7 @@ func TestBootstrapComparesThePagesOfAFileWithTheNewestChecksum(t *testing.T) {
 		},
 		"cold storage leaves only the file": func(t *testing.T, n *testNode) {
 			key := n.backUpContent(twinPages("paid"))
-			n.store().Inject(store.Fault{Kind: store.KindGet, Key: key, Err: store.ErrDenied})
+			n.store().Inject(store.Fault{Kind: store.KindGet, Key: key, Err: coldstorage.ErrOffline})
 			recoverOver(t, n, twinPages("paid"), false)
 		},
 		"a commit during the download stays": func(t *testing.T, n *testNode) {
