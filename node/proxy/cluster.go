@@ -74,9 +74,3 @@ type ChangeTracker interface {
 	// SoleDatabase returns the name of the only proxied database, or "" if there is not exactly one.
 	SoleDatabase() string
 }
-
-// readTracker is implemented by a [ChangeTracker] whose syncs also wait for commits from before the request.
-type readTracker interface {
-	// TrackRead is like TrackChanges, but leaves those commits out.
-	TrackRead() (sync func(context.Context) error)
-}

@@ -137,8 +137,8 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 // trackChanges returns the function that confirms the request's commits, or nil unless the cluster is a [ChangeTracker].
 // A page view does not wait for earlier commits, because the site would then be unreadable whenever syncs fail.
 func (t *delivery) trackChanges() func(context.Context) error {
-	if tracker, ok := t.p.cfg.Cluster.(readTracker); ok && t.class == primaryRead {
-		return tracker.TrackRead()
+	if track := t.p.cfg.Supervisor.TrackRead; track != nil && t.class == primaryRead {
+		return track()
 	}
 	if tracker, ok := t.p.cfg.Cluster.(ChangeTracker); ok {
 		return tracker.TrackChanges()

@@ -189,8 +189,8 @@ func (r *router) TrackChanges() (sync func(context.Context) error) {
 	return w.sync
 }
 
-// TrackRead is like TrackChanges for a read on an always-primary path, which waits only for the commits of its window.
-func (r *router) TrackRead() (sync func(context.Context) error) { return r.openWindow().sync }
+// trackRead is like TrackChanges for a read on an always-primary path, which waits only for the commits of its window.
+func (r *router) trackRead() (sync func(context.Context) error) { return r.openWindow().sync }
 
 // openWindow starts the window of a request that the application is about to receive.
 func (r *router) openWindow() *syncWindow {

@@ -1,6 +1,9 @@
 package lifecycle
 
-import "net/http"
+import (
+	"context"
+	"net/http"
+)
 
 // Supervisor connects a proxy to the node that runs its application. Each field is optional.
 type Supervisor struct {
@@ -22,9 +25,12 @@ type Supervisor struct {
 	DialFailed func(proxy int)
 	// HookPending reports whether the writes of the given epoch should still wait for the promote hook.
 	HookPending func(epoch uint64) bool
+	// TrackRead replaces the cluster's TrackChanges for a read on an always-primary path. Its sync does not wait for
+	// commits from before the request.
+	TrackRead func() (sync func(context.Context) error)
 }
 
-// WithDefaults replaces each nil field with a function that knows nothing about the application.
+// WithDefaults replaces each nil field except TrackRead with a function that knows nothing about the application.
 func (s Supervisor) WithDefaults() Supervisor {
 	if s.Phase == nil {
 		s.Phase = func(int) Phase { return Unknown }
