@@ -39,7 +39,7 @@ func (h *Coordinator) checkCaptured(ctx context.Context) error {
 		if err := d.CheckVolume(); err != nil {
 			problem = err.Error()
 		}
-		if problem == "" || h.TXLog.Last(d.Name).IsZero() || d.Location.Missing() || d.SoleWAL.WaitsFullyLogged() {
+		if problem == "" || h.TXLog.Last(d.Name).IsZero() || d.Location.Missing() {
 			continue
 		}
 		// Some problems, such as a failed fsync, do not stop capture.

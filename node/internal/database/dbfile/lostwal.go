@@ -89,7 +89,6 @@ func (r walRecovery) run(ctx context.Context, valid func() bool) error {
 	ctx = context.WithoutCancel(ctx)
 	outcome := r.salvage(ctx, truncated)
 	if outcome == needsSpace {
-		d.SoleWAL.waitsFullyLogged.Store(d.unusable.rescue.matchesLog && !d.unusable.rescue.unlogged)
 		return ErrRescueWaits
 	}
 	if outcome != checkpointed {

@@ -46,8 +46,6 @@ type walRescue struct {
 	newest  []int64 // the sorted offsets of those pages, and of the newest images that are already checkpointed
 	// matchesLog is set if each page either equals the logged one, or belongs to a later commit.
 	matchesLog bool
-	// unlogged is set if a page differs from the logged one.
-	unlogged bool
 
 	main    sqlitedb.Written // the main file after the rescue's own last change
 	punched bool             // the superseded frames are freed
@@ -83,11 +81,7 @@ func (r *walRescue) compareWithLog() bool {
 		if _, err := r.in.file.Wal().ReadAt(page, offset); err != nil {
 			return false
 		}
-		if pagesum.Page(no, page) == r.in.table.Get(no) {
-			continue
-		}
-		r.unlogged = true
-		if offset < loggedEnd || !r.checksumValid(page, offset) {
+		if pagesum.Page(no, page) != r.in.table.Get(no) && (offset < loggedEnd || !r.checksumValid(page, offset)) {
 			return false
 		}
 	}

@@ -95,7 +95,6 @@ func (d *Database) recoverUnusable(ctx context.Context) error {
 func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err error) {
 	u := d.unusable
 	d.unusable = nil
-	d.SoleWAL.waitsFullyLogged.Store(false)
 	d.state.setHandle(reconcile.Open)
 	defer func() { err = errors.Join(err, u.lockout.Close()) }()
 	if quarantineErr != nil {

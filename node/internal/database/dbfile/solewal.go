@@ -1,28 +1,16 @@
 package dbfile
 
-import (
-	"sync/atomic"
-
-	"github.com/lsnode/lsnode/walstream"
-)
+import "github.com/lsnode/lsnode/walstream"
 
 // SoleWAL protects the commits in a single voter's WAL, which no other node can supply. It recovers a WAL that is lost
-// while the node runs (lostwal.go), and empties or records the WAL at a stop (emptywal.go).
-//
-// Only WaitsFullyLogged is safe for concurrent use.
+// while the node runs (lostwal.go), and empties or records the WAL at a stop (emptywal.go). It is not safe for concurrent use.
 type SoleWAL struct {
 	d      *Database
 	stamps stopStamps
 	// lostAt is the end of the log at which [Database.Open] found the last stop's WAL gone, or zero. It outlasts
 	// [Database.Close], because the node's own writes to the main file invalidate the stamp.
 	lostAt walstream.TXID
-
-	waitsFullyLogged atomic.Bool
 }
-
-// WaitsFullyLogged reports whether the rescue of a removed WAL waits for disk space, and all its commits were captured.
-// Applications are locked out meanwhile, so an upload of the log completes the archive.
-func (s *SoleWAL) WaitsFullyLogged() bool { return s.waitsFullyLogged.Load() }
 
 // opened notes whether the WAL that the last stop left behind is gone. The log ends at last.
 func (s *SoleWAL) opened(last walstream.Position) {
