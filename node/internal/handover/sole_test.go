@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -54,6 +55,14 @@ func TestSoleVoterStopsWithAFailingDatabase(t *testing.T) {
 	cases(t, map[string]func(*testing.T, *testNode){
 		"a database in an unknown format may have commits": func(t *testing.T, n *testNode) {
 			spoil(n, `cp "$0" "$0.new"; printf '\011' | dd of="$0.new" bs=1 seek=19 conv=notrunc; mv "$0.new" "$0"`)
+			wantError(t, n.stop(), "the archive may lack commits of app")
+		},
+		"a file that has just taken the path may have commits": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			time.Sleep(time.Minute) // an idle capture rarely checks its path
+			path := n.Known("app").Path
+			dbtest.SQLite(t, path+".new", "CREATE TABLE t(v); INSERT INTO t VALUES(77)")
+			dbtest.Run(t, "sh", "-c", `rm "$0" "$0"-*; mv "$0.new" "$0"`, path)
 			wantError(t, n.stop(), "the archive may lack commits of app")
 		},
 		"a file that is not a database has none": func(t *testing.T, n *testNode) {

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -44,6 +46,12 @@ func (r *RunningCapture) Running() bool { return r.capture.Load() != nil }
 func (r *RunningCapture) ReadsFile(device, inode uint64) bool {
 	id := r.file.Load()
 	return id != nil && id.Device == device && id.Inode == inode
+}
+
+// ReadsOtherFile reports whether capture is running, and another file has taken its database's path.
+func (r *RunningCapture) ReadsOtherFile(path string) bool {
+	var file unix.Stat_t
+	return r.Running() && unix.Stat(path, &file) == nil && !r.ReadsFile(file.Dev, file.Ino)
 }
 
 // Activity is like [capture.Capture.Activity]. A database that is not being captured counts as active.
