@@ -281,7 +281,7 @@ func TestEndlessStatement(t *testing.T) {
 	c.want("", "BEGIN", "DELETE FROM t WHERE id = 1")
 	c.fails(hrana.TransactionTimeout, "was rolled back", "INSERT INTO t(name) "+endless+"SELECT i FROM n")
 	c.want("2", "ROLLBACK", "SELECT count(*) FROM t")
-	c.task.Time = 0
+	c.task.Time = 5 * time.Minute // a busy machine must reach the size limit first
 	c.fails(hrana.ResponseTooLarge, "select fewer", endless+"SELECT i FROM n")
 	c.fails(hrana.ResponseTooLarge, "nothing was changed", "INSERT INTO t(name) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 400000) SELECT 'n'||i FROM n RETURNING id, name")
 	c.want("2", "SELECT count(*) FROM t")
