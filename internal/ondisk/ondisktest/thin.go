@@ -80,7 +80,11 @@ func (d *ThinDisk) run(script string) error {
 // WhileFull calls do while the pool is full, so that the disk fails every write to a new block.
 func (d *ThinDisk) WhileFull(do func()) {
 	d.t.Helper()
-	testenv.Must(d.t, d.run("sync -f disk; fstrim disk; mount -o remount,size=$(du -sk pool | cut -f1)k pool"))
+	testenv.Must(d.t, d.run("sync -f disk; fstrim disk"))
+	// XFS completes its discards in the background. A late discard would make room in the pool again.
+	testenv.Succeeds(d.t, "shrinking the pool after the last discard", func() error {
+		return d.run("grep -x ' *0  *0' /sys/block/$0/inflight; mount -o remount,size=$(du -sk pool | cut -f1)k pool")
+	})
 	do()
 	testenv.Must(d.t, d.run("mount -o remount,size=400m pool"))
 }
