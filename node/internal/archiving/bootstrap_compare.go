@@ -27,7 +27,7 @@ func (r *bootstrapRestore) confirmFile(ctx context.Context, b plannedRestore) (f
 	log.Info("comparing the existing file with the archive", "bytes", b.point.Plan.Bytes())
 	archived, err := r.archivedDigest(ctx, b.point)
 	// The file may be the only complete copy, or the only one outside cold storage.
-	if archiver.Unusable(err) || errors.Is(err, coldstorage.ErrOffline) {
+	if staysUnreadable(err) {
 		log.Warn("the archive cannot be restored; keeping the existing file, which has the newest state's checksum "+
 			"but could not be compared page by page", "reason", err)
 		return keepFile, nil
@@ -54,6 +54,11 @@ func (r *bootstrapRestore) confirmFile(ctx context.Context, b plannedRestore) (f
 	return renameFile, nil
 }
 
+// staysUnreadable reports whether err describes damage or cold storage, which no retry overcomes.
+func staysUnreadable(err error) bool {
+	return archiver.Unusable(err) || errors.Is(err, coldstorage.ErrOffline)
+}
+
 // archivedDigest reads the state at p from any destination that has it.
 func (r *bootstrapRestore) archivedDigest(ctx context.Context, p *restore.Point) (digest *contentDigest, err error) {
 	var failure error
@@ -64,7 +69,7 @@ func (r *bootstrapRestore) archivedDigest(ctx context.Context, p *restore.Point)
 		}
 		digest = new(contentDigest)
 		_, err := restore.Write(ctx, source.Store, source.Plan, digest, restore.Options{Mark: sqlitefile.MarkWAL})
-		if failure == nil || archiver.Unusable(failure) { // an outage outranks damage, because a retry can succeed
+		if failure == nil || staysUnreadable(failure) { // an outage takes precedence, because a retry can succeed
 			failure = err
 		}
 		return err

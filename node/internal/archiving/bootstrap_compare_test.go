@@ -107,3 +107,21 @@ func TestBootstrapComparesThePagesOfAFileWithTheNewestChecksum(t *testing.T) {
 		},
 	}, testURL)
 }
+
+func TestComparisonFailsWhileTheOnlyReadableDestinationIsDown(t *testing.T) {
+	failWith := func(faults ...error) func(*testing.T, *testNode) {
+		return func(_ *testing.T, n *testNode) {
+			for _, fault := range faults {
+				key := n.backUpContent(twinPages("paid"))
+				n.store().Inject(store.Fault{Kind: store.KindGet, Key: key, Err: fault})
+				slices.Reverse(n.a.destinations) // the helpers use the first destination
+			}
+			n.occupyPath(twinPages("open"))
+			n.wantRefusal(errOutage.Error(), n.bootstrap)
+		}
+	}
+	cases(t, map[string]func(*testing.T, *testNode){
+		"the first is in cold storage":  failWith(coldstorage.ErrOffline, errOutage),
+		"the second is in cold storage": failWith(errOutage, coldstorage.ErrOffline),
+	}, testURL, secondURL)
+}
