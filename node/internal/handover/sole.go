@@ -36,8 +36,8 @@ func (h *Coordinator) checkCaptured(ctx context.Context) error {
 	var cause string
 	for _, d := range h.Databases.All() {
 		problem := d.Progress.Status(d.Name, d.Path, time.Now()).Error
-		if problem == "" && d.Capture.ReadsOtherFile(d.Path) { // the status shows that only after capture's next check
-			problem = d.Path + " was replaced"
+		if path := d.Capture.ReplacedPath(); problem == "" && path != "" { // the status shows that only after capture's next check
+			problem = path + " was replaced"
 		}
 		if err := d.CheckVolume(); err != nil {
 			problem = err.Error()

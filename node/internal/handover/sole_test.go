@@ -46,11 +46,22 @@ func TestStopFailsIfScanDoesNotEnd(t *testing.T) {
 }
 
 func TestSoleVoterStopsWithAFailingDatabase(t *testing.T) {
+	const newRow = "CREATE TABLE late AS SELECT 77"
 	spoil := func(n *testNode, script string) {
 		n.voters.Store(&[]string{"n1"})
 		d := n.Known("app")
 		dbtest.Run(n.t, "sh", "-c", script, d.Path)
 		testenv.Eventually(n.t, "the refusal", func() bool { return d.Progress.State() == api.StateRefused })
+	}
+	// removeUnnoticed removes files of a sole voter's database, and returns its path.
+	removeUnnoticed := func(n *testNode, suffixes ...string) string {
+		n.voters.Store(&[]string{"n1"})
+		time.Sleep(time.Minute) // an idle capture rarely checks its path
+		path := n.Known("app").Path
+		for _, suffix := range suffixes {
+			testenv.Must(n.t, os.Remove(path+suffix))
+		}
+		return path
 	}
 	cases(t, map[string]func(*testing.T, *testNode){
 		"a database in an unknown format may have commits": func(t *testing.T, n *testNode) {
@@ -58,12 +69,21 @@ func TestSoleVoterStopsWithAFailingDatabase(t *testing.T) {
 			wantError(t, n.stop(), "the archive may lack commits of app")
 		},
 		"a file that has just taken the path may have commits": func(t *testing.T, n *testNode) {
-			n.voters.Store(&[]string{"n1"})
-			time.Sleep(time.Minute) // an idle capture rarely checks its path
-			path := n.Known("app").Path
-			dbtest.SQLite(t, path+".new", "CREATE TABLE t(v); INSERT INTO t VALUES(77)")
-			dbtest.Run(t, "sh", "-c", `rm "$0" "$0"-*; mv "$0.new" "$0"`, path)
+			dbtest.SQLite(t, removeUnnoticed(n, "", "-wal", "-shm"), newRow)
 			wantError(t, n.stop(), "the archive may lack commits of app")
+		},
+		"a new WAL may have commits": func(t *testing.T, n *testNode) {
+			dbtest.SQLite(t, removeUnnoticed(n, "-wal"), newRow)
+			wantError(t, n.stop(), "the archive may lack commits of app")
+		},
+		"a new wal-index may have commits": func(t *testing.T, n *testNode) {
+			dbtest.SQLite(t, removeUnnoticed(n, "-shm"), newRow)
+			wantError(t, n.stop(), "the archive may lack commits of app")
+		},
+		"a removed WAL hides no commit": func(t *testing.T, n *testNode) {
+			removeUnnoticed(n, "-wal", "-shm")
+			testenv.Must(t, n.stop())
+			n.wantArchived()
 		},
 		"a file that is not a database has none": func(t *testing.T, n *testNode) {
 			spoil(n, `seq 5000 >"$0.new"; mv "$0.new" "$0"`)

@@ -3,10 +3,9 @@ package dbfile
 import (
 	"context"
 	"errors"
+	"os"
 	"sync"
 	"sync/atomic"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream/capture"
@@ -48,10 +47,34 @@ func (r *RunningCapture) ReadsFile(device, inode uint64) bool {
 	return id != nil && id.Device == device && id.Inode == inode
 }
 
-// ReadsOtherFile reports whether capture is running, and another file has taken its database's path.
-func (r *RunningCapture) ReadsOtherFile(path string) bool {
-	var file unix.Stat_t
-	return r.Running() && unix.Stat(path, &file) == nil && !r.ReadsFile(file.Dev, file.Ino)
+// ReplacedPath returns the path of the database, WAL or wal-index if another file has taken it, so that the running
+// capture can miss commits. Otherwise it returns "". A file that is only missing hides no commit, because a new
+// connection would have created it.
+func (r *RunningCapture) ReplacedPath() string {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if !r.Running() {
+		return ""
+	}
+	if hasOtherFile(r.db.Path(), r.db.Main()) {
+		return r.db.Path()
+	}
+	for _, f := range []*os.File{r.db.Wal(), r.db.Shm()} {
+		if hasOtherFile(f.Name(), f) {
+			return f.Name()
+		}
+	}
+	return ""
+}
+
+// hasOtherFile reports whether path exists, and is not known to be the open file f.
+func hasOtherFile(path string, f *os.File) bool {
+	atPath, err := os.Stat(path)
+	if err != nil {
+		return false
+	}
+	open, err := f.Stat()
+	return err != nil || !os.SameFile(atPath, open)
 }
 
 // Activity is like [capture.Capture.Activity]. A database that is not being captured counts as active.
