@@ -478,10 +478,13 @@ func readOutcome(resp *http.Response) (out *outcome, err error) {
 	if !committed {
 		return out, nil
 	}
-	// The context argument is unused, because the HTTP request's context already limits the wait.
-	out.confirm = func(context.Context) error {
+	// The read ends with the wait, because send then cancels the HTTP request.
+	out.confirm = func(waiting context.Context) error {
 		defer resp.Body.Close() // The body is only read, so a Close error is irrelevant.
 		if _, err := io.Copy(io.Discard, resp.Body); err != nil {
+			if waiting.Err() != nil {
+				return fmt.Errorf("the primary has not confirmed the commit in time (see lsnode status): %w", waiting.Err())
+			}
 			return fmt.Errorf("%w: %w", errBroken, err)
 		}
 		if why := resp.Trailer.Get(headerUnconfirmed); why != "" {
