@@ -103,6 +103,7 @@ type Role interface {
 // Databases looks up the node's databases, and waits for changes of them or of the cluster.
 type Databases interface {
 	All() []*database.Database
+	Discover()
 	Names() []string
 	Known(name string) *database.Database
 	Await(ctx context.Context, done func() bool) bool

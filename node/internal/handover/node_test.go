@@ -276,6 +276,7 @@ func (n *testNode) Notify()                          { n.changed.Notify() }
 func (n *testNode) Role() cluster.Role               { return n.Current() }
 func (n *testNode) Opened() bool                     { return !n.opening.Load() }
 func (n *testNode) LivePermanentPeers() []string     { return nil }
+func (n *testNode) Discover()                        {}
 func (n *testNode) Names() []string                  { return slices.Clone(n.State().Databases) }
 func (n *testNode) ArchivedName(string) string       { return "" }
 func (n *testNode) Orphaned(name string) bool        { return name == n.orphan }

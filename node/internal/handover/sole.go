@@ -4,24 +4,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving"
+	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 // archiveAsSoleVoter uploads the last commits of a sole voter that stops. Its applications can commit during the scan
-// that precedes capture, so it waits for that scan until ctx is done.
+// that precedes capture, after the node's start or in a new database, so it waits for that scan until ctx is done.
 func (h *Coordinator) archiveAsSoleVoter(ctx context.Context, r *role.Session) error {
 	if r.Archiver == nil {
 		return nil
 	}
-	if len(h.unscanned()) > 0 {
+	h.Databases.Discover()
+	if names := h.unscanned(); len(names) > 0 {
 		flushErr := h.Archives().Flush(ctx, r) // the scan must not use up the time of the other databases
-		if err := h.awaitScans(ctx); err != nil {
+		if err := h.awaitScans(ctx, names); err != nil {
 			return errors.Join(err, flushErr)
 		}
 	}
@@ -75,24 +77,36 @@ func (h *Coordinator) missedUpload() error {
 	return archiving.ErrNoTerm
 }
 
-func (h *Coordinator) awaitScans(ctx context.Context) error {
-	h.Databases.Await(ctx, func() bool { return len(h.unscanned()) == 0 })
-	if names := h.unscanned(); len(names) > 0 {
+// awaitScans waits until the given sorted databases are captured or rejected. It ignores later ones, because signups
+// may never pause.
+func (h *Coordinator) awaitScans(ctx context.Context, names []string) error {
+	scanned := func() bool {
+		names = slices.DeleteFunc(h.unscanned(), func(name string) bool {
+			_, awaited := slices.BinarySearch(names, name)
+			return !awaited
+		})
+		return len(names) == 0
+	}
+	if !h.Databases.Await(ctx, scanned) && !scanned() {
 		return fmt.Errorf("archive the last commits before stopping: this node has not finished reading %s, "+
 			"so the archive may lack commits until the node starts again", strings.Join(names, ", "))
 	}
 	return nil
 }
 
-// unscanned returns the databases with a file whose capture has not started in this term.
-func (h *Coordinator) unscanned() (names []string) {
-	if h.Role.Opened() {
-		return nil
+// unscanned returns the sorted names of the databases whose capture is about to start in this term.
+func (h *Coordinator) unscanned() []string {
+	return slices.DeleteFunc(h.Databases.Names(), func(name string) bool { return !awaitsScan(h.Databases.Known(name)) })
+}
+
+// awaitsScan reports whether a database may have commits, and the primary has neither opened nor rejected it. It does
+// not open the file, because a scan of a large import would block that.
+func awaitsScan(d *database.Database) bool {
+	switch {
+	case d == nil: // the term has yet to start its worker
+		return true
+	case d.Progress.NotCreated(): // that state lasts until the worker's next attempt has succeeded
+		return !d.Missing() && !dbfile.ReadJournal(d.Path).First
 	}
-	for _, d := range h.Databases.All() {
-		if d.Progress.State() == api.StateFenced && !d.AwaitsRestore() && d.Progress.Undecided() == nil {
-			names = append(names, d.Name)
-		}
-	}
-	return names
+	return d.Progress.Opening() && !d.AwaitsRestore()
 }

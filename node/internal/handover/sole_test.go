@@ -16,16 +16,21 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// scanningNode has one database, which reaches the given state during a wait.
+// scanningNode has one database, which reaches the given state during a wait. A later tenant is never opened.
 type scanningNode struct {
-	Role
 	Databases
 	d       *database.Database
 	reaches api.State
 }
 
-func (n scanningNode) Opened() bool              { return false }
-func (n scanningNode) All() []*database.Database { return []*database.Database{n.d} }
+func (n scanningNode) Names() []string { return []string{n.d.Name, "later"} }
+
+func (n scanningNode) Known(name string) *database.Database {
+	if name != n.d.Name {
+		return nil
+	}
+	return n.d
+}
 
 func (n scanningNode) Await(_ context.Context, done func() bool) bool {
 	if !done() {
@@ -38,8 +43,8 @@ func TestStopFailsIfScanDoesNotEnd(t *testing.T) {
 	for reaches, fails := range map[api.State]bool{api.StateFenced: true, api.StatePrimary: false, api.StateUnmade: false} {
 		file := dbfile.New(&dbfile.Shared{}, "app", "app.db", t.TempDir(), nil, nil)
 		n := scanningNode{d: &database.Database{Database: file}, reaches: reaches}
-		h := &Coordinator{Node: Node{Role: n, Databases: n}}
-		if err := h.awaitScans(t.Context()); (err != nil) != fails {
+		h := &Coordinator{Node: Node{Databases: n}}
+		if err := h.awaitScans(t.Context(), []string{"app"}); (err != nil) != fails {
 			t.Errorf("the database is %s after the wait: %v", reaches, err)
 		}
 	}

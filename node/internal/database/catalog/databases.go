@@ -86,6 +86,14 @@ func (s *Set) Names() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
+// Discover makes [Set.Names] include the files that applications have just created. Only a primary may call it.
+func (s *Set) Discover() {
+	if err := s.Registry.Discover(); err != nil {
+		s.Shared.Logger.Warn("cannot check for new databases", "error", err)
+	}
+	s.AttachRecreated()
+}
+
 // Unregistered reports whether a database was removed from replication. A removal is recorded both in the
 // cluster state and on this node's disk. Either record suffices, because this node's view of the cluster state
 // may be stale. [Set.Reclaim] clears the local record if the database is registered again. A name also counts
