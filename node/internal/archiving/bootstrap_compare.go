@@ -41,7 +41,7 @@ func (r *bootstrapRestore) confirmFile(ctx context.Context, b plannedRestore) (f
 		})
 	}
 	if err != nil {
-		return 0, fmt.Errorf("compare %s with the archive: %w", b.d.Path, err)
+		return 0, fmt.Errorf("compare %s with the archive: %w; the file is unchanged, so start again when both can be read", b.d.Path, err)
 	}
 	if local.sum == archived.sum {
 		return keepFile, nil

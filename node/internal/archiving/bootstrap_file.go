@@ -158,5 +158,6 @@ func (b plannedRestore) prepareFile(ctx context.Context) error {
 
 // changedDuringRecovery refuses a file that an application has written to since planFile read it.
 func changedDuringRecovery(path string) error {
-	return fmt.Errorf("%s has changed during the recovery; stop the application, and move the file away or pass --replace", path)
+	return fmt.Errorf("%s has changed during the recovery; stop the application, and start again with --replace or "+
+		"after moving the file away; those changes then stay only in the old file", path)
 }
