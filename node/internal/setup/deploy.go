@@ -20,7 +20,7 @@ import (
 const deployTimeout = 15 * time.Minute
 
 // notTried ends the summary on a host where setup has no evidence that the application's command works.
-const notTried = "; the command was not tried here, because the application is not running on this host"
+const notTried = "; the command was not tried here, because lsnode is not running it on this host"
 
 // runningNode returns the name of the local node if that node can restart its application: it responds, knows
 // a primary and runs an application. Otherwise it returns "".
