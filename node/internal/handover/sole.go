@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
@@ -37,7 +38,11 @@ func (h *Coordinator) checkCaptured(ctx context.Context) error {
 	var names []string
 	var cause string
 	for _, d := range h.Databases.All() {
-		problem := d.Progress.Status(d.Name, d.Path, time.Now()).Error
+		status := d.Progress.Status(d.Name, d.Path, time.Now())
+		if status.State == api.StateUnmade { // awaitScans has covered the databases that existed before the last upload
+			continue
+		}
+		problem := status.Error
 		if path := d.Capture.ReplacedPath(); problem == "" && path != "" { // the status shows that only after capture's next check
 			problem = path + " was replaced"
 		}

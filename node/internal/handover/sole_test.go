@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -51,7 +52,10 @@ func TestStopFailsIfScanDoesNotEnd(t *testing.T) {
 }
 
 func TestSoleVoterStopsWithAFailingDatabase(t *testing.T) {
-	const newRow = "CREATE TABLE late AS SELECT 77"
+	const (
+		newRow        = "CREATE TABLE late AS SELECT 77"
+		unknownFormat = `cp "$0" "$0.new"; printf '\011' | dd of="$0.new" bs=1 seek=19 conv=notrunc; mv "$0.new" "$0"`
+	)
 	spoil := func(n *testNode, script string) {
 		n.voters.Store(&[]string{"n1"})
 		d := n.Known("app")
@@ -70,7 +74,7 @@ func TestSoleVoterStopsWithAFailingDatabase(t *testing.T) {
 	}
 	cases(t, map[string]func(*testing.T, *testNode){
 		"a database in an unknown format may have commits": func(t *testing.T, n *testNode) {
-			spoil(n, `cp "$0" "$0.new"; printf '\011' | dd of="$0.new" bs=1 seek=19 conv=notrunc; mv "$0.new" "$0"`)
+			spoil(n, unknownFormat)
 			wantError(t, n.stop(), "the archive may lack commits of app")
 		},
 		"a file that has just taken the path may have commits": func(t *testing.T, n *testNode) {
@@ -89,6 +93,12 @@ func TestSoleVoterStopsWithAFailingDatabase(t *testing.T) {
 			removeUnnoticed(n, "-wal", "-shm")
 			testenv.Must(t, n.stop())
 			n.wantArchived()
+		},
+		"a signup during the last upload is no failure": func(t *testing.T, n *testNode) {
+			spoil(n, unknownFormat) // like a tenant that is being adopted, it has a log and no capture
+			synctest.Wait()
+			n.Known("app").Progress.SetState(api.StateRefused, dbfile.ErrNotCreated)
+			testenv.Must(t, n.h.checkCaptured(t.Context()))
 		},
 		"a file that is not a database has none": func(t *testing.T, n *testNode) {
 			spoil(n, `seq 5000 >"$0.new"; mv "$0.new" "$0"`)
