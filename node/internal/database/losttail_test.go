@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
@@ -64,6 +66,7 @@ func TestSoleVoterRestoresCommitsThatRecoveryDropped(t *testing.T) {
 			app.Run(c.unlogged)
 			app.Kill()
 			reader.Kill()
+			awaitUnlocked(t, s.path)
 			dbtest.Unseal(t, s.path, 2)
 			dbtest.Unseal(t, s.path, 3)
 			if c.meanwhile != nil {
@@ -115,6 +118,7 @@ func TestSoleVoterWarnsIfWALWithoutChecksumsIsGone(t *testing.T) {
 		s.close()
 		app.Kill()
 		reader.Kill()
+		awaitUnlocked(t, s.path)
 		dbtest.TrySQLite(s.path, "INSERT INTO t VALUES(9)")
 		s.open()
 		s.lead(3)
@@ -122,5 +126,21 @@ func TestSoleVoterWarnsIfWALWithoutChecksumsIsGone(t *testing.T) {
 		if got := s.status().Warning; strings.Contains(got, "rollback app --txid 4") == repaired {
 			t.Errorf("repaired: %t, but the warning is %q", repaired, got)
 		}
+	}
+}
+
+// awaitUnlocked waits until a closed database has no locks, so that the next connection runs recovery. A process that
+// a parallel test is starting shares the node's OFD locks until it calls exec.
+func awaitUnlocked(t *testing.T, path string) {
+	t.Helper()
+	for _, name := range []string{path, path + "-shm"} {
+		f, err := os.Open(name)
+		testenv.Must(t, err)
+		testenv.Eventually(t, "the release of "+name, func() bool {
+			lock := unix.Flock_t{Type: unix.F_WRLCK}
+			testenv.Must(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lock))
+			return lock.Type == unix.F_UNLCK
+		})
+		testenv.Must(t, f.Close())
 	}
 }
