@@ -31,6 +31,9 @@ services:
     volumes: ["lsnode:/var/lib/lsnode", "app:/srv/app"]
 
   # Add your application here as another service, with the volume "app" and the user 65532:65532.
+  # A second service suits backups on one host (LSNODE_HOSTS=1), or an application that is written
+  # for replicas: it runs on every host, sends its writes to the primary, and reconnects after a
+  # failover. For any other application, follow docs/compose.md.
 
 volumes:
   lsnode: {}
