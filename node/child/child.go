@@ -295,8 +295,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 	default:
 	}
 	c.set(func() { c.state.PID = 0 })
-	p.refresh() // before the signal, which may orphan the members outside the group
-	p.signal(stop)
+	p.stop(stop)
 	c.awaitExit(p)
 	end = exit{cause: stopped, status: p.status}
 	if p.status == 128+int(stop) {
@@ -334,6 +333,8 @@ type process struct {
 	status int           // exit status; valid once ended is closed
 	// members holds the application's processes as of the last refresh.
 	members proctree.Table
+	// atSIGTERM holds the members at the time when the group got SIGTERM. It is nil until then.
+	atSIGTERM proctree.Table
 }
 
 // gateScript is a shell wrapper that holds back the application's command until the node writes a line to
@@ -417,6 +418,18 @@ func (p *process) signal(s syscall.Signal) {
 	_ = syscall.Kill(-p.pid, s) // the group may have exited
 }
 
+// stop asks the process group to exit, unless it has already got SIGTERM. Many programs skip their cleanup at a second one.
+func (p *process) stop(s syscall.Signal) {
+	if p.atSIGTERM != nil {
+		return
+	}
+	p.refresh() // before the signal, which may orphan the members outside the group
+	if s == syscall.SIGTERM {
+		p.atSIGTERM = maps.Clone(p.members)
+	}
+	p.signal(s)
+}
+
 // refresh updates p.members.
 func (p *process) refresh() { p.members = proctree.List().Members(p.pid, p.members) }
 
@@ -426,8 +439,9 @@ const killTimeout = time.Second
 // awaitExit waits for all members to exit, and sends them SIGKILL after the grace period or once c.killed is set. It
 // always waits for the group's leader, but stops waiting for the others killTimeout after the grace period.
 //
-// When the leader exits, the group gets SIGTERM. A member outside the group gets SIGTERM only when its parent has
-// exited, because a process manager stops its children in its own way.
+// When the leader exits, the group gets SIGTERM, unless a stop has sent it. A member that this signal has missed, because
+// it is outside the group or started later, gets SIGTERM only when its parent has exited. A process manager stops its
+// children in its own way, and a cleanup may run further commands.
 func (c *Child) awaitExit(p *process) {
 	defer func() { <-p.ended }()
 	overdue := false
@@ -435,7 +449,7 @@ func (c *Child) awaitExit(p *process) {
 	deadline := time.Now().Add(c.config.Grace)
 	select {
 	case <-p.ended:
-		p.signal(syscall.SIGTERM)
+		p.stop(syscall.SIGTERM)
 	case <-time.After(c.config.Grace):
 	}
 	for terminated := map[int]bool{}; ; time.Sleep(10 * time.Millisecond) {
@@ -454,10 +468,10 @@ func (c *Child) awaitExit(p *process) {
 			return
 		}
 		for pid, m := range p.members {
-			if m.Group != p.pid && !p.members[m.Parent].Runs() && !terminated[pid] {
+			missed := m.Group != p.pid || !p.atSIGTERM[pid].Runs()
+			if missed && !p.members[m.Parent].Runs() && !terminated[pid] {
 				terminated[pid] = true
-				c.config.Logger.Info("stopping a process that has left the "+c.config.Name+"'s process group",
-					"pid", pid, "name", m.Name)
+				c.config.Logger.Info("stopping a process that the "+c.config.Name+" has left behind", "pid", pid, "name", m.Name)
 				_ = syscall.Kill(pid, syscall.SIGTERM) // the process may have exited
 			}
 		}

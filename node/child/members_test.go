@@ -71,3 +71,36 @@ func TestProcessManagerStopsItsOwnChildren(t *testing.T) {
 		t.Errorf("the worker wrote %q", got)
 	}
 }
+
+func TestEachProcessGetsOneSIGTERM(t *testing.T) {
+	// The server notes each signal. Its cleanup outlasts the shell, and fails if it gets a signal too.
+	const server = `(trap 'echo signal >> $notes; stop=1' TERM; echo up >> $notes
+		until [ $stop ]; do sleep 0.01; done
+		sh -c "echo cleaning >> $notes; while [ -e /proc/$$ ]; do sleep 0.01; done; sleep 0.05" && echo clean >> $notes) &
+		await() { until grep -qs $1 $notes; do sleep 0.01; done; }
+		`
+	for name, c := range map[string]struct {
+		shell string
+		end   func(*fixture)
+	}{
+		"stop":     {"trap 'await cleaning; exit' TERM; await up; echo ready >> $notes; wait", (*fixture).halt},
+		"own exit": {"await up; echo ready >> $notes", func(b *fixture) { _ = b.wait() }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newFixture(t, time.Hour, server+c.shell)
+			b.c.Want(Life{Runs: true})
+			b.awaitLine("ready")
+			c.end(b)
+			if got, want := b.notes(), "up\nready\nsignal\ncleaning\nclean\n"; got != want {
+				t.Errorf("the processes wrote %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+func TestOrphanThatStartsDuringAStopGetsSIGTERM(t *testing.T) {
+	b := newFixture(t, time.Hour, "trap 'trap - TERM; sleep 100 & exit' TERM; "+loop)
+	b.c.Want(Life{Runs: true})
+	b.awaitLine("up")
+	b.halt()
+}
