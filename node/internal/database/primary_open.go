@@ -1,0 +1,124 @@
+package database
+
+// This file opens a primary's database for writing, and starts its capture.
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/capture"
+)
+
+// begin makes the database writable on a new primary and starts reading commits from its WAL.
+//
+// If the database has never been replicated, begin first creates its transaction log from the current file.
+// Before it allows writes, it makes sure that the log marks the start of the new epoch. It also replicates any
+// commits that applications made while lsnode was not watching.
+func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
+	d := r.Database
+	if d.SoleWAL.Removed() && r.Session.Sole() { // its rescue waits for disk space, or it was removed between two terms
+		return nil, errWALLost
+	}
+	if err := r.restoreReserved(ctx); err != nil {
+		return nil, err
+	}
+	defer d.awaitsRestore.Store(false)
+	defer r.endAdding()
+	if err := r.openOrFetch(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.ensureRegistered(ctx); err != nil {
+		return nil, err
+	}
+	if r.Session.Sole() && d.LacksReplica() {
+		// The file awaited a repair that no node can provide any more, so it overrides the log.
+		if err := d.AcceptUnrepaired(); err != nil {
+			return nil, err
+		}
+	}
+	record := d.Replica().Record()
+	// Whether applications may have made commits that are not in the transaction log yet.
+	written := record.Open || !record.Mine
+	last, _ := d.TXLog.LastHeader(d.Name)
+	if !r.Session.Sole() { // A single voter also accepts changes that only a full comparison finds.
+		last.Place = d.AnchoredPlace(last)
+	}
+	var err error
+	if last.Post.Epoch < r.Session.Epoch {
+		if last, err = r.openEpoch(ctx, last, written); err != nil {
+			return nil, err
+		}
+	}
+	if !written {
+		// A failover can lose a schema change that connections have already cached. Change the schema version,
+		// so that they reload the schema. Skip this after a switchover or with only one voter, because no
+		// commits were lost.
+		if !r.Session.AfterSwitchover && !r.Session.Sole() {
+			if last, err = d.RenewSchema(ctx, r.Session.Epoch, last, r.ship); err != nil {
+				return nil, err
+			}
+		}
+		if err := d.Replica().ExpectWriters(); err != nil {
+			return nil, err
+		}
+	}
+	options := dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}
+	if written {
+		if last, err = d.LogAccepted(ctx, options, last); err != nil {
+			return nil, err
+		}
+	}
+	unfenced := r.Session.Phase.beginUnfencing()
+	place, lifted, err := d.Unfence(ctx, r.mayUnfence)
+	unfenced()
+	if err != nil {
+		return nil, err
+	}
+	// Lifting the fence can restart the WAL. Unexplained pages rule out the full comparison that would follow.
+	if lifted && (!written || d.Unexplained()) {
+		last.Place = place
+	}
+	if lifted && !written {
+		d.Anchor(last.Post, place)
+	}
+	c, err := d.Resume(ctx, options, last)
+	// Durably record that applications may write to this file. Normally that is recorded earlier. But if the
+	// file may hold commits that the transaction log lacks, d.Resume must check its content first.
+	if err == nil && written && !d.Unexplained() {
+		if err = d.Replica().ExpectWriters(); err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
+	}
+	if err == nil && r.Session.Archiver != nil {
+		r.archive = r.Session.Archiver.Database(d.Name)
+	}
+	return c, err
+}
+
+// mayUnfence reports whether begin may make the database writable, which includes the time that a handover waits for it.
+func (r *Primary) mayUnfence() bool {
+	return r.Session.mayWrite() || r.added != nil && !r.Session.Phase.in(closed) && r.Session.Valid()
+}
+
+// openEpoch appends a record to the transaction log to mark the start of this primary's epoch, and publishes
+// the record.
+//
+// The record also stores the WAL location at which replication continues. By default that is the WAL's current
+// end. Pass written=true if the WAL may hold commits that the transaction log lacks. The location of the last
+// logged commit is then kept, so that no commit is skipped.
+func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written bool) (walstream.Header, error) {
+	r.noteInherited(last)
+	h := last
+	h.Kind, h.Time, h.Pre, h.Post.Epoch = walstream.KindEpoch, r.Database.History.Now(), last.Post, r.Session.Epoch
+	h.Uncounted = false
+	if !written {
+		place, err := r.Database.WALEnd(ctx)
+		if err != nil {
+			return h, err
+		}
+		h.Place = place
+	}
+	return h, r.ship(&walstream.Txn{Header: h, Pages: walstream.NoPages})
+}
