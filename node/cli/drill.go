@@ -22,7 +22,7 @@ type drillCmd struct {
 
 // Help returns the detailed help text of the command.
 func (drillCmd) Help() string {
-	return `The drill affects the running cluster. It reports each step, as "lsnode history" does.`
+	return `The drill affects the running cluster. It reports each step, as "lsnode history" does. It fails if the new primary's application does not become ready. That check needs --exec with --proxy or --exec-health.`
 }
 
 const (
@@ -68,22 +68,62 @@ func (c *drillCmd) Run(a *app) error {
 	if err := c.trigger(ctx, a, client, before); err != nil {
 		return fmt.Errorf("drill: %w", a.mayContinue(err))
 	}
-	f, err := awaitFailover(ctx, watchers, before.Epoch)
+	term, err := awaitFailover(ctx, watchers, before.Epoch)
 	if err != nil {
 		return fmt.Errorf("drill: %w", a.mayContinue(err))
 	}
 	if c.JSON {
-		err = a.printJSON(f)
+		err = a.printJSON(term.Failover)
 	} else {
 		var b strings.Builder
-		writeFailover(&b, f)
+		writeFailover(&b, term.Failover)
 		_, err = fmt.Fprint(a.out, b.String())
 	}
-	if err == nil && f.Application == "awaited" {
-		return fmt.Errorf("drill: the application on %s has not become ready; check lsnode status there, or raise --timeout",
-			printable(f.Primary))
+	if err != nil {
+		return err
 	}
-	return err
+	if err := term.check(); err != nil {
+		return fmt.Errorf("drill: %w", err)
+	}
+	if term.Application == "" {
+		fmt.Fprintf(a.err, "The application on %s was not checked, because that needs --exec with --proxy or --exec-health. "+
+			"Try a write through the application.\n", printable(term.Primary))
+	}
+	return nil
+}
+
+// drillTerm is the term that a drill judges: the first one that became writable after the drill began. A later term
+// may only be the cluster's recovery from the failure of this one.
+type drillTerm struct {
+	api.Failover
+	successor string // the latest primary, if this term has ended
+}
+
+// firstOpenedTerm returns the first term after the given epoch that became writable. Its Epoch is 0 if there is none.
+func firstOpenedTerm(h api.History, epoch uint64) (term drillTerm) {
+	for _, f := range h.Failovers {
+		if term.Epoch != 0 {
+			term.successor = f.Primary
+		} else if _, opened := f.Find("opened"); opened && f.Epoch > epoch {
+			term.Failover = f
+		}
+	}
+	return term
+}
+
+// check returns an error if the term's application is still awaited, or if the term ended without a ready application.
+func (t drillTerm) check() error {
+	awaited, unchecked := t.Application == "awaited", t.Application == ""
+	host := printable(t.Primary)
+	switch {
+	case t.successor != "" && (awaited || unchecked):
+		return fmt.Errorf("the term of %s ended before its application was known to be ready, and %s is primary now; "+
+			"read the log on %s", host, printable(t.successor), host)
+	case awaited:
+		return fmt.Errorf("the application on %s has not become ready; check lsnode status there, or raise --timeout. "+
+			"That host is still primary, so run lsnode switchover if the site is down", host)
+	}
+	return nil
 }
 
 func (c *drillCmd) question(st api.Status) string {
@@ -131,11 +171,11 @@ func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Statu
 }
 
 // awaitFailover polls the given nodes until a new primary accepts writes in an epoch later than the given one.
-// It returns the history entry of that failover. Before returning, it waits for the new primary's application, and
-// then up to firstCommitTimeout for the entry to record the first commit.
-func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (api.Failover, error) {
+// It returns the first such term. Unless that term ends, awaitFailover waits for its application, and then up to
+// firstCommitTimeout for its first commit.
+func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (drillTerm, error) {
 	var (
-		found  api.Failover
+		found  drillTerm
 		opened time.Time
 		last   error
 	)
@@ -146,12 +186,13 @@ func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (a
 				last = err
 				continue
 			}
-			for _, f := range h.Failovers {
-				if _, open := f.Find("opened"); open && f.Epoch > epoch {
-					found = f
-				}
+			if term := firstOpenedTerm(h, epoch); term.Epoch != 0 {
+				found = term
 			}
 			break
+		}
+		if found.successor != "" {
+			return found, nil
 		}
 		ready := found.Epoch != 0 && found.Application != "awaited"
 		if ready && opened.IsZero() {

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+func TestDrillJudgesTheFirstTermThatOpened(t *testing.T) {
+	t.Parallel()
+	term := func(epoch uint64, primary, application string) api.Failover {
+		return api.Failover{Epoch: epoch, Primary: primary, Application: application,
+			Timeline: []api.Step{{Step: "opened"}, {Step: "wrote"}}}
+	}
+	const handedBack = "the term of n2 ended before its application was known to be ready, and n1 is primary now"
+	for name, c := range map[string]struct {
+		terms   []api.Failover
+		code    int
+		message string
+	}{
+		"ready":                  {terms: []api.Failover{term(3, "n2", "started")}},
+		"ready, then ended":      {terms: []api.Failover{term(3, "n2", "kept"), term(4, "n1", "awaited")}},
+		"after a failed attempt": {terms: []api.Failover{{Epoch: 2, Primary: "n3"}, term(3, "n2", "started")}},
+		"not checked":            {[]api.Failover{term(3, "n2", "")}, 0, "The application on n2 was not checked"},
+		"crashed":                {[]api.Failover{term(3, "n2", "awaited"), term(4, "n1", "started")}, 1, handedBack},
+		"successor not open yet": {[]api.Failover{term(3, "n2", "awaited"), {Epoch: 4, Primary: "n1"}}, 1, handedBack},
+		"hook failed":            {[]api.Failover{term(3, "n2", ""), term(4, "n1", "")}, 1, handedBack},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := startNode(t, "t", api.Status{Cluster: "c", Node: "n3", Primary: "n1", Epoch: 1})
+			n.history.Failovers = append([]api.Failover{term(1, "n1", "started")}, c.terms...)
+			// With this timeout, a drill that keeps waiting for an ended term fails the test.
+			o := call(t, nil, nil, "drill", "--switchover", "--yes", "--timeout", "1h", "--data-dir", n.dataDir)
+			if o.code != c.code {
+				t.Errorf("exit status %d, want %d", o.code, c.code)
+			}
+			if !strings.HasPrefix(o.out, "epoch 3: n2") {
+				t.Errorf("the report is %q, want that of epoch 3", o.out)
+			}
+			if !strings.Contains(o.err, c.message) || (c.message == "") != (o.err == "") {
+				t.Errorf("the message is %q, want %q", o.err, c.message)
+			}
+		})
+	}
+}
