@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/app"
 	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/nudge"
@@ -24,6 +25,7 @@ type successionLife struct {
 	*slipLife
 	first, other, preferred *lifeHost // by priority: 9, 0 and 5
 	crashing                *lifeHost // reports a crashing application; may be nil
+	hookFailed              *lifeHost // reports a failed promote hook; may be nil
 }
 
 func newSuccessionLife(t *testing.T, archiveFailover time.Duration) *successionLife {
@@ -100,9 +102,9 @@ var crashingApplication = api.Application{State: api.ApplicationFailing, Failure
 // application if its proxy leads to one.
 func (l *successionLife) reportApplications() {
 	for _, h := range l.where(func(h *lifeHost) bool { return slices.Equal(h.cfg.Proxies, l.base.Proxies) }) {
-		status := api.Application{State: api.ApplicationRunning}
+		status := app.Candidate{Application: api.Application{State: api.ApplicationRunning}, HookFailed: h == l.hookFailed}
 		if h == l.crashing {
-			status = crashingApplication
+			status.Application = crashingApplication
 		}
 		h.node().cluster.Server.Handle("app.status", func(context.Context, string, []byte) (any, error) { return status, nil })
 	}
@@ -202,6 +204,13 @@ var hostDefects = []hostDefect{
 	{name: "crashing application", want: "n2", except: map[string]string{"crash": "n3"},
 		facts:  func(_, n3 *hostFacts) { n3.crashLoop() },
 		inject: func(l *successionLife) { l.crashing = l.preferred; l.reportApplications() }},
+	{name: "failed hook", want: "n2", except: map[string]string{"crash": "n3"},
+		facts: func(_, n3 *hostFacts) { n3.application.HookFailed = true },
+		inject: func(l *successionLife) {
+			l.reconfigure(l.preferred, func(c *Config) { c.Hooks.Failure = HookStepDown })
+			l.hookFailed = l.preferred
+			l.preferred.node().app.ReportFailedHook(1, errors.New("exit status 1"))
+		}},
 	{name: "revoked key and the only application", want: "n3", except: map[string]string{"archive failover": "n1"},
 		facts:  func(n2, n3 *hostFacts) { n2.removeApplication(); n3.loseArchive() },
 		inject: func(l *successionLife) { l.reconfigure(l.other, withoutApplication); l.revokeKey() }},
@@ -215,7 +224,8 @@ var hostDefects = []hostDefect{
 func TestSuccessorForEachChangeAndDefect(t *testing.T) {
 	t.Parallel()
 	sample := []string{"stop/revoked key and the only application", "failing application/key revoked with the primary's",
-		"archive failover/one destination denied", "stop/revoked key during an outage of one destination", "stop/crashing application"}
+		"archive failover/one destination denied", "stop/revoked key during an outage of one destination", "stop/crashing application",
+		"stop/failed hook"}
 	for _, change := range primaryChanges {
 		for _, defect := range hostDefects {
 			name := change.name + "/" + defect.name

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +18,9 @@ const (
 	// standbyRetry is how long after its last failure a failed standby is eligible again. A standby cannot show that it
 	// has recovered, so the outage of a shared dependency would otherwise disable automatic handovers permanently.
 	standbyRetry = 10 * time.Minute
+	// hookRetry is how long a failed promote hook lowers a host's rank. It equals the time for which that host would not
+	// step down again.
+	hookRetry = 10 * time.Minute
 )
 
 // FailsRepeatedly reports whether a process has failed so often in a row that it is expected to fail again. The count
@@ -28,14 +32,18 @@ func FailsRepeatedly(status api.Application) bool {
 	return status.Failures >= repeatedFailures
 }
 
-// Candidate describes a host's application to a primary that is choosing its successor. It is zero for a host without
-// --exec. Older versions send only the status.
+// Candidate describes a host's application to a primary that is choosing its successor. The status is zero for a host
+// without --exec. Older versions send only the status.
 type Candidate struct {
 	api.Application
 	// Standby is true if the application runs only while the host is primary.
 	Standby bool `json:"standby,omitempty"`
 	// FailedRecently is true for standbyRetry after a failure. The host measures that itself, because clocks differ.
 	FailedRecently bool `json:"failedRecently,omitempty"`
+	// HasHook is true if the host has --on-promote.
+	HasHook bool `json:"hasHook,omitempty"`
+	// HookFailed is true for hookRetry after that hook has failed under --hook-failure stepdown.
+	HookFailed bool `json:"hookFailed,omitempty"`
 }
 
 // Check returns an error if the state of the application rules the host out as the target of an automatic handover.
@@ -52,22 +60,34 @@ func (c Candidate) Check() error {
 	return nil
 }
 
+// fails reports whether the host is expected to fail as primary.
+func (c Candidate) fails() bool { return c.HookFailed || FailsRepeatedly(c.Application) }
+
+// startsLessThan reports whether the host lacks the other one's means to start an application.
+func (c Candidate) startsLessThan(other Candidate) bool {
+	if c.State != "" {
+		return false
+	}
+	lacksHook := other.HasHook && !c.HasHook
+	return other.State != "" || lacksHook
+}
+
 // RankedLower returns the IDs of the candidates that a planned handover avoids: those whose application fails
-// repeatedly, and with them the hosts without --exec. A failing application may recover or cause another handover, so
-// it must not fall behind a host that has none.
-func RankedLower(candidates map[string]Candidate) []string {
-	var failing, without []string
-	for id, c := range candidates {
-		if c.State == "" {
-			without = append(without, id)
-		} else if FailsRepeatedly(c.Application) {
-			failing = append(failing, id)
+// repeatedly or whose promote hook has failed, and with them the hosts that start less. A failing host may recover or
+// cause another handover, so it must not fall behind a host that has no application.
+func RankedLower(candidates map[string]Candidate) (ids []string) {
+	var failing []Candidate
+	for _, c := range candidates {
+		if c.fails() {
+			failing = append(failing, c)
 		}
 	}
-	if len(failing) == 0 {
-		return nil
+	for id, c := range candidates {
+		if c.fails() || slices.ContainsFunc(failing, c.startsLessThan) {
+			ids = append(ids, id)
+		}
 	}
-	return append(failing, without...)
+	return ids
 }
 
 // FailingHosts queries the given hosts concurrently, and returns the result of [RankedLower] for those that respond.
@@ -98,20 +118,25 @@ func (a *Supervisor) queryCandidate(ctx context.Context, id string) (c Candidate
 	return c, err
 }
 
-// candidate describes this host. It returns nil if no application is configured.
-func (a *Supervisor) candidate() *Candidate {
-	status, failed := a.Status(), a.lastFailure.Load()
-	if status == nil {
-		return nil
+// candidate describes this host.
+func (a *Supervisor) candidate() Candidate {
+	c := Candidate{HasHook: a.Config.Hooks.OnPromote != ""}
+	if h := a.failedHook.Load(); h != nil && a.Config.Hooks.Failure == config.HookStepDown {
+		c.HookFailed = time.Since(h.at) < hookRetry
 	}
-	return &Candidate{Application: *status, Standby: a.Config.ExecOn == config.ExecPrimary,
-		FailedRecently: failed != nil && time.Since(*failed) < standbyRetry}
+	if status := a.Status(); status != nil {
+		failed := a.lastFailure.Load()
+		c.Application = *status
+		c.Standby = a.Config.ExecOn == config.ExecPrimary
+		c.FailedRecently = failed != nil && time.Since(*failed) < standbyRetry
+	}
+	return c
 }
 
 // CheckSuccessor is like [Supervisor.CheckPromotable], whose result also affects elections, but additionally rejects
 // a standby that has failed recently.
 func (a *Supervisor) CheckSuccessor(ctx context.Context) error {
-	if c := a.candidate(); c != nil {
+	if c := a.candidate(); c.State != "" {
 		return c.Check()
 	}
 	return a.CheckPromotable(ctx)

@@ -77,3 +77,27 @@ func TestFailedStandbyIsEligibleAfterAWaitOrARestart(t *testing.T) {
 		t.Errorf("after restart-app: %v, %+v", err, f.Status())
 	}
 }
+
+func TestFailedHookRanksLowerUnlessTheOtherHostStartsLess(t *testing.T) {
+	running := api.Application{State: api.ApplicationRunning}
+	failed := Candidate{HasHook: true, HookFailed: true}
+	failedWithExec := Candidate{Application: running, HasHook: true, HookFailed: true}
+	for name, c := range map[string]struct {
+		failed, other Candidate
+		want          []string
+	}{
+		"only hooks":         {failed, Candidate{HasHook: true}, []string{"failed"}},
+		"both with --exec":   {failedWithExec, Candidate{Application: running, HasHook: true}, []string{"failed"}},
+		"other with --exec":  {failed, Candidate{Application: running}, []string{"failed"}},
+		"other lacks --exec": {failedWithExec, Candidate{HasHook: true}, []string{"failed", "other"}},
+		"other lacks both":   {failed, Candidate{}, []string{"failed", "other"}},
+	} {
+		got := RankedLower(map[string]Candidate{"failed": c.failed, "other": c.other})
+		if slices.Sort(got); !slices.Equal(got, c.want) {
+			t.Errorf("%s: %v rank lower, want %v", name, got, c.want)
+		}
+	}
+	if err := failedWithExec.Check(); err != nil {
+		t.Errorf("a failed hook rules the host out: %v", err)
+	}
+}

@@ -1,5 +1,7 @@
 package app
 
+import "time"
+
 // WritesRemedy is the advice for [Faults].WritesFail.
 const WritesRemedy = "read the application's log and restart the application, with lsnode restart-app if lsnode runs it; " +
 	"the first commit ends this problem. If only a broken page has failed, run lsnode accept there"
@@ -28,12 +30,13 @@ func (a *Supervisor) Faults() Faults {
 type failedHook struct {
 	epoch uint64
 	err   error
+	at    time.Time
 }
 
 // ReportFailedHook makes a failure of the promote hook a problem, until the given epoch ends or the operator clears it.
 // A commit does not clear it, because the hook may have had another purpose, such as moving an IP address.
 func (a *Supervisor) ReportFailedHook(epoch uint64, err error) {
-	a.failedHook.Store(&failedHook{epoch, err})
+	a.failedHook.Store(&failedHook{epoch, err, time.Now()})
 }
 
 // ClearFailedHook ends that problem, and reports whether it existed.
