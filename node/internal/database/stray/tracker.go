@@ -251,9 +251,7 @@ func (t *Tracker) Adopting(ctx context.Context, names ...string) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(names) == 0 {
-		if err := t.databases.Registry.Discover(); err != nil {
-			t.databases.Shared.Logger.Warn("cannot check for new databases before a handover", "error", err)
-		}
+		t.databases.Discover()
 		t.listLocked()
 		names = slices.Sorted(maps.Keys(t.files))
 	}

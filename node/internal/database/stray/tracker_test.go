@@ -24,6 +24,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/internal/metrics"
+	"github.com/lsnode/lsnode/node/quarantine"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
@@ -281,6 +282,16 @@ func TestTenantIsNeverLeftBehindSilently(t *testing.T) {
 					t.Errorf("a database is orphaned in %+v", s)
 				}
 			}
+		},
+		"a handover finds it under a deleted name": func(t *testing.T, n *testNode) {
+			n.BeginTerm(2)
+			n.databases.RemoveChangeLog = func(string) error { return nil }
+			n.shared.Quarantine = quarantine.Of(n.config.DataDir)
+			n.setState(state.State{Deleted: map[string]walstream.Position{"shop": dbtest.At(1, 1)}})
+			_, err := n.databases.Purge(t.Context(), []string{"shop"})
+			testenv.Must(t, err)
+			n.signUp()
+			dbtest.WantOutput(t, fmt.Sprint(n.Adopting(t.Context())), "[shop]")
 		},
 		"a handover waits for it": func(t *testing.T, n *testNode) {
 			n.BeginTerm(1)
