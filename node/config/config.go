@@ -133,7 +133,8 @@ type Config struct {
 	// application counts as healthy, except for a server error that a deploy introduces.
 	ExecHealth string
 	// ExecStopTimeout is how long the application and the job worker may take to exit after SIGTERM, before they are
-	// killed. A node that loses its lease does not wait for them. Default 5s.
+	// killed. A node that loses its lease kills the job worker immediately. The application still gets this time, so
+	// it can overlap with the next primary's. Default 5s.
 	ExecStopTimeout time.Duration
 	// ExecSupervise restarts the application with back-off when it exits, instead of stopping the node. A primary
 	// whose application keeps failing hands its role over. Default false.
