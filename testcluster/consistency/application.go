@@ -21,6 +21,9 @@ const (
 // onWriterHeader marks the response to a read of a row that this host's application wrote last.
 const onWriterHeader = "On-Writer"
 
+// serverHeader names the host whose application responded.
+const serverHeader = "Served-By"
+
 // application is a web application that performs the operation in a request's query on its host's database.
 type application struct {
 	host, path string
@@ -47,6 +50,7 @@ func (a *application) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
+	w.Header().Set(serverHeader, a.host)
 	if o.OnWriter {
 		w.Header().Set(onWriterHeader, "true")
 	}

@@ -24,6 +24,8 @@ type record struct {
 
 	mu  sync.Mutex
 	ops map[*workload][]*model.Op // guarded by mu while clients run
+
+	terms []model.Term // set when the clients have stopped
 }
 
 // begin adds an operation, which the caller completes. It assigns the row, and a unique value if the operation writes.
@@ -47,7 +49,8 @@ func (r *record) judge(final map[string]string) verdicts {
 	for w, all := range r.ops {
 		for ops := range slices.Chunk(all, model.MaxOps) {
 			key := ops[0].Key
-			result.add(w, model.Judge(model.Row{Key: key, Ops: ops, Final: final[key], Reads: w.reads, Stalls: stalls}, checkTimeout))
+			row := model.Row{Key: key, Ops: ops, Final: final[key], Reads: w.reads, Stalls: stalls, Terms: r.terms}
+			result.add(w, model.Judge(row, checkTimeout))
 		}
 	}
 	return result

@@ -36,8 +36,12 @@ func runRound(ctx context.Context, o chaos.Options, p chaos.RigPlan, flags []str
 	}
 	var result verdicts
 	if err = r.start(ctx, p, flags); err == nil {
-		// A cluster that did not recover under load may do so now, and its history is especially worth judging.
+		stopWatching := r.watchTerms(ctx)
 		playErr := play(r, ctx)
+		if r.record.terms = stopWatching(); len(r.record.terms) == 0 {
+			playErr = errors.Join(playErr, errors.New("no node was seen to be primary"))
+		}
+		// A cluster that did not recover under load may do so now, and its history is especially worth judging.
 		result, err = r.judge(ctx)
 		err = errors.Join(playErr, err)
 	}

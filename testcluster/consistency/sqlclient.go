@@ -36,13 +36,14 @@ func (c *client) syncedRead(ctx context.Context, n *testcluster.Node, o *model.O
 		return
 	}
 	process := n.PID()
-	if r, err := c.send(ctx, n, http.MethodGet, n.HTTP+"/primary", nil, nil); err != nil || r.status != http.StatusOK {
+	if !c.isPrimary(ctx, n) {
 		o.Outcome, o.Reason = model.Refused, "not primary"
 		return
 	}
 	if c.sql(ctx, n, o); o.Outcome == model.OK && !(c.syncConfirms(ctx, n, o) && n.PID() == process) {
 		o.Outcome, o.Reason = model.Unknown, "not synced"
 	}
+	o.SQL = false // its duration includes the sync
 }
 
 // syncConfirms requests a sync, and reports whether it covers the operation according to docs/reference/http.md.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/consistency/model"
@@ -17,9 +18,12 @@ func (c *client) proxy(ctx context.Context, n *testcluster.Node, o *model.Op) {
 
 // proxyWithRetries retries a write through the proxy, which confirms an earlier attempt only for a limited time.
 func (c *client) proxyWithRetries(ctx context.Context, n *testcluster.Node, o *model.Op) {
-	retrying((*client).proxy)(c, ctx, n, o)
-	changedNothing := o.Outcome == model.OK && o.Result == ""
-	if changedNothing && now()-o.Call > model.ProxyRetryWindow {
+	var lastAttempt time.Duration
+	retrying(func(c *client, ctx context.Context, n *testcluster.Node, o *model.Op) {
+		lastAttempt = now()
+		c.proxy(ctx, n, o)
+	})(c, ctx, n, o)
+	if model.LateRetry(o, lastAttempt) {
 		o.Outcome, o.Reason = model.Unknown, "late retry"
 	}
 }
@@ -37,6 +41,7 @@ func (c *client) visit(ctx context.Context, n *testcluster.Node, o *model.Op, pa
 	query := url.Values{"kind": {string(o.Kind)}, "key": {o.Key}, "value": {o.Value}, "old": {o.Old}}
 	r, err := c.send(ctx, n, verb, page+"?"+query.Encode(), nil, nil)
 	o.Bookmark, o.OnWriter = r.header.Get(bookmarkHeader), r.header.Get(onWriterHeader) != ""
+	o.Server = r.header.Get(serverHeader)
 	switch {
 	case err != nil:
 		o.Outcome, o.Reason = unanswered(err)

@@ -6,9 +6,16 @@ import (
 	"time"
 )
 
-// ProxyRetryWindow is how long after a commit the proxy still confirms it with a retry that changes nothing
-// (docs/reference/proxy.md). A client must record a later success as Unknown.
-const ProxyRetryWindow = 10 * time.Second
+// proxyRetryWindow is how long after a commit the proxy still confirms it with a retry that changes nothing
+// (docs/reference/proxy.md).
+const proxyRetryWindow = 10 * time.Second
+
+// LateRetry reports whether a write that the proxy answered with success is nevertheless unconfirmed, because its last
+// attempt changed nothing and started too long after the first. The duration of the last attempt does not count.
+func LateRetry(o *Op, lastAttempt time.Duration) bool {
+	changedNothing := o.Outcome == OK && o.Result == ""
+	return changedNothing && lastAttempt-o.Call > proxyRetryWindow
+}
 
 // captureWait is how long a SQL read on the primary waits for capture (docs/reference/sql.md).
 const captureWait = time.Second
@@ -20,20 +27,33 @@ const captureWait = time.Second
 //   - The proxy of a former primary can omit that host's unconfirmed commits (docs/guarantees.md).
 func (r Row) mayForget(read, write *Op) bool {
 	if !read.SQL {
-		return read.OnWriter && write.Outcome != OK
+		onPrimary := slices.ContainsFunc(r.Terms, func(t Term) bool { return t.served(read) })
+		return read.OnWriter && !onPrimary && write.Outcome != OK
 	}
 	captured := write.Outcome == OK && write.Return < read.Call
 	return !captured && slices.ContainsFunc(r.Stalls, func(s Stall) bool { return s.From <= read.Return && read.Call <= s.Until })
+}
+
+// Term is a period in which a node was seen to be a writable primary.
+type Term struct {
+	Node        string
+	From, Until time.Duration
+}
+
+// served reports whether the application on the term's host served a read entirely within the term.
+func (t Term) served(read *Op) bool {
+	return t.Node == read.Server && t.From <= read.Call && read.Return <= t.Until
 }
 
 // Stall is a period in which the primary's capture may have been stalled.
 type Stall struct{ From, Until time.Duration }
 
 // Stalls infers the possible stalls from all operations on a database. A stall starts when a SQL read has taken as
-// long as the primary waits for capture. It has ended when a later write is confirmed.
+// long as the primary waits for capture. It has ended when a later write is confirmed. A read that gives up on capture
+// succeeds, so a failed read is no sign of a stall.
 func Stalls(ops []*Op) (stalls []Stall) {
 	for _, read := range ops {
-		if !read.SQL || read.Kind != Read || read.Return-read.Call < captureWait {
+		if !read.SQL || read.Kind != Read || read.Outcome != OK || read.Return-read.Call < captureWait {
 			continue
 		}
 		s := Stall{From: read.Call + captureWait, Until: math.MaxInt64}

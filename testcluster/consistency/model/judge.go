@@ -31,6 +31,7 @@ type Row struct {
 	Final  string // the content after all operations have returned and the cluster has recovered
 	Reads  Promise
 	Stalls []Stall
+	Terms  []Term
 }
 
 // Verdict is the result of checking any number of histories.

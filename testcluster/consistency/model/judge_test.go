@@ -93,6 +93,7 @@ var histories = []struct {
 	{"capture is not stalled", Monotonic, "add +a @x long; read =a sql; read sql", "a", false},
 	{"read gave up on capture", Monotonic, "add +a @x long; read =a sql slow; read sql", "a", true},
 	{"earlier read gave up", Monotonic, "add +a @x long; read @y sql slow; read =a sql; read sql", "a", true},
+	{"failed read is no stall", Monotonic, "add +a @x long; read @y sql slow unknown; read =a sql; read sql", "a", false},
 	{"stall starts later", Monotonic, "add +a @x long; read =a sql; read sql slow", "a", false},
 	{"stall is over", Monotonic, "read sql slow; append +a =a; add +b @x long; read =ab sql; read =a sql", "ab", false},
 	{"stall after capture", Monotonic, "add +a @x; read =a sql slow; read sql", "a", false},
@@ -111,6 +112,40 @@ func TestModelsAcceptOnlyLegalHistories(t *testing.T) {
 				t.Errorf("%q ending in %q: got %v, want legal = %v", h.script, h.final, v, h.legal)
 			}
 		})
+	}
+}
+
+func TestOnlyAFormerPrimaryMayOmitACommitFromItsBookmark(t *testing.T) {
+	ops := parse("add +a unknown; read =a on-writer; read")
+	read := ops[1]
+	read.Server = "n1"
+	for name, c := range map[string]struct {
+		term  Term
+		legal bool
+	}{
+		"healthy primary":         {Term{"n1", 0, time.Hour}, false},
+		"deposed during the read": {Term{"n1", 0, read.Call}, true},
+		"promoted again later":    {Term{"n1", read.Return, time.Hour}, true},
+		"another host is primary": {Term{"n2", 0, time.Hour}, true},
+	} {
+		v := Judge(Row{Ops: ops, Final: row("a"), Reads: Monotonic, Terms: []Term{c.term}}, time.Minute)
+		if legal := len(v.Violations) == 0; legal != c.legal {
+			t.Errorf("%s: legal = %t, want %t", name, legal, c.legal)
+		}
+	}
+}
+
+func TestRetryIsLateOnlyIfItsLastAttemptStartsLate(t *testing.T) {
+	o := &Op{Kind: Add, Outcome: OK, Call: time.Minute, Return: time.Hour}
+	if LateRetry(o, o.Call+10*time.Second) {
+		t.Error("a slow response makes a timely retry late")
+	}
+	if !LateRetry(o, o.Call+11*time.Second) {
+		t.Error("a retry after 11 s is not late")
+	}
+	o.Result = row("a")
+	if LateRetry(o, o.Call+11*time.Second) {
+		t.Error("a retry that changes the row is late")
 	}
 }
 

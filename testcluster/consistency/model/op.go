@@ -56,8 +56,10 @@ type Op struct {
 	Reason       string `json:",omitempty"` // the error code, if the outcome is not OK
 	Result       string `json:",omitempty"`
 	Bookmark     string `json:",omitempty"` // of the response; only for diagnosis
-	// SQL is set if the operation used the SQL API, unless it is a read in a write transaction.
+	// SQL is set if the operation used the SQL API, unless it is a read that waits for a confirmation.
 	SQL bool `json:",omitempty"`
+	// Server is the host whose application responded, if any.
+	Server string `json:",omitempty"`
 	// OnWriter is set if the application served a read on the host that had last written the row.
 	OnWriter bool `json:",omitempty"`
 }
