@@ -25,65 +25,126 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
+// queueSite is a cluster with synced writes and one host down. Its application never uses the second database, queue.
+type queueSite struct {
+	*trio
+	leader, follower *trioNode
+}
+
+func newQueueSite(t *testing.T, proxied ...string) *queueSite {
+	w := newTrio(t, func(cfg *Config) {
+		path := filepath.Join(filepath.Dir(cfg.Databases[0].Path), "queue.db")
+		cfg.Databases, cfg.ProxyRules.Sync = append(cfg.Databases, Database{Name: "queue", Path: path}), true
+		cfg.ProxyRules.AlwaysPrimary, cfg.ProxyDatabases = []string{"*"}, proxied
+		if len(cfg.Peers) == 0 {
+			dbtest.CreateTable(t, path)
+		}
+	})
+	primary := w.primary()
+	down, follower := w.others(primary)[0], w.others(primary)[1]
+	follower.waitFor("a replica", func() bool { return follower.state("queue") == api.StateStreaming })
+	down.stop()
+	w.nodes = []*trioNode{primary, follower}
+	return &queueSite{w, primary, follower}
+}
+
+// want sends a request to the primary. A POST commits to app, and a PUT changes nothing, like a retry.
+func (s *queueSite) want(method, when string, status int) {
+	s.t.Helper()
+	r, _ := http.NewRequest(method, "http://"+s.leader.proxyAddr, nil)
+	resp, err := s.leader.http.Do(r)
+	if err != nil {
+		s.t.Error(err)
+	} else if resp.Body.Close(); resp.StatusCode != status {
+		s.t.Errorf("%s %s: got %s, want status %d", method, when, resp.Status, status)
+	}
+}
+
+// commit writes to queue without a sync.
+func (s *queueSite) commit() {
+	dbtest.SQLite(s.t, s.leader.cfg.Databases[1].Path, "INSERT INTO t VALUES(1)")
+	_, err := s.leader.node.Load().Committed(s.t.Context(), "queue")
+	testenv.Must(s.t, err)
+}
+
+// commitFor writes to queue every three seconds, and returns right after a commit.
+func (s *queueSite) commitFor(d time.Duration) {
+	for began := time.Now(); time.Since(began) < d; s.commit() {
+		time.Sleep(3 * time.Second)
+	}
+}
+
+// stall makes a commit to queue that the follower does not store until resume is called.
+func (s *queueSite) stall() (resume func()) {
+	resume = sync.OnceFunc(s.follower.node.Load().databases.Known("queue").LockContent())
+	s.t.Cleanup(resume)
+	s.commit() // The follower logs this commit, and then blocks.
+	time.Sleep(time.Second)
+	s.commit()
+	return resume
+}
+
 // While a host is down, the remaining follower stops storing one tenant's commits. Any request may have read those, so
-// no write is confirmed, but only until the commits are old. Pages stay readable, even on an always-primary path.
+// no write is confirmed, but only until the first of them is old. Pages stay readable, even on an always-primary path.
 func TestStuckTenantFailsSyncedWritesOnlyBriefly(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		w := newTrio(t, func(cfg *Config) {
-			path := filepath.Join(filepath.Dir(cfg.Databases[0].Path), "stuck.db")
-			cfg.Databases, cfg.ProxyRules.Sync = append(cfg.Databases, Database{Name: "stuck", Path: path}), true
-			cfg.ProxyRules.AlwaysPrimary = []string{"*"}
-			if len(cfg.Peers) == 0 {
-				dbtest.CreateTable(t, path)
-			}
-		})
-		primary := w.primary()
-		down, follower := w.others(primary)[0], w.others(primary)[1]
-		post := func(when string, want int) {
-			resp, err := primary.http.Post("http://"+primary.proxyAddr, "", nil)
-			if err != nil {
-				t.Error(err)
-			} else if resp.Body.Close(); resp.StatusCode != want {
-				t.Errorf("%s: got %s, want status %d", when, resp.Status, want)
-			}
-		}
-		commit := func() {
-			dbtest.SQLite(t, primary.cfg.Databases[1].Path, "INSERT INTO t VALUES(1)")
-			_, err := primary.node.Load().Committed(t.Context(), "stuck")
-			testenv.Must(t, err)
-		}
-		follower.waitFor("a replica", func() bool { return follower.state("stuck") == api.StateStreaming })
-		down.stop()
-		w.nodes = []*trioNode{primary, follower}
-		commit()
-		post("after a commit outside the proxy", http.StatusOK)
-		w.wantOnMajority(primary, "stuck")
+		s := newQueueSite(t)
+		s.commit()
+		s.want("POST", "after a commit outside the proxy", http.StatusOK)
+		s.wantOnMajority(s.leader, "queue")
 
-		resume := sync.OnceFunc(follower.node.Load().databases.Known("stuck").LockContent())
-		defer resume()
-		commit() // The follower logs this commit, and then blocks.
-		time.Sleep(time.Second)
-		commit()
-		page, err := primary.http.Get("http://" + primary.proxyAddr)
-		testenv.Must(t, err)
-		if page.Body.Close(); page.StatusCode != http.StatusOK {
-			t.Errorf("a page view right after the commit got %s", page.Status)
-		}
+		resume := s.stall()
+		s.want("GET", "right after the commit", http.StatusOK)
 		var requests sync.WaitGroup
-		requests.Go(func() { post("right after the commit", http.StatusBadGateway) })
+		requests.Go(func() { s.want("POST", "right after the commit", http.StatusBadGateway) })
 		time.Sleep(database.RetryWindow - time.Second)
-		requests.Go(func() { post("while the commit is recent", http.StatusBadGateway) })
+		requests.Go(func() { s.want("POST", "while the commit is recent", http.StatusBadGateway) })
 		time.Sleep(time.Second)
-		post("once the commit is old, although another request still waits for it", http.StatusOK)
+		s.want("POST", "once the commit is old, although another request still waits for it", http.StatusOK)
 		requests.Wait()
 
-		commit()
-		time.AfterFunc(15*time.Second, resume) // like a large import, this takes longer than a request's own commits may
-		post("when the tenant recovers during the wait", http.StatusOK)
-		w.wantOnMajority(primary, "stuck")
-		if left := primary.node.Load().roles.Session().Unconfirmed.Recent(time.Now()); len(left) > 0 {
+		s.commit()
+		s.want("POST", "after another commit to the stuck database", http.StatusOK)
+
+		resume()
+		time.Sleep(time.Second)
+		time.AfterFunc(15*time.Second, s.stall()) // like a large import, this takes longer than a request's own commits may
+		s.want("POST", "when the tenant recovers during the wait", http.StatusOK)
+		s.wantOnMajority(s.leader, "queue")
+		if left := s.leader.node.Load().roles.Session().Unconfirmed.Recent(time.Now()); len(left) > 0 {
 			t.Errorf("later requests still visit %v", left)
 		}
+	})
+}
+
+// Commits that reach a majority without a sync do not make their database count as stuck.
+func TestRetryIsConfirmedBesideBackgroundWriter(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newQueueSite(t)
+		s.commitFor(30 * time.Second)
+		time.AfterFunc(2*time.Second, s.stall())
+		s.want("PUT", "after 30 s of unsynced commits", http.StatusOK)
+		s.wantOnMajority(s.leader, "queue")
+	})
+}
+
+func TestOnlyProxiedDatabaseIsNeverSkipped(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newQueueSite(t, "queue")
+		s.stall()
+		s.commitFor(database.RetryWindow + time.Second)
+		s.want("PUT", "while the database is stuck", http.StatusBadGateway)
+	})
+}
+
+func TestOwnCommitToStuckDatabaseIsNotConfirmed(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newQueueSite(t)
+		s.leader.path = s.leader.cfg.Databases[1].Path // the application now writes to queue
+		s.stall()
+		s.commitFor(database.RetryWindow + time.Second)
+		s.want("PUT", "without a commit", http.StatusOK)
+		s.want("POST", "with a commit", http.StatusBadGateway)
 	})
 }
 

@@ -30,10 +30,17 @@ func (r *router) captured(name string) *database.Database {
 	return d
 }
 
+// skipsEarlier reports whether the window ignores a database's earlier commits, because that database was already stuck
+// at the start. That protects the writes to other databases, so it does not apply if there are none.
+func (w *syncWindow) skipsEarlier(name string) bool {
+	return w.term.Unconfirmed.Lag.Stuck(name, w.began) && w.SoleDatabase() != name
+}
+
 // lagsBehindEarlier reports whether a running capture has yet to log earlier commits that the window covers.
 func (w *syncWindow) lagsBehindEarlier(name string) bool {
 	d := w.captured(name)
-	return w.coversEarlier && d != nil && d.Capture.Behind() && w.Databases.ModifiedSince(name, w.since.Add(-database.RetryWindow))
+	return w.coversEarlier && d != nil && d.Capture.Behind() && !w.skipsEarlier(name) &&
+		w.Databases.ModifiedSince(name, w.since.Add(-database.RetryWindow))
 }
 
 // syncEarlier waits until the commits that were unconfirmed at the start of the window are on a quorum. Call it after
@@ -41,7 +48,7 @@ func (w *syncWindow) lagsBehindEarlier(name string) bool {
 func (w *syncWindow) syncEarlier(ctx context.Context) error {
 	w.earlier = slices.DeleteFunc(w.earlier, func(c database.Commit) bool {
 		d := w.captured(c.Database)
-		return d == nil || database.Covers(d.LastSync.Load(), c.Position)
+		return d == nil || database.Covers(d.LastSync.Load(), c.Position) || w.skipsEarlier(c.Database)
 	})
 	if len(w.earlier) == 0 {
 		return nil

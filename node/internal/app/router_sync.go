@@ -172,6 +172,7 @@ type syncWindow struct {
 	open map[string]dbfile.Journal
 	// coversEarlier is set if the request also waits for the commits from shortly before the window.
 	coversEarlier bool
+	began         time.Time // the start by the monotonic clock, if coversEarlier is set
 	// earlier holds the recent commits that were unconfirmed at the start.
 	earlier []database.Commit
 	// loggedEarlier is set if the window has waited for the capture of earlier commits, which the ledger then lists
@@ -182,9 +183,9 @@ type syncWindow struct {
 // TrackChanges implements [proxy.ChangeTracker].
 func (r *router) TrackChanges() (sync func(context.Context) error) {
 	w := r.openWindow()
-	w.coversEarlier = true
+	w.coversEarlier, w.began = true, time.Now()
 	if w.term != nil {
-		w.earlier = w.term.Unconfirmed.Recent(time.Now()) // after the ledger's number, so that no commit falls between the two
+		w.earlier = w.term.Unconfirmed.Recent(w.began) // after the ledger's number, so that no commit falls between the two
 	}
 	return w.sync
 }

@@ -21,6 +21,9 @@ type Commit struct {
 // Unconfirmed holds each database's last commit until a sync confirms it, or [RetryWindow] has passed. Idle databases
 // therefore cost nothing. The zero value is ready to use. It is safe for concurrent use.
 type Unconfirmed struct {
+	// Lag finds the databases that cannot reach a quorum, whose new commits would renew the window indefinitely.
+	Lag QuorumLag
+
 	mu      sync.Mutex
 	commits map[string]Commit
 	swept   time.Time
@@ -78,6 +81,7 @@ func (r *Primary) noteCommit(pos walstream.Position, age time.Duration) {
 	// Capture ships a commit again if the log rejects it, which must not renew its age.
 	if age < RetryWindow && r.noted.Swap(uint64(pos.TXID)) != uint64(pos.TXID) {
 		r.Session.Unconfirmed.add(Commit{r.Database.Name, pos, time.Now().Add(-age)})
+		r.Session.Unconfirmed.Lag.add(r.Database.Name, pos.TXID, time.Now())
 	}
 }
 

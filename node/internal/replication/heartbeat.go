@@ -177,6 +177,7 @@ func (h *Heartbeats) PublishSynced(r *role.Session) {
 	}
 	h.followers.publishedAt.Store(&now)
 	m := r.Barrier.Majority()
+	r.Unconfirmed.Lag.Advance(m.TXIDs, now)
 	if h.followers.published.Swap(m) == m {
 		return
 	}
