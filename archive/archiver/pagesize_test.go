@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -104,14 +105,51 @@ func TestStreamedTransactionChangesThePageSize(t *testing.T) {
 
 func TestUnreadablePageSizeDoesNotStopUploads(t *testing.T) {
 	t.Parallel()
-	for _, fault := range []error{store.ErrDenied, store.ErrDamaged, coldstorage.ErrOffline} {
-		inWorld(t, func(w *world) {
-			w.idleArchiver()
-			w.store.Inject(store.Fault{Kind: store.KindGet, Key: "app/*2/000?/*", Err: fault})
-			w.togglePageSize()
-			w.newTerm(testPolicy())
-			w.commitAndArchive()
-			w.wantRestored(restore.Target{}, w.pos.TXID)
+	for name, fault := range map[string]store.Fault{
+		"denied":       {Err: store.ErrDenied},
+		"damaged":      {Err: store.ErrDamaged},
+		"cold storage": {Err: coldstorage.ErrOffline},
+		"server error": {Err: errTest},
+		"no response":  {Delay: time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.idleArchiver()
+				fault.Kind, fault.Key = store.KindGet, "app/*2/000?/*"
+				w.store.Inject(fault)
+				w.togglePageSize()
+				w.newTerm(testPolicy())
+				w.commit()
+				ctx, cancel := context.WithTimeout(w.t.Context(), 10*time.Second)
+				defer cancel()
+				testenv.Must(w.t, w.archiver.Flush(ctx, testDB))
+				w.wantRestored(restore.Target{}, w.pos.TXID)
+			})
+		})
+	}
+}
+
+func TestRewriteWithTheSamePageSizeNeedsNoSnapshot(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]store.Fault{
+		"a fast store":     {},
+		"a slow store":     {Delay: 12 * time.Second},
+		"slow downloads":   {Kind: store.KindGet, Delay: 12 * time.Second},
+		"a slow listing":   {Kind: store.KindList, Delay: 2 * time.Minute},
+		"a failed listing": {Kind: store.KindList, Key: "app/*2/", Err: errTest, Times: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.idleArchiver()
+				w.store.Inject(fault)
+				w.write(1, w.count)
+				w.newTerm(testPolicy())
+				time.Sleep(time.Hour)
+				w.wantRestored(restore.Target{}, w.pos.TXID)
+				if n := w.eventCount(KindSnapshot); n != 1 {
+					w.t.Errorf("%d snapshots, want only the first", n)
+				}
+			})
 		})
 	}
 }

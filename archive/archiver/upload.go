@@ -64,14 +64,8 @@ func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 			err = a.uploadSegment(ctx, s, d, at, goal, slow)
 			slow = time.Since(began)
 		}
-		if resized := errors.Is(err, errResized); resized || errors.Is(err, compose.ErrGap) {
-			if resized {
-				a.cfg.Logger.Info("continuing from a snapshot", "database", d.name, "archived", at, "reason", err)
-			} else if !at.IsZero() {
-				a.cfg.Logger.Warn("unarchived commits are no longer in the log; continuing from a snapshot, "+
-					"with no point-in-time recovery in the gap",
-					"database", d.name, "archived", at, "now", goal, "reason", err)
-			}
+		if errors.Is(err, errResized) || errors.Is(err, errPageSizeUnknown) || errors.Is(err, compose.ErrGap) {
+			a.logSnapshotReason(d, at, goal, err)
 			d.retryEnd = 0
 			err = a.uploadBase(ctx, s, d)
 		}
@@ -81,6 +75,20 @@ func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 		at = a.archived(d)
 	}
 	return nil
+}
+
+// logSnapshotReason explains why a snapshot replaces the segments from at to goal. The first snapshot needs no explanation.
+func (a *Archiver) logSnapshotReason(d *Database, at, goal walstream.Position, reason error) {
+	log := a.cfg.Logger.With("database", d.name, "archived", at)
+	switch {
+	case errors.Is(reason, errResized):
+		log.Info("continuing from a snapshot", "reason", reason)
+	case errors.Is(reason, errPageSizeUnknown):
+		log.Warn("continuing from a snapshot", "reason", reason)
+	case !at.IsZero():
+		log.Warn("unarchived commits are no longer in the log; continuing from a snapshot, "+
+			"with no point-in-time recovery in the gap", "now", goal, "reason", reason)
+	}
 }
 
 func (a *Archiver) archived(d *Database) walstream.Position {
