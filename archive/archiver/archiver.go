@@ -72,7 +72,7 @@ type Database struct {
 	// Database.logged counts the bytes of new transactions. Database.written is the value that this counter had
 	// when the last successful upload started. The difference is roughly the number of bytes left to archive.
 	written         int64
-	testErr         error   // the damage that a test restore found, until another one passes
+	testErr         error   // the damage or cold storage that a test restore found, until another one passes
 	snapshotWaiters waiters // callers waiting for a snapshot
 	flushWaiters    waiters // callers waiting for an upload to finish
 	testWaiters     waiters // callers waiting for a test restore to finish

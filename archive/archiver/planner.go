@@ -8,6 +8,7 @@ import (
 	"github.com/lsnode/lsnode/archive/internal/ltxstream"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -432,6 +433,9 @@ func (s *planner) madeSnapshot(pos walstream.Position, now time.Time) {
 	s.snapshot, s.snapshotPos, s.changed, s.healAt = now, pos, s.archived.TXID > pos.TXID, time.Time{}
 	s.proveBy(now.Add(proveAfter))
 	s.tests.healed(now)
+	if check := &s.failures[jobProve]; errors.Is(check.err, coldstorage.ErrOffline) {
+		check.retry = now
+	}
 	s.wanted = s.wanted && pos.TXID < s.wantedTXID
 	if s.sweepAt.IsZero() {
 		s.sweepAt = now.Add(s.policy.SweepEvery())

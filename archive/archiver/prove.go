@@ -73,7 +73,7 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 		return fmt.Errorf("the archive of %s cannot be restored and continues from a new snapshot: %w", d.name, err)
 	}
 	if err != nil {
-		return fmt.Errorf("check that the archive of %s can be restored: %w", d.name, err)
+		return fmt.Errorf("check that the archive of %s can be restored: %w", d.name, adviseIfCold(d, err))
 	}
 	if all {
 		err = a.repairLevelGaps(ctx, s, d, plan)

@@ -2,6 +2,7 @@ package archiver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/pace"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -30,6 +32,7 @@ type testState struct {
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure
 	damaged bool          // a test found damage and no snapshot has been made since
+	cold    bool          // a test met cold storage, and none has passed since
 	wanted  bool          // Test has requested a test restore, which has not finished yet
 }
 
@@ -67,12 +70,22 @@ func (t *testState) failed(now time.Time, damaged bool) {
 	}
 }
 
+// metColdStorage records that a test restore needed an object in cold storage. As after damage, tests repeat until one
+// passes. They do not wait for a snapshot, because the operator may restore the object instead.
+func (t *testState) metColdStorage(now time.Time) {
+	t.failed(now, false)
+	t.cold = true
+	t.last.At, t.cleared = time.Time{}, now
+}
+
 // testState.healed records the upload of a new snapshot. If the last test restore found the archive damaged,
 // the method schedules a new test restore to confirm that the snapshot repaired it: immediately after the
-// first failure, and then with a backoff.
+// first failure, and then with a backoff. After cold storage, the test always follows immediately.
 func (t *testState) healed(now time.Time) {
 	if t.damaged {
 		t.after, t.damaged, t.cleared = now.Add(t.wait-testRetryFirst), false, now
+	} else if t.cold {
+		t.after = now
 	}
 }
 
@@ -101,12 +114,22 @@ func (a *Archiver) test(ctx context.Context, d *Database) error {
 }
 
 // recordTestFailure handles a failed test restore and returns the error to report. If the archive is damaged,
-// it schedules a repair and shows the error in the status. Other failures are just logged and retried.
+// it schedules a repair and shows the error in the status. Cold storage is shown too, but not repaired, because the
+// lifecycle rule would move each new snapshot as well. Other failures are just logged and retried.
 func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	a.cfg.Observe(Event{Database: d.name, Kind: KindError, Time: time.Now()})
+	if errors.Is(err, coldstorage.ErrOffline) {
+		err = fmt.Errorf("test restore of %s failed: %w", d.name, adviseIfCold(d, err))
+		a.update(d, func(p *planner, now time.Time) {
+			p.tests.metColdStorage(now)
+			d.testErr = err
+		})
+		a.cfg.Logger.Error("a restore needs an object in cold storage", "database", d.name, "error", err)
+		return err
+	}
 	if !Unusable(err) {
 		err = fmt.Errorf("test restore of %s: %w", d.name, err)
 		a.update(d, func(p *planner, now time.Time) { p.tests.failed(now, false) })
@@ -124,6 +147,14 @@ func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error
 	})
 	a.cfg.Logger.Error("the archive is damaged", "database", d.name, "error", err)
 	return err
+}
+
+// adviseIfCold adds the quickest remedy to an error that cold storage has caused. It returns other errors unchanged.
+func adviseIfCold(d *Database, err error) error {
+	if !errors.Is(err, coldstorage.ErrOffline) {
+		return err
+	}
+	return fmt.Errorf("%w; to make the newest state restorable now, run lsnode snapshot %s", err, d.name)
 }
 
 // testLocally runs a rate-limited test restore on this node.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 )
 
 const (
@@ -30,6 +31,9 @@ type TestRestoreResponse struct {
 	Result  restore.Result `json:"result"`
 	Damaged bool           `json:"damaged,omitempty"` // If set, the Error field describes damage to the archive.
 	Error   string         `json:"error,omitempty"`
+	// Cold is set if Error describes an object in cold storage. Older versions omit it, so the test moves on to the next
+	// node, and finally to the primary.
+	Cold bool `json:"cold,omitempty"`
 }
 
 // TestRestoreRunner runs test restores for other nodes, one at a time. It is safe for concurrent use and
@@ -118,7 +122,8 @@ func (r *TestRestoreRunner) startOrJoin(q TestRestoreRequest) *testRestoreJob {
 		result, err := r.restore(ctx, q)
 		job.response = TestRestoreResponse{Done: true, Result: result}
 		if err != nil {
-			job.response = TestRestoreResponse{Done: true, Damaged: r.damaged(err), Error: err.Error()}
+			job.response = TestRestoreResponse{Done: true, Damaged: r.damaged(err), Error: err.Error(),
+				Cold: errors.Is(err, coldstorage.ErrOffline)}
 		}
 	})
 	return job
@@ -135,19 +140,22 @@ func (r *TestRestoreRunner) release(old *testRestoreJob) {
 	}
 }
 
-// remoteDamageError describes damage that another node found in the archive.
-type remoteDamageError string
+// remoteError describes a fault that another node found in the archive.
+type remoteError struct {
+	text string
+	kind error
+}
 
-func (d remoteDamageError) Error() string { return string(d) }
-
-// Is reports whether target is [restore.ErrDamaged].
-func (d remoteDamageError) Is(target error) bool { return target == restore.ErrDamaged }
+func (e remoteError) Error() string { return e.text }
+func (e remoteError) Unwrap() error { return e.kind }
 
 // outcome converts the response back to the return values of the restore function.
 func (a TestRestoreResponse) outcome() (restore.Result, error) {
 	switch {
 	case a.Damaged:
-		return restore.Result{}, remoteDamageError(a.Error)
+		return restore.Result{}, remoteError{a.Error, restore.ErrDamaged}
+	case a.Cold:
+		return restore.Result{}, remoteError{a.Error, coldstorage.ErrOffline}
 	case a.Error != "":
 		return restore.Result{}, errors.New(a.Error)
 	}

@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/internal/coldstorage"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 )
 
 var errStore = errors.New("the store is away")
 
 // fakeNodes simulates nodes on which a test restore takes an hour. A node whose name starts with "unable"
-// fails immediately, and one whose name starts with "bad" finds damage.
+// fails immediately, one whose name starts with "bad" finds damage, and the node "cold" meets cold storage.
 type fakeNodes struct {
 	runners map[string]*archiving.TestRestoreRunner
 
@@ -45,6 +46,9 @@ func newFakeNodes(t *testing.T, names ...string) *fakeNodes {
 			if strings.HasPrefix(name, "bad") {
 				return restore.Result{}, fmt.Errorf("%w: x", restore.ErrDamaged)
 			}
+			if name == "cold" {
+				return restore.Result{}, fmt.Errorf("read x: %w", coldstorage.ErrOffline)
+			}
 			return restore.Result{Bytes: 7}, nil
 		}, func(err error) bool { return errors.Is(err, restore.ErrDamaged) })
 		n.runners[name] = r
@@ -66,7 +70,7 @@ func (n *fakeNodes) call(ctx context.Context, node string, q archiving.TestResto
 }
 
 // DelegateTestRestore tries the nodes in the given order, and skips those that are unreachable or cannot run
-// the test restore. It stops at the first node that succeeds or finds damage in the archive.
+// the test restore. It stops at the first node that succeeds, or finds damage or cold storage.
 func TestDelegateTestRestore(t *testing.T) {
 	for _, c := range []struct {
 		ask, began string
@@ -74,11 +78,12 @@ func TestDelegateTestRestore(t *testing.T) {
 	}{
 		{"away unable good other", "unable app,good app", nil},
 		{"bad good", "bad app", restore.ErrDamaged},
+		{"cold good", "cold app", coldstorage.ErrOffline},
 		{"away unable", "unable app", archiving.ErrNoTestRestoreNode},
 		{"", "", archiving.ErrNoTestRestoreNode},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			n := newFakeNodes(t, "unable", "good", "other", "bad")
+			n := newFakeNodes(t, "unable", "good", "other", "bad", "cold")
 			r, err := archiving.DelegateTestRestore(t.Context(), strings.Fields(c.ask), n.call, archiving.TestRestoreRequest{Database: "app"})
 			if !errors.Is(err, c.want) || err == nil && r.Bytes != 7 || strings.Join(n.started, ",") != c.began {
 				t.Errorf("%s: %+v, %v, began %v", c.ask, r, err, n.started)
