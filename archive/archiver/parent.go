@@ -16,7 +16,8 @@ import (
 )
 
 // findEnd finds the newest archived position that is also in this node's transaction log, and makes uploads
-// continue from there. If there is none, archiving starts with a snapshot.
+// continue from there. If there is none, archiving starts with a snapshot. It also does if the archive is
+// [Report.Unreadable]. The position then only becomes the folder's parent, through which restores reach earlier points.
 //
 // The archive may extend past that position, with commits that the cluster discarded after losing its quorum.
 func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) error {
@@ -57,12 +58,18 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 				}
 			}
 			a.update(d, func(p *planner, now time.Time) {
+				recovered := lastReport.TXID == 0 // as after a disaster recovery; otherwise both jobs are already scheduled
+				if recovered {
+					p.queueLost = true
+					p.sweepBy(later(p.firstCheck, now))
+				}
+				if p.report().Unreadable && epoch != a.cfg.Epoch {
+					return
+				}
 				p.found(epoch, e.pos, e.at)
 				p.resume(waiting, now)
-				if lastReport.TXID == 0 { // as after a disaster recovery; otherwise both are already scheduled
-					p.queueLost = true
+				if recovered {
 					p.proveBy(later(p.firstCheck, now))
-					p.sweepBy(later(p.firstCheck, now))
 				}
 			})
 			return nil

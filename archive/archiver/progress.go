@@ -28,6 +28,9 @@ type Report struct {
 	Deletes []Range        `json:"deletes,omitempty"` // expired objects that are scheduled for deletion
 	Proven  Proof          `json:"proven,omitzero"`   // the last successful restorability check
 	Tested  Proof          `json:"tested,omitzero"`   // the last successful test restore
+	// Unreadable is true if a disaster recovery could not restore the database from this archive, and nothing has been
+	// archived since. TXID is then zero, and the next upload is a snapshot.
+	Unreadable bool `json:"unreadable,omitempty"`
 }
 
 // Range identifies a set of expired objects in one epoch's archive folder. The set is either the entire folder,

@@ -19,8 +19,14 @@ func (a *Archiver) upload(ctx context.Context, d *Database) error {
 	a.mu.Lock()
 	d.touched.Store(false)
 	d.seen = time.Time{}
+	unreported := d.plan.lastReport.Unreadable && d.plan.reportedAt.IsZero()
 	a.mu.Unlock()
 	logged := d.logged.Load()
+	if unreported { // the next primary must upload the snapshot if this one does not finish it
+		if err := a.publishReport(ctx, d); err != nil {
+			return err
+		}
+	}
 	if err := a.uploadTo(ctx, d); err != nil {
 		return fmt.Errorf("archive %s: %w", d.name, err)
 	}

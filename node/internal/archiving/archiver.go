@@ -159,7 +159,11 @@ func (a *archiverNode) Majority(ctx context.Context, db string) (walstream.Posit
 
 // Report implements [archiver.Node].
 func (a *archiverNode) Report(db string) archiver.Report {
-	return a.archives.report(a.reports, db, a.dest.index)
+	r := a.archives.report(a.reports, db, a.dest.index)
+	if r.TXID == 0 && a.archives.unreadableMarker(a.dest.url, db).exists() {
+		r.Unreadable = true
+	}
+	return r
 }
 
 // reports returns a view of the archive progress recorded in the replicated state.
@@ -196,5 +200,9 @@ type decodedReport struct {
 
 // Tell records a database's archive progress in the replicated state. It implements [archiver.Node].
 func (a *archiverNode) Tell(ctx context.Context, db string, r archiver.Report) error {
-	return a.reports.Publish(ctx, db, a.dest.index, r)
+	err := a.reports.Publish(ctx, db, a.dest.index, r)
+	if err == nil && r.Unreadable {
+		a.archives.unreadableMarker(a.dest.url, db).remove()
+	}
+	return err
 }

@@ -82,7 +82,7 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 			return cluster.Origin{}, err
 		}
 	}
-	r := &bootstrapRestore{bootstrap: b}
+	r := &bootstrapRestore{bootstrap: b, ownership: ownership}
 	if err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Place) error {
 		r.sources, r.planned, r.unregistered, r.deleted = sources, nil, nil, map[string]state.Position{}
 		if err := r.plan(ctx); err != nil || b.Config.Adopt || ownership.Cluster == "" {

@@ -69,6 +69,7 @@ func (r *bootstrapRestore) archivedDigest(ctx context.Context, p *restore.Point)
 		}
 		digest = new(contentDigest)
 		_, err := restore.Write(ctx, source.Store, source.Plan, digest, restore.Options{Mark: sqlitefile.MarkWAL})
+		err = r.markIfUnreadable(source, err)
 		if failure == nil || staysUnreadable(failure) { // an outage takes precedence, because a retry can succeed
 			failure = err
 		}

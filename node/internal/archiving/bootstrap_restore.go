@@ -18,6 +18,7 @@ import (
 // bootstrapRestore restores all databases of an archive during bootstrap.
 type bootstrapRestore struct {
 	bootstrap *Bootstrap
+	ownership *Ownership
 	// sources lists the archive destinations to restore from. Each database is restored from the destination
 	// that has the newest version of that database.
 	sources []restore.Place
@@ -271,7 +272,9 @@ func (r *bootstrapRestore) restoreDatabase(ctx context.Context, b plannedRestore
 	}
 	b.d.Logger.Info("restoring a database from the archive", "database", b.d.Name, "path", b.d.Path,
 		"position", b.point.Position, "point_time", b.point.Time, "bytes", b.point.Plan.Bytes())
-	return r.bootstrap.archives.ReadPoint(ctx, b.point, func(p *restore.Point) error { return b.d.RestoreFromArchive(ctx, 0, p) })
+	return r.bootstrap.archives.ReadPoint(ctx, b.point, func(p *restore.Point) error {
+		return r.markIfUnreadable(p, b.d.RestoreFromArchive(ctx, 0, p))
+	})
 }
 
 // checkUnchanged returns an error if a segment was added after a restore point was chosen. A cluster behind a firewall

@@ -48,6 +48,7 @@ type OwnershipOptions struct {
 }
 
 type readableDestination struct {
+	url     string // as configured, which can differ from the URL of the store
 	store   store.Store
 	watched *watchedStore // store, for the reads of a restore
 	owner   owner.Owner
@@ -126,6 +127,7 @@ func (p *Ownership) readAll(ctx context.Context) ([]readableDestination, []error
 	dests, errs := restore.Query(ctx, search, places,
 		func(ctx context.Context, at restore.Place) (readableDestination, bool, error) {
 			dest, err := p.read(ctx, at.URL)
+			dest.url = at.URL
 			return dest, err == nil && !dest.unowned && dest.owner.ProvedBy(p.opts.Key), err
 		})
 	for i, err := range errs {
