@@ -49,6 +49,7 @@ type Archiver struct {
 	newest string // see [Archiver.Newest]; guarded by mu
 	// shortened is when the retention was last shortened or a hold was last lifted. Guarded by mu.
 	shortened time.Time
+	evidence  storeEvidence // guarded by mu
 }
 
 // Database holds the archiver's state for one database.
@@ -304,6 +305,10 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	now := time.Now()
 	t.running = false
 	a.running[t.lane]--
+	failedCheck := j == jobProve && err != nil
+	if failedCheck || t.d.testErr != nil {
+		a.evidence.checkFailed = true
+	}
 	switch {
 	// A test restore, which verifies the archive by restoring it, has already recorded its result. Just pass
 	// the result on to the waiting callers.
@@ -466,6 +471,9 @@ type Status struct {
 	// The Found field is true once this archiver has seen the database in the object store. Until then,
 	// Status.TXID is merely copied from the Raft state and has not been checked against the store.
 	Found bool
+	// Presumed is true if the database still awaits its first check, but its recorded progress is credible: this
+	// archiver has found an earlier term's upload of another database, and none of its checks has failed.
+	Presumed bool
 }
 
 // Status returns the archive status of a database, or the zero value if the database is not registered.
@@ -481,6 +489,7 @@ func (a *Archiver) Status(name string) Status {
 		Found:   !d.plan.archived.IsZero() || d.checked.outline != nil,
 		Err:     errors.Join(d.plan.err(), d.testErr, d.plan.expired(time.Now())),
 		Warning: errors.Join(d.plan.unjudged, d.plan.undeleted)}
+	s.Presumed = !s.Found && d.plan.recorded.txid != 0 && a.evidence.supportsRecords()
 	if s.TXID == 0 {
 		s.TXID, s.Checksum, s.Time = d.plan.lastReport.TXID, d.plan.lastReport.Checksum, d.plan.lastReport.Time
 	}

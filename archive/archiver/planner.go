@@ -64,6 +64,7 @@ type planner struct {
 	began  time.Time // when this planner was created, normally at the start of the term
 	// firstCheck is the database's turn for the checks at the start of the term.
 	firstCheck time.Time
+	recorded   recordedUpload
 	// queueLost is true from a disaster recovery until the first search for expired objects. The deletions that were
 	// waiting for their grace period were lost with the Raft state.
 	queueLost bool
@@ -144,8 +145,8 @@ func newPlanner(p Policy, lastReport Report, now time.Time) *planner {
 		clampToNow(lastReport.Tested.At, now)
 	s := &planner{
 		policy: p, began: now, lastReport: lastReport, restorePoint: lastReport.Keep, deletes: slices.Clone(lastReport.Deletes), removeAt: now,
-		snapshot: lastReport.Snapshot,
-		pending:  make([][]object, p.Levels()), due: make([]time.Time, p.Levels()),
+		snapshot: lastReport.Snapshot, recorded: recordedUpload{lastReport.Epoch, lastReport.TXID},
+		pending: make([][]object, p.Levels()), due: make([]time.Time, p.Levels()),
 		proven: lastReport.Proven, tests: testState{last: lastReport.Tested, after: now.Add(proveAfter)},
 	}
 	if lastReport.TXID != 0 {

@@ -83,6 +83,9 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 		p.proved(plan.TXID, now)
 		p.proveBy(now.Add(a.idleIntervalLocked()))
 		d.checked = checked{outline, good}
+		if p.recorded.foundIn(plan, a.cfg.Epoch) {
+			a.evidence.foundEarlierUpload = true
+		}
 	})
 	return errors.Join(err, a.renewManifests(ctx, s, plan), a.snapshotForNewRecipients(ctx, s, d, plan))
 }

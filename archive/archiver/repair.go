@@ -26,6 +26,7 @@ func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, d
 			return err
 		}
 		repaired[hole.Segment] = true
+		a.update(d, func(*planner, time.Time) { a.evidence.checkFailed = true })
 		repairErr := a.repair(ctx, s, d, hole)
 		if errors.Is(repairErr, compose.ErrGap) {
 			return err

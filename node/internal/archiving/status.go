@@ -150,8 +150,8 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		return db, api.ArchiveLagging
 	// Report the database's archive state as "unknown" until this primary has found the database in the store.
 	// Progress recorded by an earlier primary is no proof, because that primary may have uploaded to a
-	// different store.
-	case !empty && !s.Found:
+	// different store, unless the checks of other databases have ruled that out.
+	case !empty && !s.Found && !s.Presumed:
 		return db, api.ArchiveUnknown
 	}
 	return db, api.ArchiveOK

@@ -55,6 +55,7 @@ func TestPrimaryNeedsEvidence(t *testing.T) {
 		"nothing to archive":    {archiver.Status{}, true, api.ArchiveOK},
 		"first upload runs":     {archiver.Status{Transactions: 1, Since: now}, false, api.ArchiveUnknown},
 		"only reported earlier": {archiver.Status{TXID: 5, Proven: 5}, false, api.ArchiveUnknown},
+		"first check is queued": {archiver.Status{TXID: 5, Presumed: true}, false, api.ArchiveOK},
 		"first upload hangs":    {archiver.Status{Transactions: 1, Since: now.Add(-time.Minute)}, false, api.ArchiveLagging},
 		"first upload failed":   {archiver.Status{Err: errors.New("refused")}, false, api.ArchiveFailing},
 	} {
