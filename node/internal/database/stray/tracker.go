@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
@@ -39,7 +40,8 @@ type Tracker struct {
 
 // entry is what the tracker remembers about a file.
 type entry struct {
-	dated, recent bool // recent is valid once the file has been seen with content
+	dated, recent bool               // recent is valid once the file has been seen with content
+	deletion      walstream.Position // the end of the last deleted database of this name, when the entry was last checked
 	stamp         stamp
 	accepted      stamp     // of the content that an operator has declared to be no tenant
 	changed       time.Time // when the stamp was first seen
@@ -144,7 +146,7 @@ func (t *Tracker) refresh(ctx context.Context, list bool) (settled bool) {
 func (t *Tracker) listLocked() {
 	for name := range t.databases.Registry.Local() {
 		if t.files[name] == nil && t.applies(name) {
-			t.files[name] = new(entry)
+			t.files[name] = &entry{deletion: t.databases.Registry.Purged(name).End}
 		}
 	}
 }
@@ -186,6 +188,11 @@ func (t *Tracker) observeLocked(ctx context.Context, name string, thorough bool)
 	if logged && !e.recent && !t.Orphaned(name) || d.Missing() { // the former is a replica whose registration is on its way
 		*e = entry{}
 		return file{}
+	}
+	// A primary does not poll, so an entry can outlast its database. The next file of that name needs its own date.
+	if end := t.databases.Registry.Purged(name).End; end != e.deletion {
+		e.deletion = end
+		e.dated = e.recent
 	}
 	if !e.dated || logged {
 		e.dated, e.recent = true, logged || term.reaches(time.Now())

@@ -284,7 +284,10 @@ func TestTenantIsNeverLeftBehindSilently(t *testing.T) {
 			}
 		},
 		"a handover finds it under a deleted name": func(t *testing.T, n *testNode) {
+			n.signUp()
+			n.start(false) // the deleted database is older than the term
 			n.BeginTerm(2)
+			testenv.Must(t, os.Remove(n.path()))
 			n.databases.RemoveChangeLog = func(string) error { return nil }
 			n.shared.Quarantine = quarantine.Of(n.config.DataDir)
 			n.setState(state.State{Deleted: map[string]walstream.Position{"shop": dbtest.At(1, 1)}})
