@@ -133,7 +133,8 @@ func (m *Mux) KeyID() string { return m.config.Keyring.KeyID() }
 func (m *Mux) PacketConn() net.PacketConn { return m.udp }
 
 // Handle registers h for new connections of a protocol. Each connection is handled in its own goroutine. A
-// nil h unregisters the protocol, but leaves existing connections open.
+// nil h unregisters the protocol, but leaves existing connections open. A handshake that has already agreed on the
+// protocol still reaches the previous handler.
 func (m *Mux) Handle(alpn string, h Handler) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -194,6 +195,9 @@ func (m *Mux) acceptLoop() {
 
 // serveConn performs the handshake of an accepted connection and runs its handler.
 func (m *Mux) serveConn(tcp net.Conn, done func()) {
+	m.mu.Lock()
+	atAccept := maps.Clone(m.handlers)
+	m.mu.Unlock()
 	conn, err := m.handshake(m.ctx, tcp, tls.Server(&batchConn{Conn: rawio.Wrap(tcp)}, m.server), false)
 	done()
 	if err != nil {
@@ -204,7 +208,10 @@ func (m *Mux) serveConn(tcp net.Conn, done func()) {
 	m.mu.Lock()
 	handler := m.handlers[conn.Protocol()]
 	m.mu.Unlock()
-	if handler == nil { // the handler was unregistered during the handshake
+	if handler == nil { // It was unregistered during the handshake, but the peer may already have sent a request.
+		handler = atAccept[conn.Protocol()]
+	}
+	if handler == nil {
 		_ = conn.Close()
 		return
 	}
@@ -266,7 +273,7 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 	if isNoProtocolAlert(err) {
 		return nil,
 			fmt.Errorf("dial node %s: %w: it does not accept %s because it runs a different lsnode version or is still "+
-				"starting (%w)", address,
+				"starting, or stopping (%w)", address,
 				ErrProtocol, alpn, err)
 	}
 	if err != nil {

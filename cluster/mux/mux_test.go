@@ -390,3 +390,19 @@ func TestDialNamesAnHTTPPort(t *testing.T) {
 		t.Errorf("dial a node with another token: %v, want no advice about the port", err)
 	}
 }
+
+// The client's handshake ends first, so it may send a request before the server looks up the handler.
+func TestAgreedProtocolSurvivesUnregistering(t *testing.T) {
+	token := secure.NewToken()
+	server := listen(t, token, "server", nil)
+	serveEcho(server)
+	client, err := secure.NewCredentials(token, "client")
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := client.ClientConfig(echo)
+	config.VerifyConnection = func(tls.ConnectionState) error { server.Handle(echo, nil); return nil }
+	if got := dialAndRead(t, server.Addr().String(), config); got != "hello client" {
+		t.Errorf("the client read %q", got)
+	}
+}

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httputil"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -32,7 +31,7 @@ const (
 	headerRestarting = "Lsnode-Restarting"
 	headerFailed     = "Lsnode-Failed" // returned to the forwarding proxy: the kind and cause of a failure on the primary
 	// headerVia is a request header that lists the proxies that have passed the request to an application. A
-	// proxy that finds itself in the list has detected a loop.
+	// proxy that finds itself in the list twice has detected a loop.
 	headerVia  = "Lsnode-Via"
 	headerNode = "Lsnode-Node" // in responses to a client: the node whose application responded
 )
@@ -255,6 +254,7 @@ func (a *attempt) respond(resp *http.Response) error {
 	if isEndless || t.class == primaryRead && streamsJSONLines(resp) {
 		a.startStream(resp)
 	}
+	disableBuffering(resp)
 	if resp.ContentLength < 0 {
 		t.streaming.Store(true)
 	}
@@ -295,7 +295,8 @@ func (p *Proxy) toApplication(r *httputil.ProxyRequest) {
 	// response to another client's request.
 	r.Out.Close = r.In.Method == http.MethodHead
 	stripInternalHeaders(r.Out.Header)
-	r.Out.Header[headerVia] = slices.Concat(r.In.Header.Values(headerVia), []string{p.viaID()})
+	// Send a single line, because an application that passes headers on may keep only one line of each.
+	r.Out.Header[headerVia] = []string{strings.Join(append(headerList(r.In.Header, headerVia), p.viaID()), ", ")}
 }
 
 // viaID returns the value that identifies this proxy in the Lsnode-Via header.

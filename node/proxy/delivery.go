@@ -18,6 +18,7 @@ var (
 	errNoPrimary     = errors.New("the cluster has no writable primary")
 	errBehind        = errors.New("this node's replica is behind the client's bookmark")
 	errNoApplication = errors.New("the application on this node is not running")
+	errStopping      = errors.New("the primary is stopping without a successor")
 	errTooMany       = errors.New("too many requests are waiting")
 	errUnconfirmed   = errors.New("a majority has not confirmed the commits")
 	errSkipped       = errors.New("the route does not apply to the request")
@@ -98,6 +99,9 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 		if err == nil || t.isPermanent(r, err) || t.fromPeer && !t.waitsForPeer(r, view) {
 			return outcome, err
 		}
+		if t.p.stopsAsPrimary(view) {
+			return Failed, fmt.Errorf("%w: %w", errStopping, err)
+		}
 		if t.deliveries > deliveries { // the time that a read spent at an application does not count as held
 			h.start(time.Now())
 		}
@@ -114,6 +118,12 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 			return Failed, err
 		}
 	}
+}
+
+// stopsAsPrimary reports whether the node is about to exit without having handed over. No application can take a request
+// before that exit, so holding one would only prolong the outage.
+func (p *Proxy) stopsAsPrimary(view View) bool {
+	return p.stopping.Load() && view.Writable == 0 && p.isPrimary(view)
 }
 
 // waitsForPeer reports whether the primary holds a forwarded request itself. Normally it refuses the request, and the
@@ -200,7 +210,7 @@ func (t *delivery) tryLocal(sendBy time.Time, r *http.Request, view View) error 
 	switch {
 	case t.phase.Awaited():
 		err = errRestarting
-	case !t.phase.Accepts(), t.asStandby && t.phase == lifecycle.Failing:
+	case !t.phase.Accepts(), t.asStandby && t.phase == lifecycle.Failing, t.runsElsewhere(view):
 		err = errNoApplication
 	case t.p.requests.isClosed():
 		err = errDrained
@@ -216,6 +226,13 @@ func (t *delivery) tryLocal(sendBy time.Time, r *http.Request, view View) error 
 	}
 	t.appDown = err != nil
 	return err
+}
+
+// runsElsewhere reports whether the request is for an application that runs only on the primary, and this node is not
+// the primary. Whatever listens on the local target then, such as a leftover service, is not that application. Further
+// proxies and passthrough paths may lead to programs that run on every host.
+func (t *delivery) runsElsewhere(view View) bool {
+	return t.p.cfg.Supervisor.PrimaryOnly && t.p.cfg.Number == 0 && t.class != passthrough && !t.p.isPrimary(view)
 }
 
 // tryPrimary forwards a client's request to the primary, if that is another node.

@@ -17,10 +17,11 @@
 // Invariants:
 //
 //   - A write is delivered to an application at most once. If a request may have been delivered but got no
-//     response, the client receives 502.
+//     response, the client receives 502. Each write gets a new connection to the application, because the server may
+//     be closing an idle one.
 //   - A request from another node's proxy is handled locally or refused. Only the primary forwards it again, to a
 //     standby, if it is a read that the primary's application cannot take. A request that already
-//     carries this proxy's Lsnode-Via value is a loop and receives 508.
+//     carries this proxy's Lsnode-Via value twice is a loop and receives 508.
 //   - If a node stops being primary before it has read a write's commits from the WAL, the client receives 502
 //     instead of the application's response. The application's own 5xx responses are still passed on.
 //   - With Rules.Sync, the proxy waits for a quorum before a write's response starts, and again before its body

@@ -25,8 +25,7 @@ func (p *Proxy) Drain(ctx context.Context) (resume func()) {
 	if p.requests.wait(ctx); errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		p.drainExpired.Notify()
 	}
-	// Close idle connections, because they lead to the application process that is about to stop. A write
-	// request, such as a POST, would fail on such a connection and could not be retried.
+	// Close idle connections, because they lead to the application process that is about to stop.
 	p.appTransport.CloseIdleConnections()
 	return resume
 }

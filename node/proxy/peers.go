@@ -21,6 +21,7 @@ type Peers struct {
 	proxies     []*Proxy
 	logger      *slog.Logger
 	lastRequest atomic.Pointer[time.Time] // time of the latest request
+	stopping    atomic.Bool               // the context of Run is done
 	conns       *listener.Inbox
 	linger      time.Duration
 }
@@ -40,11 +41,13 @@ func (s *Peers) Offer(conn net.Conn) { s.conns.Offer(conn) }
 const lingerTime = 500 * time.Millisecond
 
 // Run serves requests that other nodes forward, until ctx is done. If there was recent traffic, it delays its
-// shutdown briefly, so that late requests get a response instead of a broken connection.
+// shutdown briefly, so that late requests get a response instead of a broken connection. Once ctx is done, the
+// node must reject new connections before the sender can use them.
 func (s *Peers) Run(ctx context.Context) error {
 	serveCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	defer context.AfterFunc(ctx, func() {
+		s.stopping.Store(true)
 		if last := s.lastRequest.Load(); last != nil && time.Since(*last) < idleTimeout {
 			time.AfterFunc(s.linger, end)
 			return
@@ -58,6 +61,10 @@ func (s *Peers) Run(ctx context.Context) error {
 func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	now := time.Now()
 	s.lastRequest.Store(&now)
+	r = withoutH2C(r) // an older node passes the offer on
+	if s.stopping.Load() && r.Header["Upgrade"] == nil {
+		w.Header().Set("Connection", "close") // otherwise the sender's next write could arrive just as Run closes it
+	}
 	number, err := strconv.Atoi(r.Header.Get(headerNumber))
 	if err != nil || number < 0 || number >= len(s.proxies) {
 		failPeer(w, failedRefused,
@@ -99,6 +106,7 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		failPeer(w, failedRefused, err)
 	}
+	t.lingerIfUploading(r)
 }
 
 // failPeer reports a failure of the given kind to the forwarding proxy.

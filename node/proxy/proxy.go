@@ -40,7 +40,8 @@ type Proxy struct {
 	replays       *budget.Budget  // replayBudget, except in tests
 	held          atomic.Int64    // number of requests being held for a retry
 	waiting       atomic.Int64    // number of held requests that are between attempts
-	delivered     notify.Notifier // notified when a held request has been delivered
+	delivered     notify.Notifier // notified when a held request has been delivered, or stopping is set
+	stopping      atomic.Bool     // the context of Run is done
 	writes        inFlight        // writes in flight at the local application
 	// requests counts the requests in flight at the local application, except open WebSockets and
 	// subscriptions to events. Drain uses it to block new requests and to wait for the current ones.
@@ -63,8 +64,10 @@ func New(cfg Config) *Proxy {
 			p.cfg.Supervisor.DialFailed(p.cfg.Number)
 			return nil, err
 		}
+		skipTimeWait(conn)
 		return rawio.Wrap(conn), nil
 	})
+	p.appTransport.closesUnannounced = true
 	p.peerTransport = newUpstream(peerIdleTimeout, func(ctx context.Context, node string) (net.Conn, error) {
 		return p.cfg.Cluster.Dial(ctx, node)
 	})
@@ -73,8 +76,8 @@ func New(cfg Config) *Proxy {
 }
 
 // Idle timeouts for outgoing connections. Some application servers close idle connections after only two
-// seconds, and a write sent at that moment would fail. The proxy therefore closes idle connections before
-// the server does.
+// seconds, and a request sent at that moment gets no response. The proxy therefore closes idle connections
+// before the server does.
 const (
 	appIdleTimeout  = time.Second
 	peerIdleTimeout = time.Minute
@@ -82,10 +85,16 @@ const (
 
 // Run serves clients on ln until ctx is done. It then closes ln, gives requests in flight a few seconds to
 // finish, and returns nil. If requests are still waiting for a retry, Run waits longer, up to about Rules.Hold
-// in total. If serving fails before ctx is done, Run returns the error.
+// in total. On a primary that accepts no more writes, those requests get status 503 instead. If serving fails
+// before ctx is done, Run returns the error.
 func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
 	defer p.appTransport.CloseIdleConnections()
 	defer p.peerTransport.CloseIdleConnections()
+	p.stopping.Store(false)
+	defer context.AfterFunc(ctx, func() {
+		p.stopping.Store(true)
+		p.delivered.Notify()
+	})()
 	return run(ctx, ln, p, p.conns, p.cfg.Logger, func(since time.Duration) bool {
 		return p.held.Load() > 0 && since < p.cfg.Rules.Hold
 	})
@@ -105,12 +114,21 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, limit *listener.L
 		Handler: h, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		BaseContext: func(net.Listener) context.Context { return withServerContext(requests) },
 		ErrorLog:    slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			return context.WithValue(ctx, lingerConnKey{}, conn)
+		},
+		ConnState: func(conn net.Conn, state http.ConnState) {
+			if state == http.StateIdle { // the server has discarded the rest of the body itself
+				conn.(*lingerConn).uploading.Store(false)
+			}
+			if limit != nil {
+				limit.Track(conn, state)
+			}
+		},
 	}
-	if limit != nil {
-		srv.ConnState = limit.Track
-	}
+	ln = lingerListener{rawio.Listener(ln), requests}
 	ended := make(chan error, 1)
-	go func() { ended <- srv.Serve(rawio.Listener(ln)) }() // run waits for this goroutine on both return paths
+	go func() { ended <- srv.Serve(ln) }() // run waits for this goroutine on both return paths
 	select {
 	case err := <-ended:
 		return fmt.Errorf("serve the proxy on %s: %w", ln.Addr(), err)
@@ -184,7 +202,13 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	t.body.length = r.ContentLength
 	t.body.claim.Budget = p.replays
 	defer t.body.claim.Release()
-	client := r.Context()
+	t.serveClient(withoutH2C(r))
+	t.lingerIfUploading(r)
+}
+
+// serveClient delivers a client's request, or responds with an error.
+func (t *delivery) serveClient(r *http.Request) {
+	p, client := t.p, r.Context()
 	r, end := t.tolerateHalfClose(r)
 	defer end()
 	if !t.admit(r) {
@@ -203,7 +227,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			p.cfg.Count(Failed)
 		}
 		if aborted && !r.ProtoAtLeast(1, 1) {
-			resetConnection(w)
+			resetConnection(t.w)
 		}
 	}()
 	outcome, err := t.run(r)
@@ -221,9 +245,9 @@ func (t *delivery) admit(r *http.Request) bool {
 		t.refuse(http.StatusMethodNotAllowed, "CONNECT is not supported; this is not a forward proxy")
 		return false
 	}
-	if slices.Contains(r.Header.Values(headerVia), t.p.viaID()) {
+	if t.p.isLoop(r) {
 		t.refuse(http.StatusLoopDetected,
-			"proxy loop: the request has already passed through this proxy; "+
+			"proxy loop: the request has already passed through this proxy twice; "+
 				"check the target of --proxy and the URLs that the application calls")
 		return false
 	}

@@ -13,8 +13,12 @@ import (
 // endless reports whether a response is a protocol upgrade (such as a WebSocket) or an event stream. These
 // stay open until one side closes them.
 func endless(resp *http.Response) bool {
-	return resp.StatusCode == http.StatusSwitchingProtocols ||
-		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
+	return resp.StatusCode == http.StatusSwitchingProtocols || streamsEvents(resp)
+}
+
+// streamsEvents reports whether a response consists of server-sent events.
+func streamsEvents(resp *http.Response) bool {
+	return strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
 // streamsJSONLines reports whether a response to GET consists of JSON lines and has no length. Such a response is
@@ -23,6 +27,15 @@ func streamsJSONLines(resp *http.Response) bool {
 	mediaType, _, _ := strings.Cut(resp.Header.Get("Content-Type"), ";")
 	return resp.Request.Method == http.MethodGet && resp.ContentLength < 0 &&
 		strings.EqualFold(strings.TrimSpace(mediaType), "application/x-ndjson")
+}
+
+// disableBuffering makes an nginx in front pass on events and JSON lines immediately, unless the application has
+// made its own choice.
+func disableBuffering(resp *http.Response) {
+	const header = "X-Accel-Buffering"
+	if resp.Header[header] == nil && (streamsEvents(resp) || streamsJSONLines(resp)) {
+		resp.Header.Set(header, "no")
+	}
 }
 
 // startStream is called when a response starts that may never end. It arranges to close the stream once it is connected

@@ -70,8 +70,11 @@ func (c *uploadConn) Close() error {
 
 // CloseWrite closes the sending side of the underlying connection, so that a half-close works on an upgraded
 // connection such as a WebSocket.
-func (c *uploadConn) CloseWrite() error {
-	if conn, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+func (c *uploadConn) CloseWrite() error { return closeWrite(c.Conn) }
+
+// closeWrite closes the sending side of conn, if it supports that.
+func closeWrite(conn net.Conn) error {
+	if conn, ok := conn.(interface{ CloseWrite() error }); ok {
 		return conn.CloseWrite()
 	}
 	return errors.ErrUnsupported

@@ -36,6 +36,9 @@ type upstream struct {
 	// duplexOnce opens a new connection for each request. A Transport resends a GET if a reused connection
 	// breaks, which must not happen to a GET that may write.
 	duplexOnce *http.Transport
+	// closesUnannounced is set for an application. Its server may close a connection at any time after a response, as
+	// uWSGI does, so only requests that can be resent share connections.
+	closesUnannounced bool
 }
 
 // newUpstream returns an upstream that closes connections after they have been idle for maxIdle.
@@ -59,7 +62,8 @@ func newUpstream(maxIdle time.Duration, dial func(ctx context.Context, host stri
 		ExpectContinueTimeout: 2 * restartHold, // a primary may hold the request before it reads the body
 	}}
 	u.duplexOnce = u.duplex.Clone()
-	u.duplexOnce.DisableKeepAlives = true
+	// DisableKeepAlives would send "Connection: close", after which a Go server resets an upload that it rejects.
+	u.duplexOnce.MaxIdleConnsPerHost = -1
 	return u
 }
 
@@ -79,19 +83,42 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 			trace.Got1xxResponse = nil
 		}
 	}
-	if needsDuplex(r) {
-		if r.Header["Expect"] != nil {
-			hideContinue(httptrace.ContextClientTrace(ctx))
+	if u.needsOwnConn(a, r) {
+		// A single-threaded server accepts no connection while it waits for a request on an idle one.
+		if c := u.idle.pop(r.URL.Host); c != nil {
+			c.close()
 		}
-		transport := u.duplex
-		if !safe(r.Method) {
-			hideIdempotencyKeys(r.Header)
-		} else if a.once {
-			transport = u.duplexOnce
-		}
-		trace := &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }}
-		return transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
 	}
+	if needsDuplex(r) {
+		return u.sendDuplex(a, r)
+	}
+	return u.sendDirect(a, r)
+}
+
+// needsOwnConn reports whether r is sent on a new connection, which is closed after the response. Even a read cannot
+// always be resent if it has a large body.
+func (u *upstream) needsOwnConn(a *attempt, r *http.Request) bool {
+	return u.closesUnannounced && (a.once || needsDuplex(r))
+}
+
+// sendDuplex performs a request through an [http.Transport].
+func (u *upstream) sendDuplex(a *attempt, r *http.Request) (*http.Response, error) {
+	if r.Header["Expect"] != nil {
+		hideContinue(httptrace.ContextClientTrace(r.Context()))
+	}
+	transport := u.duplex
+	if u.needsOwnConn(a, r) || a.once && safe(r.Method) {
+		transport = u.duplexOnce
+	} else if a.once {
+		hideIdempotencyKeys(r.Header)
+	}
+	trace := &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }}
+	return transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
+}
+
+// sendDirect performs a request on the calling goroutine.
+func (u *upstream) sendDirect(a *attempt, r *http.Request) (*http.Response, error) {
+	ctx, pooled := r.Context(), !u.needsOwnConn(a, r)
 	// Read the body into memory first, so that net/http does not flush the header separately before the body.
 	body := make([]byte, r.ContentLength)
 	if len(body) > 0 {
@@ -99,7 +126,11 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, fmt.Errorf("read the request body: %w", err)
 		}
 	}
-	for c := u.idle.take(r.URL.Host); ; c = nil {
+	var c *upstreamConn
+	if pooled {
+		c = u.idle.take(r.URL.Host)
+	}
+	for ; ; c = nil {
 		reused := c != nil
 		if !reused {
 			conn, err := u.dial(ctx, r.URL.Host)
@@ -116,7 +147,7 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 			r.Body = io.NopCloser(bytes.NewReader(body))
 		}
 		a.sent.Store(true)
-		resp, err := u.exchange(c, r)
+		resp, err := u.exchange(c, r, pooled)
 		// Retry on a new connection only if a read on a reused connection got no response bytes at all.
 		// The server may have closed the idle connection just as the request was sent.
 		if err == nil || !reused || a.once || c.limited.N != maxResponseHeader || ctx.Err() != nil {
@@ -160,7 +191,7 @@ func needsDuplex(r *http.Request) bool {
 
 // exchange sends r on c and reads the response header. It closes c on an error, or as soon as the request's
 // context ends. Otherwise c is returned to the pool or closed once the response body has been read or closed.
-func (u *upstream) exchange(c *upstreamConn, r *http.Request) (*http.Response, error) {
+func (u *upstream) exchange(c *upstreamConn, r *http.Request, pooled bool) (*http.Response, error) {
 	stop := context.AfterFunc(r.Context(), c.close)
 	resp, err := c.roundTrip(r)
 	if err != nil {
@@ -169,7 +200,7 @@ func (u *upstream) exchange(c *upstreamConn, r *http.Request) (*http.Response, e
 		return nil, contextOr(r.Context(), err)
 	}
 	body := &upstreamBody{ctx: r.Context(), src: resp.Body, conn: c, idle: &u.idle, stop: stop,
-		reusable: !resp.Close && !r.Close && !announcesForbiddenBody(resp)}
+		reusable: pooled && !resp.Close && !r.Close && !announcesForbiddenBody(resp)}
 	if resp.Body == http.NoBody {
 		body.release(true)
 	} else {
@@ -259,7 +290,7 @@ type upstreamBody struct {
 	// stop unregisters the callback that closes conn when ctx is done. It returns false if the callback has
 	// already started.
 	stop     func() bool
-	reusable bool  // the server allows another request on conn
+	reusable bool  // conn may carry another request
 	err      error // the error that ended the body, including io.EOF
 }
 

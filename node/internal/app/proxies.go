@@ -83,7 +83,12 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 	if len(p.all) > 0 && !p.Config.Witness {
 		serve = append(serve, router.followLedger)
 	}
-	return append(serve, peers.Run), nil
+	return append(serve, func(ctx context.Context) error {
+		// A stopping node refuses new connections in the handshake. The sender then knows that its write has not
+		// arrived, and holds it, even if this process exits at that moment.
+		defer context.AfterFunc(ctx, func() { p.Cluster.Mux.Handle(Protocol, nil) })()
+		return peers.Run(ctx)
+	}), nil
 }
 
 // outcomeCounter returns the callback that counts requests by outcome. Each counter is exported at zero, so
