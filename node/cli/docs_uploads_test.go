@@ -1,114 +1,63 @@
 package cli
 
 import (
-	"os"
+	"bufio"
+	"context"
+	"fmt"
+	"io"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// fakeSSH is a replacement for ssh that runs the command locally, with one directory per host.
-const fakeSSH = `#!/bin/sh
-host=$1
-shift
-[ -d "$ROOT/$host" ] || exit 255
-exec sh -c "$(echo "$*" | sed "s|/srv/app|$ROOT/$host|g")"
-`
+// The wrapper of docs/uploads.md passes on its application's arguments, input and exit status. It survives the signals
+// that lsnode sends to the group, repeats none, and turns to Syncthing only after a stop. TestServersUploads in
+// tools/release tests the wait itself.
+func TestPagesUploadsWrapperIsTransparent(t *testing.T) {
+	t.Parallel()
+	const application = `trap 'echo signal' TERM INT HUP USR1 USR2; echo "$0"; read status || read status || read status; exit $status`
+	stops := map[syscall.Signal]bool{
+		0: false, syscall.SIGTERM: true, syscall.SIGINT: true, syscall.SIGHUP: false, syscall.SIGUSR1: false, syscall.SIGUSR2: false,
+	}
+	for signal, stop := range stops {
+		t.Run(fmt.Sprint(signal), func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			wrapper := filepath.Join(root, "docs", "examples", "syncthing", "sync-uploads")
+			cmd := exec.CommandContext(ctx, "/bin/sh", wrapper, "run", "/bin/sh", "-c", application, "a  *")
+			var warnings strings.Builder
+			cmd.Env = []string{"PATH=" + t.TempDir()} // without busybox, the wait fails before it sends a request
+			cmd.Stderr, cmd.SysProcAttr = &warnings, &syscall.SysProcAttr{Setpgid: true}
+			cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+			stdin, err := cmd.StdinPipe()
+			testenv.Must(t, err)
+			stdout, err := cmd.StdoutPipe()
+			testenv.Must(t, err)
+			testenv.Must(t, cmd.Start())
+			output := bufio.NewReader(stdout)
+			if line, err := output.ReadString('\n'); line != "a  *\n" {
+				t.Errorf("the application's argument is %q (%v)", line, err)
+			}
 
-// uploads simulates three hosts, as directories, that run the upload-syncing script from
-// docs/recipes.md.
-type uploads struct {
-	t            *testing.T
-	root, script string
-}
-
-func (u uploads) file(host, name string) string {
-	return filepath.Join(u.root, host, "uploads", name)
-}
-
-// upload writes a file on a host, with a modification time the given number of minutes ago.
-func (u uploads) upload(host, name, text string, minutes int) {
-	u.t.Helper()
-	at := time.Now().Add(-time.Duration(minutes) * time.Minute)
-	if err := os.WriteFile(u.file(host, name), []byte(text), 0o600); err != nil {
-		u.t.Fatal(err)
+			// Only the wrapper gets the signal, so any signal that reaches the application would be its second.
+			testenv.Must(t, syscall.Kill(cmd.Process.Pid, signal))
+			time.Sleep(20 * time.Millisecond) // gives a faulty wrapper the time to forward it
+			_, err = io.WriteString(stdin, "7\n")
+			testenv.Must(t, err)
+			if rest, _ := io.ReadAll(output); len(rest) > 0 {
+				t.Errorf("the wrapper has forwarded the signal: %q", rest)
+			}
+			if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 7 {
+				t.Errorf("the wrapper ends with %v, want the application's status 7", err)
+			}
+			if waited := strings.Contains(warnings.String(), "busybox"); waited != stop {
+				t.Errorf("the wrapper prints %q; want an attempt to wait: %t", &warnings, stop)
+			}
+		})
 	}
-	if err := os.Chtimes(u.file(host, name), at, at); err != nil {
-		u.t.Fatal(err)
-	}
-}
-
-// fetch runs the manual's sync script on the given hosts, one after the other.
-func (u uploads) fetch(hosts ...string) {
-	u.t.Helper()
-	for _, host := range hosts {
-		here := strings.ReplaceAll(u.script, `" /srv/app/`, `" `+filepath.Join(u.root, host)+"/")
-		cmd := exec.CommandContext(u.t.Context(), "sh", "-c", here)
-		cmd.Env = append(os.Environ(), "ROOT="+u.root, "RSYNC_RSH="+filepath.Join(u.root, "ssh"))
-		out, _ := cmd.CombinedOutput() // the script is expected to fail while a host is down
-		u.t.Logf("%s: %s", host, out)
-	}
-}
-
-func (u uploads) want(name, text string, hosts ...string) {
-	u.t.Helper()
-	for _, host := range hosts {
-		if got, err := os.ReadFile(u.file(host, name)); err != nil || string(got) != text {
-			u.t.Errorf("%s has %q of %s (%v), want %q", host, got, name, err, text)
-		}
-	}
-}
-
-// The script in docs/recipes.md copies uploaded files between hosts, even while one host is down.
-func TestPagesUploads(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs rsync repeatedly")
-	}
-	testenv.Tool(t, "rsync")
-	page, err := os.ReadFile(filepath.Join(root, "docs", "recipes.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "## Copy uploads with rsync")
-	_, script, _ := strings.Cut(section, "```bash\n")
-	script, _, ok := strings.Cut(script, "```")
-	if !ok {
-		t.Fatal("the page has no script")
-	}
-	u := uploads{t, t.TempDir(), script}
-	const one, two, three = "10.0.0.1", "10.0.0.2", "10.0.0.3"
-	for _, host := range []string{one, two, three} {
-		if err := os.MkdirAll(u.file(host, ""), 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := os.WriteFile(filepath.Join(u.root, "ssh"), []byte(fakeSSH), 0o755); err != nil {
-		t.Fatal(err)
-	}
-
-	u.upload(one, "cat", "small", 3)
-	u.fetch(one, two, three)
-	u.want("cat", "small", one, two, three)
-	u.upload(two, "cat", "large", 2)
-	u.fetch(one, two, three)
-	u.want("cat", "large", one, two, three)
-
-	u.upload(one, "late", "only there", 1)
-	dead := filepath.Join(u.root, one)
-	if err := os.Rename(dead, dead+"-dead"); err != nil {
-		t.Fatal(err)
-	}
-	u.upload(two, "dog", "new", 1)
-	u.fetch(two, three)
-	u.want("dog", "new", three)
-	if err := os.Rename(dead+"-dead", dead); err != nil {
-		t.Fatal(err)
-	}
-	u.fetch(one, two, three)
-	u.want("dog", "new", one)
-	u.want("late", "only there", two, three)
 }
