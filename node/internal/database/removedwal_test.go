@@ -2,6 +2,8 @@ package database
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -48,6 +50,13 @@ func TestWALThatIsRemovedFromAFullDiskStaysOpen(t *testing.T) {
 			reader.Kill()
 			s.lead(2)
 		}, ""},
+		"both are killed": {func(s *testNode, reader app, stop func()) {
+			stop()
+			s.crash()
+			reader.Kill()
+			s.spoil(`chmod 640 $1`) // changes the ctime
+			s.lead(2)
+		}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -60,6 +69,67 @@ func TestWALThatIsRemovedFromAFullDiskStaysOpen(t *testing.T) {
 			if got, want := s.status().Warning != "", c.rows != "1"; got != want {
 				t.Errorf("the warning is %q", s.status().Warning)
 			}
+			s.wantNoLossMarkers()
+		})
+	}
+}
+
+func (s *testNode) wantNoLossMarkers() {
+	s.t.Helper()
+	dbtest.WantOutput(s.t, dbtest.Run(s.t, "find", s.d.Dir, "-name", "rescuing-wal-*", "-o", "-name", "unreported-loss-*"), "")
+}
+
+func TestRescueSucceedsWithoutItsMarker(t *testing.T) {
+	t.Parallel()
+	s, reader, _ := soleWithLongWAL(t, t.TempDir())
+	testenv.Must(t, os.MkdirAll(filepath.Join(s.d.Dir, "rescuing-wal-1", "obstacle"), 0o700))
+	s.spoil(`rm $1-wal`)
+	s.awaitReopened()
+	reader.Quit()
+	dbtest.WantRows(t, s.path, "1")
+	dbtest.WantOutput(t, s.status().Warning, "")
+}
+
+// The rescued WAL has a commit that the log lacks, so the next scan finds a difference.
+func TestSuccessfulRescueCausesNoWarningAfterAKill(t *testing.T) {
+	t.Parallel()
+	s, reader, stop := soleWithLongWAL(t, t.TempDir())
+	stop()
+	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(2)")
+	s.spoil(`rm $1-wal`)
+	testenv.Must(t, s.d.SoleWAL.Restore(t.Context(), func() bool { return true }))
+	s.crash()
+	reader.Kill()
+	s.lead(2)
+	dbtest.WantRows(t, s.path, "1 2")
+	dbtest.WantOutput(t, s.status().Warning, "")
+}
+
+func TestLossWarningThatCouldNotBeStoredSurvivesARestartUnlessAccepted(t *testing.T) {
+	t.Parallel()
+	for name, accept := range map[string]bool{"accepted": true, "not accepted": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, reader, stop := soleWithLongWAL(t, t.TempDir())
+			stop()
+			testenv.Must(t, s.d.SoleWAL.StampRemaining())
+			s.restart()
+			reader.Kill()
+			s.spoil(`rm $1-wal $1-shm`)
+			obstacle := filepath.Join(s.d.Dir, "replaced.json")
+			testenv.Must(t, os.Mkdir(obstacle, 0o700))
+			s.lead(2)()
+			testenv.Must(t, os.Remove(obstacle))
+			if accept {
+				_, err := s.d.Warning.Clear()
+				testenv.Must(t, err)
+			}
+			s.crash()
+			s.lead(3)
+			if got := s.status().Warning; strings.Contains(got, "rollback app --txid 1") == accept {
+				t.Errorf("the warning is %q", got)
+			}
+			s.wantNoLossMarkers()
 		})
 	}
 }

@@ -244,7 +244,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 		d.Progress.SetDamaged(0)
 	}
 	d.state.note(reconcile.NoFinding)
-	d.SoleWAL.lostAt = 0
+	d.SoleWAL.forgetLoss()
 	return c, nil
 }
 
@@ -253,6 +253,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 func (d *Database) newCapture(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	sink := savingSink{PrimarySink: w.Sink, d: d}
 	d.Warning.load()
+	d.Warning.repeatUnstored(last.Post.TXID)
 	var onUnsealed func(bool)
 	if w.Sole {
 		onUnsealed = d.unsealed.set

@@ -214,7 +214,7 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.unsealed = unsealedMarker{node: s, name: name, at: &d.Location}
 	d.comparison = comparisonFile(filepath.Join(dir, "comparison.json"))
 	d.legacy = doubtFile(filepath.Join(dir, "doubt"))
-	d.SoleWAL = SoleWAL{d: d, stamps: stopStamps(dir)}
+	d.SoleWAL = SoleWAL{d: d, stamps: stopStamps(dir), rescuing: txidMarker{dir, "rescuing-wal-"}}
 	d.Disk.marker = filepath.Join(dir, "unchecked")
 	d.Progress.OnStateChange = d.emitStateChange
 	d.Progress.OnAdvance = moved

@@ -2,7 +2,9 @@ package dbfile
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -44,6 +46,27 @@ type LossWarning struct {
 
 func (w *LossWarning) path() string { return filepath.Join(w.at.Dir, "replaced.json") }
 
+// unreported has the last transaction before each loss whose warning is not stored yet.
+func (w *LossWarning) unreported() txidMarker { return txidMarker{w.at.Dir, "unreported-loss-"} }
+
+// expectLoss is called before a file that has lost commits is logged after transaction last. From then on, the file matches
+// the log, so a kill or a full disk could otherwise leave no trace of the loss.
+func (w *LossWarning) expectLoss(last walstream.TXID) {
+	w.logError(w.unreported().create(last))
+}
+
+// repeatUnstored warns again of the recent losses that were logged without a stored warning. The log ends at end.
+func (w *LossWarning) repeatUnstored(end walstream.TXID) {
+	for _, last := range w.unreported().list() {
+		path := w.unreported().path(last)
+		if marker, err := os.Stat(path); err == nil && last < end && time.Since(marker.ModTime()) < replacedFor {
+			w.noteReplaced(api.CodeCommitsLost, "the file lost commits", last)
+		} else {
+			w.logError(durable.Remove(path))
+		}
+	}
+}
+
 // noteReplaced warns that the file no longer continues from transaction last. what describes the evidence.
 func (w *LossWarning) noteReplaced(code api.Code, what string, last walstream.TXID) {
 	w.mu.Lock()
@@ -57,7 +80,9 @@ func (w *LossWarning) noteReplaced(code api.Code, what string, last walstream.TX
 		n.Text += fmt.Sprintf(", and --txid %d the state before an earlier such change", uint64(n.First))
 	}
 	n.Text += "; a rollback discards the rows that only the present file has, and all later commits"
-	w.warnLocked(n)
+	if w.warnLocked(n) {
+		w.logError(durable.Remove(w.unreported().path(last)))
+	}
 }
 
 // NoteAbandoned warns that an archived epoch has commits that the database lacks.
@@ -81,11 +106,13 @@ func (w *LossWarning) noteRenamed() {
 }
 
 // warnLocked shows and stores a warning. The caller holds w.mu.
-func (w *LossWarning) warnLocked(n replacedNote) {
+func (w *LossWarning) warnLocked(n replacedNote) (stored bool) {
 	n.Version, n.Until = replacedNoteVersion, time.Now().Add(replacedFor)
 	w.progress.SetWarning(n.Code, n.Text, n.Until)
 	w.node.Logger.Warn("commits may have been dropped", "database", w.name, "path", w.at.Path, "reason", n.Text)
-	w.logError(durable.WriteJSON(w.path(), n, 0o600))
+	err := durable.WriteJSON(w.path(), n, 0o600)
+	w.logError(err)
+	return err == nil
 }
 
 // load shows the warning of an earlier run again.
@@ -113,7 +140,7 @@ func (w *LossWarning) Clear() (warned bool, err error) {
 	if n.Text != "" {
 		err = durable.WriteJSON(w.path(), replacedNote{Version: replacedNoteVersion, Abandoned: n.Abandoned}, 0o600)
 	}
-	return warned, err
+	return warned, errors.Join(err, w.unreported().removeAll())
 }
 
 func (w *LossWarning) logError(err error) {

@@ -81,6 +81,9 @@ type walRecovery struct {
 func (r walRecovery) run(ctx context.Context, valid func() bool) error {
 	d := r.d
 	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers)
+	last := d.TXLog.Last(d.Name)
+	lostEarlier := d.SoleWAL.lostSinceStop(last) // the open WAL cannot make up for that loss
+	d.SoleWAL.beginRescue(last)
 	if err := d.lockOut(ctx); err != nil {
 		return err
 	}
@@ -93,6 +96,8 @@ func (r walRecovery) run(ctx context.Context, valid func() bool) error {
 	}
 	if outcome != checkpointed {
 		d.state.note(reconcile.LostWAL) // makes the status warn of lost commits
+	} else if !lostEarlier {
+		d.SoleWAL.forgetLoss()
 	}
 	var err error
 	if outcome == needsLog || outcome == mainChanged {
@@ -109,6 +114,7 @@ func (r walRecovery) run(ctx context.Context, valid func() bool) error {
 	if outcome == needsLog {
 		if err = r.repairFromLog(ctx); err == nil {
 			d.state.note(reconcile.NoFinding)
+			d.SoleWAL.forgetLoss()
 		}
 	}
 	_, _, unfenceErr := d.Unfence(ctx, valid)

@@ -33,7 +33,7 @@ type soleSink struct {
 	// The header of the transaction log's newest record when the soleSink was created.
 	last     walstream.Header
 	lostTail bool // the WAL ended before that record's commit
-	lostWAL  bool // the WAL that the last stop left behind is gone
+	lostWAL  bool // the WAL that the last stop left behind is gone, or its rescue has not succeeded
 }
 
 // malformedError reports that the database file is corrupt on the cluster's only voter.
@@ -64,6 +64,9 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 		return err
 	}
 	code, what := s.describe(txn.Post.Checksum)
+	if code == api.CodeCommitsLost {
+		d.Warning.expectLoss(s.last.Post.TXID)
+	}
 	if err := s.PrimarySink.Ship(ctx, txn); err != nil {
 		return err
 	}
