@@ -61,7 +61,9 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 		return nil
 	})
 	if err == nil && !whole {
-		if txn.Post, err = r.Database.TXLog.AppendStream(&txn.Header, txn.Pages); err == nil {
+		var post walstream.Position
+		if post, err = r.Database.TXLog.AppendStream(&txn.Header, txn.Pages); err == nil {
+			txn.Post = post
 			r.archive.Touch(stream.MaxRecord)
 			if !r.termEnded.Load() {
 				r.logPublishError(r.Session.Publisher.Announce(&txn.Header))
