@@ -35,7 +35,8 @@ type Primary struct {
 	// that goes first. Both may be nil.
 	started, after chan struct{}
 	// noted is the TXID of the last commit that was listed as unconfirmed.
-	noted atomic.Uint64
+	noted    atomic.Uint64
+	reclaims reclaimSchedule
 }
 
 // Queue makes r wait for the given channel, unless that is nil, before it opens its database. It returns the channel
@@ -159,15 +160,15 @@ func (r *Primary) notCreated(err error) bool {
 // runOnce makes the database writable and replicates its commits. It returns when this node's term as primary
 // ends, or if the database cannot be opened. It also returns after an error from which capture cannot continue,
 // such as a deleted WAL.
-func (r *Primary) runOnce(ctx context.Context) (err error) {
-	var c *capture.Capture
-	release := r.Database.PrimaryLimiter().AcquireBriefly(ctx)
-	r.passTurn()
-	// Call r.begin on a temporary goroutine, so that the stack of this long-lived goroutine stays small.
-	sqlitedb.Apart(func() { c, err = r.begin(ctx) })
-	release()
-	if err == nil {
+func (r *Primary) runOnce(ctx context.Context) error {
+	c, err := r.beginInTurn(ctx)
+	for err == nil {
 		err = r.runCapture(ctx, c)
+		full, ok := errors.AsType[*reclaimError](err)
+		if !ok {
+			break
+		}
+		c, err = r.reclaimAndBegin(ctx, full.prepared)
 	}
 	if errors.Is(err, errWALLost) {
 		valid := func() bool { return r.Session.Sole() || r.Session.mayWrite() }
@@ -188,7 +189,7 @@ func (r *Primary) runOnce(ctx context.Context) (err error) {
 
 // runCapture reads commits from the WAL with c until ctx is done or an unrecoverable error occurs. After a
 // transient error, such as a full disk, it runs c again. No commit is missed, because c keeps its read lock on
-// the WAL.
+// the WAL. If that WAL itself leaves no room for the log, runCapture returns a [*reclaimError].
 func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error) {
 	r.Database.removeSpools()
 	r.Database.Progress.SetVisible(c.Position())
@@ -229,7 +230,9 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 		if time.Since(started) > backoff.MaxDelay {
 			retry.Reset()
 		}
-		r.Database.Progress.SetState(api.StatePrimary, err)
+		if reclaim := r.prepareReclaim(ctx, c, err); reclaim != nil {
+			return &reclaimError{err, reclaim}
+		}
 		r.Database.Logger.Error("commit capture is interrupted; no commits will be missed", "database", r.Database.Name,
 			"error", err, "retry_in", retry.Peek())
 		retry.Wait(ctx)

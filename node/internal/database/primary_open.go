@@ -9,7 +9,18 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
+
+// beginInTurn calls begin once the node's limiter admits it.
+func (r *Primary) beginInTurn(ctx context.Context) (c *capture.Capture, err error) {
+	release := r.Database.PrimaryLimiter().AcquireBriefly(ctx)
+	defer release()
+	r.passTurn()
+	// Call r.begin on a temporary goroutine, so that the stack of this long-lived goroutine stays small.
+	sqlitedb.Apart(func() { c, err = r.begin(ctx) })
+	return c, err
+}
 
 // begin makes the database writable on a new primary and starts reading commits from its WAL.
 //

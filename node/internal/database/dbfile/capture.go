@@ -245,6 +245,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	}
 	d.state.note(reconcile.NoFinding)
 	d.SoleWAL.forgetLoss()
+	d.SoleWAL.reclaimed = sqlitedb.Stamp{}
 	return c, nil
 }
 
@@ -261,7 +262,8 @@ func (d *Database) newCapture(ctx context.Context, w CaptureOptions, last walstr
 		if err != nil {
 			return nil, err
 		}
-		sink.PrimarySink = soleSink{PrimarySink: w.Sink, d: d, last: last, lostTail: lostTail, lostWAL: d.SoleWAL.lostSinceStop(last.Post)}
+		sink.PrimarySink = soleSink{PrimarySink: w.Sink, d: d, last: last, lostTail: lostTail, lostWAL: d.SoleWAL.lostSinceStop(last.Post),
+			reclaimed: d.SoleWAL.justReclaimed()}
 	}
 	return capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,

@@ -38,7 +38,8 @@
 // State that does not need the database's content mutex has types of its own: [History] reads the log, [LossWarning]
 // reports lost commits, [Modes] sets permissions, [Pacer] slows background reads, [Handover] remembers a switchover, and
 // [RunningCapture] publishes the capture. [DiskCheck] finds writes that have failed. [SoleWAL] saves a single voter's
-// removed WAL with walRescue, and records the files' state at a stop in stopStamps.
+// removed WAL with walRescue, and records the files' state at a stop in stopStamps. [Reclaim] truncates a single voter's WAL
+// that leaves no room for the log.
 //
 // [Location] handles the files by name, and package longread keeps a snapshot readable during an upload.
 // The package also provides [Gate], which rejects an old primary's transactions once an election has begun;

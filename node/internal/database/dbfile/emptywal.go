@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"time"
 
 	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/node/internal/database/reconcile"
@@ -50,7 +51,11 @@ func (s *SoleWAL) Empty(ctx context.Context) (err error) {
 	if now, err := stampFiles(d.File, last); err != nil || now == s.stamps.emptied() {
 		return err
 	}
-	if emptied, err := checkpointAndTruncate(ctx, d.File, w); err != nil || !emptied {
+	// A checkpoint that fills the disk could fail the rest of the stop.
+	if err := checkRoomToGrow(d.File, w.Header().PageCount); err != nil {
+		return err
+	}
+	if emptied, err := checkpointAndTruncate(ctx, d.File, w, 0); err != nil || !emptied {
 		return err
 	}
 	s.stamps.recordEmptied(d.File, last)
@@ -70,13 +75,9 @@ func (s *SoleWAL) mayEmptyLocked(ctx context.Context, h sqlitefile.IndexHeader) 
 	return d.File.Index().Backfill() == h.MaxFrame || d.inspect.walLogged(ctx)
 }
 
-// checkpointAndTruncate durably moves all commits from the WAL to the main file. It returns false if a connection that
-// has just been opened is in the way. w holds the write lock.
-func checkpointAndTruncate(ctx context.Context, file *sqlitedb.DB, w *sqlitefile.Writer) (bool, error) {
-	// A checkpoint that fills the disk could fail the rest of the stop.
-	if err := checkRoomToGrow(file, w.Header().PageCount); err != nil {
-		return false, err
-	}
+// checkpointAndTruncate durably moves all commits from the WAL to the main file. It returns false if a reader limits
+// the checkpoint, or still uses the WAL after the given wait. w holds the write lock.
+func checkpointAndTruncate(ctx context.Context, file *sqlitedb.DB, w *sqlitefile.Writer, wait time.Duration) (bool, error) {
 	if _, err := file.Checkpoint(sqlitefile.AllFrames); err != nil || file.Index().Backfill() != w.Header().MaxFrame {
 		return false, err
 	}
@@ -84,9 +85,9 @@ func checkpointAndTruncate(ctx context.Context, file *sqlitedb.DB, w *sqlitefile
 	if err := file.Sync(ctx); err != nil {
 		return false, err
 	}
-	noWait, cancel := context.WithCancel(ctx)
-	cancel()
-	if restarted, err := w.Restart(noWait, 0); err != nil || !restarted {
+	waiting, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	if restarted, err := w.Restart(waiting, 0); err != nil || !restarted {
 		return false, err
 	}
 	return true, file.Files().SyncWAL()

@@ -20,7 +20,6 @@ import (
 	"github.com/lsnode/lsnode/internal/space"
 	"github.com/lsnode/lsnode/internal/vdisk"
 	"github.com/lsnode/lsnode/walstream/durable"
-	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -65,38 +64,8 @@ func newWALRescue(in *inspector, main sqlitedb.Written, endReads func()) *walRes
 	}
 	r.offsets = maps.Collect(in.newestImages(header, copied))
 	r.newest = slices.Sorted(maps.Values(maps.Collect(in.newestImages(header, 0))))
-	r.matchesLog = r.compareWithLog()
+	r.matchesLog = in.imagesValid(header, maps.All(r.offsets))
 	return r
-}
-
-// compareWithLog checks logged pages against their page checksums, and later ones against their WAL checksums.
-func (r *walRescue) compareWithLog() bool {
-	last, _ := r.in.log.LastHeader(r.in.name)
-	loggedEnd := int64(0)
-	if last.Place.Salt == r.header.Salt {
-		loggedEnd = sqlitefile.FrameOffset(last.Place.Frame+1, r.header.PageSize)
-	}
-	page := make([]byte, r.header.PageSize)
-	for no, offset := range r.offsets {
-		if _, err := r.in.file.Wal().ReadAt(page, offset); err != nil {
-			return false
-		}
-		if pagesum.Page(no, page) != r.in.table.Get(no) && (offset < loggedEnd || !r.checksumValid(page, offset)) {
-			return false
-		}
-	}
-	return true
-}
-
-// checksumValid reports whether the frame of the page at an offset continues the WAL's running checksum.
-func (r *walRescue) checksumValid(page []byte, offset int64) bool {
-	const size = sqlitefile.FrameHeaderSize
-	var own, previous [size]byte
-	_, ownErr := r.in.file.Wal().ReadAt(own[:], offset-size)
-	// The WAL's header ends with a checksum, just as a frame's header does.
-	_, err := r.in.file.Wal().ReadAt(previous[:], max(offset-size-int64(len(page)), sqlitefile.WALHeaderSize)-size)
-	f := sqlitefile.ParseFrameHeader(own[:])
-	return ownErr == nil && err == nil && f.Cksum == f.Next(r.header.BigEndian, sqlitefile.ParseFrameHeader(previous[:]).Cksum, page)
 }
 
 func (r *walRescue) journalPath() string { return r.in.file.Wal().Name() }

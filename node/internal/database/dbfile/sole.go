@@ -31,9 +31,10 @@ type soleSink struct {
 	PrimarySink
 	d *Database
 	// The header of the transaction log's newest record when the soleSink was created.
-	last     walstream.Header
-	lostTail bool // the WAL ended before that record's commit
-	lostWAL  bool // the WAL that the last stop left behind is gone, or its rescue has not succeeded
+	last      walstream.Header
+	lostTail  bool // the WAL ended before that record's commit
+	lostWAL   bool // the WAL that the last stop left behind is gone, or its rescue has not succeeded
+	reclaimed bool // this node has just checkpointed the unlogged commits, which may well restore earlier content
 }
 
 // malformedError reports that the database file is corrupt on the cluster's only voter.
@@ -83,7 +84,7 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 // to that commit.
 func (s soleSink) describe(sum walstream.Checksum) (api.Code, string) {
 	d, place := s.d, s.last.Place
-	if at, err := d.TXLog.FindChecksum(d.Name, sum); err == nil && !at.IsZero() && sum != s.last.Post.Checksum {
+	if at, err := d.TXLog.FindChecksum(d.Name, sum); err == nil && !at.IsZero() && sum != s.last.Post.Checksum && !s.reclaimed {
 		return api.CodeCommitsLost, fmt.Sprintf("the file went back to transaction %d", uint64(at.TXID))
 	}
 	switch {

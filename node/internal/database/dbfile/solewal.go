@@ -4,10 +4,12 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
 // SoleWAL protects the commits in a single voter's WAL, which no other node can supply. It recovers a WAL that is lost
-// while the node runs (lostwal.go), and empties or records the WAL at a stop (emptywal.go). It is not safe for concurrent use.
+// while the node runs (lostwal.go), truncates a WAL that leaves no room for the log (fullwal.go), and empties or records the
+// WAL at a stop (emptywal.go). It is not safe for concurrent use.
 type SoleWAL struct {
 	d      *Database
 	stamps stopStamps
@@ -17,6 +19,8 @@ type SoleWAL struct {
 	// lostAt is the end of the log at which [Database.Open] found a needed WAL gone, or zero. It outlasts
 	// [Database.Close], because the node's own writes to the main file invalidate the stamp.
 	lostAt walstream.TXID
+	// reclaimed is the main file after the last [Reclaim], until capture has resumed.
+	reclaimed sqlitedb.Stamp
 }
 
 // opened notes whether the WAL that the last stop left behind is gone, or a rescue has not succeeded. The log ends at last.
