@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// Lines for each part of a summary, so that it fits on about one screen. Every table gets its total and at least one
-// restore point or run, and every dropped table or column is shown.
+// Lines for each part of a summary, so that it fits on about one screen. Every table gets its total, its largest
+// restore point and its largest run, and every dropped table or column is shown.
 const (
 	deletedLines = 18
 	updatedLines = 10
@@ -97,27 +97,19 @@ func writeRankings(b *strings.Builder, title string, s *replay.Summary, lines in
 	}
 }
 
-// writeOffers shares a table's lines between its largest restore points and its largest runs.
+// writeOffers shares a table's lines between its largest restore points and its largest runs. It always prints the first
+// of each, because their sizes do not show which one is the mistake.
 func writeOffers(b *strings.Builder, r replay.Ranking, lines int) {
-	line := func(start time.Time, length string, rows int64, command string) string {
-		return fmt.Sprintf("    %s  %-13s %8d  %s\n", start.Local().Format(time.DateTime), length, rows, printable(command))
+	line := func(start time.Time, length string, rows int64, command string) {
+		fmt.Fprintf(b, "    %s  %-13s %8d  %s\n", start.Local().Format(time.DateTime), length, rows, printable(command))
 	}
-	runLines := lines / 2
-	if r.RunLeads() {
-		runLines = lines - lines/2
+	runLines := min(max(lines/2, 1), len(r.Runs))
+	peakLines := min(max(lines-runLines, 1), len(r.Largest))
+	for _, peak := range r.Largest[:peakLines] {
+		line(peak.Time, "", peak.Rows, peak.Undo)
 	}
-	runLines = min(runLines, len(r.Runs))
-	var runs, peaks string
 	for _, run := range r.Runs[:runLines] {
-		runs += line(run.FirstTime, "run of "+max(run.Time.Sub(run.FirstTime).Round(time.Second), time.Second).String(), run.Rows, run.Undo)
-	}
-	for _, peak := range r.Largest[:lines-runLines] {
-		peaks += line(peak.Time, "", peak.Rows, peak.Undo)
-	}
-	if r.RunLeads() {
-		b.WriteString(runs + peaks)
-	} else {
-		b.WriteString(peaks + runs)
+		line(run.FirstTime, "run of "+max(run.Time.Sub(run.FirstTime).Round(time.Second), time.Second).String(), run.Rows, run.Undo)
 	}
 }
 

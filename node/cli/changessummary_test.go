@@ -24,16 +24,16 @@ func TestSummaryOfManyTablesShowsEveryTotal(t *testing.T) {
 	}
 }
 
-func TestRunsShareTheLinesOfRestorePoints(t *testing.T) {
+func TestSummaryShowsTheLargestRestorePointAndTheLargestRun(t *testing.T) {
 	const run, peak = "--txid 2-101 --table t --column=-a --column 'b c'", "--txid 7 --table t --include updates"
+	want := []string{peak, run}
 	for name, c := range map[string]struct {
 		peakRows, runRows int64
 		points            int
-		want              []string
 	}{
-		"loop":                       {12, 1000, 100, []string{run, peak}},
-		"one statement amid traffic": {300, 1000, 100, []string{peak, run}},
-		"one statement and one row":  {300, 301, 2, []string{peak, run}},
+		"loop":                       {12, 1000, 100},
+		"one statement amid traffic": {300, 1000, 100},
+		"one statement and one row":  {300, 301, 2},
 	} {
 		r := replay.Ranking{Largest: []replay.Peak{{Point: replay.Point{TXID: 7}, Rows: c.peakRows}, {Rows: 1}},
 			Runs: []replay.Run{{First: 2, TXID: 101, Points: c.points, Rows: c.runRows, Columns: []string{"-a", "b c"}}}}
@@ -41,8 +41,8 @@ func TestRunsShareTheLinesOfRestorePoints(t *testing.T) {
 		for lines := 1; lines <= 2; lines++ {
 			var out strings.Builder
 			writeOffers(&out, r, lines)
-			if got := strings.Split(strings.TrimSpace(out.String()), "\n"); !slices.EqualFunc(got, c.want[:lines], strings.HasSuffix) {
-				t.Errorf("%s: the lines are %q, want %q", name, got, c.want[:lines])
+			if got := strings.Split(strings.TrimSpace(out.String()), "\n"); !slices.EqualFunc(got, want, strings.HasSuffix) {
+				t.Errorf("%s: the lines are %q, want %q", name, got, want)
 			}
 		}
 	}

@@ -96,15 +96,3 @@ func (s *Summary) Finish() {
 		}
 	}
 }
-
-// RunLeads reports whether the largest run should be listed before the largest restore point. Size alone cannot decide
-// that, because a day of steady traffic outnumbers most mistakes. So the restore point leads if it has at least half as
-// many rows as the run, or stands out from the run's average.
-func (r Ranking) RunLeads() bool {
-	const standsOut = 4
-	if len(r.Runs) == 0 {
-		return false
-	}
-	run, peak := r.Runs[0], r.Largest[0]
-	return run.Rows > 2*peak.Rows && peak.Rows*int64(run.Points) <= standsOut*run.Rows
-}
