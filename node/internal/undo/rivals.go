@@ -37,7 +37,8 @@ func (j *job) adviseOnTakenValues(t *table) {
 		j.offer(Choice{
 			condition: "a newer row of " + t.quoted() + " has taken a unique value, and both rows are needed",
 			details: fmt.Sprintf("Change that value in the newer row (%s).\nThen %s, and run undo again. Both rows then exist.\n"+
-				"If the newer row replaces the older one, apply this SQL instead. The conflicts then stay as they are.",
+				"If the newer row replaces the older one, apply this SQL instead. The conflicts then stay as they are.\n"+
+				"Rows that refer to the older row stay deleted, and its parents may return as duplicates.",
 				strings.Join(taken, "; "), j.syncAdvice()),
 			command: j.command(),
 		})
