@@ -1,6 +1,8 @@
 package sqlscript
 
 import (
+	"context"
+	"database/sql"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +14,43 @@ import (
 type ForeignKey struct {
 	Child, Parent string
 	From, To      []string
+	SetsDefault   bool // ON DELETE SET DEFAULT
+	ParentMissing bool // no ordinary table has the name Parent
+}
+
+// ReadForeignKeys returns the foreign keys of the main database, ordered by child. If a key names no columns of its
+// parent, To has those of the parent's primary key, or empty names if there is none.
+func ReadForeignKeys(ctx context.Context, conn *sql.Conn) (keys []ForeignKey, err error) {
+	const query = `WITH tables AS MATERIALIZED (SELECT name FROM main.sqlite_schema WHERE type = 'table' AND rootpage > 0)
+		SELECT f.seq, c.name, coalesce(p.name, f."table"), p.name IS NULL, f.on_delete = 'SET DEFAULT', f."from",
+			coalesce(f."to", (SELECT name FROM pragma_table_info(p.name, 'main') WHERE pk = f.seq + 1), '')
+		FROM tables AS c CROSS JOIN pragma_foreign_key_list(c.name, 'main') AS f
+		LEFT JOIN tables AS p ON p.name = f."table" COLLATE NOCASE ORDER BY c.name, f.id, f.seq`
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("read foreign keys: %w", err)
+		}
+	}()
+	rows, err := conn.QueryContext(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var k ForeignKey
+		var position int
+		var from, to string
+		if err := rows.Scan(&position, &k.Child, &k.Parent, &k.ParentMissing, &k.SetsDefault, &from, &to); err != nil {
+			return nil, err
+		}
+		if position == 0 {
+			keys = append(keys, k)
+		}
+		last := &keys[len(keys)-1]
+		last.From = append(last.From, from)
+		last.To = append(last.To, to)
+	}
+	return keys, rows.Err()
 }
 
 // CountOrphans returns a query for the number of children whose parent is missing.

@@ -4,14 +4,16 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // inspect reads the newest schema. It creates the tables that the mistake dropped, so that they can be queried.
 func (j *job) inspect() {
 	j.schema = j.db.objects()
+	j.triggers = sqlscript.NewTriggers(j.schema)
 	for _, o := range j.schema {
-		if o.virtual() {
+		if o.Virtual() {
 			j.inspectVirtual(o)
 		}
 	}
@@ -22,15 +24,11 @@ func (j *job) inspect() {
 			t.touched = false
 		}
 	}
-	for _, t := range j.tables {
-		if t.present() {
-			j.readLinks(t)
-		}
-	}
+	j.readLinks()
 	for _, o := range j.lost {
-		withTable := slices.ContainsFunc(j.tables, func(t *table) bool { return t.dropped && t.named(o.table) })
-		if (o.kind != "table" || o.virtual()) && !withTable && !j.exists(o) && j.asked(o.table) {
-			j.result.warn("The %s %s was dropped, which is not undone. Its definition was:\n  %s;", o.kind, sqltext.QuoteName(o.name), o.sql)
+		withTable := slices.ContainsFunc(j.tables, func(t *table) bool { return t.dropped && t.named(o.Table) })
+		if (o.Kind != "table" || o.Virtual()) && !withTable && !j.exists(o) && j.asked(o.Table) {
+			j.result.warn("The %s %s was dropped, which is not undone. Its definition was:\n  %s;", o.Kind, sqltext.QuoteName(o.Name), o.SQL)
 		}
 	}
 }

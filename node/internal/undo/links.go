@@ -14,40 +14,42 @@ type link struct {
 	setsDefault   bool // ON DELETE SET DEFAULT
 }
 
-// readLinks adds a table's foreign keys to j.links, except those that name no stored columns.
-func (j *job) readLinks(child *table) {
-	var keys [][][]any
-	j.db.each(`SELECT seq, "table", "from", "to", on_delete FROM pragma_foreign_key_list(?, 'main') ORDER BY id, seq`, func(row []any) {
-		if row[0] == int64(0) {
-			keys = append(keys, nil)
-		}
-		keys[len(keys)-1] = append(keys[len(keys)-1], row)
-	}, child.def.Name)
-	for _, key := range keys {
-		l := link{child: child, setsDefault: key[0][4] == "SET DEFAULT"}
-		for _, t := range j.tables {
-			if sameName(t.def.Name, text(key[0][1])) {
-				l.parent = t
+// readLinks fills j.links with the foreign keys of the present tables.
+func (j *job) readLinks() {
+	keys := j.db.foreignKeys()
+	for _, child := range j.tables {
+		for _, key := range keys {
+			if child.present() && sameName(key.Child, child.def.Name) {
+				j.addLink(child, key)
 			}
-		}
-		if l.parent == nil {
-			continue
-		}
-		for i, row := range key {
-			from := child.index(text(row[2]))
-			to := l.parent.index(text(row[3]))
-			if row[3] == nil && i < len(l.parent.def.Primary) {
-				to = l.parent.def.Primary[i]
-			}
-			if from >= 0 && to >= 0 {
-				l.from = append(l.from, child.columns[from])
-				l.to = append(l.to, l.parent.columns[to])
-			}
-		}
-		if len(l.from) == len(key) {
-			j.links = append(j.links, l)
 		}
 	}
+}
+
+// addLink adds a foreign key to j.links, unless it names a column that is not stored.
+func (j *job) addLink(child *table, key sqlscript.ForeignKey) {
+	l := link{child: child, setsDefault: key.SetsDefault}
+	for _, t := range j.tables {
+		if sameName(t.def.Name, key.Parent) {
+			l.parent = t
+		}
+	}
+	if l.parent == nil {
+		return
+	}
+	for i := range key.From {
+		from := child.index(key.From[i])
+		to := l.parent.index(key.To[i])
+		if key.To[i] == "" && i < len(l.parent.def.Primary) { // Only the archive knows a dropped parent's primary key.
+			to = l.parent.def.Primary[i]
+		}
+		if from < 0 || to < 0 {
+			return
+		}
+		l.from = append(l.from, child.columns[from])
+		l.to = append(l.to, l.parent.columns[to])
+	}
+	j.links = append(j.links, l)
 }
 
 // linksFrom returns a table's foreign keys.

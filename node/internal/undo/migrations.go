@@ -61,7 +61,7 @@ func (r *recorder) drop(t *table, def *rows.Table) {
 		return
 	}
 	t.touched = true
-	t.recreate = slices.DeleteFunc(slices.Clone(r.schema), func(o object) bool { return !sameName(o.table, t.def.Name) })
+	t.recreate = slices.DeleteFunc(slices.Clone(r.schema), func(o object) bool { return !sameName(o.Table, t.def.Name) })
 	r.prepare(t)
 	r.db.fail(r.player.DroppedRows(def, func(e rows.Event) error {
 		r.mistakenRow(t, e)

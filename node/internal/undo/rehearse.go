@@ -35,8 +35,8 @@ type rejection struct {
 func (j *job) rehearse() {
 	// The rehearsal runs no trigger, because one may need a module or function that only the application has.
 	for _, o := range j.schema {
-		if o.kind == "trigger" {
-			j.db.exec("DROP TRIGGER main." + sqltext.QuoteName(o.name))
+		if o.Kind == "trigger" {
+			j.db.exec("DROP TRIGGER main." + sqltext.QuoteName(o.Name))
 		}
 	}
 	for j.db.err == nil {
@@ -88,73 +88,79 @@ func (r *rehearsal) run(out *sqlscript.Writer) {
 	suspended := r.prepareSchema()
 	r.reverseRows()
 	r.completeSchema(suspended)
-	r.notes = r.adviseReindex(r.written)
+	r.notes = append(r.notes, r.adviseReindex(r.written)...)
 	r.checkForeignKeys()
 	r.db.fail(r.Commit())
 }
 
 // prepareSchema checks the schema, creates the dropped tables, and drops the triggers that must not run, which it
-// returns. A trigger that maintains a virtual table stays, because the script does not write virtual tables.
+// returns.
 func (r *rehearsal) prepareSchema() (suspended []object) {
 	r.objects = len(r.schema)
 	r.checkObjects()
 	for _, o := range r.schema {
-		written := slices.ContainsFunc(r.written, func(t *table) bool { return sameName(t.def.Name, o.table) })
-		child := slices.ContainsFunc(r.written, func(t *table) bool { return o.kind == "table" && mentions(o.sql, t.def.Name) })
-		if written || child {
-			r.CheckSchema("count(*) = 1 FROM sqlite_schema WHERE sql = " + sqlscript.Literal(o.sql))
-		}
-		switch {
-		case !written || o.kind != "trigger":
-		case usesVirtual(o, r.schema):
-			r.result.Active = append(r.result.Active, o.name)
-		default:
-			r.result.Suspended = append(r.result.Suspended, o.name)
-			suspended = append(suspended, o)
+		child := slices.ContainsFunc(r.written, func(t *table) bool { return o.Kind == "table" && mentions(o.SQL, t.def.Name) })
+		if r.writes(o.Table) || child {
+			r.CheckSchema("count(*) = 1 FROM sqlite_schema WHERE sql = " + sqlscript.Literal(o.SQL))
 		}
 	}
-	for _, o := range suspended {
-		r.define("DROP TRIGGER "+sqltext.QuoteName(o.name), -1)
+	plan := r.triggers.Plan(r.writes)
+	r.notes = plan.Warnings
+	for _, o := range plan.Active {
+		if !r.triggers.MaintainsVirtual(o) {
+			r.checkPrintable(o.SQL)
+		}
+		r.result.Active = append(r.result.Active, o.Name)
+	}
+	for _, o := range plan.Suspended {
+		r.result.Suspended = append(r.result.Suspended, o.Name)
+		r.define("DROP TRIGGER "+sqltext.QuoteName(o.Name), -1)
 	}
 	for _, t := range r.written {
 		if t.dropped {
 			r.define(t.def.SQL, 1)
 		}
 	}
-	return suspended
+	return plan.Suspended
 }
 
+// writes reports whether the script writes a table.
+func (r *rehearsal) writes(name string) bool {
+	return slices.ContainsFunc(r.written, func(t *table) bool { return sameName(t.def.Name, name) })
+}
+
+// usesVirtual reports whether a trigger may read or write one of some virtual tables, and so would fail without it.
 func usesVirtual(trigger object, among []object) bool {
-	return slices.ContainsFunc(among, func(v object) bool { return v.virtual() && mentions(trigger.sql, v.name) })
+	return slices.ContainsFunc(among, func(v object) bool { return v.Virtual() && mentions(trigger.SQL, v.Name) })
 }
 
 // completeSchema creates the suspended triggers again, and the indexes and triggers of dropped tables.
 func (r *rehearsal) completeSchema(suspended []object) {
 	for _, o := range suspended {
-		r.define(o.sql, 1)
+		r.define(o.SQL, 1)
 	}
 	missing := slices.DeleteFunc(slices.Clone(r.lost), r.exists)
 	for _, t := range r.written {
 		for _, o := range t.recreate {
 			var err error
 			switch {
-			case o.kind == "table":
+			case o.Kind == "table":
 				continue
 			case r.exists(o):
 				err = errors.New("its name is taken")
 			case usesVirtual(o, missing):
 				err = errors.New("it needs a dropped virtual table")
 			default:
-				_, err = r.db.try(o.sql)
+				_, err = r.db.try(o.SQL)
 			}
 			if err != nil {
-				r.skipped = append(r.skipped, fmt.Sprintf("The %s %s is not created again: %v.\n  %s;", o.kind, sqltext.QuoteName(o.name), err, o.sql))
+				r.skipped = append(r.skipped, fmt.Sprintf("The %s %s is not created again: %v.\n  %s;", o.Kind, sqltext.QuoteName(o.Name), err, o.SQL))
 				continue
 			}
-			if o.kind == "trigger" {
-				r.result.Suspended = append(r.result.Suspended, o.name)
+			if o.Kind == "trigger" {
+				r.result.Suspended = append(r.result.Suspended, o.Name)
 			}
-			r.define(o.sql, 1)
+			r.define(o.SQL, 1)
 		}
 	}
 }
@@ -168,10 +174,14 @@ func (r *rehearsal) define(sql string, added int) {
 
 // write adds a statement that contains the application's names or definitions.
 func (r *rehearsal) write(sql string) {
+	r.checkPrintable(sql)
+	r.Statement(sql)
+}
+
+func (r *rehearsal) checkPrintable(sql string) {
 	if _, rest := sqltext.Cut(sql); !sqlscript.SafeToPrint(sql) || !sqltext.IsEmpty(rest) {
 		r.db.fail(fmt.Errorf("the schema has control characters or extra statements, in %.80q; use lsnode restore and copy the rows", sql))
 	}
-	r.Statement(sql)
 }
 
 func (r *rehearsal) checkObjects() {

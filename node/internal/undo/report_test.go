@@ -67,6 +67,7 @@ func TestReportOffersOnlyChoicesThatApply(t *testing.T) {
 			o: Options{Tables: []string{"sessions"}}, says: "--table orders --include updates would overwrite 2 and revive 1 columns"},
 		"flags for deletes also delete rows": {mistake: "DELETE FROM sessions;" + delete2 + ";" + insert4,
 			o: Options{Tables: []string{"sessions"}, Inserts: true}, says: "--table orders would revive 1 and delete 1;"},
+		"effects of a replacement":       {mistake: delete2, later: takeB, says: "stay deleted, and its parents may return as duplicates"},
 		"newer row may be a replacement": {mistake: delete2, later: takeB, says: "If the newer row replaces the older one, apply this SQL"},
 		"times of earlier rows": {mistake: deleteItem2 + " | SELECT 1 | DELETE FROM items | DELETE FROM orders", o: single,
 			says: "earlier items 3 lost in 2 restore points, from " + local(sqlarchive.Time(2)) + " to " + local(sqlarchive.Time(4))},

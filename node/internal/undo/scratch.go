@@ -4,9 +4,9 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"strings"
 
 	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream/rows"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
@@ -148,7 +148,7 @@ func driverValue(v rows.Value) any {
 }
 
 // object is a row of sqlite_schema.
-type object struct{ kind, name, table, sql string }
+type object = sqlscript.Object
 
 // userObjects selects the application's rows of sqlite_schema.
 const userObjects = "FROM main.sqlite_schema WHERE substr(name, 1, 7) <> 'sqlite_'"
@@ -156,12 +156,17 @@ const userObjects = "FROM main.sqlite_schema WHERE substr(name, 1, 7) <> 'sqlite
 // objects returns the schema in the order of creation, which determines the order in which triggers run.
 func (s *scratch) objects() (all []object) {
 	s.each("SELECT type, name, tbl_name, sql "+userObjects+" ORDER BY rowid", func(row []any) {
-		all = append(all, object{text(row[0]), text(row[1]), text(row[2]), text(row[3])})
+		all = append(all, object{Kind: text(row[0]), Name: text(row[1]), Table: text(row[2]), SQL: text(row[3])})
 	})
 	return all
 }
 
-func (o object) virtual() bool { return strings.HasPrefix(sqltext.Fold(o.sql), "create virtual") }
+func (s *scratch) foreignKeys() (keys []sqlscript.ForeignKey) {
+	if s.err == nil {
+		keys, s.err = sqlscript.ReadForeignKeys(s.ctx, s.conn)
+	}
+	return keys
+}
 
 // mentions reports whether a statement contains a name or keyword.
 func mentions(sql, name string) bool {

@@ -59,7 +59,7 @@ func (j *job) selectEntries() {
 func (j *job) checkTables() {
 	for _, name := range j.Tables {
 		known := slices.ContainsFunc(j.tables, func(t *table) bool { return t.named(name) }) ||
-			slices.ContainsFunc(slices.Concat(j.schema, j.lost), func(o object) bool { return sameName(o.table, name) })
+			slices.ContainsFunc(slices.Concat(j.schema, j.lost), func(o object) bool { return sameName(o.Table, name) })
 		if !known {
 			j.db.fail(fmt.Errorf("the database has no table %q; check the name", name))
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/node/internal/replay"
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/rows"
 )
@@ -31,14 +32,15 @@ type Options struct {
 // job is one call to [Generate].
 type job struct {
 	Options
-	path    string   // the replayed database
-	db      *scratch // the entries; after the replay, also the newest state, as "main"
-	tables  []*table
-	links   []link
-	schema  []object
-	lost    []object // objects that the mistake dropped
-	virtual []virtualTable
-	result  *Result
+	path     string   // the replayed database
+	db       *scratch // the entries; after the replay, also the newest state, as "main"
+	tables   []*table
+	links    []link
+	schema   []object
+	triggers *sqlscript.Triggers
+	lost     []object // objects that the mistake dropped
+	virtual  []virtualTable
+	result   *Result
 
 	litestream bool     // Litestream wrote the archive
 	chosen     []string // Options.Tables, or else the tables whose changes follow no other table's
@@ -135,7 +137,7 @@ func (j *job) selected() []*table {
 
 // exists reports whether the schema has an object of o's name.
 func (j *job) exists(o object) bool {
-	return slices.ContainsFunc(j.schema, func(other object) bool { return sameName(other.name, o.name) })
+	return slices.ContainsFunc(j.schema, func(other object) bool { return sameName(other.Name, o.Name) })
 }
 
 func (j *job) restoreCommand(txid walstream.TXID) string {

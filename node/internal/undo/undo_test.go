@@ -69,6 +69,9 @@ func TestUndo(t *testing.T) {
 		"triggers do not run":           {setup: audit, mistake: delete2, says: "These triggers will not run: audit."},
 		"keyless table":                 {mistake: "DELETE FROM log WHERE line = 'y'", later: "INSERT INTO log VALUES('y')"},
 		"reference that dangled before": {setup: "PRAGMA foreign_keys=0; INSERT INTO items VALUES(9, 0, 'loose')", mistake: "DELETE FROM items"},
+		"active trigger writes a table": {setup: search + `CREATE TRIGGER both AFTER INSERT ON orders BEGIN
+			DELETE FROM search WHERE 0; UPDATE sessions SET data = data; END`, mistake: delete2,
+			says: `"both" stays active and also writes an ordinary table, so it may apply a change twice. Afterwards, check "sessions"."data".`},
 		"odd names and values": {setup: `CREATE TABLE "a ""#@%s;"("b# @" PRIMARY KEY, state, op DATETIME, rowid, g AS (state) STORED);
 			INSERT INTO "a ""#@%s;" VALUES(x'', 'a''' || char(10, 0, 27), 'x', 0.1 + 0.2), ('', 1, 'y', 9e999)`,
 			mistake: `DELETE FROM "a ""#@%s;" WHERE op = 'x'; UPDATE "a ""#@%s;" SET state = 1.0, rowid = 1.0/3`, o: updates},

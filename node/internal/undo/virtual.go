@@ -12,35 +12,33 @@ import (
 type virtualTable struct {
 	object
 	changed  bool     // by the mistake
-	triggers []object // the existing triggers that mention it
+	triggers []object // the existing triggers that write it
 }
 
 // inspectVirtual excludes a virtual table's shadow tables, which only its module may write.
 func (j *job) inspectVirtual(o object) {
 	v := virtualTable{object: o}
 	for _, t := range j.tables {
-		if t.touched && rows.IsShadowTable(v.name, v.sql, t.def.Name) {
+		if t.touched && rows.IsShadowTable(v.Name, v.SQL, t.def.Name) {
 			v.changed = true
 			t.touched = false
 		}
 	}
 	for _, trigger := range j.schema {
-		if v.usedBy(trigger) {
+		if j.triggers.Maintains(trigger, v.Name) {
 			v.triggers = append(v.triggers, trigger)
 		}
 	}
 	j.virtual = append(j.virtual, v)
 }
 
-func (v virtualTable) usedBy(o object) bool { return o.kind == "trigger" && mentions(o.sql, v.name) }
-
 // follows reports whether the schema shows that v's content depends on t.
-func (v virtualTable) follows(t *table) bool {
-	onTable := func(o object) bool { return t.named(o.table) && v.usedBy(o) }
+func (j *job) follows(v virtualTable, t *table) bool {
+	onTable := func(o object) bool { return t.named(o.Table) && j.triggers.Maintains(o, v.Name) }
 	if slices.ContainsFunc(slices.Concat(v.triggers, t.recreate), onTable) {
 		return true
 	}
-	tokens := slices.Collect(sqltext.Tokens(v.sql))
+	tokens := slices.Collect(sqltext.Tokens(v.SQL))
 	for i := 2; i < len(tokens); i++ {
 		if tokens[i-2].Is("CONTENT") && tokens[i-1].Is("=") {
 			return t.named(tokens[i].Value())
@@ -51,21 +49,11 @@ func (v virtualTable) follows(t *table) bool {
 
 // hasTrigger reports whether an INSERT, UPDATE or DELETE on t fires one of v's triggers.
 func (v virtualTable) hasTrigger(t *table, verb string) bool {
-	return slices.ContainsFunc(v.triggers, func(o object) bool { return sameName(o.table, t.def.Name) && o.firesOn(verb) })
+	return slices.ContainsFunc(v.triggers, func(o object) bool { return sameName(o.Table, t.def.Name) && o.FiresOn(verb) })
 }
 
 func (v virtualTable) filledByTrigger() bool {
-	return slices.ContainsFunc(v.triggers, func(o object) bool { return o.firesOn("INSERT") })
-}
-
-// firesOn reports whether a trigger's event is the given one. The keywords are reserved, so the first is the event.
-func (o object) firesOn(verb string) bool {
-	for t := range sqltext.Tokens(o.sql) {
-		if t.Is("INSERT") || t.Is("UPDATE") || t.Is("DELETE") {
-			return t.Is(verb)
-		}
-	}
-	return false
+	return slices.ContainsFunc(v.triggers, func(o object) bool { return o.FiresOn("INSERT") })
 }
 
 // reportVirtual reports a virtual table whose changes no trigger reverses.
@@ -75,13 +63,13 @@ func (j *job) reportVirtual(v virtualTable) {
 	if restoresRows {
 		maintained = v.filledByTrigger()
 	}
-	leftToTriggers := maintained && !hasName(j.Tables, v.name)
+	leftToTriggers := maintained && !hasName(j.Tables, v.Name)
 	staysChanged := v.changed && !leftToTriggers
-	askedInVain := staysChanged && j.asked(v.name)
-	missesRows := slices.ContainsFunc(j.selected(), func(t *table) bool { return v.follows(t) && j.leavesOutdated(v, t) })
+	askedInVain := staysChanged && j.asked(v.Name)
+	missesRows := slices.ContainsFunc(j.selected(), func(t *table) bool { return j.follows(v, t) && j.leavesOutdated(v, t) })
 
 	message := fmt.Sprintf("Changes to virtual table %s are not undone. Rebuild it, or copy its rows from the result of\n  %s",
-		sqltext.QuoteName(v.name), j.restoreCommand(j.result.First-1))
+		sqltext.QuoteName(v.Name), j.restoreCommand(j.result.First-1))
 	if askedInVain || missesRows {
 		j.result.warn("%s", message)
 	} else if staysChanged {
@@ -108,7 +96,7 @@ func (j *job) leavesOutdated(v virtualTable, t *table) bool {
 	}
 	lacksRestoredRows := j.reverses(t, deleted) && !triggerReverses(deleted)
 	keepsRemovedRows := j.reverses(t, inserted) && !triggerReverses(inserted)
-	indexed := slices.DeleteFunc(t.writable(), func(c *column) bool { return !mentions(v.sql, c.name) })
+	indexed := slices.DeleteFunc(t.writable(), func(c *column) bool { return !mentions(v.SQL, c.name) })
 	keepsMistakenValues := !triggerReverses(updated) && j.has(t, all(was(updated), reversed(), changed(indexed...)))
 	return lacksRestoredRows || keepsRemovedRows || keepsMistakenValues
 }

@@ -85,7 +85,7 @@ func TestLostComesBack(t *testing.T) {
 			CREATE TRIGGER a AFTER INSERT ON t BEGIN INSERT INTO log VALUES('made '||new.id); UPDATE n SET n=n+1; END`,
 			"INSERT INTO t VALUES(1)", "INSERT INTO log VALUES('later')", "INSERT INTO t VALUES(2); SELECT (SELECT group_concat(v,' ') FROM (SELECT v FROM log ORDER BY v)), n FROM n", "later made 1 made 2|2"},
 		{"rows that refer", "CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(id INTEGER PRIMARY KEY, p REFERENCES p ON DELETE CASCADE); INSERT INTO p VALUES(1)",
-			"DELETE FROM p", "INSERT INTO c VALUES(1,1)", "SELECT (SELECT count(*) FROM p)||' '||(SELECT count(*) FROM c)", "0 1"},
+			"DELETE FROM p", "INSERT INTO c VALUES(1,1)", "SELECT (SELECT count(*) FROM p)||' '||(SELECT count(*) FROM c)", "1 1"},
 		{"rows of one whose key is taken", `CREATE TABLE p(id INTEGER PRIMARY KEY, v); CREATE TABLE c(id PRIMARY KEY, p REFERENCES p(id)); CREATE TABLE d(id PRIMARY KEY, c REFERENCES c);
 			INSERT INTO p VALUES(1,'a')`, "INSERT INTO p VALUES(2,'lost'); INSERT INTO c VALUES('x',2),('y',1); INSERT INTO d VALUES(1,'x'),(2,'y')", "INSERT INTO p VALUES(2,'later')",
 			"SELECT (SELECT group_concat(id||v,' ') FROM p), (SELECT group_concat(id||p,' ') FROM c), (SELECT group_concat(id||c,' ') FROM d)", "1a 2later|y1|2y"},

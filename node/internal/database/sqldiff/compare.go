@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/lsnode/lsnode/node/internal/sqlscript"
+	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // Options configures [Compare].
@@ -82,7 +83,7 @@ func Compare(ctx context.Context, kept, now string, out *sqlscript.Writer, o Opt
 	if err := copyDatabase(ctx, now, scratch, o.Still); err != nil {
 		return report, err
 	}
-	c := &comparison{out: out, limit: o.Limit, taken: map[reference]bool{}}
+	c := &comparison{out: out, limit: o.Limit, diffs: map[string]*tableDiff{}}
 	branch := scratch
 	if o.Branch != nil {
 		path := filepath.Join(dir, "branch.db")
@@ -121,13 +122,8 @@ type comparison struct {
 	steps    []*step
 	// commentedRows is set if a differing row has a comment instead of a statement, even if it is no known conflict.
 	commentedRows bool
-	// The generated SQL restores rows from the quarantined copy of the database. This map holds the keys of
-	// rows that cannot be restored, for example because an unrelated row now has the key. The SQL skips their
-	// child rows too, to avoid a wrong or missing parent. The key of a child whose insert is skipped also goes
-	// into the map.
-	taken             map[reference]bool
-	suspendedTriggers []object // triggers that the SQL drops and recreates
-	orphanLimits      []orphanLimit
+	diffs         map[string]*tableDiff // by folded name
+	orphanLimits  []orphanLimit
 }
 
 // The read method compares the schemas and rows of two diverged databases and their common ancestor.
@@ -157,7 +153,7 @@ func (c *comparison) read(ctx context.Context, kept, branch, now string) (err er
 			return err
 		}
 	}
-	return nil
+	return c.followReferences(ctx)
 }
 
 // compareTable compares one table. It records any error in the table's result, and fails only if ctx is
@@ -169,8 +165,9 @@ func (c *comparison) compareTable(ctx context.Context, name string) error {
 		return ctx.Err()
 	}
 	c.compared++
-	if f := t.stats; f.Err != nil || f.Kept+f.Now+f.Changed > 0 {
-		c.tables = append(c.tables, f)
+	c.diffs[sqltext.Fold(name)] = t
+	if t.differs() {
+		c.tables = append(c.tables, t.stats)
 	}
 	return nil
 }

@@ -19,9 +19,11 @@
 // rows match the quarantined copy, which undoes the cluster's later changes.
 //
 // The SQL is one transaction for the sqlite3 shell or any other client. The package first tries the SQL on a
-// copy of the current database, and turns a statement that violates a constraint into a comment. A statement
-// also becomes a comment if its foreign key would point to the wrong row, because the cluster has reused the
-// parent's key.
+// copy of the current database, and turns a statement that violates a constraint into a comment.
+//
+// Two rules keep rows with their parents. A written reference must mean the same row as in the quarantined copy
+// (parents.go), and a parent keeps its key while a later row refers to it (children.go). Each rule either skips a
+// statement, or makes it depend on another. Skipping follows those dependencies, and visits each once (links.go).
 //
 // Deletes run before updates and inserts, to free unique values. Updates and deletes match on the old values
 // that they replace, and the whole transaction fails if those values have changed in the meantime. It also fails
@@ -32,7 +34,7 @@
 // leaves more rows without their parent than the dry run did.
 //
 // Triggers are dropped while the SQL runs, because their effects are already among the rows. Triggers that
-// maintain a virtual table, such as a full-text index, stay active.
+// maintain a virtual table, such as a full-text index, stay active; see [sqlscript.Triggers.Plan].
 //
 // Rows are matched by the declared primary key, or by rowid if there is no key or it does not identify rows.
 // Values are compared by storage class and content. The comparison skips generated columns, virtual tables and

@@ -17,25 +17,6 @@ type orphanLimit struct {
 	allowed int64
 }
 
-// readForeignKeys returns the foreign keys between the ordinary tables that exist at this point of the dry run.
-func (t *trial) readForeignKeys(ctx context.Context) (keys []sqlscript.ForeignKey, err error) {
-	const query = `WITH tables AS MATERIALIZED (SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0)
-		SELECT f.seq, c.name, p.name, f."from", coalesce(f."to", (SELECT name FROM pragma_table_info(p.name) WHERE pk = f.seq + 1), '')
-		FROM tables AS c CROSS JOIN pragma_foreign_key_list(c.name) AS f CROSS JOIN tables AS p
-		WHERE p.name = f."table" COLLATE NOCASE ORDER BY c.name, f.id, f.seq`
-	var position int
-	var child, parent, from, to string
-	scratch := side{conn: t.conn}
-	err = scratch.scan(ctx, "foreign keys", []any{&position, &child, &parent, &from, &to}, func() {
-		if position == 0 {
-			keys = append(keys, sqlscript.ForeignKey{Child: child, Parent: parent})
-		}
-		k := &keys[len(keys)-1]
-		k.From, k.To = append(k.From, from), append(k.To, to)
-	}, query)
-	return keys, err
-}
-
 // table returns the folded name of the table whose row the step changes, or "" for a schema statement.
 func (s *step) table() string {
 	if s.stats == nil {
@@ -58,7 +39,7 @@ func (c *comparison) stepsOf(phase int, keys []sqlscript.ForeignKey) (steps []*s
 		if !slices.Contains(tables, table) {
 			tables = append(tables, table)
 		}
-		if s.phase == phase {
+		if s.phase == phase && !s.skipped {
 			byTable[table] = append(byTable[table], s)
 		}
 	}
@@ -88,7 +69,7 @@ func (t *trial) limitOrphans(ctx context.Context, keys []sqlscript.ForeignKey) e
 			return s.table() == child && s.phase != deletes && s.mayChange(k.From) ||
 				s.table() == parent && s.phase != inserts && s.mayChange(k.To)
 		}
-		if !slices.ContainsFunc(t.steps, mayOrphan) {
+		if k.ParentMissing || !slices.ContainsFunc(t.steps, mayOrphan) {
 			continue
 		}
 		limit := orphanLimit{key: k}

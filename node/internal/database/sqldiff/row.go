@@ -41,9 +41,6 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	// written after the failover.
 	blindDelete := kept == nil && t.currentRow != nil && !t.allColumns
 	if t.dropped || blindDelete || !adds && (t.baseUnknown || !sameRow(was, now)) {
-		if kept != nil && was == nil && now != nil {
-			t.taken[t.row(key)] = true
-		}
 		t.reportConflict(key, kept, was, now)
 		return
 	}
@@ -51,7 +48,7 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 		f.LeftOut++
 		return
 	}
-	s := &step{stats: f, phase: inserts, row: t.row(key), parents: t.parents(kept)}
+	s := &step{stats: f, phase: inserts, key: slices.Clone(key)}
 	switch {
 	case rowidCollision:
 		s.sql = t.insert(nil, kept)
@@ -66,11 +63,24 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 		s.phase, s.sql = updates, t.update(key, kept, was)
 		s.match = t.unchanged(key, kept, was)
 		s.leaves = t.equalColumns(kept, was)
+		s.unrelated = t.reuse != nil && t.reuse.unrelated(was, kept)
 		if t.allColumns {
 			s.split = func() (string, string) { return t.delete(key, was), t.insert(key, kept) }
 		}
 	}
 	t.steps = append(t.steps, s)
+	t.rowSteps = append(t.rowSteps, s)
+}
+
+// stepOf returns the step for the row with the given key, or nil. The table's comparison must be complete.
+func (t *tableDiff) stepOf(key []any) *step {
+	if t.stepsByKey == nil {
+		t.stepsByKey = make(map[string]*step, len(t.rowSteps))
+		for _, s := range t.rowSteps {
+			t.stepsByKey[mapKey(s.key)] = s
+		}
+	}
+	return t.stepsByKey[mapKey(key)]
 }
 
 // equalColumns returns the folded names of the columns in which two versions of a row agree.
@@ -120,29 +130,6 @@ func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 		t.note("%s of %s, %s\n  now: %s\n  in quarantine: %s", who, table, t.where(key), strings.Join(b, ", "),
 			strings.Join(a, ", "))
 	}
-}
-
-// reference identifies a row by table and key, as a foreign key does.
-type reference struct{ table, key string }
-
-// The row method returns the table name and key value that identify a row as the target of a foreign key. It
-// returns the zero value for a composite key or an implicit rowid.
-func (t *tableDiff) row(key []any) reference {
-	if len(key) != 1 || t.implicitRowid {
-		return reference{}
-	}
-	return reference{sqltext.Fold(t.stats.Name), sqlscript.Literal(key[0])}
-}
-
-// parents returns the rows that the given row references through foreign keys. It considers only single-column
-// foreign keys that refer to a primary key.
-func (t *tableDiff) parents(row []any) (all []reference) {
-	for i, c := range t.columns {
-		if parent := t.foreignKeys[sqltext.Fold(c)]; parent != "" && row != nil && row[i] != nil {
-			all = append(all, reference{parent, sqlscript.Literal(row[i])})
-		}
-	}
-	return all
 }
 
 // assignments returns two lists of "column = value" for the columns in which rows a and b differ: one with

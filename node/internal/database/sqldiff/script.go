@@ -44,9 +44,13 @@ func (c *comparison) write() (Report, error) {
 	if c.omitsRows() {
 		c.out.Comment("WARNING: this script omits some rows, so a transaction that it reapplies may be partial. Review all comments.")
 	}
+	triggers := sqlscript.NewTriggers(c.now.schema).Plan(c.writes)
+	for _, warning := range triggers.Warnings {
+		c.out.Comment("WARNING: %s", warning)
+	}
 	c.out.Comment("If a row changes before you apply this script, it fails and changes nothing; print it again.\n" +
 		"To skip a row, remove its statement. If the script deletes a row and inserts it again, remove both statements.")
-	return report, c.writeTransaction()
+	return report, c.writeTransaction(triggers)
 }
 
 // omitsRows reports whether some differing rows have no statement.
@@ -62,7 +66,7 @@ func (c *comparison) writeNotes() {
 	}
 }
 
-func (c *comparison) writeTransaction() error {
+func (c *comparison) writeTransaction(triggers sqlscript.TriggerPlan) error {
 	tx := c.out.Begin(sqlscript.Options{Name: "recovery", Command: "lsnode quarantine show", OldSQLite: true})
 	for _, t := range c.tables {
 		if c.writes(t.Name) {
@@ -70,22 +74,21 @@ func (c *comparison) writeTransaction() error {
 		}
 	}
 	// An active trigger may change a row before the row's own statement does, which then matches nothing.
-	targets := c.triggerTargets()
 	for _, s := range c.steps {
-		if s.match != "" && targets[sqltext.Fold(s.stats.Name)] {
+		if s.match != "" && triggers.MayWrite(s.stats.Name) {
 			tx.CheckRows(fmt.Sprintf("count(*) > 0 FROM %s WHERE %s", sqltext.QuoteName(s.stats.Name), s.match))
 			s.checked = true
 		}
 	}
 	c.writeNotes() // A statement that the reviewer uncomments is part of the transaction.
-	for _, o := range c.suspendedTriggers {
-		tx.Statement("DROP TRIGGER " + sqltext.QuoteName(o.name))
+	for _, o := range triggers.Suspended {
+		tx.Statement("DROP TRIGGER " + sqltext.QuoteName(o.Name))
 	}
 	c.writeDefinitions(createTables)
 	c.writeRows(tx)
 	c.writeDefinitions(createOthers)
-	for _, o := range c.suspendedTriggers {
-		tx.Statement(o.sql)
+	for _, o := range triggers.Suspended {
+		tx.Statement(o.SQL)
 	}
 	if len(c.orphanLimits) > 0 {
 		tx.Comment("These checks fail if a later write, or an edit of this script, leaves more rows without their parent.")
@@ -101,8 +104,8 @@ func (c *comparison) writeTransaction() error {
 func (c *comparison) definitionUnchanged(table string) string {
 	var definitions []string
 	for _, o := range c.now.schema {
-		if o.kind != "index" && sqltext.Fold(o.table) == sqltext.Fold(table) {
-			definitions = append(definitions, sqlscript.Literal(o.sql))
+		if o.Kind != "index" && sqltext.Fold(o.Table) == sqltext.Fold(table) {
+			definitions = append(definitions, sqlscript.Literal(o.SQL))
 		}
 	}
 	return fmt.Sprintf("count(*) = %d AND count(*) = total(sql IN (%s))\n  FROM sqlite_master WHERE type <> 'index' AND tbl_name = %s COLLATE NOCASE",

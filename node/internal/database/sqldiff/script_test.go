@@ -154,3 +154,21 @@ func TestScriptWarnsIfItOmitsRows(t *testing.T) {
 	check("limit", script, true)
 	check("unknown branch point", *compareFrom(t, "", kept, now, &report), true)
 }
+
+func TestScriptNamesTheValuesThatAnActiveTriggerWrites(t *testing.T) {
+	t.Parallel()
+	_, script, _ := threeWayDiff(t, accounts+searchIndex+`CREATE TRIGGER bonus AFTER INSERT ON accounts BEGIN
+		INSERT INTO search VALUES('new'); UPDATE accounts SET balance = balance + 5 WHERE id = new.id; END`, transfer, "")
+	if want := regexp.MustCompile(`WARNING: Trigger "bonus".*\n--.*check "accounts"."balance"`); !want.MatchString(script) {
+		t.Errorf("the script does not match %s:\n%s", want, script)
+	}
+}
+
+func TestSuspendedTriggersKeepTheirOrder(t *testing.T) {
+	t.Parallel()
+	now, script, _ := threeWayDiff(t, accounts+`CREATE TRIGGER z AFTER INSERT ON accounts BEGIN SELECT 1; END;
+		CREATE TRIGGER a AFTER INSERT ON accounts BEGIN SELECT 2; END`, transfer, "")
+	if got := sqlite(t, now, script+"SELECT group_concat(name) FROM sqlite_schema WHERE type = 'trigger'"); got != "z,a" {
+		t.Errorf("the triggers are %s, want z,a", got)
+	}
+}

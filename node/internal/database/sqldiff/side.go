@@ -72,34 +72,35 @@ func (s *side) scan(ctx context.Context, what string, into []any, onRow func(), 
 	return rows.Err()
 }
 
-// objects returns the schema objects, tables first, without SQLite's internal objects and shadow tables.
+// objects returns the schema objects, tables first, without SQLite's internal objects and shadow tables. Triggers are
+// in the order of creation.
 func (s *side) objects(ctx context.Context) (all []object, err error) {
 	const query = `SELECT type, name, tbl_name, sql FROM sqlite_schema
 		WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
-		ORDER BY type <> 'table', name`
+		ORDER BY type <> 'table', iif(type = 'trigger', rowid, 0), name`
 	var o object
-	err = s.scan(ctx, "schema", []any{&o.kind, &o.name, &o.table, &o.sql}, func() { all = append(all, o) }, query)
+	err = s.scan(ctx, "schema", []any{&o.Kind, &o.Name, &o.Table, &o.SQL}, func() { all = append(all, o) }, query)
 	return withoutShadows(all), err
 }
 
 // table describes a table's columns and keys in one database.
 type table struct {
-	name    string
-	columns []string // column names, without generated columns
-	primary []string // columns of the declared primary key, in key order
-	rowid   string   // a name that selects the rowid, or "" if there is none
-	alias   bool     // the primary key is an alias for the rowid
+	name     string
+	columns  []string // column names, without generated columns
+	declared []string // folded names of all columns
+	primary  []string // columns of the declared primary key, in key order
+	rowid    string   // a name that selects the rowid, or "" if there is none
+	alias    bool     // the primary key is an alias for the rowid
 }
 
 // table reads the columns and keys of the named table.
 func (s *side) table(ctx context.Context, name string) (t table, err error) {
 	t.name = name
 	at := map[int]string{}
-	var taken []string
 	var column string
 	var pk, hidden int
 	err = s.scan(ctx, "columns", []any{&column, &pk, &hidden}, func() {
-		taken = append(taken, sqltext.Fold(column))
+		t.declared = append(t.declared, sqltext.Fold(column))
 		if hidden == 0 {
 			t.columns = append(t.columns, column)
 		}
@@ -114,7 +115,7 @@ func (s *side) table(ctx context.Context, name string) (t table, err error) {
 		t.primary = append(t.primary, at[i])
 	}
 	for _, alias := range []string{"rowid", "_rowid_", "oid"} {
-		if !slices.Contains(taken, alias) && s.prepares(ctx, fmt.Sprintf("SELECT %s FROM %s", alias, sqltext.QuoteName(name))) {
+		if !slices.Contains(t.declared, alias) && s.prepares(ctx, fmt.Sprintf("SELECT %s FROM %s", alias, sqltext.QuoteName(name))) {
 			t.rowid = alias
 			break
 		}
@@ -125,19 +126,6 @@ func (s *side) table(ctx context.Context, name string) (t table, err error) {
 			name).Scan(&t.alias)
 	}
 	return t, err
-}
-
-// foreignKeys maps each column that references a primary key to the referenced table. It ignores composite
-// foreign keys.
-func (s *side) foreignKeys(ctx context.Context, name string) (map[string]string, error) {
-	const query = `SELECT f."from", f."table" FROM pragma_foreign_key_list(?1) AS f
-		WHERE (SELECT count(*) FROM pragma_foreign_key_list(?1) AS g WHERE g.id = f.id) = 1
-		AND (f."to" IS NULL OR EXISTS(SELECT 1 FROM pragma_table_info(f."table") AS p
-			WHERE p.pk = 1 AND p.name = f."to" COLLATE NOCASE))`
-	links := map[string]string{}
-	var column, parent string
-	onRow := func() { links[sqltext.Fold(column)] = sqltext.Fold(parent) }
-	return links, s.scan(ctx, "foreign keys", []any{&column, &parent}, onRow, query, name)
 }
 
 // prepares reports whether query compiles in this database.

@@ -27,40 +27,30 @@ const (
 
 // step is one generated SQL statement.
 type step struct {
-	stats    *Table // counters of the table that the statement modifies; nil for a schema statement
-	phase    int
-	about    string
-	sql      string
-	match    string                  // the WHERE condition of an UPDATE or DELETE, or ""
-	checked  bool                    // the script checks match before it changes any row
-	untested bool                    // the dry run lacks an extension that sql needs
-	fallback string                  // alternative to try if sql is rejected, or ""
-	split    func() (string, string) // For an UPDATE, returns an equivalent DELETE and INSERT. May be nil.
-	row      reference
-	parents  []reference // rows that the written row references through foreign keys
-	leaves   []string    // for an UPDATE, the columns that certainly keep their values, which excludes generated ones
+	stats      *Table // counters of the table that the statement modifies; nil for a schema statement
+	phase      int
+	about      string
+	sql        string
+	match      string                  // the WHERE condition of an UPDATE or DELETE, or ""
+	checked    bool                    // the script checks match before it changes any row
+	untested   bool                    // the dry run lacks an extension that sql needs
+	fallback   string                  // alternative to try if sql is rejected, or ""
+	split      func() (string, string) // For an UPDATE, returns an equivalent DELETE and INSERT. May be nil.
+	key        []any                   // the row's values in tableDiff.keyColumns
+	leaves     []string                // for an UPDATE, the columns that certainly keep their values, which excludes generated ones
+	dependents []dependent
+	unrelated  bool // for an UPDATE, the two versions look like different rows; see idReuse
+	skipped    bool // the statement has become a comment
+	ran        bool // the statement has taken effect in the current attempt of the dry run
 }
 
-// dropMisdirectedChildren edits the generated SQL, which restores rows that a failover discarded. It turns a
-// statement into a comment if the statement would attach a row to the wrong parent. For example, the current
-// database may have reused the key of a discarded parent for an unrelated row.
-//
-// If a child's insert is skipped, the statements for its own children are skipped too.
-func (c *comparison) dropMisdirectedChildren() {
-	for before := -1; before != len(c.steps); {
-		before = len(c.steps)
-		c.steps = slices.DeleteFunc(c.steps, func(s *step) bool {
-			if !slices.ContainsFunc(s.parents, func(r reference) bool { return c.taken[r] }) {
-				return false
-			}
-			s.stats.Conflicts++
-			if s.phase == inserts {
-				c.taken[s.row] = true
-			}
-			c.note("skipped, because it refers to a row whose key now belongs to another row: %s;", s.sql)
-			return true
-		})
-	}
+// standsIn reports whether the step only represents an existing parent; see [parentSearch].
+func (s *step) standsIn() bool { return s.sql == "" }
+
+func (s *step) changesExistingRow() bool { return s.phase == deletes || s.phase == updates }
+
+func (c *comparison) removeSkippedSteps() {
+	c.steps = slices.DeleteFunc(c.steps, func(s *step) bool { return s.skipped })
 }
 
 // trial runs the generated SQL statements on a temporary copy of the current database, in a transaction
@@ -73,7 +63,7 @@ type trial struct {
 // dryRun runs the generated SQL statements on a temporary copy of the current database. It turns statements
 // that fail, for example on a UNIQUE constraint, into comments.
 func (c *comparison) dryRun(ctx context.Context, scratch string) (err error) {
-	c.dropMisdirectedChildren()
+	c.removeSkippedSteps()
 	if len(c.steps) == 0 {
 		return nil
 	}
@@ -90,7 +80,6 @@ func (c *comparison) dryRun(ctx context.Context, scratch string) (err error) {
 	if err := t.run(ctx); err != nil {
 		return fmt.Errorf("test the statements: %w", err)
 	}
-	c.selectSuspendedTriggers()
 	return nil
 }
 
@@ -101,34 +90,65 @@ func (t *trial) run(ctx context.Context) error {
 	for _, o := range t.now.schema {
 		// The generated SQL is tested here on a scratch copy of the database. Drop that copy's triggers,
 		// because a trigger that maintains a virtual table may need an SQLite module that lsnode lacks.
-		if o.kind != "trigger" {
+		if o.Kind != "trigger" {
 			continue
 		}
-		if _, err := t.conn.ExecContext(ctx, "DROP TRIGGER "+sqltext.QuoteName(o.name)); err != nil {
+		if _, err := t.conn.ExecContext(ctx, "DROP TRIGGER "+sqltext.QuoteName(o.Name)); err != nil {
 			return err
 		}
 	}
 	before := t.orphans(ctx)
-	done, err := t.runPhase(ctx, t.stepsOf(createTables, nil))
+	keys, err := t.settle(ctx)
 	if err != nil {
 		return err
 	}
-	keys, err := t.readForeignKeys(ctx)
-	if err != nil {
-		return err
-	}
-	for at := deletes; at <= createOthers; at++ {
-		these, err := t.runPhase(ctx, t.stepsOf(at, keys))
-		if err != nil {
-			return err
-		}
-		done = append(done, these...)
-	}
-	t.steps = done
 	if more := t.orphans(ctx) - before; more > 0 {
 		t.note("%d rows will refer to missing rows; see PRAGMA foreign_key_check", more)
 	}
 	return t.limitOrphans(ctx, keys)
+}
+
+// settle leaves the steps that succeed in t.steps, in their order of execution, and returns the foreign keys. If a rejected
+// step takes along a step that has already run, settle starts again without both.
+func (t *trial) settle(ctx context.Context) ([]sqlscript.ForeignKey, error) {
+	if _, err := t.conn.ExecContext(ctx, "SAVEPOINT attempt"); err != nil {
+		return nil, err
+	}
+	for {
+		done, keys, err := t.attempt(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(t.steps, func(s *step) bool { return s.ran && s.skipped }) {
+			t.steps = done
+			return keys, nil
+		}
+		if _, err := t.conn.ExecContext(ctx, "ROLLBACK TO attempt"); err != nil {
+			return nil, err
+		}
+		t.removeSkippedSteps()
+		for _, s := range t.steps {
+			s.ran = false
+		}
+	}
+}
+
+// attempt runs all phases once.
+func (t *trial) attempt(ctx context.Context) (done []*step, keys []sqlscript.ForeignKey, err error) {
+	if done, err = t.runPhase(ctx, t.stepsOf(createTables, nil)); err != nil {
+		return nil, nil, err
+	}
+	if keys, err = sqlscript.ReadForeignKeys(ctx, t.conn); err != nil {
+		return nil, nil, err
+	}
+	for at := deletes; at <= createOthers; at++ {
+		these, err := t.runPhase(ctx, t.stepsOf(at, keys))
+		if err != nil {
+			return nil, nil, err
+		}
+		done = append(done, these...)
+	}
+	return done, keys, nil
 }
 
 // orphans counts foreign key violations, or returns 0 if it cannot.
@@ -142,7 +162,7 @@ func (t *trial) orphans(ctx context.Context) (n int64) {
 
 // mayHaveForeignKeys reports whether any definition in the current schema contains "references".
 func (c *comparison) mayHaveForeignKeys() bool {
-	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(sqltext.Fold(o.sql), "references") })
+	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(sqltext.Fold(o.SQL), "references") })
 }
 
 // runPhase runs SQL statements whose order may change, and returns the successful ones in execution order.
@@ -160,6 +180,7 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 				return nil, err
 			}
 			if rejected == nil {
+				s.ran = true
 				done = append(done, s)
 				continue
 			}
@@ -177,10 +198,7 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 			return append(done, swapped...), err
 		}
 		for i, s := range left {
-			if s.stats != nil {
-				s.stats.Conflicts++
-			}
-			t.note("skipped, %s: %s;", why[i], s.sql)
+			t.skip(s, why[i].Error())
 		}
 		return done, nil
 	}
@@ -194,6 +212,9 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 	if !sqlscript.SafeToPrint(s.sql) {
 		return errors.New("a name contains unprintable characters"), nil
+	}
+	if s.stats != nil && ctx.Err() == nil {
+		ctx = context.WithoutCancel(ctx) // Otherwise the driver starts a goroutine for each row.
 	}
 	for {
 		result, err := t.conn.ExecContext(ctx, s.sql)
@@ -248,6 +269,9 @@ func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error
 			_, err := t.conn.ExecContext(ctx, "ROLLBACK TO swap; RELEASE swap")
 			return nil, err
 		}
+	}
+	for _, s := range left {
+		s.ran = true
 	}
 	_, err = t.conn.ExecContext(ctx, "RELEASE swap")
 	return done, err

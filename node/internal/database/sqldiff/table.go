@@ -14,9 +14,10 @@ import (
 // tableDiff compares the rows of one table.
 type tableDiff struct {
 	*comparison
-	stats   *Table
-	key     []string // columns that identify a row, quoted as needed
-	columns []string // columns to compare
+	stats      *Table
+	key        []string // columns that identify a row, quoted as needed
+	keyColumns []string // the same columns, unquoted
+	columns    []string // columns to compare
 	// implicitRowid is set if rows are matched by rowid for lack of a usable primary key. Each compared
 	// database assigns rowids on its own, so two new rows with the same rowid may be unrelated.
 	implicitRowid bool
@@ -30,8 +31,7 @@ type tableDiff struct {
 	baseUnknown bool
 	// currentRow looks up a row by key in the current database. It is nil unless this is a three-way
 	// comparison.
-	currentRow  *sql.Stmt
-	foreignKeys map[string]string // maps a foreign key column to the referenced table
+	currentRow *sql.Stmt
 	// orAbort is the text that follows the INSERT or UPDATE keyword. It is " OR ABORT" if the table may have an
 	// ON CONFLICT clause, which could silently replace a row or skip a change. Otherwise it is empty, because
 	// OR ABORT would break triggers that rely on their own conflict handling.
@@ -42,6 +42,22 @@ type tableDiff struct {
 	// The number of differing rows that get an SQL comment instead of a statement, for example because both
 	// databases changed the row. It includes rows not shown because of Options.Limit.
 	comments int
+
+	definition table // in the quarantined copy
+	// baseline and current hold the versions "was" and "now" of the rows. They are the same database if only one has the
+	// table, and nil if neither has.
+	baseline, current *side
+	reuse             *idReuse // nil if SQLite does not reuse the table's IDs
+	rowSteps          []*step
+	stepsByKey        map[string]*step // see stepOf
+}
+
+// differs reports whether the table has differing rows, or could not be compared. It returns false for a nil table.
+func (t *tableDiff) differs() bool {
+	if t == nil {
+		return false
+	}
+	return t.stats.Err != nil || t.stats.Kept+t.stats.Now+t.stats.Changed > 0
 }
 
 // sideTable is a table in one of the compared databases.
@@ -55,18 +71,16 @@ func (t *tableDiff) run(ctx context.Context) error {
 	if err != nil {
 		return unreadable("the copy", err)
 	}
-	if t.foreignKeys, err = t.kept.foreignKeys(ctx, t.stats.Name); err != nil {
-		return unreadable("the copy", err)
-	}
+	t.definition = kept
 	all := []sideTable{{t.kept, kept}}
 	target, there := find(t.now.schema, "table", t.stats.Name)
 	if !there {
 		target, _ = find(t.kept.schema, "table", t.stats.Name)
 	}
-	if strings.Contains(sqltext.Fold(target.sql), "conflict") {
+	if strings.Contains(sqltext.Fold(target.SQL), "conflict") {
 		t.orAbort = " OR ABORT"
 	}
-	t.collated = strings.Contains(sqltext.Fold(target.sql), "collate")
+	t.collated = strings.Contains(sqltext.Fold(target.SQL), "collate")
 	_, was := find(t.branch.schema, "table", t.stats.Name)
 	t.dropped, t.baseUnknown = !there, t.comparison.branchUnknown || !was
 	before := t.branch
@@ -88,6 +102,10 @@ func (t *tableDiff) run(ctx context.Context) error {
 	}
 	if err := t.match(ctx, all); err != nil {
 		return err
+	}
+	t.baseline, t.current = all[1].side, all[len(all)-1].side
+	if t.reuse, err = t.readIDReuse(ctx); err != nil {
+		return unreadable("the copy", err)
 	}
 	if len(all) == 3 {
 		if t.currentRow, err = t.prepareLookup(ctx, all[2]); err != nil {
@@ -154,8 +172,10 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	switch {
 	case useful:
 		t.key = quoted(all[0].primary)
+		t.keyColumns = all[0].primary
 	case rowids:
 		t.key, t.implicitRowid = []string{all[0].rowid}, true
+		t.keyColumns = t.key
 	default:
 		return errNoKey
 	}
@@ -166,8 +186,13 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 // failover. It generates an INSERT for each row, up to Options.Limit.
 func (t *tableDiff) insertAll(ctx context.Context, of sideTable) error {
 	t.columns, t.dropped, t.baseUnknown = of.columns, false, false
-	return of.each(ctx, of.columns, func(row []any) error {
-		t.decide(nil, row, nil, nil)
+	// The key serves only to follow references, so the statements need neither a key nor rowids.
+	if err := t.chooseKey(ctx, []sideTable{of}); err != nil && !errors.Is(err, errNoKey) {
+		return err
+	}
+	t.implicitRowid = false
+	return of.each(ctx, slices.Concat(t.keyColumns, of.columns), func(row []any) error {
+		t.decide(row[:len(t.key)], row[len(t.key):], nil, nil)
 		return nil
 	})
 }
