@@ -219,7 +219,7 @@ func (c *setupCmd) loadSecrets(a *app, r *setup.Request) (err error) {
 	if len(text) > maxConfigFile {
 		return fmt.Errorf("read the --env file: it is larger than %d bytes", maxConfigFile)
 	}
-	variables, err := systemd.ParseDotenv(text)
+	variables, err := systemd.ParseNewDotenv(text)
 	if err != nil {
 		return fmt.Errorf("read the --env file: %w", err)
 	}

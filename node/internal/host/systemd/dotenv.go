@@ -20,6 +20,8 @@ var (
 	ignoredLine = regexp.MustCompile(`^(#|;|set [-+]a$|set [-+]o allexport$)`)
 	comment     = regexp.MustCompile(`[ \t]#`)
 	reference   = regexp.MustCompile(`^\$(?:\{([^}\n]*)\}|([A-Za-z_][A-Za-z0-9_]*))`)
+	// unitLine matches a unit's directives for variables, but not a variable such as Environment=production.
+	unitLine = regexp.MustCompile(`^Environment([ \t]*=[ \t]*["']?\w+=|File[ \t]*=[ \t]*-?[/%])`)
 )
 
 // shellVariables lists variables that the author of a .env file may expect to inherit from a shell. The parser
@@ -40,7 +42,13 @@ var shellVariables = []string{"PATH", "HOME", "PWD", "USER"}
 //
 // A syntax error gives the line number but never quotes the line, because any part of a malformed line may be a
 // secret. The common dotenv libraries quote the line, which is why none is used here.
-func ParseDotenv(data []byte) (variables []string, err error) {
+func ParseDotenv(data []byte) (variables []string, err error) { return parseDotenv(data, false) }
+
+// ParseNewDotenv is like [ParseDotenv] for a file that is not installed yet. It also rejects a line that was pasted from a
+// unit, which would set a variable named Environment instead of the intended ones.
+func ParseNewDotenv(data []byte) (variables []string, err error) { return parseDotenv(data, true) }
+
+func parseDotenv(data []byte, rejectUnitLines bool) (variables []string, err error) {
 	all, err := decodeText(data)
 	if err != nil {
 		return nil, err
@@ -55,6 +63,10 @@ func ParseDotenv(data []byte) (variables []string, err error) {
 			continue
 		}
 		number := 1 + strings.Count(all[:len(all)-len(text)], "\n")
+		if rejectUnitLines && unitLine.MatchString(text) {
+			return nil, fmt.Errorf("line %d: Environment= and EnvironmentFile= belong in a systemd unit; "+
+				"write each of their variables on a line of its own, as NAME=VALUE", number)
+		}
 		text = text[len(exportPrefix.FindString(text)):]
 		m := assignment.FindStringSubmatch(text)
 		if m == nil {

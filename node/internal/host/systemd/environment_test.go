@@ -77,3 +77,22 @@ func TestRedact(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+func TestOnlyNewFilesRejectLinesOfAUnit(t *testing.T) {
+	for line, wantRejected := range map[string]bool{
+		`Environment="A=secret"`: true, `Environment=A=secret B=c`: true, ` Environment = 'A=secret'`: true,
+		`EnvironmentFile=-/etc/default/app`: true,
+		`Environment=production`:            false, `MyEnvironment=A=b`: false, "A='\nEnvironment=B=c'": false,
+	} {
+		text := []byte("FIRST=1\n" + line)
+		if _, err := ParseDotenv(text); err != nil {
+			t.Errorf("an installed file with %s does not load: %v", line, err)
+		}
+		_, err := ParseNewDotenv(text)
+		if rejected := err != nil; rejected != wantRejected {
+			t.Errorf("%s: ParseNewDotenv() = %v, want an error: %t", line, err, wantRejected)
+		} else if rejected && (!strings.HasPrefix(err.Error(), "line 2:") || strings.Contains(err.Error(), "secret")) {
+			t.Errorf("%s: the error %q must give the line's number, but not its text", line, err)
+		}
+	}
+}
