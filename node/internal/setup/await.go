@@ -3,13 +3,11 @@
 package setup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"os/exec"
 	"slices"
 	"time"
 
@@ -86,7 +84,7 @@ func (s *Service) await(ctx context.Context, nodeOnly bool) error {
 			return withJournal(fmt.Errorf("the node has stopped; if it has left its cluster, delete %s so that it can join again",
 				cfg.DataDir))
 		case systemd.Restarts() >= restarts+maxRestarts:
-			return withJournal(errors.New("the node keeps exiting"))
+			return keepsExiting(start)
 		case ctx.Err() != nil:
 			return withJournal(fmt.Errorf("the node is not ready after %s: %w", serviceTimeout, cause))
 		}
@@ -153,12 +151,6 @@ func (s *Service) finalRefusal(ctx context.Context, cfg node.Config) error {
 
 // errApplicationFailing means that the application or the job worker has failed several times in a row.
 var errApplicationFailing = errors.New("keeps failing")
-
-// withJournal appends the end of the service's log to err.
-func withJournal(err error) error {
-	log, _ := exec.Command("journalctl", "--unit=lsnode", "--lines=20", "--output=cat", "--no-pager").Output()
-	return fmt.Errorf("%w\nLast lines of \"journalctl -u lsnode\":\n%s", err, bytes.TrimSpace(log))
-}
 
 // checkService checks once that the service works. It returns a summary, or an error for the first of these
 // checks that fails:
