@@ -8,7 +8,8 @@ set -e
 if [ "$1" = purge ] || { [ "$1" = 0 ] && [ ! -e /var/lib/lsnode/identity.json ]; }; then
 	# Remove the files that "lsnode setup" manages. Other files in these directories stay.
 	dropins=/etc/systemd/system/lsnode.service.d
-	rm -f $dropins/user.conf $dropins/paths.conf $dropins/mounts.conf /etc/lsnode/environment /etc/lsnode/cluster.token \
+	rm -f $dropins/user.conf $dropins/paths.conf $dropins/mounts.conf $dropins/00-plain-service.conf
+	rm -f /etc/lsnode/environment /etc/lsnode/cluster.token \
 		/etc/lsnode/environment.previous /etc/lsnode/lsnode.yml /etc/lsnode/lsnode.yml.previous /etc/lsnode/lsnode.yml.rpmsave \
 		/etc/lsnode/lsnode.yml.rpmnew /etc/lsnode/lsnode.yml.dpkg-dist /etc/lsnode/lsnode.yml.dpkg-old
 	rmdir $dropins /etc/lsnode 2>/dev/null || true

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"os"
-	"os/exec"
 	"os/signal"
 	"runtime"
 	"sync"
@@ -337,11 +336,6 @@ type process struct {
 	atSIGTERM proctree.Table
 }
 
-// gateScript is a shell wrapper that holds back the application's command until the node writes a line to
-// descriptor 3. The node first tells its guard process about the new process group, so that the guard can kill
-// the application if the node dies. If the node dies before that, the script exits without running the command.
-const gateScript = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
-
 // start starts the application's shell in a new process group. The shell does not run the command until
 // [process.release] is called. If the output argument is not nil, it receives a copy of stdout and stderr.
 //
@@ -361,9 +355,7 @@ func start(program Program, output *tail, log *slog.Logger) (*process, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start application: %w", err), hold.Close(), gate.Close())
 	}
-	cmd := exec.Command("/bin/sh", "-c", gateScript, "sh", program.Command)
-	cmd.Dir = program.Dir
-	cmd.Env = append(cmd.Environ(), program.Env...)
+	cmd := shellFor(program)
 	cmd.ExtraFiles = []*os.File{hold}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, out.stdout, out.stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}

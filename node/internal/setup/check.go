@@ -113,7 +113,8 @@ func (s *Service) checkExistingFiles(ctx context.Context, cfg node.Config) error
 }
 
 // checkApplication finds mistakes that would prevent the application from starting.
-func checkApplication(cfg node.Config, account systemd.User) error {
+func (p servicePlan) checkApplication() error {
+	cfg, account := p.config, p.account
 	if !cfg.HasApplication() {
 		return nil
 	}
@@ -131,17 +132,17 @@ func checkApplication(cfg node.Config, account systemd.User) error {
 	if !account.CanAccess("-x", cfg.ExecDir) {
 		return fmt.Errorf("user %s cannot access --exec-dir %s", account.Name, cfg.ExecDir)
 	}
-	return checkVisible("--exec-dir", cfg.ExecDir)
+	return p.checkVisible("--exec-dir", cfg.ExecDir)
 }
 
 // checkVisible returns an error if the service would not see the same directory at dir as the caller does.
-// That is the case for a relative path, and under /tmp and /var/tmp, of which the service has private copies.
-func checkVisible(flag, dir string) error {
+// That is the case for a relative path, and under /tmp and /var/tmp if the service has private copies of them.
+func (p servicePlan) checkVisible(flag, dir string) error {
 	if !filepath.IsAbs(dir) || strings.ContainsAny(dir, "\r\n") {
 		return fmt.Errorf("%s %q is not an absolute path", flag, dir)
 	}
 	for _, private := range []string{"/tmp/", "/var/tmp/"} {
-		if strings.HasPrefix(filepath.Clean(dir)+"/", private) {
+		if p.needs.PrivateTmp() && strings.HasPrefix(filepath.Clean(dir)+"/", private) {
 			return fmt.Errorf("%s %s: the service has its own private %s; choose another directory", flag, dir, private)
 		}
 	}
@@ -214,16 +215,16 @@ func (s *Service) checkSameCluster(ctx context.Context, p servicePlan, peers []s
 
 // checkPlan checks that the node could run on this host with the planned configuration.
 func (s *Service) checkPlan(p servicePlan) error {
-	errs := []error{s.checkPorts(p.config), checkApplication(p.config, p.account)}
+	errs := []error{s.checkPorts(p.config), p.checkApplication()}
 	for _, dir := range s.writable {
-		errs = append(errs, checkVisible("--writable", dir))
+		errs = append(errs, p.checkVisible("--writable", dir))
 	}
 	for _, db := range p.config.Databases {
 		errs = append(errs, p.account.CheckWritable(db.Path))
 	}
 	for _, dir := range p.dirs {
 		errs = append(errs, p.account.CheckDir(dir))
-		if err := checkVisible("directory", dir); err != nil && !slices.Contains(s.writable, dir) {
+		if err := p.checkVisible("directory", dir); err != nil && !slices.Contains(s.writable, dir) {
 			s.cli.Messagef("warning: %v\n", err)
 		}
 	}

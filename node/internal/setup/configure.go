@@ -37,6 +37,7 @@ func (s *Service) Configure(ctx context.Context, r Request) error {
 			return fmt.Errorf("copy the settings of a member: %w", err)
 		}
 	}
+	s.hadProgram = s.hasProgram()
 	s.givenToken = r.Token
 	s.environment.Set(r.Environment...)
 	given := r.Settings
@@ -86,20 +87,29 @@ func (s *Service) carryOut(ctx context.Context, r Request, plan servicePlan) err
 	}
 	s.reportRetention(ctx, plan)
 	s.reportOverruled(plan, r.NodeOnly)
-	summary := "checks passed"
+	summary, notices := "checks passed", ""
 	if r.Check {
 		if err = checkPeers(ctx, plan.config.Advertise, r.Peers); err == nil {
 			err = s.checkExistingFiles(ctx, plan.config)
 		}
 	} else {
+		notices = s.scopeNotice(plan) + s.sandboxNotice(plan)
 		summary, err = s.apply(ctx, plan, r.NodeOnly)
 	}
 	if err != nil {
 		return err
 	}
 	_, err = fmt.Fprintln(s.cli.Out, summary)
-	s.cli.Messagef("%s", origin)
+	s.cli.Messagef("%s", notices+origin)
 	return err
+}
+
+// scopeNotice says, at a host's first setup, which files lsnode leaves to the operator.
+func (s *Service) scopeNotice(p servicePlan) string {
+	if !s.fresh || p.config.Witness {
+		return ""
+	}
+	return "lsnode copies and backs up only databases, not the application's uploads, keys or configuration\n"
 }
 
 // apply installs the planned configuration of the lsnode systemd service, and returns a summary for the user.

@@ -27,13 +27,14 @@ func TestFirstSetupHidesSecretsFromOtherUsers(t *testing.T) {
 
 func TestSetupRestartsTheNodeOnlyForAChange(t *testing.T) {
 	const keeps, restarts = "daemon-reload\nenable\n", "stop\ndaemon-reload\nenable\n"
+	const onlyDatabases = "lsnode copies and backs up only databases, not the application's uploads, keys or configuration"
 	h := newTestHost(t)
 	for _, step := range []struct {
 		request            Request
 		summary, systemctl string
 	}{
 		{Request{User: h.user, Check: true}, "checks passed", ""},
-		{Request{User: h.user}, "configured", restarts},
+		{Request{User: h.user}, "configured\n" + onlyDatabases, restarts},
 		{Request{}, "unchanged", keeps},
 		{Request{Settings: set("log-bytes", "256MB")}, "changed log-bytes", restarts},
 		{Request{Environment: []string{"A=b"}}, "changed environment", restarts},

@@ -44,7 +44,8 @@ func newTestHost(t *testing.T) *testHost {
 		text, err := os.ReadFile(path)
 		testenv.Must(t, err)
 		values, err := parseScalars(string(text), nil)
-		return node.Config{Name: "n1", DataDir: values["data-dir"][0], Exec: strings.Join(values["exec"], "")}, "run", err
+		return node.Config{Name: "n1", DataDir: values["data-dir"][0], Exec: strings.Join(values["exec"], ""),
+			ExecPrimary: strings.Join(values["exec-primary"], "")}, "run", err
 	}
 	return h
 }

@@ -22,6 +22,8 @@ type sharedSettings struct {
 	User        string   `json:"user"`
 	Writable    []string `json:"writable"`
 	Private     bool     `json:"private,omitempty"` // other users may not read the configuration file
+
+	Sandbox systemd.Choice `json:"sandbox,omitempty"`
 }
 
 // unsharedKeys lists the settings that are left out when "lsnode setup" copies one host's configuration to a
@@ -45,7 +47,7 @@ func (s *Service) shared() (shared sharedSettings, err error) {
 	for _, key := range keys {
 		remove, names = append(remove, systemd.Setting{Key: key, Remove: true}), append(names, s.cli.EnvName(key))
 	}
-	shared = sharedSettings{User: s.user, Writable: s.writable, Private: s.installedConfig().Mode&otherUsers == 0}
+	shared = sharedSettings{User: s.user, Writable: s.writable, Sandbox: s.sandbox, Private: s.installedConfig().Mode&otherUsers == 0}
 	shared.Environment = slices.DeleteFunc(s.environment.Variables(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return slices.Contains(names, name)
@@ -94,5 +96,6 @@ func (s *Service) inherit(shared sharedSettings) (err error) {
 	s.environment.Set(shared.Environment...)
 	s.user, s.writable, s.inherited = shared.User, shared.Writable, true
 	s.inheritedPrivate = shared.Private
+	s.sandbox = shared.Sandbox
 	return s.parseConfig()
 }

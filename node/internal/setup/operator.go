@@ -30,7 +30,7 @@ func (s *Service) configFileFor(account systemd.User) systemd.File {
 
 // effectiveAccount returns the account that the service runs as, given setup's choice and the operator's later drop-ins.
 func (s *Service) effectiveAccount(chosen systemd.User) (systemd.User, error) {
-	return systemd.ReadDropIns(s.path(serviceDropIns)).AccountAfter(filepath.Base(serviceUser), chosen)
+	return s.dropIns().AccountAfter(filepath.Base(serviceUser), chosen)
 }
 
 // reportOverruled warns of the operator's choices that a plan overrules: the access to the configuration file, and the

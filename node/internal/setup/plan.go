@@ -74,8 +74,10 @@ func (s *Service) planFiles(p *servicePlan, command string) {
 	p.dirs = slices.Concat(databaseDirs(cfg), archiveDirs(cfg.Archives()), s.writable)
 	data := append([]string{cfg.DataDir}, databaseDirs(cfg)...)
 	p.needs = systemd.Needs{Writes: slices.Concat(data, archiveDirs(cfg.Archives()), archiveDirs(p.inherited.URLs)),
-		Extra: s.writable, Program: cfg.HasApplication(), Strict: systemd.UnitIsStrict()}
+		Extra: s.writable, Program: cfg.HasApplication(), Strict: systemd.UnitIsStrict(),
+		Choice: nextChoice(s.sandbox, s.hadProgram, cfg.HasApplication()), DropIns: s.dropIns()}
 	p.otherFiles = []systemd.File{
+		s.plainFile(*p), // first, or it would count as deleted after an interruption
 		{Path: s.path(serviceToken), Text: s.token + "\n", Mode: 0o600, Owner: p.account, NoRestart: !s.tokenCorrected},
 		{Path: s.path(EnvironmentFile), Text: s.environment.Text(), Mode: 0o600, NoRestart: onlyCommand},
 		{Path: s.path(serviceUser), Text: systemd.UserDropIn(p.account.Name, p.account.Group), Mode: 0o644},
@@ -89,10 +91,6 @@ func (s *Service) planFiles(p *servicePlan, command string) {
 	}
 }
 
-func (s *Service) sandboxFile(needs systemd.Needs) systemd.File {
-	return systemd.File{Path: s.path(servicePaths), Text: systemd.Sandbox(needs), Mode: 0o644}
-}
-
 // listChanges sets p.changed and p.stored from the changed settings and the planned files.
 func (s *Service) listChanges(p *servicePlan, settings []systemd.Setting) {
 	for _, one := range settings {
@@ -104,10 +102,11 @@ func (s *Service) listChanges(p *servicePlan, settings []systemd.Setting) {
 	}
 	p.configFile.NoRestart = len(p.changed) == 0
 	names := map[string]string{
-		s.path(serviceToken): "token", s.path(EnvironmentFile): "environment", s.path(serviceUser): "user", s.path(servicePaths): "sandbox",
+		s.path(serviceToken): "token", s.path(EnvironmentFile): "environment", s.path(serviceUser): "user",
+		s.path(servicePaths): "sandbox", s.path(servicePlain): "sandbox",
 	}
 	for _, f := range p.otherFiles {
-		if !f.NoRestart && f.Differs() {
+		if !f.NoRestart && f.Differs() && !slices.Contains(p.changed, names[f.Path]) {
 			p.changed = append(p.changed, names[f.Path])
 		}
 	}

@@ -42,9 +42,10 @@ type UsageError struct{ error }
 // Further paths used on a host that runs lsnode as a systemd service.
 const (
 	serviceToken   = "/etc/lsnode/cluster.token"
-	serviceDropIns = "/etc/systemd/system/lsnode.service.d"
+	serviceDropIns = systemd.DropInDir
 	serviceUser    = serviceDropIns + "/user.conf"
-	servicePaths   = serviceDropIns + "/paths.conf"
+	servicePaths   = serviceDropIns + "/" + systemd.SandboxFile
+	servicePlain   = serviceDropIns + "/" + systemd.PlainFile
 	serviceMounts  = serviceDropIns + "/mounts.conf"
 	// servicePrevious holds a copy of the previous configuration file while a deploy of the application is
 	// unfinished.
@@ -74,6 +75,9 @@ type Service struct {
 	applicationEnv bool
 	user           string   // the user that the service runs as; empty if not configured
 	writable       []string // the directories of --writable
+	// sandbox and hadProgram describe the host before the request, or the member whose settings it copies.
+	sandbox    systemd.Choice
+	hadProgram bool
 	// fresh is true if "lsnode setup" has not configured this host yet. The sign is that the configuration file
 	// lacks the "token-file" key, which setup always writes.
 	fresh      bool
@@ -105,7 +109,9 @@ func Open(root string, cli CLI) (*Service, error) {
 	s.text = read(s.path(ConfigFile))
 	s.previous = read(s.path(servicePrevious))
 	s.user = systemd.UserOf(read(s.path(serviceUser)))
-	s.writable = systemd.ExtraOf(read(s.path(servicePaths)))
+	paths := read(s.path(servicePaths))
+	s.writable = systemd.ExtraOf(paths)
+	s.sandbox = installedChoice(systemd.ChoiceOf(paths), pathExists(s.path(servicePlain)))
 	s.installedEnv = read(s.path(EnvironmentFile))
 	s.environment, s.previousEnv = systemd.ReadEnvironment(s.installedEnv), s.installedEnv
 	if s.previous != "" {

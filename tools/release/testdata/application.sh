@@ -33,7 +33,8 @@ PYTHONHOME=/missing' >broken.env
 
 # warns_of_sandbox checks the warnings on a host where exec was set by hand, and that "lsnode setup" ends them.
 warns_of_sandbox() {
-	ssh root@$1 'rm /etc/systemd/system/lsnode.service.d/paths.conf && systemctl daemon-reload && systemctl restart lsnode'
+	ssh root@$1 'rm /etc/systemd/system/lsnode.service.d/paths.conf /etc/systemd/system/lsnode.service.d/00-plain-service.conf &&
+		systemctl daemon-reload && systemctl restart lsnode'
 	ssh root@$1 lsnode config check 2>&1 | grep MemoryDenyWriteExecute || fail "config check does not warn"
 	until_true ssh root@$1 'journalctl -u lsnode | grep MemoryDenyWriteExecute'
 	ssh root@$1 'lsnode setup && lsnode setup --await' || fail "setup does not repair the sandbox"

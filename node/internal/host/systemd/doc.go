@@ -7,6 +7,8 @@
 //	lsnode.service.d/paths.conf   [Sandbox]: the permissions that the configuration needs
 //	lsnode.service.d/mounts.conf  [AfterMounts]: the start after the databases' volumes
 //
+// On a host that runs the operator's programs, the further drop-in [PlainFile] can lift the sandbox.
+//
 // Invariants:
 //   - The package keeps no state. Each call inspects the host and does what is missing, so an interrupted setup
 //     continues when it is run again.

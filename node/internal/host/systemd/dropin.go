@@ -18,7 +18,7 @@ type Directive struct {
 func (d Directive) String() string { return d.Key + "=" + d.Value + " in " + d.File }
 
 // DropIns holds the directives of a unit's drop-ins in the order in which systemd applies them: by the files' names,
-// and then by line. It omits the keys that are not in singleValued.
+// and then by line. It does not join continued lines.
 type DropIns []Directive
 
 // singleValued lists the keys of [UserDropIn] and [Sandbox] for which only the last assignment counts.
@@ -39,11 +39,21 @@ func ReadDropIns(dir string) (all DropIns) {
 func parseDropIn(name, text string) (all DropIns) {
 	for line := range strings.Lines(text) {
 		key, value, ok := strings.Cut(line, "=")
-		if key = strings.TrimSpace(key); ok && slices.Contains(singleValued, key) {
+		if key = strings.TrimSpace(key); ok && !strings.ContainsAny(key, "#;") {
 			all = append(all, Directive{File: name, Key: key, Value: strings.TrimSpace(value)})
 		}
 	}
 	return all
+}
+
+// Custom returns the operator's last directive for a key of the sandbox.
+func (all DropIns) Custom(key string) (last Directive, set bool) {
+	for _, d := range all {
+		if d.Key == key && d.File != PlainFile && d.File != SandboxFile {
+			last, set = d, true
+		}
+	}
+	return last, set
 }
 
 // valueAfter returns the last value that the drop-ins after the named one give a key.
@@ -81,7 +91,7 @@ type Conflict struct{ Winner, Loser Directive }
 func (all DropIns) OverruledBy(name, text string) (conflicts []Conflict) {
 	last := map[string]Directive{}
 	for _, d := range all {
-		if d.File != name {
+		if d.File != name && d.File != PlainFile && slices.Contains(singleValued, d.Key) {
 			last[d.Key] = d
 		}
 	}

@@ -23,6 +23,7 @@ type File struct {
 	// NoRestart means that changing this file does not require restarting the node. An example is the token for
 	// joining the cluster.
 	NoRestart bool
+	Absent    bool // the file must not exist
 
 	exactAccess bool // another mode or group on disk counts as a difference
 }
@@ -90,6 +91,9 @@ func (f File) ownerIDs() (uid, gid uint32) {
 // and trailing white space. For a File from [Installed], it also compares the mode and the group.
 func (f File) Differs() bool {
 	text, err := os.ReadFile(f.Path)
+	if f.Absent {
+		return !errors.Is(err, os.ErrNotExist)
+	}
 	if err != nil || strings.TrimSpace(string(text)) != strings.TrimSpace(f.Text) {
 		return true
 	}
@@ -102,8 +106,11 @@ func (f File) Differs() bool {
 	return f.exactAccess && !sameAccess
 }
 
-// Write replaces the file atomically.
+// Write replaces the file atomically, or removes it if it must be absent.
 func (f File) Write() (err error) {
+	if f.Absent {
+		return os.Remove(f.Path)
+	}
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o755); err != nil {
 		return fmt.Errorf("write %s: %w", f.Path, err)
 	}

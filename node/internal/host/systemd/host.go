@@ -64,6 +64,9 @@ func FindUser(name string) (u User, err error) {
 	return u, err
 }
 
+// IsRoot reports whether the user's ID is 0.
+func (u User) IsRoot() bool { return u.uid == 0 }
+
 // withGroup returns u with another primary group. It uses getent(1), which also finds groups that are not in /etc/group.
 func (u User) withGroup(name string) (User, error) {
 	entry, err := exec.Command("getent", "group", "--", name).Output()
@@ -163,7 +166,7 @@ func (u User) EnsureDir(dir string) error {
 	if err := os.Chown(dir, int(u.uid), int(u.gid)); err != nil || u.CanAccess("-w", dir) {
 		return err
 	}
-	return errors.Join(fmt.Errorf("user %s cannot enter a directory above %s; choose another path or --user", u.Name, dir), os.Remove(dir))
+	return errors.Join(u.notWritableError(dir), os.Remove(dir))
 }
 
 // createParents creates the missing directories above path. They ignore the umask, so that any user can enter them.
@@ -186,9 +189,28 @@ func (u User) CheckWritable(path string) error {
 	return u.notWritableError(path)
 }
 
-// notWritableError returns an error that names the owner of path and suggests how to give the user write
-// access.
+// dynamicUserDirs lists the directories in which systemd hides the files of services with DynamicUser=yes.
+var dynamicUserDirs = []string{"/var/lib/private", "/var/cache/private", "/var/log/private", "/run/private"}
+
+// closedParent returns the highest directory above path that the user cannot enter, or "" if there is none.
+func (u User) closedParent(path string) (closed string) {
+	for dir := filepath.Dir(resolve(path)); dir != filepath.Dir(dir) && !u.CanAccess("-x", dir); dir = filepath.Dir(dir) {
+		closed = dir
+	}
+	return closed
+}
+
+// notWritableError returns an error that names the obstacle, which is a directory above path or the owner of path, and
+// suggests how to give the user write access.
 func (u User) notWritableError(path string) error {
+	switch closed := u.closedParent(path); {
+	case slices.Contains(dynamicUserDirs, closed):
+		return fmt.Errorf("user %s cannot reach %s: systemd keeps the files of a service with DynamicUser=yes in %s, which only root "+
+			"can enter; give that service a permanent user, as \"A unit with DynamicUser\" in docs/nginx.md describes", u.Name, path, closed)
+	case closed != "" && !u.confined:
+		return fmt.Errorf("user %s cannot write to %s, because it cannot enter %s; pass the application's user as --user, "+
+			"or give the user access to that directory", u.Name, path, closed)
+	}
 	owner := "its owner"
 	if out, err := exec.Command("stat", "-c", "%U", "--", path).Output(); err == nil {
 		owner = strings.TrimSpace(string(out))
@@ -204,13 +226,20 @@ func (u User) notWritableError(path string) error {
 // Apply brings the given files up to date on disk, then enables and starts the service. Changing a file
 // requires a restart unless its NoRestart field is set. Apply stops the service before such a change, and
 // returns the paths of the files that required the restart.
+//
+// It writes the files in order and removes files last, so that an interruption never looks like a deletion by the operator.
 func Apply(files []File) (changed []string, err error) {
-	var write []File
+	var write, remove []File
 	for _, f := range files {
 		if !f.Differs() {
 			continue
 		}
-		if write = append(write, f); !f.NoRestart {
+		if f.Absent {
+			remove = append(remove, f)
+		} else {
+			write = append(write, f)
+		}
+		if !f.NoRestart {
 			changed = append(changed, f.Path)
 		}
 	}
@@ -219,7 +248,7 @@ func Apply(files []File) (changed []string, err error) {
 			return nil, err
 		}
 	}
-	for _, f := range write {
+	for _, f := range slices.Concat(write, remove) {
 		if err := f.Write(); err != nil {
 			return nil, err
 		}
@@ -249,8 +278,13 @@ func UnitDeniesJIT() bool { return property("MemoryDenyWriteExecute") == "yes" }
 func UnitIsStrict() bool { return property("ProtectSystem") == "strict" }
 
 // unitOverridesPermissions reports whether the administrator has let the service bypass file permissions. A unit that
-// is not installed yet shows all capabilities.
+// is not installed yet shows all capabilities. So does one with [PlainService], but only until its user becomes root.
 func unitOverridesPermissions() bool {
+	dropIns := ReadDropIns(DropInDir)
+	_, custom := dropIns.Custom("CapabilityBoundingSet")
+	if !custom && slices.Contains(dropIns, Directive{File: PlainFile, Key: "CapabilityBoundingSet", Value: "~"}) {
+		return false
+	}
 	return property("LoadState") == "loaded" && strings.Contains(property("CapabilityBoundingSet"), "cap_dac_override")
 }
 

@@ -16,6 +16,15 @@ type Needs struct {
 	Extra   []string
 	Program bool // the node runs an application as a child process
 	Strict  bool // the effective ProtectSystem is "strict"
+	Choice  Choice
+	DropIns DropIns // the installed ones
+}
+
+// PrivateTmp reports whether the service has its own /tmp and /var/tmp, as far as that depends on n.Choice.
+func (n Needs) PrivateTmp() bool {
+	d, set := n.DropIns.Custom("PrivateTmp")
+	requested := set && normalBoolean(d.Value) != "no"
+	return n.Choice != SandboxLifted || requested
 }
 
 // UserDropIn returns a drop-in that runs the service as the given user and group.
@@ -42,17 +51,28 @@ var writableDirs = []string{"/srv/", "/mnt/", "/var/lib/lsnode/"}
 // It lifts the protection of a whole tree, because ReadWritePaths is a bind mount that stays with a directory when the
 // directory is replaced, and keeps the service on a volume that the host has unmounted. Only a unit with
 // ProtectSystem=strict gets ReadWritePaths, because it cannot write otherwise.
+//
+// If the sandbox is lifted, the result adds no restriction, and overrules the operator only to keep a directory writable.
 func Sandbox(needs Needs) string {
-	home, system, writes := "yes", "", ""
-	if needs.Program {
+	home, system, writes := "ProtectHome=yes\n", "", ""
+	jit := needs.Program
+	if needs.Choice == SandboxLifted {
+		home = ""
+		if _, set := needs.DropIns.Custom("MemoryDenyWriteExecute"); set {
+			jit = false
+		}
+		if needs.Strict {
+			writes = "-/srv -/mnt" // PlainService has reset the unit's list
+		}
+	} else if needs.Program {
 		// Let the service read home directories instead of hiding them, because many applications are installed
 		// there.
-		home = "read-only"
+		home = "ProtectHome=read-only\n"
 	}
 	for _, dir := range slices.Concat(needs.Writes, needs.Extra) {
 		for _, path := range []string{dir, resolve(dir)} {
 			if isUnder(path, "/home/", "/root/", "/run/user/") {
-				home = "no"
+				home = "ProtectHome=no\n"
 			}
 			if isUnder(path, "/etc/", "/usr/", "/boot/", "/efi/") {
 				system = "ProtectSystem=no\n"
@@ -62,14 +82,17 @@ func Sandbox(needs Needs) string {
 			writes += ` "-` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%").Replace(dir) + `"`
 		}
 	}
-	text := "[Service]\nProtectHome=" + home + "\n" + system
+	text := "[Service]\n" + home + system
 	if writes != "" {
 		text += "ReadWritePaths=" + writes + "\n"
 	}
 	// Allow writable, executable memory, because the user's application runs in this service and may have a JIT
 	// compiler.
-	if needs.Program {
+	if jit {
 		text += "MemoryDenyWriteExecute=no\n"
+	}
+	if needs.Choice != Unrecorded {
+		text += choiceKey + string(needs.Choice) + "\n"
 	}
 	for _, dir := range needs.Extra {
 		text += extraKey + strconv.Quote(dir) + "\n"

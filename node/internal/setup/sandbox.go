@@ -1,0 +1,75 @@
+//go:build linux && cgo
+
+package setup
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
+)
+
+// installedChoice returns the operator's choice, given the record of the last setup. Creating the drop-in lifts the sandbox,
+// and deleting it restores the sandbox.
+func installedChoice(recorded systemd.Choice, dropInExists bool) systemd.Choice {
+	switch {
+	case dropInExists:
+		return systemd.SandboxLifted
+	case recorded != systemd.Unrecorded:
+		return systemd.SandboxKept
+	}
+	return systemd.Unrecorded
+}
+
+// nextChoice decides whether to lift the sandbox. Only a host's first program lifts it. A host whose program has run in the
+// sandbox keeps it, even if that program is removed and added again.
+func nextChoice(installed systemd.Choice, hadProgram, hasProgram bool) systemd.Choice {
+	switch {
+	case installed == systemd.SandboxLifted && !hasProgram:
+		return systemd.Unrecorded
+	case installed != systemd.Unrecorded, hadProgram == hasProgram:
+		return installed
+	case hasProgram:
+		return systemd.SandboxLifted
+	}
+	return systemd.SandboxKept
+}
+
+// hasProgram reports whether the configuration file or the environment names an application or a job worker.
+func (s *Service) hasProgram() bool {
+	return s.commands().HasApplication() || slices.ContainsFunc(s.environment.Variables(), func(variable string) bool {
+		name, value, _ := strings.Cut(variable, "=")
+		isCommand := name == s.cli.EnvName("exec") || name == s.cli.EnvName("exec-primary")
+		return isCommand && value != ""
+	})
+}
+
+func (s *Service) dropIns() systemd.DropIns { return systemd.ReadDropIns(s.path(serviceDropIns)) }
+
+func (s *Service) sandboxFile(needs systemd.Needs) systemd.File {
+	return systemd.File{Path: s.path(servicePaths), Text: systemd.Sandbox(needs), Mode: 0o644}
+}
+
+// plainFile returns the drop-in that lifts the sandbox, or its absence.
+func (s *Service) plainFile(p servicePlan) systemd.File {
+	if p.needs.Choice != systemd.SandboxLifted {
+		return systemd.File{Path: s.path(servicePlain), Absent: true}
+	}
+	account, err := s.effectiveAccount(p.account)
+	mayBeRoot := err != nil || account.IsRoot()
+	return systemd.File{Path: s.path(servicePlain), Text: systemd.PlainService(mayBeRoot), Mode: 0o644}
+}
+
+// sandboxNotice describes how a plan that is not applied yet changes the conditions of the programs, if it does.
+func (s *Service) sandboxNotice(p servicePlan) (text string) {
+	plain := s.plainFile(p)
+	if plain.Absent || !plain.Differs() {
+		return ""
+	}
+	text = "lsnode and its programs run as a plain systemd service, without lsnode's sandbox; to restore the sandbox, delete " +
+		servicePlain + " and run \"lsnode setup\"\n"
+	for _, d := range s.dropIns().NarrowedBy(plain.Text) {
+		text += "warning: without the sandbox, " + d.String() + " allows only what it lists; remove it if it was meant as an exception\n"
+	}
+	return text
+}
