@@ -28,7 +28,7 @@ var debianApps = []debianApp{
 		name: "Fossil", packages: []string{"fossil"}, user: "fossil", service: "fossil", port: "3000",
 		databases: []string{"app=/srv/fossil/project.fossil"},
 		notes:     "SELECT xmsg FROM chat", client: fossilClient{},
-		follow: (*deployment).runOnEveryHost, flags: "--proxy-sync", localReads: true,
+		follow: (*deployment).runOnEveryHost, localReads: true,
 	},
 	{
 		name: "ntfy", packages: []string{"ntfy"}, user: "_ntfy", service: "ntfy", port: "80",
@@ -42,7 +42,7 @@ var debianApps = []debianApp{
 		databases: []string{"app=/srv/trac/project/db/trac.db"},
 		files:     "--exclude '*trac.db*' /srv/trac",
 		notes:     "SELECT name FROM wiki", client: tracClient{},
-		follow: (*deployment).runOnPrimary, flags: "--proxy-sync",
+		follow: (*deployment).runOnPrimary,
 	},
 	{
 		name: "PowerDNS", packages: []string{"pdns-backend-sqlite3"}, user: "pdns", service: "pdns", port: "3000",
