@@ -149,7 +149,8 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 	if f.ExecRestart != nil {
 		cfg.ExecRestart = string(*f.ExecRestart)
 	}
-	if slices.Contains(strings.Split(a.settings.env("RUNTIME_DIRECTORY"), ":"), setup.RuntimeDir) {
+	// In a plain service, the operator may have replaced the variable with the application's directory.
+	if slices.Contains(strings.Split(a.settings.env("RUNTIME_DIRECTORY"), ":"), setup.RuntimeDir) || systemd.IsPlain(os.Environ()) {
 		cfg.ExecEnvUpdate = setup.EnvironmentUpdate
 	}
 	if cfg.AuditInterval = f.AuditInterval; cfg.AuditInterval <= 0 {
