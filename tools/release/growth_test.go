@@ -87,8 +87,8 @@ func (r *reader) followInOrder() {
 	r.primaryOnly = true
 	r.growToThree(r.prepare, func(h *host) { h.do(r.addHost) })
 
-	// The switchover makes the primary a follower, where the drill must run. --yes answers the drill's question.
-	r.primary.do(strings.NewReplacer("NAME", r.others(r.primary)[0].name, "--kill", "--kill --yes").Replace(r.tryFailover))
+	// The first drill makes the primary a follower, where the second must run. --yes answers their questions.
+	r.primary.do(strings.NewReplacer("NAME", r.others(r.primary)[0].name, "drill", "drill --yes").Replace(r.tryFailover))
 	for _, h := range r.hosts {
 		h.await("lsnode health")
 	}
@@ -115,6 +115,7 @@ func (r *reader) goBackAndRetry() {
 	h.do(r.goBack)
 	r.expectWorking()
 	h.do("! curl -s localhost:80") // the old service may need that port
+	h.do("test ! -e " + plainDropIn)
 
 	h.do(r.prepare)
 	r.publishProxies()

@@ -23,8 +23,11 @@ var (
 const (
 	oldestPackage   = "7c9b20a9"
 	bindingPackage  = "0986a4ac" // its setup bind-mounts the databases' directories
-	previousPackage = "be9a903b"
+	previousPackage = "45327d38"
 	currentPackage  = "current"
+
+	// sandboxingPackage is the last one whose setup leaves a new application in the sandbox.
+	sandboxingPackage = "45327d38"
 )
 
 // earlierVersions holds the version number of each earlier commit's package.
@@ -48,6 +51,12 @@ type labFiles struct {
 // are disabled.
 func prepareLabs(t *testing.T, packages ...string) labFiles {
 	t.Helper()
+	return prepareLabsOn(t, stableSuite, packages...)
+}
+
+// prepareLabsOn is like prepareLabs for a given release of Debian.
+func prepareLabsOn(t *testing.T, suite string, packages ...string) labFiles {
+	t.Helper()
 	long(t)
 	if _, err := exec.LookPath("systemd-nspawn"); err != nil || os.Getuid() != 0 {
 		const reason = "requires root and systemd-nspawn (Debian: systemd-container)"
@@ -60,7 +69,7 @@ func prepareLabs(t *testing.T, packages ...string) labFiles {
 	must(t, err)
 	packages = append([]string{"polkitd", "haproxy", "rpm", "iputils-arping"}, packages...)
 	files := labFiles{
-		debian:   debian(t, "systemd-sysv,dbus,sqlite3,python3,curl,iproute2", packages...),
+		debian:   debianSuite(t, suite, "systemd-sysv,dbus,sqlite3,python3,curl,iproute2", packages...),
 		s3Server: strings.TrimSpace(s3Server),
 	}
 	if *testedCommit != "" {

@@ -202,7 +202,16 @@ func runOnHosts(t *testing.T, script string, packages ...string) string {
 // debootstrap cannot resolve complex dependencies such as a browser's.
 func debian(t *testing.T, packages string, later ...string) string {
 	t.Helper()
-	root := filepath.Join(cacheDir(), strings.Join(append([]string{packages}, later...), ","))
+	return debianSuite(t, stableSuite, packages, later...)
+}
+
+const stableSuite = "stable"
+
+// debianSuite is like debian for a given release, such as "bookworm".
+func debianSuite(t *testing.T, suite, packages string, later ...string) string {
+	t.Helper()
+	name := strings.Join(append([]string{suite, packages}, later...), ",")
+	root := filepath.Join(cacheDir(), strings.TrimPrefix(name, stableSuite+","))
 	complete := root + ".complete"
 	_, err := os.Stat(complete)
 	if _, rootErr := os.Stat(root); err == nil && rootErr == nil {
@@ -214,7 +223,7 @@ func debian(t *testing.T, packages string, later ...string) string {
 	if _, err := exec.LookPath("debootstrap"); err != nil {
 		t.Fatalf("create a Debian system: %v; install it (apt-get install debootstrap)", err)
 	}
-	command(t, "debootstrap", "--variant=minbase", "--include="+packages, "stable", root, "http://deb.debian.org/debian")
+	command(t, "debootstrap", "--variant=minbase", "--include="+packages, suite, root, "http://deb.debian.org/debian")
 	if len(later) > 0 {
 		install := []string{"chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "--no-install-recommends"}
 		// The chroot shares this machine's network, so the packages must not start their services.
