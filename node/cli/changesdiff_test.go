@@ -87,4 +87,5 @@ func TestCommandsBetweenRestorePoints(t *testing.T) {
 
 	run(1, "no restore point for exactly", "rollback", "app", "--yes", "--timestamp", between, "--exact")
 	run(0, "\nwarning: the archive has no restore point", "rollback", "app", "--yes", "--timestamp", between)
+	run(0, "caches rows in memory, restart it", "rollback", "app", "--yes", "--timestamp", between)
 }

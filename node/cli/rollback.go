@@ -67,6 +67,7 @@ func (c *rollbackCmd) Run(a *app) error {
 		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %s. To undo this, "+
 			"roll back to commit %s.\n",
 			c.DB, decimal(back.To), localTime(back.Time), decimal(back.TXID), pluralize(back.Pages, "page"), decimal(back.From))
+		a.messagef("If the application caches rows in memory, restart it; under --exec, run lsnode restart-app.\n")
 		reportUndone(a, back.Undone)
 		_, err := fmt.Fprintln(a.out, back.Bookmark)
 		return err
