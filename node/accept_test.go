@@ -56,6 +56,11 @@ func TestLostCommitsAreAProblemUntilAccepted(t *testing.T) {
 			if got := n.database("app").Warning; lost && strings.Contains(got, "--epoch") == (name == "replaced file") {
 				t.Errorf("the warning names the wrong way back: %s", got)
 			}
+			for _, problem := range n.status().Problems {
+				if before, _, ok := strings.Cut(problem.Remedy, "lsnode accept"); ok && !strings.Contains(before, "integrity_check") {
+					t.Errorf("the remedy accepts an unchecked file: %s", problem.Remedy)
+				}
+			}
 			client := &api.Client{Address: strings.TrimPrefix(n.url, "http://"), HTTP: n.http, Token: cfg.Token}
 			if _, err := client.Accept(t.Context(), "typo", time.Minute); err == nil {
 				t.Error("accepted an unknown database")

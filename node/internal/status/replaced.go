@@ -8,8 +8,8 @@ import (
 // replaced records the databases whose file has recently been replaced or reset, so that the newest backup lacks earlier
 // commits. Without an archive, the status only shows the warning, unless a loss has also undone commits on other nodes.
 func (f *findings) replaced(st api.Status) {
-	const remedy = "to keep the current content, run lsnode accept there; going back also undoes all later commits; " +
-		"this problem ends a day after the change"
+	const remedy = "to keep the current content, run PRAGMA integrity_check on the file, and if it prints ok, " +
+		"run lsnode accept there; going back also undoes all later commits; this problem ends a day after the change"
 	f.databases(st.Databases, health.KindDatabase, false, remedy, func(db api.Database) string {
 		spread := st.Archive.State != api.ArchiveOff || db.WarningCode == api.CodeCommitsLost && len(st.Nodes) > 1
 		return when(db.Warning != "" && !renamedAside(db) && spread, "may have lost commits: %s", db.Warning)
