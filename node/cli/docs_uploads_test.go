@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -24,8 +25,11 @@ func TestPagesUploadsWrapperIsTransparent(t *testing.T) {
 	stops := map[syscall.Signal]bool{
 		0: false, syscall.SIGTERM: true, syscall.SIGINT: true, syscall.SIGHUP: false, syscall.SIGUSR1: false, syscall.SIGUSR2: false,
 	}
-	for signal, stop := range stops {
-		t.Run(fmt.Sprint(signal), func(t *testing.T) {
+	for sig, stop := range stops {
+		t.Run(fmt.Sprint(sig), func(t *testing.T) {
+			if signal.Ignored(sig) {
+				t.Skip("a shell cannot trap a signal that it inherits as ignored")
+			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			wrapper := filepath.Join(root, "docs", "examples", "syncthing", "sync-uploads")
@@ -45,7 +49,7 @@ func TestPagesUploadsWrapperIsTransparent(t *testing.T) {
 			}
 
 			// Only the wrapper gets the signal, so any signal that reaches the application would be its second.
-			testenv.Must(t, syscall.Kill(cmd.Process.Pid, signal))
+			testenv.Must(t, syscall.Kill(cmd.Process.Pid, sig))
 			time.Sleep(20 * time.Millisecond) // gives a faulty wrapper the time to forward it
 			_, err = io.WriteString(stdin, "7\n")
 			testenv.Must(t, err)
