@@ -9,5 +9,8 @@
 // In the long tier, it also runs the containers of the Kamal and Kubernetes examples in docs/examples, and those
 // of docs/one-container.md. Their base images are assembled from this machine's Ruby and Python.
 //
+// TestOverride, also in the long tier, follows docs/compose.md on hosts that each have their own Docker engine.
+// It needs root, and downloads Compose, ntfy and Syncthing from Debian 13 without installing them.
+//
 // The tests are skipped with -short, or if Docker or Docker Compose is unavailable.
 package compose

@@ -42,6 +42,7 @@ func run(ctx context.Context, env []string, argv ...string) (string, error) {
 	cmd.Env = append(os.Environ(), env...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.WaitDelay = 10 * time.Second // the children of a killed shell keep its output open
 	if err := cmd.Run(); err != nil {
 		return stdout.String(), fmt.Errorf("%s: %w: %s%s", strings.Join(argv, " "), err, &stdout, &stderr)
 	}

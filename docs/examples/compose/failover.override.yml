@@ -10,6 +10,7 @@ services:
       LSNODE_EXEC: exec /start.sh # adapt: the image's entry point and command
       LSNODE_EXEC_ON: primary
       LSNODE_EXEC_SUPERVISE: "true"
+      # LSNODE_EXEC_STOP_TIMEOUT: 10s # for uploads
       LSNODE_PROXY: ":7080=127.0.0.1:8080" # adapt: 8080 is the application's port in the container
       LSNODE_PROXY_SYNC: "true"
       LSNODE_ARCHIVE_FAILOVER: 1m
@@ -25,6 +26,9 @@ services:
       - ./lsnode-state:/var/lib/lsnode
       - /etc/ssl/certs/ca-certificates.crt:/etc/ssl/certs/lsnode-roots.crt:ro
       # - ./busybox:/bin/sh:ro # only for an image without a shell
+      # - {type: bind, source: /bin/busybox, target: /usr/local/bin/busybox, read_only: true} # for uploads
+      # - {type: bind, source: /usr/local/bin/sync-uploads, target: /usr/local/bin/sync-uploads, read_only: true} # for uploads
+      # - {type: bind, source: /etc/sync-uploads.conf, target: /etc/sync-uploads.conf, read_only: true} # for uploads
     healthcheck: # the image's own check would fail on a standby
       test: [CMD, /usr/local/bin/lsnode, health]
       interval: 5s

@@ -1,0 +1,3 @@
+#!/bin/sh
+chown -R "$PUID:$PUID" /data
+exec gosu "$PUID:$PUID" "$@"
