@@ -17,7 +17,7 @@ type childCheck struct {
 	childKey []string         // nil if the child's references were not compared
 	childRow versions         // a child's reference and then its compared columns, by its key
 
-	whyReferenced, whyParentStays string
+	whyReferenced, whyReplaced, whyParentStays string
 }
 
 func (c *comparison) checkChildren(ctx context.Context, l link) {
@@ -25,7 +25,9 @@ func (c *comparison) checkChildren(ctx context.Context, l link) {
 		return
 	}
 	k := &childCheck{link: l, reader: reader{ctx: ctx}, removals: map[string]*step{},
-		whyReferenced:  "because a row of " + sqltext.QuoteName(l.Child) + " would lose its parent, or get another one" + l.child.limitHint(),
+		whyReferenced: "because a row of " + sqltext.QuoteName(l.Child) + " would lose its parent, or get another one" + l.child.limitHint(),
+		whyReplaced: "because the lost commits may have deleted this row and reused its ID, and a row of " +
+			sqltext.QuoteName(l.Child) + " refers to it" + l.child.limitHint(),
 		whyParentStays: "because the change of its parent in " + sqltext.QuoteName(l.Parent) + " is skipped",
 	}
 	defer k.close()
@@ -87,18 +89,22 @@ func (k *childCheck) scanChildren() {
 // checkChild handles a row of the current database whose parent loses its key.
 func (k *childCheck) checkChild(removal *step, key []any) {
 	c := k.parent.comparison
+	why := k.whyReferenced
+	if !removal.mayChange(k.To) {
+		why = k.whyReplaced
+	}
 	if k.childKey == nil {
-		c.skip(removal, k.whyReferenced)
+		c.skip(removal, why)
 		return
 	}
 	if s := k.child.stepOf(key); s != nil && s.changesExistingRow() {
 		// A cascade is applied entirely or not at all, so a parent that stays keeps its children.
-		c.require(removal, s, k.whyReferenced)
+		c.require(removal, s, why)
 		c.require(s, removal, k.whyParentStays)
 		return
 	}
 	if !removal.skipped && !k.leftByLostCommits(key) {
-		c.skip(removal, k.whyReferenced)
+		c.skip(removal, why)
 	}
 }
 

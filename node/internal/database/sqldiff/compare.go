@@ -147,6 +147,11 @@ func (c *comparison) read(ctx context.Context, kept, branch, now string) (err er
 			return err
 		}
 	}
+	for _, s := range []*side{c.kept, c.now} {
+		if s.foreignKeys, err = sqlscript.ReadForeignKeys(ctx, s.conn); err != nil {
+			return err
+		}
+	}
 	c.compareSchemas()
 	for _, name := range c.tableNames() {
 		if err := c.compareTable(ctx, name); err != nil {

@@ -19,14 +19,7 @@ type link struct {
 // followReferences skips the steps that would give a row the wrong parent or none. It also records which steps need
 // each other, because the dry run may skip more.
 func (c *comparison) followReferences(ctx context.Context) error {
-	kept, err := c.readLinks(ctx, c.kept)
-	if err != nil {
-		return err
-	}
-	now, err := c.readLinks(ctx, c.now)
-	if err != nil {
-		return err
-	}
+	kept, now := c.links(c.kept), c.links(c.now)
 	for _, l := range now {
 		if !slices.ContainsFunc(kept, l.equal) {
 			kept = append(kept, l)
@@ -39,15 +32,14 @@ func (c *comparison) followReferences(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// readLinks returns the valid foreign keys of one database.
-func (c *comparison) readLinks(ctx context.Context, s *side) (links []link, err error) {
-	keys, err := sqlscript.ReadForeignKeys(ctx, s.conn)
-	for _, k := range keys {
+// links returns the valid foreign keys of one database.
+func (c *comparison) links(s *side) (links []link) {
+	for _, k := range s.foreignKeys {
 		if !k.ParentMissing && !slices.Contains(k.To, "") {
 			links = append(links, link{k, c.diffs[sqltext.Fold(k.Child)], c.diffs[sqltext.Fold(k.Parent)]})
 		}
 	}
-	return links, err
+	return links
 }
 
 func (l link) equal(other link) bool {

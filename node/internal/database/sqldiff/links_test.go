@@ -20,6 +20,16 @@ const (
 	buyers = `SELECT group_concat(ifnull(email, 'nobody')), (SELECT count(*) FROM items) FROM orders LEFT JOIN users ON users.rowid = user`
 )
 
+// recoveryScript returns the path of the current database, and the script for the lost commits.
+func recoveryScript(t *testing.T, before, lost, later string, unknownState bool) (now, script string) {
+	if unknownState {
+		kept, now := pair(t, before, lost, later)
+		return now, *compareFrom(t, "", kept, now, &Report{})
+	}
+	now, script, _ = threeWayDiff(t, before, lost, later)
+	return now, script
+}
+
 func TestReferencesKeepTheirMeaning(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, lost, later string
@@ -58,14 +68,7 @@ func TestReferencesKeepTheirMeaning(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var now, script string
-			if c.unknown {
-				var kept string
-				kept, now = pair(t, shop+c.before, c.lost, c.later)
-				script = *compareFrom(t, "", kept, now, &Report{})
-			} else {
-				now, script, _ = threeWayDiff(t, shop+c.before, c.lost, c.later)
-			}
+			now, script := recoveryScript(t, shop+c.before, c.lost, c.later, c.unknown)
 			if got := sqlite(t, now, script+buyers); got != c.want {
 				t.Errorf("buyers and items = %s, want %s, after\n%s", got, c.want, script)
 			}

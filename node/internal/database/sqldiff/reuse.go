@@ -12,7 +12,9 @@ import (
 // idReuse describes a table whose key is a rowid without AUTOINCREMENT. If its newest rows are deleted, SQLite gives
 // their IDs to the next rows. A comparison of states sees that as an update, so only the values can suggest otherwise.
 type idReuse struct {
+	created          creationTime
 	uniqueKeys       [][]int         // positions in tableDiff.columns
+	references       []int           // positions of the columns that refer to a parent
 	highestUnchanged map[*side]int64 // compared with the branch point; filled when needed
 }
 
@@ -36,7 +38,27 @@ func (t *tableDiff) readIDReuse(ctx context.Context) (*idReuse, error) {
 	}, query, t.stats.Name)
 	id := t.position(t.definition.primary[0])
 	useless := func(key []int) bool { return slices.Contains(key, -1) || slices.Contains(key, id) }
-	return &idReuse{uniqueKeys: slices.DeleteFunc(keys, useless), highestUnchanged: map[*side]int64{}}, err
+	return &idReuse{
+		created:          findCreationTime(t.columns),
+		uniqueKeys:       slices.DeleteFunc(keys, useless),
+		references:       t.referencePositions(),
+		highestUnchanged: map[*side]int64{},
+	}, err
+}
+
+// referencePositions returns the indexes of the compared columns that belong to one of t's foreign keys.
+func (t *tableDiff) referencePositions() (positions []int) {
+	for _, k := range t.kept.foreignKeys {
+		if k.Child != t.stats.Name {
+			continue
+		}
+		for _, column := range k.From {
+			if i := t.position(column); i >= 0 {
+				positions = append(positions, i)
+			}
+		}
+	}
+	return positions
 }
 
 // position returns the index of a compared column, or -1.
@@ -82,9 +104,12 @@ func (r *reader) mayReuseID(t *tableDiff, s *side, key []any) bool {
 	return id > highest
 }
 
-// unrelated reports whether two rows with the same ID look like different rows: they agree in none of their unique
-// keys. Without such a key, most of their values must differ, and more than one number, such as a balance.
+// unrelated reports whether two rows with the same ID look like different rows. Their creation times decide that,
+// or else their unique keys. Without either, the rows must have different parents, or differ in most of their values.
 func (u *idReuse) unrelated(a, b []any) bool {
+	if equal, known := u.created.compare(a, b); known {
+		return !equal
+	}
 	hasKey := false
 	for _, key := range u.uniqueKeys {
 		if slices.ContainsFunc(key, func(i int) bool { return a[i] == nil || b[i] == nil }) {
@@ -95,9 +120,11 @@ func (u *idReuse) unrelated(a, b []any) bool {
 		}
 		hasKey = true
 	}
-	return hasKey || mostValuesDiffer(a, b)
+	otherParent := func(i int) bool { return a[i] != nil && b[i] != nil && !same(a[i], b[i]) }
+	return hasKey || slices.ContainsFunc(u.references, otherParent) || mostValuesDiffer(a, b)
 }
 
+// mostValuesDiffer returns false if only one number differs, such as a balance.
 func mostValuesDiffer(a, b []any) bool {
 	equal := -1 // The ID does not count.
 	different := 0

@@ -9,14 +9,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/node/internal/sqlscript"
 	"github.com/lsnode/lsnode/walstream/sqltext"
 )
 
 // side is one of the compared databases, held open in a read transaction.
 type side struct {
-	db     *sql.DB
-	conn   *sql.Conn
-	schema []object
+	db          *sql.DB
+	conn        *sql.Conn
+	schema      []object
+	foreignKeys []sqlscript.ForeignKey
 }
 
 // openSide opens a database read-only. If immutable is set, the file must not change, and SQLite neither

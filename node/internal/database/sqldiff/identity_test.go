@@ -1,0 +1,59 @@
+package sqldiff
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestEditedParentIsDistinguishedFromItsReplacement(t *testing.T) {
+	const (
+		schema = `CREATE TABLE users(name PRIMARY KEY); INSERT INTO users VALUES('ann'), ('bob');
+			CREATE TABLE carts(id INTEGER PRIMARY KEY, user REFERENCES users, code UNIQUE, createdAt DATETIME,
+				status DEFAULT 'open', total DEFAULT 0, version DEFAULT 1);
+			CREATE TABLE items(cart REFERENCES carts);`
+		early  = "'2026-01-30 14:02:11.048213'"
+		late   = "'2026-01-30T14:02:19.5Z'"
+		coarse = "'2026-01-30 14:02:11.000000'"
+		add    = "INSERT INTO items VALUES(1);"
+		pay    = "UPDATE carts SET status = 'paid', total = 9, version = 2;"
+		remove = "DELETE FROM carts;"
+		owners = "SELECT group_concat(user || ' ' || status) FROM items JOIN carts ON id = cart"
+	)
+	cart := func(user, code, created string) string {
+		return "INSERT INTO carts(user, code, createdAt) VALUES('" + user + "', " + code + ", " + created + ");"
+	}
+	dated := cart("ann", "NULL", early)
+	undated := cart("ann", "NULL", "NULL")
+	bobs := cart("bob", "NULL", "NULL")
+	for name, c := range map[string]struct {
+		before, lost, later string
+		unknown             bool
+		want, says          string
+	}{
+		"later edit":       {before: dated, lost: add, later: pay, want: "ann paid"},
+		"lost edit":        {before: dated, lost: pay, later: add, want: "ann paid"},
+		"new unique value": {before: cart("ann", "7", early), lost: add, later: "UPDATE carts SET code = 8", want: "ann open"},
+		"handed over":      {before: dated, lost: add, later: "UPDATE carts SET user = 'bob'", want: "bob open"},
+		"recovered, edit":  {lost: dated + add, later: dated + pay, want: "ann paid"},
+		"reused number":    {before: cart("ann", "7", early), lost: add, later: remove + cart("bob", "7", late), says: "ID reused"},
+
+		"undated, later replacement": {before: undated, lost: add, later: remove + bobs, says: "ID reused"},
+		"undated, lost replacement":  {before: undated, lost: remove + bobs, later: add, want: "ann open", says: "reused its ID"},
+		"undated, first owner":       {before: "INSERT INTO carts DEFAULT VALUES;", lost: add, later: "UPDATE carts SET user = 'ann'", want: "ann open"},
+
+		"unknown state, edit":        {unknown: true, before: dated, lost: add, later: pay, want: "ann paid"},
+		"unknown state, another row": {unknown: true, lost: cart("ann", "7", early) + add, later: cart("bob", "7", late)},
+		"unknown state, same second": {unknown: true, lost: cart("ann", "7", coarse) + add, later: cart("bob", "7", coarse)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			now, script := recoveryScript(t, schema+c.before, c.lost, c.later, c.unknown)
+			if got := sqlite(t, now, script+owners); got != c.want {
+				t.Errorf("the item's cart is %q, want %q, after\n%s", got, c.want, script)
+			}
+			if !strings.Contains(script, c.says) {
+				t.Errorf("the script does not say %q:\n%s", c.says, script)
+			}
+		})
+	}
+}
