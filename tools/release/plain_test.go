@@ -61,7 +61,7 @@ func (c *comparison) growFromOwnUnit() {
 	c.token = first.do(readToken)
 
 	forProbe := strings.NewReplacer("'exec python3 -I site.py'", "'sh probe.sh' --writable /var/lib/site")
-	first.do("rm /srv/app/report")
+	first.do("rm /srv/app/report /tmp/written")
 	first.do(forProbe.Replace(c.checkFlags + "\n" + c.prepare))
 	c.compare(first, "as the only host")
 	c.provisionProbe().do(forProbe.Replace(c.addHost))
