@@ -259,6 +259,7 @@ func (a *attempt) respond(resp *http.Response) error {
 		t.streaming.Store(true)
 	}
 	t.prepareWriter(resp)
+	t.responding = resp.StatusCode != http.StatusSwitchingProtocols
 	if !t.fromPeer {
 		t.p.cfg.Observe(resp.StatusCode, time.Since(t.arrived))
 	}

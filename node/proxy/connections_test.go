@@ -129,3 +129,34 @@ func TestOnlySubscriptionsDisableBuffering(t *testing.T) {
 		}
 	}
 }
+
+func TestTruncatedResponseKeepsItsHeader(t *testing.T) {
+	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+		return func(rw http.ResponseWriter, _ *http.Request) {
+			rw.Header().Set("Content-Length", "10")
+			fmt.Fprint(rw, "half")
+		}
+	})
+	_, in := startPost(t, w.node("n1"), "Content-Length: 0")
+	if body, err := io.ReadAll(wantStatus(t, in, http.StatusOK).Body); string(body) != "half" || err == nil {
+		t.Errorf("got %q, %v; want a truncated body", body, err)
+	}
+}
+
+// unwritable is a connection that the server has reset.
+type unwritable struct{ net.Conn }
+
+func (unwritable) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+
+func TestRejectionIsReadAfterFailedWrite(t *testing.T) {
+	for response, want := range map[string]string{"HTTP/1.1 401 Unauthorized\r\n\r\nrejected": "rejected", "": "error"} {
+		u := newUpstream(time.Hour, func(context.Context, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			go func() { fmt.Fprint(far, response); far.Close() }()
+			return unwritable{near}, nil
+		})
+		if got := fetch(t, u, "POST"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

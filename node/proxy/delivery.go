@@ -68,6 +68,7 @@ type delivery struct {
 	awaitsHook    bool            // in the current round, the request is a write that can wait for the promote hook
 	standbyFailed bool            // a standby has responded with a server error
 	sent          bool            // an application may have received the request
+	responding    bool            // an application's response is being passed on
 	deliveries    int             // number of attempts that may have reached an application
 	// This field holds the epoch in which this node was primary when the request went to the local application.
 	// It is 0 if the node was not accepting writes. The proxy uses it to detect a change of primary during the

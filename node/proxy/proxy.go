@@ -226,6 +226,11 @@ func (t *delivery) serveClient(r *http.Request) {
 		if aborted && client.Err() == nil {
 			p.cfg.Count(Failed)
 		}
+		// Send the part that the server has buffered. Without a header, nginx would mark this host as down, and repeat
+		// the request on the others.
+		if aborted && t.responding {
+			_ = http.NewResponseController(t.w).Flush() // the connection is aborted anyway
+		}
 		if aborted && !r.ProtoAtLeast(1, 1) {
 			resetConnection(t.w)
 		}

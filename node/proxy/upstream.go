@@ -251,10 +251,9 @@ func (c *upstreamConn) close() { _ = c.conn.Close() } // the caller is discardin
 // Hints, to the request's trace.
 func (c *upstreamConn) roundTrip(r *http.Request) (*http.Response, error) {
 	c.limited.N = maxResponseHeader
-	if err := r.Write(c.out); err != nil {
-		return nil, err
-	}
-	if err := c.out.Flush(); err != nil {
+	// Flush repeats an error of the connection. The server may then have rejected the request after its header, and
+	// closed the connection. Its response is still readable; without one, the read fails too.
+	if err := r.Write(c.out); c.out.Flush() == nil && err != nil {
 		return nil, err
 	}
 	for {
