@@ -100,7 +100,7 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 		if err == nil || t.isPermanent(r, err) || t.fromPeer && !t.waitsForPeer(r, view) {
 			return outcome, err
 		}
-		if t.p.stopsAsPrimary(view) {
+		if t.p.stopsAsPrimary(view) && !errors.Is(err, errHookPending) {
 			return Failed, fmt.Errorf("%w: %w", errStopping, err)
 		}
 		if t.deliveries > deliveries { // the time that a read spent at an application does not count as held
@@ -121,10 +121,10 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 	}
 }
 
-// stopsAsPrimary reports whether the node is about to exit without having handed over. No application can take a request
-// before that exit, so holding one would only prolong the outage.
+// stopsAsPrimary reports whether the node is about to exit without having handed over. No other node can take over
+// before that exit, so holding a request would only prolong the outage.
 func (p *Proxy) stopsAsPrimary(view View) bool {
-	return p.stopping.Load() && view.Writable == 0 && p.isPrimary(view)
+	return p.stopping.Load() && p.isPrimary(view)
 }
 
 // waitsForPeer reports whether the primary holds a forwarded request itself. Normally it refuses the request, and the

@@ -85,7 +85,7 @@ const (
 
 // Run serves clients on ln until ctx is done. It then closes ln, gives requests in flight a few seconds to
 // finish, and returns nil. If requests are still waiting for a retry, Run waits longer, up to about Rules.Hold
-// in total. On a primary that accepts no more writes, those requests get status 503 instead. If serving fails
+// in total. If this node is still the primary, those requests get status 503 instead. If serving fails
 // before ctx is done, Run returns the error.
 func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
 	defer p.appTransport.CloseIdleConnections()
