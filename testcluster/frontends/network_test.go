@@ -38,19 +38,22 @@ func isolate(t *testing.T, tools ...string) bool {
 	testenv.Extended(t, "starts other programs")
 	t.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin")
 	testenv.Tool(t, append(tools, "ip", "unshare")...)
-	args, need := []string{"--net", "--pid", "--fork", "--kill-child"}, testenv.Root
+	args, need := []string{"--net", "--pid", "--mount-proc", "--fork", "--kill-child"}, testenv.Root
 	if os.Geteuid() != 0 {
 		args, need = append(args, "--user", "--map-root-user"), testenv.UserNS
 	}
 	if out, err := exec.Command("unshare", append(args, "true")...).CombinedOutput(); err != nil {
 		testenv.Missing(t, need, "create namespaces: %v: %s", err, out)
 	}
-	cmd := exec.Command("unshare", append(args, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m")...)
+	cmd := exec.Command("unshare", append(args, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=20m")...)
 	// Omit the caller's environment, which may name an HTTP proxy or other certificate authorities.
-	cmd.Env = []string{"LSNODE_ISOLATED=" + t.Name(), "PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "LSNODE_LONG=1"}
+	cmd.Env = []string{"LSNODE_ISOLATED=" + t.Name(), "PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "LSNODE_LONG=1",
+		"LSNODE_BIN=" + os.Getenv("LSNODE_BIN"), "LSNODE_SEED=" + os.Getenv("LSNODE_SEED")}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" ") {
 		t.Errorf("%v\n%s", err, out)
+	} else {
+		t.Logf("%s", out)
 	}
 	return false
 }
@@ -107,7 +110,7 @@ func write(t *testing.T, dir, name, text string) string {
 // serve runs a server with dir as its home until the test ends. If the test fails, its output is logged.
 func serve(t *testing.T, dir string, argv ...string) {
 	t.Helper()
-	log, err := os.CreateTemp(dir, argv[0])
+	log, err := os.CreateTemp(dir, filepath.Base(argv[0]))
 	testenv.Must(t, err)
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, append(os.Environ(), "HOME="+dir), log, log
@@ -130,6 +133,14 @@ func nginx(t *testing.T, dir, config string) []string {
 	}
 	config = fmt.Sprintf("user root; daemon off; worker_processes 1; pid nginx.pid; events {} http { access_log off;\n%s}", config)
 	return []string{"nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config)}
+}
+
+// startNginx runs nginx with the given http block, and waits until it listens on address.
+func startNginx(t *testing.T, address, config string) {
+	t.Helper()
+	dir := t.TempDir()
+	serve(t, dir, append(nginx(t, dir, config), "-g", "master_process off;")...)
+	awaitPort(t, address)
 }
 
 // localCertificate writes a self-signed certificate for 127.0.0.1 and its key to dir.

@@ -78,6 +78,7 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 		{"address.md", "caddy", 0, "10.0.0.1:443", ownCertificate},
 		{"load-balancers.md", "haproxy", 1, "10.0.0.10:80", nil},
 		{"load-balancers.md", "nginx", 0, "10.0.0.1:80", nil},
+		{"nginx.md", "nginx", 0, "10.0.0.1:80", nil},
 		{"address.md", "caddy", 1, "10.0.0.1:443", ownCertificate[2:]},
 		{"address.md", "caddy", 2, "10.0.0.1:443", ownCertificate[2:]},
 	} {
@@ -85,7 +86,7 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 			dir, config := t.TempDir(), replace(t, "\n"+snippet(t, tt.page, tt.server, tt.number), tt.edits...)
 			switch tt.server {
 			case "nginx":
-				serve(t, dir, append(nginx(t, dir, config), "-g", "master_process off;")...)
+				startNginx(t, tt.address, config)
 			case "caddy":
 				serve(t, dir, "caddy", "run", "--config", write(t, dir, "Caddyfile", "{\nadmin off\n}"+config))
 			case "haproxy":
@@ -96,6 +97,18 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 				t.Error("a truncated response looks complete")
 			}
 		})
+	}
+}
+
+// The manual's server blocks agree on the settings whose reasons load-balancers.md gives.
+func TestNginxBlocksAgree(t *testing.T) {
+	for _, page := range []string{"nginx.md", "address.md", "load-balancers.md"} {
+		block := strings.Join(strings.Fields(snippet(t, page, "nginx", 0)), " ")
+		for setting, want := range map[string]bool{"'' '';": true, "proxy_next_upstream_timeout 50s;": true, "proxy_buffering": false} {
+			if got := strings.Contains(block, setting); got != want {
+				t.Errorf("%s has %q: %t, want %t", page, setting, got, want)
+			}
+		}
 	}
 }
 
