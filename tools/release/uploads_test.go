@@ -15,6 +15,9 @@ const (
 	uploadsDir  = "/srv/app/uploads"
 	allCopied   = "all hosts have this host's files"
 
+	// callSyncthing sends a request to the path that follows it.
+	callSyncthing = `read api key _ </etc/sync-uploads.conf; curl -fsS -H "X-API-Key: $key" $api/rest/`
+
 	// selfStopping is a wrapped application that signals its process group, as lsnode would, and then exits with 7.
 	selfStopping = `sync-uploads run sh -c 'trap "exit 7" TERM; kill 0'`
 	stopWrapped  = "setsid -w " + selfStopping
@@ -64,7 +67,10 @@ func TestServersUploads(t *testing.T) {
 	s.runOnPrimary()
 	s.setUpSyncthing()
 	s.wrapApplication()
-	s.switchOverUnderLoad()
+	s.handOverWithoutWatcher()
+	for range 10 {
+		s.switchOverUnderLoad()
+	}
 	s.expectFilesAfterCrash()
 	s.expectPrivateSyncthing()
 	s.expectDeletionsButNoDatabases()
@@ -139,21 +145,33 @@ func (s *uploadSite) expectNewestAttachments(count int) {
 }
 
 func (s *uploadSite) switchOverUnderLoad() {
-	for range 10 {
-		next := s.hosts[s.primary().number%len(s.hosts)]
-		s.underLoad("switchover to "+next.name, nil, func() {
-			next.do("lsnode switchover --to " + next.name)
-			s.expectNewestAttachments(100)
-		})
-		s.expectAttachments()
+	next := s.hosts[s.primary().number%len(s.hosts)]
+	s.underLoad("switchover to "+next.name, nil, func() {
+		next.do("lsnode switchover --to " + next.name)
+		s.expectNewestAttachments(100)
+	})
+	s.expectAttachments()
+}
+
+// handOverWithoutWatcher leaves the copying to the wrapper alone, in a switchover and a reboot. On a busy machine, a
+// handover is slow enough for Syncthing's watcher to hide a faulty wrapper.
+func (s *uploadSite) handOverWithoutWatcher() {
+	setWatcher := func(on bool) {
+		for _, h := range s.hosts {
+			h.await(fmt.Sprintf(`%sconfig/folders/uploads -X PATCH -d '{"fsWatcherEnabled": %t}'`, callSyncthing, on))
+		}
+		s.awaitSyncthing()
 	}
+	setWatcher(false)
+	s.switchOverUnderLoad()
+	s.awaitSyncthing()
 	h := s.primary()
 	s.underLoad("reboot of "+h.name, []*host{h}, func() {
 		h.shutDown()
 		s.expectNewestAttachments(100)
 		h.boot()
 	})
-	s.awaitSyncthing()
+	setWatcher(true)
 }
 
 // expectFilesAfterCrash checks that a crashed primary sends its last files when it returns.
@@ -179,7 +197,7 @@ func (s *uploadSite) expectPrivateSyncthing() {
 	s.expectExit(h, `token=$(curl -si localhost:8384 | sed -n 's/^Set-Cookie: \(CSRF[^=]*\)=\([[:alnum:]]*\).*/X-\1: \2/p')
 		curl -fsS -H "$token" localhost:8384/rest/config`, 22, "error: 40")
 	s.expectExit(h, "runuser -u nobody sync-uploads check", 1, "cannot read")
-	options := h.do(`read api key _ </etc/sync-uploads.conf; curl -fsS -H "X-API-Key: $key" $api/rest/config/options | grep -E 'Enabled|urAcc'`)
+	options := h.do(callSyncthing + `config/options | grep -E 'Enabled|urAcc'`)
 	if strings.Contains(options, "true") || !strings.Contains(options, `"urAccepted": -1`) {
 		s.t.Errorf("a public service is on:\n%s", options)
 	}
