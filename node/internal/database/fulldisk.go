@@ -87,6 +87,8 @@ func (r *Primary) prepareReclaim(ctx context.Context, c *capture.Capture, cause 
 // database, because reopening needs space, and only an open WAL can be rescued if an operator removes it.
 func (r *Primary) reclaimAndBegin(ctx context.Context, reclaim *dbfile.Reclaim) (*capture.Capture, error) {
 	d := r.Database
+	overwrite := &d.SoleWAL.Overwrite
+	defer overwrite.Stop()
 	var retry backoff.Backoff
 	for {
 		if reclaim != nil {
@@ -97,13 +99,25 @@ func (r *Primary) reclaimAndBegin(ctx context.Context, reclaim *dbfile.Reclaim) 
 			return nil, errors.Join(capture.ErrReplaced, d.AwaitReplacement(ctx))
 		}
 		began := time.Now()
+		overwrite.Start(d.File)
 		c, err := r.beginInTurn(ctx)
+		if err != nil && overwrite.Detected() {
+			d.MarkOverwritten(ctx)
+			return nil, errors.Join(capture.ErrRewritten, err)
+		}
 		if !space.Full(err) || !r.Session.Sole() {
 			return c, err
 		}
 		delay := retry.Next() + restFactor*time.Since(began)
 		d.Logger.Error("commit capture is interrupted; no commits will be missed", "database", d.Name, "error", err, "retry_in", delay)
-		if reclaim = r.prepareReclaim(ctx, nil, err); reclaim == nil && !r.sleepUnlessReplaced(ctx, delay) {
+		if reclaim = r.prepareReclaim(ctx, nil, err); reclaim == nil {
+			r.sleepUnlessReplaced(ctx, delay)
+		}
+		if overwrite.Detected() {
+			d.MarkOverwritten(ctx)
+			return nil, capture.ErrRewritten
+		}
+		if ctx.Err() != nil {
 			return nil, err
 		}
 	}
@@ -119,12 +133,12 @@ func (r *Primary) truncateWAL(ctx context.Context, reclaim *dbfile.Reclaim) {
 	d.Logger.Warn("checkpointed and truncated the WAL to make room for the log; a scan finds its last commits", "database", d.Name)
 }
 
-// sleepUnlessReplaced sleeps until the delay has passed or a file has left its path. It returns false if ctx is done.
-func (r *Primary) sleepUnlessReplaced(ctx context.Context, delay time.Duration) bool {
+// sleepUnlessReplaced sleeps until the delay has passed, a file has left its path or was overwritten, or ctx is done.
+func (r *Primary) sleepUnlessReplaced(ctx context.Context, delay time.Duration) {
+	d := r.Database
 	for end := time.Now().Add(delay); backoff.Sleep(ctx, backoff.MinDelay); {
-		if replaced, _ := r.Database.File.Replaced(); replaced || !time.Now().Before(end) {
-			return true
+		if replaced, _ := d.File.Replaced(); replaced || d.SoleWAL.Overwrite.Detected() || !time.Now().Before(end) {
+			return
 		}
 	}
-	return false
 }

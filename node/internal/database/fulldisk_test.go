@@ -78,8 +78,11 @@ func TestScanThatFindsTheDiskFullAgainKeepsTheFileOpen(t *testing.T) {
 		script, rows string
 		warns        bool
 	}{
-		"space is freed":  {`rm $1.filler`, "1 2", false},
-		"backup is moved": {`mv $1.backup $1; rm $1.filler`, "77", true},
+		"space is freed":          {`rm $1.filler`, "1 2", false},
+		"backup is moved":         {`mv $1.backup $1; rm $1.filler`, "77", true},
+		"backup is copied":        {`cp $1.backup $1; rm $1.filler`, "77", true},
+		"copied, then still full": {`cp $1.backup $1; sleep 2; rm $1.filler`, "77", true},
+		"application checkpoints": {`rm $1.filler; sqlite3 $1 '.timeout 5000' 'UPDATE cache SET b = 1' 'PRAGMA wal_checkpoint'`, "1 2", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

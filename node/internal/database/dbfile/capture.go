@@ -246,6 +246,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	d.state.note(reconcile.NoFinding)
 	d.SoleWAL.forgetLoss()
 	d.SoleWAL.reclaimed = sqlitedb.Stamp{}
+	d.SoleWAL.overwrittenAt = walstream.Position{}
 	return c, nil
 }
 
@@ -317,6 +318,7 @@ func (d *Database) ReportDamage(pages []uint32) {
 // MarkOverwritten records that the file was overwritten outside SQLite, and truncates the WAL. The WAL's frames
 // belong to the file's previous content, and SQLite would otherwise mix them with the new content.
 func (d *Database) MarkOverwritten(ctx context.Context) {
+	d.SoleWAL.overwrittenAt = d.TXLog.Last(d.Name)
 	err := d.replica.NoteOdd()
 	conn, cerr := d.File.Conn(ctx)
 	if cerr == nil {

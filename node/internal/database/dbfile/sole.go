@@ -88,7 +88,7 @@ func (s soleSink) describe(sum walstream.Checksum) (api.Code, string) {
 		return api.CodeCommitsLost, fmt.Sprintf("the file went back to transaction %d", uint64(at.TXID))
 	}
 	switch {
-	case d.replica.Record().Odd:
+	case d.replica.Record().Odd, d.SoleWAL.overwrittenSince(s.last.Post):
 		return "", "the file was overwritten"
 	case place != (walstream.Place{}) && place.Inode != d.File.Identity().Inode, d.recreated:
 		return "", "the file was replaced"

@@ -21,6 +21,11 @@ type SoleWAL struct {
 	lostAt walstream.TXID
 	// reclaimed is the main file after the last [Reclaim], until capture has resumed.
 	reclaimed sqlitedb.Stamp
+	// Overwrite watches the main file for the same period.
+	Overwrite OverwriteWatch
+	// overwrittenAt is the end of the log at [Database.MarkOverwritten], until capture has resumed. It preserves the warning
+	// if the disk has no room for the replica's record.
+	overwrittenAt walstream.Position
 }
 
 // opened notes whether the WAL that the last stop left behind is gone, or a rescue has not succeeded. The log ends at last.
@@ -44,6 +49,11 @@ func (s *SoleWAL) forgetLoss() {
 	if err := s.rescuing.removeAll(); err != nil {
 		s.d.Logger.Warn("cannot remove the record of a WAL's recovery", "database", s.d.Name, "error", err)
 	}
+}
+
+// overwrittenSince reports whether this process has seen the file overwritten since the log has ended at last.
+func (s *SoleWAL) overwrittenSince(last walstream.Position) bool {
+	return s.Overwrite.Detected() || !s.overwrittenAt.IsZero() && s.overwrittenAt.TXID == last.TXID
 }
 
 // lostSinceStop reports whether opened has found that loss, and the log still ends at the same position.
