@@ -45,8 +45,6 @@ func (c *drillCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(a.ctx, c.Timeout)
-	defer cancel()
 	before, err := requestValue(a, &c.localFlags, 5*time.Second, client.Status)
 	if err != nil {
 		return fmt.Errorf("drill: %w", err)
@@ -54,7 +52,7 @@ func (c *drillCmd) Run(a *app) error {
 	if before.Primary == "" {
 		return fmt.Errorf("drill: %w", api.ErrNoPrimary)
 	}
-	watchers := c.watchers(ctx, client, before)
+	watchers := c.watchers(a.ctx, client, before)
 	if len(watchers) == 0 {
 		return fmt.Errorf("drill: cannot observe the failover from %s because no other node's HTTP API is reachable; "+
 			"run this on a follower",
@@ -65,6 +63,8 @@ func (c *drillCmd) Run(a *app) error {
 			return fmt.Errorf("drill: %w", err)
 		}
 	}
+	ctx, cancel := context.WithTimeout(a.ctx, c.Timeout)
+	defer cancel()
 	if err := c.trigger(ctx, a, client, before); err != nil {
 		return fmt.Errorf("drill: %w", a.mayContinue(err))
 	}
@@ -84,6 +84,10 @@ func (c *drillCmd) Run(a *app) error {
 	}
 	if err := term.check(); err != nil {
 		return fmt.Errorf("drill: %w", err)
+	}
+	if term.successor != "" {
+		fmt.Fprintf(a.err, "The application on %[1]s became ready, but that term has already ended, and %[2]s is primary now. "+
+			"Read the log on %[1]s.\n", printable(term.Primary), printable(term.successor))
 	}
 	if term.Application == "" {
 		fmt.Fprintf(a.err, "The application on %s was not checked, because that needs --exec with --proxy or --exec-health. "+

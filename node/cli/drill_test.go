@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestDrillJudgesTheFirstTermThatOpened(t *testing.T) {
@@ -20,7 +23,7 @@ func TestDrillJudgesTheFirstTermThatOpened(t *testing.T) {
 		message string
 	}{
 		"ready":                  {terms: []api.Failover{term(3, "n2", "started")}},
-		"ready, then ended":      {terms: []api.Failover{term(3, "n2", "kept"), term(4, "n1", "awaited")}},
+		"ready, then ended":      {[]api.Failover{term(3, "n2", "kept"), term(4, "n1", "awaited")}, 0, "n1 is primary now"},
 		"after a failed attempt": {terms: []api.Failover{{Epoch: 2, Primary: "n3"}, term(3, "n2", "started")}},
 		"not checked":            {[]api.Failover{term(3, "n2", "")}, 0, "The application on n2 was not checked"},
 		"crashed":                {[]api.Failover{term(3, "n2", "awaited"), term(4, "n1", "started")}, 1, handedBack},
@@ -42,5 +45,25 @@ func TestDrillJudgesTheFirstTermThatOpened(t *testing.T) {
 				t.Errorf("the message is %q, want %q", o.err, c.message)
 			}
 		})
+	}
+}
+
+func TestDrillTimeoutExcludesTheConfirmation(t *testing.T) {
+	t.Parallel()
+	testenv.Extended(t, "answers after the timeout")
+	const timeout = 3 * time.Second
+	n := startNode(t, "t", api.Status{Cluster: "c", Node: "n3", Primary: "n1", Epoch: 1})
+	n.history.Failovers = []api.Failover{{Epoch: 2, Primary: "n2", Timeline: []api.Step{{Step: "opened"}, {Step: "wrote"}}}}
+	in, keyboard := io.Pipe()
+	defer in.Close()
+	go func() {
+		_, _ = io.WriteString(keyboard, "yes") // blocks until the prompt reads
+		time.Sleep(timeout)
+		_ = keyboard.Close()
+	}()
+	var out strings.Builder
+	a := &app{ctx: t.Context(), in: in, out: &out, err: &out, settings: &settings{}}
+	if code := a.main([]string{"drill", "--switchover", "--timeout", timeout.String(), "--data-dir", n.dataDir}); code != 0 {
+		t.Errorf("exit status %d, want 0: %s", code, &out)
 	}
 }
