@@ -118,12 +118,14 @@ func (a *Supervisor) queryCandidate(ctx context.Context, id string) (c Candidate
 	return c, err
 }
 
+// lowersRank reports whether a hook's failure, which may be nil, still lowers this host's rank.
+func (a *Supervisor) lowersRank(h *failedHook) bool {
+	return h != nil && a.Config.Hooks.Failure == config.HookStepDown && time.Since(h.at) < hookRetry
+}
+
 // candidate describes this host.
 func (a *Supervisor) candidate() Candidate {
-	c := Candidate{HasHook: a.Config.Hooks.OnPromote != ""}
-	if h := a.failedHook.Load(); h != nil && a.Config.Hooks.Failure == config.HookStepDown {
-		c.HookFailed = time.Since(h.at) < hookRetry
-	}
+	c := Candidate{HasHook: a.Config.Hooks.OnPromote != "", HookFailed: a.lowersRank(a.failedHook.Load())}
 	if status := a.Status(); status != nil {
 		failed := a.lastFailure.Load()
 		c.Application = *status

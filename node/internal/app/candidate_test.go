@@ -1,6 +1,7 @@
 package app
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -99,5 +100,16 @@ func TestFailedHookRanksLowerUnlessTheOtherHostStartsLess(t *testing.T) {
 	}
 	if err := failedWithExec.Check(); err != nil {
 		t.Errorf("a failed hook rules the host out: %v", err)
+	}
+}
+
+func TestClearingAnEarlierTermsHookFailureReportsTheRestoredRank(t *testing.T) {
+	f := newRestartFixture(t, func(c *config.Config) { c.Hooks.Failure = config.HookStepDown })
+	f.ReportFailedHook(2, errors.New("exit status 1"))
+	if !f.ClearFailedHook() {
+		t.Error("the failure that lowered the rank is not reported as cleared")
+	}
+	if f.candidate().HookFailed || f.ClearFailedHook() {
+		t.Error("the failure remains")
 	}
 }

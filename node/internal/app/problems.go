@@ -39,8 +39,8 @@ func (a *Supervisor) ReportFailedHook(epoch uint64, err error) {
 	a.failedHook.Store(&failedHook{epoch, err, time.Now()})
 }
 
-// ClearFailedHook ends that problem, and reports whether it existed.
+// ClearFailedHook ends that problem and restores the host's rank. It reports whether either was necessary.
 func (a *Supervisor) ClearFailedHook() bool {
 	h := a.failedHook.Swap(nil)
-	return h != nil && h.epoch == a.epoch()
+	return h != nil && (h.epoch == a.epoch() || a.lowersRank(h))
 }
