@@ -326,7 +326,7 @@ func (p *Proxy) toPeer(r *httputil.ProxyRequest) {
 	if size < 0 {
 		size = maxReplay
 	}
-	if size <= maxReplay && !t.body.claim.Raise(size) {
+	if size > maxReplay || !t.body.claim.Raise(size) {
 		r.Out.Header.Set(headerUnbuffered, "1")
 		// The body stays unread until the peer passes it to its application, so a refused request can still be retried.
 		r.Out.Header.Set("Expect", "100-continue")

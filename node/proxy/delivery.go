@@ -82,6 +82,8 @@ type delivery struct {
 	syncChanges func(context.Context) error
 	// standby is the value of headerStandby while this node forwards the request to a follower.
 	standby []string
+	// peerAwaitsContinue is set if the forwarding node sends the body only after "100 Continue".
+	peerAwaitsContinue bool
 }
 
 // run delivers the request to an application, retrying for a limited time. It never resends a write that may

@@ -80,7 +80,7 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	defer p.conns.Release()
 	t := &delivery{p: p, w: w, class: p.classifyRouted(r), fromPeer: true, asStandby: r.Header[headerStandby] != nil,
-		arrived: now, began: now}
+		arrived: now, began: now, peerAwaitsContinue: r.Header["Expect"] != nil}
 	if r.Header[headerPassthrough] != nil { // it needs no sync, unless the nodes disagree about its path
 		t.class = p.classify(r)
 	}

@@ -113,6 +113,10 @@ func (u *upstream) sendDuplex(a *attempt, r *http.Request) (*http.Response, erro
 		hideIdempotencyKeys(r.Header)
 	}
 	trace := &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }}
+	if t := a.delivery; t.peerAwaitsContinue {
+		// Request the body before the application can respond. After a response, the sender would never send it.
+		trace.GotConn = func(httptrace.GotConnInfo) { t.w.WriteHeader(http.StatusContinue) }
+	}
 	return transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
 }
 
@@ -137,7 +141,7 @@ func (u *upstream) sendDirect(a *attempt, r *http.Request) (*http.Response, erro
 			if err != nil {
 				return nil, err
 			}
-			c = newUpstreamConn(conn, r.URL.Host)
+			c = u.newConn(conn, r.URL.Host)
 		}
 		if err := ctx.Err(); err != nil {
 			u.idle.put(c)
@@ -234,13 +238,18 @@ type upstreamConn struct {
 	host    string
 	limited io.LimitedReader // reads conn; its limit applies to the response header
 	// The in field is the buffered reader for responses. It is subject to the limit on header size.
-	in        *bufio.Reader
-	out       *bufio.Writer
-	idleSince time.Time
+	in    *bufio.Reader
+	out   *bufio.Writer
+	since time.Time // the start of the pool's timeout
+	// fixedLifetime keeps reuse from restarting that timeout. A server may dedicate a worker to each
+	// connection, so steady reuse would keep the requests on newer connections waiting indefinitely.
+	fixedLifetime bool
 }
 
-func newUpstreamConn(conn net.Conn, host string) *upstreamConn {
-	c := &upstreamConn{conn: conn, host: host, limited: io.LimitedReader{R: conn}, out: bufio.NewWriter(conn)}
+// newConn wraps a new connection. Only a connection to an application has a fixed lifetime.
+func (u *upstream) newConn(conn net.Conn, host string) *upstreamConn {
+	c := &upstreamConn{conn: conn, host: host, limited: io.LimitedReader{R: conn}, out: bufio.NewWriter(conn),
+		since: time.Now(), fixedLifetime: u.closesUnannounced}
 	c.in = bufio.NewReader(&c.limited)
 	return c
 }
