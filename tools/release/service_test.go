@@ -13,6 +13,8 @@ func TestServersService(t *testing.T) {
 		"existing host":        (*reader).liftSandboxAfterUpgrade,
 		"root":                 (*reader).widenBoundingSet,
 		"dynamic user":         (*reader).replaceDynamicUser,
+		"runtime directory":    (*reader).moveRuntimeDirectory,
+		"reload":               (*reader).reloadWithoutProcps,
 		"node's error":         (*reader).awaitExitingNode,
 		"stop the application": func(r *reader) { r.stopOnlyTheApplication("lsnode setup --exec-on always") },
 		"stop in the sandbox":  func(r *reader) { r.stopOnlyTheApplication("rm " + plainDropIn + "; lsnode setup") },
@@ -85,6 +87,33 @@ func (r *reader) replaceDynamicUser() {
 	h.do("systemctl start notes; " + setup + " 2>&1 | grep 'DynamicUser=yes in /var/lib/private'")
 	h.do(filledBlocks(r.t, nginxPage, "A unit with DynamicUser", 1, "APPUSER", "notes", "APPSERVICE", "notes")[0])
 	h.do(setup + " --user notes; lsnode setup --await; lsnode sql app 'SELECT count(*) FROM t' | grep -w 2")
+}
+
+// moveRuntimeDirectory runs an application that cannot start while the lock of its last run exists.
+func (r *reader) moveRuntimeDirectory() {
+	const server = "exec python3 -I site.py"
+	steps := filledBlocks(r.t, nginxPage, "A unit with RuntimeDirectory", 2, "NAME", "site", "COMMAND", "mkdir /run/site/lock && "+server)
+	lines, command := steps[0], steps[1]
+	h := r.provisionFirst(currentPackage)
+	h.do("mkdir /etc/systemd/system/site.service.d")
+	h.write("/etc/systemd/system/site.service.d/run.conf", "[Service]\nRuntimeDirectory=site")
+	h.do("systemctl daemon-reload; systemctl restart site\n" + r.backUp)
+	h.write(dropIns+"/override.conf", "[Service]\n"+lines)
+	h.do("systemctl daemon-reload\n" + r.checkFlags + "\n" + strings.Replace(r.prepare, server, command, 1))
+	h.do("lsnode restart-app; runuser -u nobody -- ls /run/site/lock")
+
+	h.do("rm " + dropIns + "/override.conf\n" + r.goBack)
+	h.do("touch /run/site/socket; systemctl restart lsnode; ls /run/site/socket")
+}
+
+// reloadWithoutProcps reloads the service on a minimal system, where kill is only a shell builtin.
+func (r *reader) reloadWithoutProcps() {
+	h := r.provisionFirst(currentPackage)
+	h.do(r.backUp)
+	h.do(`lsnode setup --exec 'trap "touch /srv/app/reloaded" HUP; touch /srv/app/started; sleep 600; sleep 600'; lsnode setup --await`)
+	h.await("ls /srv/app/started")
+	h.do("rm -f /bin/kill; systemctl reload lsnode")
+	h.await("ls /srv/app/reloaded")
 }
 
 func (r *reader) awaitExitingNode() {
