@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -52,6 +53,9 @@ func (c *drillCmd) Run(a *app) error {
 	if before.Primary == "" {
 		return fmt.Errorf("drill: %w", api.ErrNoPrimary)
 	}
+	if c.targetIsPrimary(before) {
+		return fmt.Errorf("drill: %s is already the primary; pass another node to --to", printable(before.Primary))
+	}
 	watchers := c.watchers(a.ctx, client, before)
 	if len(watchers) == 0 {
 		return fmt.Errorf("drill: cannot observe the failover from %s because no other node's HTTP API is reachable; "+
@@ -94,6 +98,12 @@ func (c *drillCmd) Run(a *app) error {
 			"Try a write through the application.\n", printable(term.Primary))
 	}
 	return nil
+}
+
+// targetIsPrimary reports whether --to is the primary's name or ID. Such a switchover succeeds without starting a term.
+func (c *drillCmd) targetIsPrimary(st api.Status) bool {
+	hasPrimaryID := slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.Name == st.Primary && n.ID == c.To })
+	return c.To != "" && (c.To == st.Primary || hasPrimaryID)
 }
 
 // drillTerm is the term that a drill judges: the first one that became writable after the drill began. A later term

@@ -76,7 +76,7 @@ func TestDrill(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	status := api.Status{Cluster: "c", Node: "n2", Primary: "n1", Epoch: 2}
+	status := api.Status{Cluster: "c", Node: "n2", Primary: "n1", Epoch: 2, Nodes: []api.Node{{Name: "n1", ID: "id1"}}}
 	n := startNode(t, "t", status)
 	n.history = sampleHistory()
 	for _, tt := range []struct {
@@ -89,6 +89,8 @@ func TestDrill(t *testing.T) {
 		{"asked and not confirmed", "no\n", []string{"--kill"}, 1, "", "Kill lsnode on n1? ", ""},
 		{"kill", "yes\n", []string{"--kill"}, 0, sampleHistorySteps, "", "drill"},
 		{"switchover", "", []string{"--switchover", "--to", "n2", "--yes"}, 0, sampleHistorySteps, "", "switchover n2"},
+		{"to the primary", "", []string{"--switchover", "--to", "n1", "--yes"}, 1, "", "n1 is already the primary", ""},
+		{"to the primary's ID", "", []string{"--switchover", "--to", "id1", "--yes"}, 1, "", "n1 is already the primary", ""},
 		{"kill whom", "", []string{"--kill", "--to", "n2"}, 2, "", "--to requires --switchover", ""},
 		{"what", "", nil, 2, "", "--kill", ""},
 		{"both", "", []string{"--kill", "--switchover"}, 2, "", "--kill", ""},
