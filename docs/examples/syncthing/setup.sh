@@ -24,7 +24,8 @@ random() { od -An -N16 -tx1 /dev/urandom | tr -d ' '; }
 user=$(id -un "$1")
 directory=$(realpath -m "$2")
 shift 2
-as_user test -d "$directory" -a -w "$directory" || fail "$directory must be a directory that $user can write to"
+as_user test -d "$directory" -a -w "$directory" ||
+	fail "$directory must be a directory that $user can write to; check its owner, and that $user can enter its parents"
 for host; do
 	printf '%s\n' "$host" | grep -Eqx '[][A-Za-z0-9.:-]+=([A-Z2-7]{7}-){7}[A-Z2-7]{7}' || fail "$host is not ADDRESS=ID"
 done
