@@ -11,6 +11,9 @@ import (
 // The copy for a new host in docs/compose.md omits the databases, the node's identity and Syncthing's folder marker.
 // With that marker, a host that still has an old index would delete every file that its copy lacks from all hosts.
 func TestSiteCopyOmitsHostState(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("needs rsync: LSNODE_LONG=1 runs it")
+	}
 	testenv.Tool(t, "rsync")
 	wantCopied := map[string]bool{
 		"lsnode.env":                    true,
