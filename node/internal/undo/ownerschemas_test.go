@@ -22,6 +22,8 @@ type ownedSchema struct {
 	triggers string
 	// invariant selects rows only if a trigger ran too often or too rarely.
 	invariant string
+	// created returns a new row's creation time. If it is nil, rows have none.
+	created func(a *author) string
 }
 
 const (
@@ -35,12 +37,22 @@ var customersAndOrders = []ownedTable{
 	{name: "items", columns: countedID + ", order_id", parent: "orders", from: "order_id", to: "id"},
 }
 
+var usersAndPosts = []ownedTable{
+	{name: "users", columns: reusedID + ", email UNIQUE", unique: "email"},
+	{name: "posts", columns: reusedID + ", user", parent: "users", from: "user", to: "id"},
+	{name: "comments", columns: reusedID + ", post TEXT", parent: "posts", from: "post", to: "id"},
+}
+
 var ownedSchemas = map[string]ownedSchema{
-	"reused IDs": {tables: []ownedTable{
-		{name: "users", columns: reusedID + ", email UNIQUE", unique: "email"},
-		{name: "posts", columns: reusedID + ", user", parent: "users", from: "user", to: "id"},
-		{name: "comments", columns: reusedID + ", post TEXT", parent: "posts", from: "post", to: "id"},
-	}},
+	"reused IDs": {tables: usersAndPosts},
+	"creation times": {
+		tables:  usersAndPosts,
+		created: func(a *author) string { return fmt.Sprintf("2026-01-30 14:02:11.%09d", a.IntN(1e9)) },
+	},
+	"constant creation time": {
+		tables:  usersAndPosts,
+		created: func(*author) string { return "2026-01-30 14:02:11.048213" },
+	},
 	"unique keys": {tables: []ownedTable{
 		{name: "invoices", columns: countedID + ", number INTEGER UNIQUE", unique: "number"},
 		{name: "lines", columns: countedID + ", serial TEXT UNIQUE, invoice", unique: "serial", parent: "invoices", from: "invoice", to: "number"},
@@ -79,7 +91,7 @@ func (t ownedTable) definition() string {
 	if t.parent != "" {
 		constraints += fmt.Sprintf(", FOREIGN KEY(%s) REFERENCES %s(%s) ON DELETE CASCADE ON UPDATE CASCADE", t.from, t.parent, t.to)
 	}
-	return fmt.Sprintf("CREATE TABLE %s(%s, label, created, owner, v, grp%s) %s;", t.name, t.columns, constraints, t.options)
+	return fmt.Sprintf("CREATE TABLE %s(%s, label, ordinal, created_at, owner, v, grp%s) %s;", t.name, t.columns, constraints, t.options)
 }
 
 // author generates one side's writes. Rows refer only to rows of their own group.
@@ -134,7 +146,7 @@ func (a *author) nextValue() string {
 
 // anyRow continues a SELECT of one row, which is often the newest.
 func (a *author) anyRow(table string, group int) string {
-	return fmt.Sprintf(" FROM %s WHERE grp = %d ORDER BY created * %d %% 101, created DESC LIMIT 1", table, group, a.IntN(2)*a.IntN(101))
+	return fmt.Sprintf(" FROM %s WHERE grp = %d ORDER BY ordinal * %d %% 101, ordinal DESC LIMIT 1", table, group, a.IntN(2)*a.IntN(101))
 }
 
 func (a *author) whereAnyRow(t ownedTable, group int) string {
@@ -142,9 +154,13 @@ func (a *author) whereAnyRow(t ownedTable, group int) string {
 }
 
 func (a *author) insert(t ownedTable, group int) string {
-	columns := "label, v, created, grp"
+	columns := "label, v, ordinal, grp"
 	label := a.nextValue()
 	values := fmt.Sprintf("%s, %[1]s, %d, %d", label, a.number, group)
+	if a.created != nil {
+		columns += ", created_at"
+		values += ", '" + a.created(a) + "'"
+	}
 	if a.ownIDs {
 		columns += ", id"
 		values += fmt.Sprint(", ", a.number)

@@ -57,3 +57,38 @@ func TestEditedParentIsDistinguishedFromItsReplacement(t *testing.T) {
 		})
 	}
 }
+
+func TestConstantCreationTimeIdentifiesNoRow(t *testing.T) {
+	const (
+		fixed       = "'2026-01-30 14:02:11.048213'"
+		plain       = "CREATE TABLE users(id INTEGER PRIMARY KEY, name, created_at DATETIME);"
+		withDefault = "CREATE TABLE users(id INTEGER PRIMARY KEY, name, created_at DATETIME DEFAULT " + fixed + ");"
+		noRowid     = "CREATE TABLE users(id PRIMARY KEY, name, created_at DATETIME) WITHOUT ROWID;"
+		orders      = "CREATE TABLE orders(user REFERENCES users);"
+		ann         = "INSERT INTO users VALUES(1, 'ann', " + fixed + ");"
+		stranger    = "REPLACE INTO users VALUES(1, 'stranger', " + fixed + ");"
+		second      = "INSERT INTO users VALUES(2, 'bob', " + fixed + ");"
+		signup      = "INSERT INTO users VALUES(3, 'cy', '2026-02-01 09:00:00.5');"
+		order       = "INSERT INTO orders VALUES(1);"
+		buyers      = "SELECT group_concat(name) FROM orders JOIN users ON id = user"
+	)
+	for name, c := range map[string]struct{ before, lost, later, want string }{
+		"default":          {before: withDefault, lost: ann + order, later: stranger},
+		"two lost rows":    {before: plain, lost: ann + second + order, later: stranger},
+		"two later rows":   {before: plain, lost: ann + order, later: stranger + second},
+		"without rowid":    {before: noRowid, lost: ann + second + order, later: stranger},
+		"later reuse":      {before: withDefault + ann, lost: order, later: stranger},
+		"lost reuse":       {before: withDefault + ann, lost: stranger, later: order, want: "ann"},
+		"imported, edited": {before: plain + ann + second + signup, lost: order, later: "UPDATE users SET name = upper(name)", want: "ANN"},
+	} {
+		for state, unknown := range map[string]bool{"known": false, "unknown": true} {
+			t.Run(name+"/"+state, func(t *testing.T) {
+				t.Parallel()
+				now, script := recoveryScript(t, c.before+orders, c.lost, c.later, unknown)
+				if got := sqlite(t, now, script+buyers); got != c.want {
+					t.Errorf("the buyer is %q, want %q, after\n%s", got, c.want, script)
+				}
+			})
+		}
+	}
+}

@@ -60,10 +60,9 @@ type parentCheck struct {
 	reader
 	search *parentSearch
 
-	reference  lookup       // a child's reference in the quarantined copy, by its key
-	parentKey  versions     // a parent's key, by a reference
-	parentRow  versions     // a parent's compared columns, by its key
-	created    creationTime // in parentRow
+	reference  lookup   // a child's reference in the quarantined copy, by its key
+	parentKey  versions // a parent's key, by a reference
+	parentRow  versions // a parent's compared columns, by its key
 	verdicts   map[string]verdict
 	whySkipped string
 	noted      bool // the script mentions reader.err
@@ -80,7 +79,6 @@ func (p *parentCheck) start() {
 	}
 	p.parentKey = p.prepareVersions(p.parent, p.parent.keyColumns, p.To)
 	p.parentRow = p.prepareVersions(p.parent, p.parent.columns, p.parent.keyColumns)
-	p.created = findCreationTime(p.parent.columns)
 }
 
 func (p *parentCheck) because(problem string) verdict {
@@ -177,7 +175,7 @@ func (p *parentCheck) judgeExisting(key, holder []any) verdict {
 	kept, was, now := p.parentRow.kept(key), p.parentRow.was(key), p.parentRow.now(holder)
 	identical := sameRow(kept, now)
 	unchanged := sameRow(kept, was)
-	createdTogether, _ := p.created.compare(kept, now)
+	createdTogether, _ := t.created.compare(kept, now)
 	switch {
 	case createdTogether && sameRow(key, holder):
 		return verdict{}

@@ -12,7 +12,7 @@ import (
 // idReuse describes a table whose key is a rowid without AUTOINCREMENT. If its newest rows are deleted, SQLite gives
 // their IDs to the next rows. A comparison of states sees that as an update, so only the values can suggest otherwise.
 type idReuse struct {
-	created          creationTime
+	created          *creationTime
 	uniqueKeys       [][]int         // positions in tableDiff.columns
 	references       []int           // positions of the columns that refer to a parent
 	highestUnchanged map[*side]int64 // compared with the branch point; filled when needed
@@ -39,7 +39,7 @@ func (t *tableDiff) readIDReuse(ctx context.Context) (*idReuse, error) {
 	id := t.position(t.definition.primary[0])
 	useless := func(key []int) bool { return slices.Contains(key, -1) || slices.Contains(key, id) }
 	return &idReuse{
-		created:          findCreationTime(t.columns),
+		created:          t.created,
 		uniqueKeys:       slices.DeleteFunc(keys, useless),
 		references:       t.referencePositions(),
 		highestUnchanged: map[*side]int64{},
@@ -121,7 +121,13 @@ func (u *idReuse) unrelated(a, b []any) bool {
 		hasKey = true
 	}
 	otherParent := func(i int) bool { return a[i] != nil && b[i] != nil && !same(a[i], b[i]) }
-	return hasKey || slices.ContainsFunc(u.references, otherParent) || mostValuesDiffer(a, b)
+	if hasKey || slices.ContainsFunc(u.references, otherParent) {
+		return true
+	}
+	if u.created.shareConstant(a, b) {
+		a, b = u.created.removedFrom(a), u.created.removedFrom(b)
+	}
+	return mostValuesDiffer(a, b)
 }
 
 // mostValuesDiffer returns false if only one number differs, such as a balance.

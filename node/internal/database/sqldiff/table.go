@@ -47,6 +47,7 @@ type tableDiff struct {
 	// baseline and current hold the versions "was" and "now" of the rows. They are the same database if only one has the
 	// table, and nil if neither has.
 	baseline, current *side
+	created           *creationTime
 	reuse             *idReuse // nil if SQLite does not reuse the table's IDs
 	rowSteps          []*step
 	stepsByKey        map[string]*step // see stepOf
@@ -104,6 +105,9 @@ func (t *tableDiff) run(ctx context.Context) error {
 		return err
 	}
 	t.baseline, t.current = all[1].side, all[len(all)-1].side
+	if t.created, err = t.readCreationTime(ctx, all); err != nil {
+		return err
+	}
 	if t.reuse, err = t.readIDReuse(ctx); err != nil {
 		return unreadable("the copy", err)
 	}
