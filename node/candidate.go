@@ -213,7 +213,7 @@ func (n *Node) repairWithoutHolders(ctx context.Context, d *database.Database, e
 var errBeyondRepair = errors.New("the database file does not match its log, and none of the nodes that responded can repair it")
 
 // fetchTarget fetches the transactions that a database needs to reach the target position. It tries each voter
-// that has them, until one succeeds.
+// that has them, until one succeeds or a transaction cannot be applied.
 //
 // If *repair is set, it first repairs the database file, using another voter's data or this node's own
 // transaction log, and clears *repair on success.
@@ -238,8 +238,8 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 		default:
 			err = nil
 		}
-		if err == nil {
-			return nil
+		if err == nil || database.Unapplied(err) {
+			return err
 		}
 	}
 	return err

@@ -499,7 +499,7 @@ func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *
 	if err := d.TXLog.Append(txn, records); err != nil {
 		return fmt.Errorf("log transaction %s: %w", txn.Post, err)
 	}
-	return d.ApplyLogged(ctx, txn)
+	return markUnapplied(d.ApplyLogged(ctx, txn))
 }
 
 // Observe records that the primary was at pos at the given local time or later.

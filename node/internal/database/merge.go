@@ -169,7 +169,7 @@ func (d *Database) applyMerged(ctx context.Context, authority walstream.Epoch, t
 	if err := d.receive(ctx, authority, txn, nil); err != nil {
 		return err
 	}
-	return d.finishMerge(ctx)
+	return markUnapplied(d.finishMerge(ctx))
 }
 
 // finishMerge restarts the log if it ends with a merged transaction, because readers of the log may need each commit.

@@ -17,14 +17,14 @@ import (
 
 // pull fetches the transactions up to the given position from the primary. A zero position means up to the first
 // queued message, or else to the end of the primary's log. If that fails, pull tries the other nodes, unless ctx is
-// done or the replica has diverged.
+// done, the replica has diverged, or a transaction cannot be applied.
 //
 // If the replica has diverged or no log reaches back far enough, pull requests a repair and returns
 // errRepairRequested.
 func (f *Follower) pull(ctx context.Context, until walstream.Position) error {
 	after := f.Database.TXLog.Last(f.Database.Name)
 	err := f.pullFrom(ctx, f.Upstream.Primary, until)
-	if err != nil && ctx.Err() == nil && !errors.Is(err, txlog.ErrNotOnLine) && !unappliable(err) {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, txlog.ErrNotOnLine) && !unappliable(err) && !Unapplied(err) {
 		err = f.pullFromPeers(ctx, until, err)
 	}
 	if errors.Is(err, txlog.ErrTruncated) || errors.Is(err, txlog.ErrNotOnLine) || unappliable(err) {
@@ -60,7 +60,8 @@ func unappliable(err error) bool {
 }
 
 // pullFromPeers pulls from the nodes other than the primary, after a pull from the primary has failed for the given
-// reason. Once a node has made progress, it pulls the remainder from the primary. It returns the primary's last result.
+// reason. Once a node has made progress, it pulls the remainder from the primary. It returns the primary's last result,
+// unless a transaction cannot be applied.
 //
 // A host that has just been turned off costs a dial timeout, so no node is asked needlessly.
 func (f *Follower) pullFromPeers(ctx context.Context, until walstream.Position, reason error) error {
@@ -69,14 +70,18 @@ func (f *Follower) pullFromPeers(ctx context.Context, until walstream.Position, 
 			continue
 		}
 		before := f.Database.TXLog.Last(f.Database.Name)
-		if err := f.pullFrom(ctx, id, until); err != nil && ctx.Err() == nil {
+		err := f.pullFrom(ctx, id, until)
+		if Unapplied(err) {
+			return err
+		}
+		if err != nil && ctx.Err() == nil {
 			f.Database.Logger.Debug("cannot pull from a node other than the primary", "database", f.Database.Name, "node", id,
 				"error", err)
 		}
 		if f.Database.TXLog.Last(f.Database.Name) == before {
 			continue
 		}
-		if reason = f.pullFrom(ctx, f.Upstream.Primary, until); !errors.Is(reason, txlog.ErrTruncated) {
+		if reason = f.pullFrom(ctx, f.Upstream.Primary, until); Unapplied(reason) || !errors.Is(reason, txlog.ErrTruncated) {
 			break
 		}
 	}
@@ -190,15 +195,20 @@ func (d *Database) receivePulled(ctx context.Context, authority walstream.Epoch,
 	if buffer.All {
 		logged := &walstream.Txn{Header: txn.Header, Pages: walstream.PagesOf(buffer.Decoded)}
 		logged.Post = post
-		return d.ApplyLogged(ctx, logged)
+		return markUnapplied(d.ApplyLogged(ctx, logged))
 	}
-	for logged, err := range d.TXLog.Since(d.Name, before) {
+	return markUnapplied(d.applyFromLog(ctx, before))
+}
+
+// applyFromLog applies the logged transaction that follows the given position.
+func (d *Database) applyFromLog(ctx context.Context, after walstream.Position) error {
+	for logged, err := range d.TXLog.Since(d.Name, after) {
 		if err != nil {
 			return fmt.Errorf("read back transaction: %w", err)
 		}
 		return d.ApplyLogged(ctx, logged)
 	}
-	return fmt.Errorf("read back transaction %s: the log does not have it", txn.Post)
+	return fmt.Errorf("read back the transaction after %s: the log does not have it", after)
 }
 
 // counted reports the records of a large transaction as progress while they arrive.
