@@ -74,14 +74,16 @@ func TestWritesResumeAfterALongReadHasFilledTheDisk(t *testing.T) {
 
 func TestScanThatFindsTheDiskFullAgainKeepsTheFileOpen(t *testing.T) {
 	t.Parallel()
+	// cp empties the file first, and fails if the node takes any of that space.
+	const copyBackup = `cp $1.backup $1 || { : >$1.filler; cp $1.backup $1; }; `
 	for name, c := range map[string]struct {
 		script, rows string
 		warns        bool
 	}{
 		"space is freed":          {`rm $1.filler`, "1 2", false},
 		"backup is moved":         {`mv $1.backup $1; rm $1.filler`, "77", true},
-		"backup is copied":        {`cp $1.backup $1; rm $1.filler`, "77", true},
-		"copied, then still full": {`cp $1.backup $1; sleep 2; rm $1.filler`, "77", true},
+		"backup is copied":        {copyBackup + `rm $1.filler`, "77", true},
+		"copied, then still full": {copyBackup + `sleep 2; rm $1.filler`, "77", true},
 		"application checkpoints": {`rm $1.filler; sqlite3 $1 '.timeout 5000' 'UPDATE cache SET b = 1' 'PRAGMA wal_checkpoint'`, "1 2", false},
 	} {
 		t.Run(name, func(t *testing.T) {
