@@ -28,7 +28,7 @@ import (
 // queueSite is a cluster with synced writes and one host down. Its application never uses the second database, queue.
 type queueSite struct {
 	*trio
-	leader, follower *trioNode
+	leader, follower, down *trioNode
 }
 
 func newQueueSite(t *testing.T, proxied ...string) *queueSite {
@@ -45,7 +45,7 @@ func newQueueSite(t *testing.T, proxied ...string) *queueSite {
 	follower.waitFor("a replica", func() bool { return follower.state("queue") == api.StateStreaming })
 	down.stop()
 	w.nodes = []*trioNode{primary, follower}
-	return &queueSite{w, primary, follower}
+	return &queueSite{w, primary, follower, down}
 }
 
 // want sends a request to the primary. A POST commits to app, and a PUT changes nothing, like a retry.
@@ -134,6 +134,27 @@ func TestOnlyProxiedDatabaseIsNeverSkipped(t *testing.T) {
 		s.stall()
 		s.commitFor(database.RetryWindow + time.Second)
 		s.want("PUT", "while the database is stuck", http.StatusBadGateway)
+	})
+}
+
+// Beside a witness, the primary keeps its role without the other host. Every written database then becomes stuck.
+func TestNoDatabaseIsSkippedWithoutAQuorum(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newQueueSite(t)
+		testenv.Succeeds(t, "the stopped host's removal", func() error {
+			return s.leader.node.Load().Remove(t.Context(), s.down.cfg.Name)
+		})
+		start(t, Config{Name: "witness", DataDir: t.TempDir(), Witness: true, Embedded: true, Token: s.token, Peers: []string{s.leader.peer()}})
+		s.waitStable()
+		s.want("POST", "while both hosts run", http.StatusOK)
+		s.follower.stop()
+		s.commitFor(2 * database.RetryWindow)
+		s.want("PUT", "while the other host is down", http.StatusBadGateway)
+
+		s.restart(s.follower)
+		s.follower.waitServed("queue")
+		s.waitStable()
+		s.want("POST", "after that host's return", http.StatusOK)
 	})
 }
 

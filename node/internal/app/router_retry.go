@@ -31,9 +31,10 @@ func (r *router) captured(name string) *database.Database {
 }
 
 // skipsEarlier reports whether the window ignores a database's earlier commits, because that database was already stuck
-// at the start. That protects the writes to other databases, so it does not apply if there are none.
+// at the start. That protects the writes to other databases, so it does not apply if there are none, or if no quorum could
+// store their commits either.
 func (w *syncWindow) skipsEarlier(name string) bool {
-	return w.term.Unconfirmed.Lag.Stuck(name, w.began) && w.SoleDatabase() != name
+	return w.term.Unconfirmed.Lag.Stuck(name, w.began) && w.SoleDatabase() != name && w.term.Barrier.QuorumReachable()
 }
 
 // lagsBehindEarlier reports whether a running capture has yet to log earlier commits that the window covers.

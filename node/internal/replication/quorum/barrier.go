@@ -42,8 +42,8 @@ type Barrier struct {
 	// that accumulated during the wait.
 	Await func(ctx context.Context, voter string) error
 	// CheckReachable lets a wait for a quorum fail early. It returns an error if too few voters can be expected
-	// to acknowledge the commit. Its arguments are the voters that already have the commit, and all voters. It
-	// is called only once the wait has taken longer than usual.
+	// to acknowledge the commit. Its arguments are the voters that already have the commit, and all voters. Wait
+	// calls it only once the wait has taken longer than usual.
 	CheckReachable func(have, voters []string) error
 
 	mu sync.Mutex
@@ -171,6 +171,12 @@ func (b *Barrier) Holders(db string, pos walstream.Position) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.holdersLocked(db, pos, voters)
+}
+
+// QuorumReachable reports whether enough voters are reachable to store a new commit.
+func (b *Barrier) QuorumReachable() bool {
+	voters, ok := b.voters()
+	return ok && b.CheckReachable(nil, voters) == nil
 }
 
 // Want asks the voters to make pos durable, and returns without waiting for them. Call the returned function
