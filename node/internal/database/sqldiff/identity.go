@@ -89,6 +89,20 @@ func (c *creationTime) compare(a, b []any) (equal, known bool) {
 	return known && ofA == ofB, known
 }
 
+// identifiedByCreationTime reports whether the creation time shows that the quarantined and the current row with one
+// key are the same row. A copy of a row can keep that time, so it does not override evidence of two rows.
+func (t *tableDiff) identifiedByCreationTime(kept, was, now []any) bool {
+	if equal, _ := t.created.compare(kept, now); !equal {
+		return false
+	}
+	if t.baseUnknown {
+		differs := func(i int) bool { return !same(kept[i], now[i]) }
+		return !slices.ContainsFunc(t.referencePositions(), differs)
+	}
+	bothAdded := was == nil
+	return !bothAdded
+}
+
 // removedFrom returns a copy of a row without its creation time.
 func (c *creationTime) removedFrom(row []any) []any {
 	return slices.Concat(row[:c.position], row[c.position+1:])

@@ -34,7 +34,9 @@ func TestEditedParentIsDistinguishedFromItsReplacement(t *testing.T) {
 		"lost edit":        {before: dated, lost: pay, later: add, want: "ann paid"},
 		"new unique value": {before: cart("ann", "7", early), lost: add, later: "UPDATE carts SET code = 8", want: "ann open"},
 		"handed over":      {before: dated, lost: add, later: "UPDATE carts SET user = 'bob'", want: "bob open"},
-		"recovered, edit":  {lost: dated + add, later: dated + pay, want: "ann paid"},
+		"recovered, edit":  {lost: dated + add, later: dated + pay, says: keyTaken},
+		"recovered":        {lost: dated + add, later: dated, want: "ann open"},
+		"two copies":       {lost: dated + add, later: cart("bob", "NULL", early), says: keyTaken},
 		"reused number":    {before: cart("ann", "7", early), lost: add, later: remove + cart("bob", "7", late), says: "ID reused"},
 
 		"undated, later replacement": {before: undated, lost: add, later: remove + bobs, says: "ID reused"},
@@ -43,6 +45,7 @@ func TestEditedParentIsDistinguishedFromItsReplacement(t *testing.T) {
 
 		"unknown state, edit":        {unknown: true, before: dated, lost: add, later: pay, want: "ann paid"},
 		"unknown state, another row": {unknown: true, lost: cart("ann", "7", early) + add, later: cart("bob", "7", late)},
+		"unknown state, two copies":  {unknown: true, lost: dated + add, later: cart("bob", "NULL", early), says: "may be another row"},
 		"unknown state, same second": {unknown: true, lost: cart("ann", "7", coarse) + add, later: cart("bob", "7", coarse)},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -175,9 +175,8 @@ func (p *parentCheck) judgeExisting(key, holder []any) verdict {
 	kept, was, now := p.parentRow.kept(key), p.parentRow.was(key), p.parentRow.now(holder)
 	identical := sameRow(kept, now)
 	unchanged := sameRow(kept, was)
-	createdTogether, _ := t.created.compare(kept, now)
 	switch {
-	case createdTogether && sameRow(key, holder):
+	case sameRow(key, holder) && t.identifiedByCreationTime(kept, was, now):
 		return verdict{}
 	case identical && (unchanged || t.baseUnknown):
 		return verdict{}
