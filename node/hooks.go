@@ -19,7 +19,7 @@ func (n *Node) openHooks() (err error) {
 	n.hooks, err = hook.New(hook.Config{
 		Commands: map[hook.Kind]string{hook.Promote: h.OnPromote, hook.Demote: h.OnDemote,
 			hook.PrimaryChange: h.OnPrimaryChange},
-		Timeout: h.Timeout, TimeLeft: n.handover.HookTimeLeft, Marker: filepath.Join(n.cfg.DataDir, "promoted"), Failed: n.hookFailed,
+		Timeout: h.Timeout, TimeLeft: n.handover.HookTimeLeft, Marker: filepath.Join(n.cfg.DataDir, "promoted"),
 		Ended: n.hookEnded, Logger: n.log,
 	}, n.hookEvent(hook.Demote, "", 0))
 	return err
@@ -40,11 +40,19 @@ func (n *Node) hookEvent(kind hook.Kind, primary string, epoch uint64) hook.Even
 	}}
 }
 
-// hookEnded releases the write requests that wait for a promote hook.
-func (n *Node) hookEnded(e hook.Event) {
-	if e.Kind == hook.Promote {
-		n.proxies.HookWait.End(e.Epoch)
+// hookEnded records a hook's result, and releases the write requests that wait for a promote hook. Only that hook's
+// success shows that an earlier failure is repaired.
+func (n *Node) hookEnded(e hook.Event, err error) {
+	if err != nil {
+		n.hookFailed(e, err)
 	}
+	if e.Kind != hook.Promote {
+		return
+	}
+	if err == nil {
+		n.app.ClearFailedHook()
+	}
+	n.proxies.HookWait.End(e.Epoch)
 }
 
 // hookFailed emits an event for a failed hook. If that is the promote hook, it also applies Hooks.Failure.

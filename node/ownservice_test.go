@@ -51,6 +51,32 @@ func TestProxiedWriteFollowsThePromoteHook(t *testing.T) {
 	})
 }
 
+func TestPromoteHookRestoresTheRankOnceItSucceeds(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	path := filepath.Join(dir, "app.db")
+	dbtest.CreateTable(t, path)
+	touch := func(name string) { testenv.Must(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600)) }
+	command := "cd " + dir + " && test -e repaired && touch started && until test -e finish; do sleep 0.01; done"
+	host := start(t, Config{Name: "n1", DataDir: t.TempDir(), Databases: []Database{{Name: "app", Path: path}},
+		Hooks: Hooks{OnPromote: command, OnPrimaryChange: "true", Failure: HookStepDown}})
+	host.waitServed("app")
+	n := host.node.Load()
+	ranksLower := func() bool { return len(n.app.FailingHosts(t.Context(), []string{n.cluster.Self()})) > 0 }
+	host.waitFor("a lower rank", ranksLower)
+
+	touch("repaired")
+	epoch := n.cluster.State().Primary.Epoch
+	n.queuePrimaryChangeHook(n.cluster.Self(), epoch)
+	n.queuePromoteHook(t.Context(), epoch)
+	host.waitFor("the hook's start", func() bool { _, err := os.Stat(filepath.Join(dir, "started")); return err == nil })
+	if !ranksLower() {
+		t.Error("the rank is restored before the promote hook has succeeded")
+	}
+	touch("finish")
+	host.waitFor("the usual rank", func() bool { return !ranksLower() })
+}
+
 func TestPromoteHookWaitsForTheOnlyDatabase(t *testing.T) {
 	for name, alone := range map[string]bool{"alone": true, "beside another": false} {
 		t.Run(name, func(t *testing.T) {

@@ -38,10 +38,8 @@ type Config struct {
 	// Marker is the optional path of a file that exists from the promote hook until the matching demote hook.
 	// If the node crashes in between, it finds the file at startup and runs the demote hook.
 	Marker string
-	// Failed, if set, is called with the error of each failed command. It must not block.
-	Failed func(Event, error)
-	// Ended, if set, is called after each command, whether it has succeeded or not. It must not block.
-	Ended func(Event)
+	// Ended, if set, is called after each command, with its error or nil. It must not block.
+	Ended func(Event, error)
 	// TimeLeft limits how long hook commands can delay a shutdown. It is called when Run's context is done, and
 	// returns the total time allowed for the running and queued commands. If it is nil, only Timeout applies.
 	TimeLeft func() time.Duration
@@ -76,11 +74,8 @@ func New(config Config, demote Event) (*Runner, error) {
 	}
 	config.Timeout = cmp.Or(config.Timeout, 30*time.Second)
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
-	if config.Failed == nil {
-		config.Failed = func(Event, error) {}
-	}
 	if config.Ended == nil {
-		config.Ended = func(Event) {}
+		config.Ended = func(Event, error) {}
 	}
 	r := &Runner{config: config, wake: make(chan struct{}, 1), last: Demote}
 	if config.Marker == "" {
@@ -183,11 +178,10 @@ func (r *Runner) runHook(ctx context.Context, e Event) {
 		if err != nil {
 			err = fmt.Errorf("run the %s hook: %w", e.Kind, err)
 			r.config.Logger.Error("hook failed", "event", e.Kind, "took", time.Since(began), "error", err)
-			r.config.Failed(e, err)
 		} else {
 			r.config.Logger.Info("hook done", "event", e.Kind, "took", time.Since(began))
 		}
-		r.config.Ended(e)
+		r.config.Ended(e, err)
 	}
 	if e.Kind == Demote && ctx.Err() == nil {
 		// No shutdown has interrupted the demote hook, so the next start need not repeat it.

@@ -32,7 +32,10 @@ func newFixture(t *testing.T, dir string, timeout time.Duration, commands map[Ki
 		commands[kind] = strings.ReplaceAll(command, "OUT", b.out)
 	}
 	var err error
-	b.r, err = New(Config{Commands: commands, Timeout: timeout, Marker: b.marker, Failed: func(e Event, err error) {
+	b.r, err = New(Config{Commands: commands, Timeout: timeout, Marker: b.marker, Ended: func(e Event, err error) {
+		if err == nil {
+			return
+		}
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.failed = append(b.failed, err.Error())
