@@ -90,6 +90,9 @@ func newFakeCluster(t *testing.T, rules Rules, app func(n *fakeNode) http.Handle
 			Cluster: n, Supervisor: n.supervisor(), Rules: rules, Route: Route{Target: strings.TrimPrefix(n.app.URL, "http://")},
 			Logger: slog.New(slog.NewJSONHandler(w, nil)),
 		})
+		// Whether a connection is reused must not depend on the machine's speed.
+		n.proxy.appTransport.idle.timeout = time.Hour
+		n.proxy.appTransport.idle.lifetime = time.Hour
 		n.peers = NewPeers([]*Proxy{n.proxy}, slog.New(slog.DiscardHandler))
 		n.peers.linger = 0
 		wg.Go(func() { _ = n.peers.Run(ctx) })

@@ -3,7 +3,6 @@ package proxy
 import (
 	"net"
 	"slices"
-	"sort"
 	"sync"
 	"syscall"
 	"time"
@@ -14,41 +13,46 @@ const maxIdleConns = 64
 
 // idleConns is a pool of idle connections. It is safe for concurrent use.
 type idleConns struct {
-	timeout time.Duration // a connection is never used again this long after upstreamConn.since
+	timeout  time.Duration // how long a connection may be idle
+	lifetime time.Duration // the age from which a connection is not reused; 0 means no limit
 
 	mu       sync.Mutex
-	conns    []*upstreamConn // ordered by since, oldest first; guarded by mu
+	conns    []*upstreamConn // ordered by idleSince, oldest first; guarded by mu
 	sweeping bool            // a call of sweep is scheduled; guarded by mu
 }
 
-// put adds a connection to the pool, unless it has timed out. If the pool is full, it closes the oldest one.
+// put adds a connection to the pool, or closes it if it is too old. If the pool is full, put closes the connection
+// that has been idle the longest.
 func (p *idleConns) put(c *upstreamConn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !c.fixedLifetime {
-		c.since = time.Now()
-	}
-	left := p.timeout - time.Since(c.since)
-	if left <= 0 {
+	if p.tooOld(c) {
 		c.close()
 		return
 	}
-	i := sort.Search(len(p.conns), func(i int) bool { return p.conns[i].since.After(c.since) })
-	if p.conns = slices.Insert(p.conns, i, c); len(p.conns) > maxIdleConns {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.idleSince = time.Now()
+	if p.conns = append(p.conns, c); len(p.conns) > maxIdleConns {
 		p.conns[0].close()
 		p.conns = slices.Delete(p.conns, 0, 1)
 	}
 	if !p.sweeping {
 		p.sweeping = true
-		time.AfterFunc(left, p.sweep)
+		time.AfterFunc(p.timeout, p.sweep)
 	}
 }
 
-// take removes and returns the newest connection to host that is still open, or nil.
+func (p *idleConns) tooOld(c *upstreamConn) bool {
+	return p.lifetime > 0 && time.Since(c.opened) >= p.lifetime
+}
+
+// take removes and returns the most recently used connection to host that is still usable, or nil.
 func (p *idleConns) take(host string) *upstreamConn {
 	for {
 		c := p.pop(host)
-		if c == nil || time.Since(c.since) < p.timeout && isQuiet(c.conn) {
+		if c == nil {
+			return nil
+		}
+		if time.Since(c.idleSince) < p.timeout && !p.tooOld(c) && isQuiet(c.conn) {
 			return c
 		}
 		c.close()
@@ -73,16 +77,16 @@ func (p *idleConns) sweep() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.sweeping = len(p.conns) > 0; p.sweeping {
-		time.AfterFunc(p.timeout-time.Since(p.conns[0].since), p.sweep)
+		time.AfterFunc(p.timeout-time.Since(p.conns[0].idleSince), p.sweep)
 	}
 }
 
-// closeOlder closes the connections whose timeout started at least the given time ago.
+// closeOlder closes the connections that have been idle for at least the given time.
 func (p *idleConns) closeOlder(age time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conns = slices.DeleteFunc(p.conns, func(c *upstreamConn) bool {
-		old := time.Since(c.since) >= age
+		old := time.Since(c.idleSince) >= age
 		if old {
 			c.close()
 		}

@@ -141,7 +141,7 @@ func (u *upstream) sendDirect(a *attempt, r *http.Request) (*http.Response, erro
 			if err != nil {
 				return nil, err
 			}
-			c = u.newConn(conn, r.URL.Host)
+			c = newUpstreamConn(conn, r.URL.Host)
 		}
 		if err := ctx.Err(); err != nil {
 			u.idle.put(c)
@@ -237,19 +237,15 @@ type upstreamConn struct {
 	conn    net.Conn
 	host    string
 	limited io.LimitedReader // reads conn; its limit applies to the response header
-	// The in field is the buffered reader for responses. It is subject to the limit on header size.
-	in    *bufio.Reader
-	out   *bufio.Writer
-	since time.Time // the start of the pool's timeout
-	// fixedLifetime keeps reuse from restarting that timeout. A server may dedicate a worker to each
-	// connection, so steady reuse would keep the requests on newer connections waiting indefinitely.
-	fixedLifetime bool
+	in      *bufio.Reader    // reads from limited
+	out     *bufio.Writer
+
+	opened    time.Time
+	idleSince time.Time // when the connection last entered the pool
 }
 
-// newConn wraps a new connection. Only a connection to an application has a fixed lifetime.
-func (u *upstream) newConn(conn net.Conn, host string) *upstreamConn {
-	c := &upstreamConn{conn: conn, host: host, limited: io.LimitedReader{R: conn}, out: bufio.NewWriter(conn),
-		since: time.Now(), fixedLifetime: u.closesUnannounced}
+func newUpstreamConn(conn net.Conn, host string) *upstreamConn {
+	c := &upstreamConn{conn: conn, host: host, limited: io.LimitedReader{R: conn}, out: bufio.NewWriter(conn), opened: time.Now()}
 	c.in = bufio.NewReader(&c.limited)
 	return c
 }
