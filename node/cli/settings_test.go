@@ -95,9 +95,10 @@ func TestConfig(t *testing.T) {
 		{"lists of durations", "run", []string{"LSNODE_ARCHIVE_DETAIL=2h,48h"}, "name: n1\ndata-dir: d\narchive-compaction: [1m, 1h]\n", func(c *node.Config) {
 			c.ArchivePolicy.Compaction, c.ArchivePolicy.Detail = []time.Duration{time.Minute, time.Hour}, []time.Duration{2 * time.Hour, 48 * time.Hour}
 		}},
-		{"proxies", "run --name n1 --data-dir d --proxy :8080=127.0.0.1:3000 --proxy :8081=http://[::1] --proxy-always-primary /admin/*,/x --proxy-passthrough *.css --proxy-db app --proxy-wait 0 --proxy-hold 3s --proxy-sync --proxy-trusted 192.0.2.0/24,::1/128", nil, "", func(c *node.Config) {
+		{"proxies", "run --name n1 --data-dir d --proxy :8080=127.0.0.1:3000 --proxy :8081=http://[::1] --proxy-always-primary /admin/*,/x --proxy-replica-paths /,/a/* --proxy-passthrough *.css --proxy-db app --proxy-wait 0 --proxy-hold 3s --proxy-sync --proxy-trusted 192.0.2.0/24,::1/128", nil, "", func(c *node.Config) {
 			c.Proxies = []proxy.Route{{Listen: ":8080", Target: "127.0.0.1:3000"}, {Listen: ":8081", Target: "[::1]:80"}}
 			c.ProxyRules = proxy.Rules{AlwaysPrimary: []string{"/admin/*", "/x"}, Passthrough: []string{"*.css"}, Wait: -1, Hold: 3 * time.Second, Sync: true}
+			c.ProxyRules.ReplicaPaths = []string{"/", "/a/*"}
 			c.ProxyRules.Trusted = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("::1/128")}
 			c.ProxyDatabases = []string{"app"}
 		}},

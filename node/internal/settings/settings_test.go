@@ -49,7 +49,8 @@ func TestOnlySettingsThatMustAgreeDiffer(t *testing.T) {
 		"proxy rules": {func(c *cfg) {
 			c.ProxyRules, c.ProxyDatabases = proxy.Rules{AlwaysPrimary: []string{"/a"}, Passthrough: []string{"/b"}, Sync: true}, []string{"app"}
 			c.ProxyRules.Trusted = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
-		}, "[proxy-always-primary proxy-db proxy-passthrough proxy-sync proxy-trusted]"},
+			c.ProxyRules.ReplicaPaths = []string{"/c"}
+		}, "[proxy-always-primary proxy-db proxy-passthrough proxy-replica-paths proxy-sync proxy-trusted]"},
 		"nested directories": {func(c *cfg) { c.DBDirNested = true }, "[db-dir-nested]"},
 	} {
 		other := base
