@@ -322,11 +322,7 @@ func (p *Proxy) toPeer(r *httputil.ProxyRequest) {
 		r.Out.Header.Set(headerHook, "1")
 	}
 	// The primary expects that a body of up to maxReplay bytes can be resent, so claim its memory in advance.
-	size := r.In.ContentLength
-	if size < 0 {
-		size = maxReplay
-	}
-	if size > maxReplay || !t.body.claim.Raise(size) {
+	if mayExceedReplay(r.In) || !t.body.claim.Raise(r.In.ContentLength) {
 		r.Out.Header.Set(headerUnbuffered, "1")
 		// The body stays unread until the peer passes it to its application, so a refused request can still be retried.
 		r.Out.Header.Set("Expect", "100-continue")

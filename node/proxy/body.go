@@ -3,6 +3,7 @@ package proxy
 import (
 	"errors"
 	"io"
+	"net/http"
 	"sync"
 	"sync/atomic"
 
@@ -11,6 +12,9 @@ import (
 
 // maxReplay is how many bytes of a request body are buffered for retries.
 const maxReplay = 1 << 20
+
+// mayExceedReplay reports whether a request's body is larger than maxReplay, or of unknown length.
+func mayExceedReplay(r *http.Request) bool { return r.ContentLength < 0 || r.ContentLength > maxReplay }
 
 // replayBudget limits the buffered request bodies of all proxies in the process.
 var replayBudget = budget.New(16 << 20)

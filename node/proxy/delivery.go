@@ -133,7 +133,7 @@ func (p *Proxy) stopsAsPrimary(view View) bool {
 // sender retries. But the sender cannot resend a large body, and does not know that a read has failed on a standby.
 func (t *delivery) waitsForPeer(r *http.Request, view View) bool {
 	return t.p.isPrimary(view) &&
-		(r.ContentLength < 0 || r.ContentLength > maxReplay || r.Header[headerUnbuffered] != nil || t.standbyFailed)
+		(mayExceedReplay(r) || r.Header[headerUnbuffered] != nil || t.standbyFailed)
 }
 
 // awaitRetry blocks until a held request, whose last attempt used view, should be retried.
