@@ -231,8 +231,8 @@ func TestOnlySuccessfulRequestsAreSampled(t *testing.T) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if got := strings.Join(w.samples, " "); got != "https://shop.example" {
-		t.Errorf("sampled %q", got)
+	if got := strings.Join(w.samples, " "); got != "https://shop.example https://shop.example" {
+		t.Errorf("sampled %q, want https://shop.example on both the primary and the forwarding node", got)
 	}
 }
 

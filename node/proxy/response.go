@@ -35,7 +35,6 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		resp.Header.Del(HeaderBookmark)
 		return nil
 	case local:
-		t.p.sample(resp, t.arrived)
 		stripInternalHeaders(resp.Header)
 		var err error
 		marks, err = t.responseMarks(resp.Request.Context())
@@ -65,6 +64,7 @@ func (t *delivery) processResponse(resp *http.Response) error {
 			return fmt.Errorf("read the primary's bookmark: %w", err)
 		}
 	}
+	t.p.sample(resp, t.arrived)
 	if t.fromPeer {
 		resp.Header.Set(HeaderBookmark, marks.String())
 		return nil

@@ -6,6 +6,7 @@ import (
 )
 
 // sample passes at most one successful request per second to the supervisor, and one more for the path "/".
+// Forwarded requests count too, so that a standby knows the site's name before its application first starts.
 func (p *Proxy) sample(resp *http.Response, arrived time.Time) {
 	last := &p.sampled[0]
 	if resp.Request.URL.Path == "/" {

@@ -16,6 +16,8 @@ const (
 	promptResponse = time.Second
 	// guessTimeout replaces probeTimeout for a guess, so that an application with a slow page becomes healthy.
 	guessTimeout = time.Minute
+	// unknownPatience is how long ambiguous results keep requests from an application whose usual response is unknown.
+	unknownPatience = 2 * time.Second
 )
 
 // guesses reports whether h is the default check outside a deploy. A failed connection or status 502 then shows that
@@ -27,7 +29,7 @@ func (h healthCheck) guesses() bool { return h.implicit && !h.deploy }
 func guessPatience(status int, slow bool) time.Duration {
 	switch {
 	case status == 0:
-		return 2 * time.Second
+		return unknownPatience
 	case slow || lifecycle.Loading(status):
 		return 250 * time.Millisecond // enough for a web server to respond with 502
 	}
@@ -38,9 +40,7 @@ func guessPatience(status int, slow bool) time.Duration {
 // intent.guessUntil, because only the final response tells the next process what is usual.
 func (a *Supervisor) guess(ctx context.Context, check healthCheck, s child.State) (status int, err error) {
 	a.intent.guessUntil.CompareAndSwap(nil, new(time.Now().Add(guessPatience(check.previous, a.slowPage.Load()))))
-	ctx, cancel := context.WithTimeout(ctx, guessTimeout)
-	defer cancel()
-	status, err = check.fetch(ctx)
+	status, err = a.fetchGuess(ctx, check, s)
 	if status == http.StatusBadGateway || err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		a.intent.guessUntil.Store(nil)
 	}
@@ -55,6 +55,42 @@ func (a *Supervisor) guess(ctx context.Context, check healthCheck, s child.State
 	return status, err
 }
 
+// withVisitorsName returns the default check with the origin of a recent visitor, if there is one and no deploy has
+// selected another. Applications such as Django mail their administrators about each request for an unknown name.
+func (a *Supervisor) withVisitorsName(check healthCheck) healthCheck {
+	if visitors := a.origins.list(); check.origin == (origin{}) && len(visitors) > 0 {
+		check.origin = visitors[0]
+	}
+	return check
+}
+
+// fetchGuess requests the page for [Supervisor.guess], under a visitor's name if possible.
+//
+// With that name, the check reaches a page that may be slow or under maintenance, whereas the previous response may have
+// been a prompt rejection. That response therefore counts as unknown during a silence. After an ambiguous status, a
+// request without the name decides, because an application that rejects it has loaded.
+func (a *Supervisor) fetchGuess(ctx context.Context, check healthCheck, s child.State) (status int, err error) {
+	fetch := func(h healthCheck) (int, error) {
+		ctx, cancel := context.WithTimeout(ctx, guessTimeout)
+		defer cancel()
+		return h.fetch(ctx)
+	}
+	named := a.withVisitorsName(check)
+	if named.origin == check.origin {
+		return fetch(check)
+	}
+	until := a.intent.guessUntil.Load()
+	release := time.AfterFunc(unknownPatience, func() { a.intent.guessUntil.CompareAndSwap(until, new(time.Now())) })
+	status, err = fetch(named)
+	release.Stop()
+	ambiguous := lifecycle.Loading(status) && status != http.StatusBadGateway && status != check.previous
+	neverResponds := err != nil && a.overdue(s)
+	if ambiguous || neverResponds {
+		return fetch(check)
+	}
+	return status, err
+}
+
 // timePage records whether the default check's page is slow, given the duration of the check that passed. That check
 // may have waited for the application to load, so a second one decides, unless the page is known to be slow.
 func (a *Supervisor) timePage(ctx context.Context, check healthCheck, took time.Duration) {
@@ -62,7 +98,7 @@ func (a *Supervisor) timePage(ctx context.Context, check healthCheck, took time.
 	if wasSlow := a.slowPage.Swap(slow); slow && !wasSlow {
 		ctx, cancel := context.WithTimeout(ctx, promptResponse)
 		defer cancel()
-		status, _ := check.fetch(ctx)
+		status, _ := a.withVisitorsName(check).fetch(ctx)
 		a.slowPage.Store(status == 0)
 	}
 }

@@ -153,7 +153,8 @@ func (a *Supervisor) recordBaseline(ctx context.Context, cfg config.Config) {
 		all = []origin{{}}
 	}
 	if !check.implicit || !a.isHealthy() {
-		if check.origin == (origin{}) {
+		// A standby starts no release now, and its next start selects a name itself.
+		if s, _ := a.child.State(); s.Wanted && check.origin == (origin{}) {
 			a.baseline.Store(&all[0])
 		}
 		return
@@ -219,7 +220,7 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 	}
 	a.health.Store(&health{run: s.Run, since: time.Now(), warning: warning})
 	a.updateWorker(nil)
-	if check.others != nil {
+	if check.others != nil || check.implicit {
 		if err := a.origins.store(a.Config.DataDir); err != nil {
 			a.Shared.Logger.Warn("cannot store the host names for the health check; after a restart, it may wait for a visitor",
 				"error", err)

@@ -15,7 +15,7 @@ type Supervisor struct {
 	Standby func() string
 	// Epoch returns the epoch in which this node is primary, even if it accepts no writes now, or 0.
 	Epoch func() uint64
-	// Sample receives a request to which the application of the given proxy has responded with a 2xx status, so that
+	// Sample receives a request that the given proxy has served or forwarded with a 2xx status, so that
 	// the health check can address the application as its clients do. It must not block or retain the request.
 	Sample func(proxy int, r *http.Request)
 	// WriteResult receives the status of each response of the primary's application to POST, PUT, PATCH or DELETE,
