@@ -56,6 +56,7 @@ type Exchange struct {
 	response     api.Settings // the primary's last response to this node
 	responseAt   time.Time
 	gaps         gaps
+	olderProxies []string // according to that response; see [predatingReplicaPaths]
 
 	yielding        []string // see yieldingMembers
 	applicationDown bool     // see probeApplication
@@ -66,6 +67,8 @@ type response struct {
 	api.Settings
 	Declarations Declarations `json:"declarations,omitempty"`
 	Yielding     []string     `json:"yielding,omitempty"` // see [yielding]
+	// PredateReplicaPaths is the result of [predatingReplicaPaths]. Older versions omit it.
+	PredateReplicaPaths []string `json:"predateReplicaPaths,omitzero"`
 }
 
 type received struct {
@@ -155,7 +158,7 @@ func (e *Exchange) Handle(_ context.Context, from string, body []byte) (any, err
 		e.reportsLocked()[from] = received{r, time.Now()}
 	}
 	e.mu.Unlock()
-	return response{e.compare(), declared, e.yieldingMembers()}, nil
+	return response{e.compare(), declared, e.yieldingMembers(), predatingReplicaPaths(e.Members())}, nil
 }
 
 // compare returns this primary's comparison of the members' settings.
@@ -173,12 +176,12 @@ func (e *Exchange) compare() api.Settings {
 // recently.
 func (e *Exchange) Status() *api.Settings {
 	if e.roles.Session() != nil {
-		return new(e.compare())
+		return withOlderProxies(e.compare(), e.roles.Config, predatingReplicaPaths(e.Members()))
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if s := e.response; time.Since(e.responseAt) < TTL {
-		return &s
+	if time.Since(e.responseAt) < TTL {
+		return withOlderProxies(e.response, e.roles.Config, e.olderProxies)
 	}
 	return nil
 }
@@ -238,6 +241,7 @@ func (e *Exchange) report(ctx context.Context, primary string, r *Report) bool {
 	s.Missing = e.gaps.missing
 	e.response, e.responseAt = s.Settings, time.Now()
 	e.yielding = s.Yielding
+	e.olderProxies = s.predatingReplicaPaths(e.roles.Cluster.State().NameOf(primary))
 	return true
 }
 
