@@ -13,24 +13,27 @@ const maxIdleConns = 64
 
 // idleConns is a pool of idle connections. It is safe for concurrent use.
 type idleConns struct {
-	timeout  time.Duration // how long a connection may be idle
-	lifetime time.Duration // the age from which a connection is not reused; 0 means no limit
+	timeout  time.Duration // a connection expires when it has been idle for this long
+	lifetime time.Duration // it also expires at this age, unless lifetime is 0
+	// closeInterval is the least mean time between two closings of expired connections, after a burst of about
+	// maxIdleConns. Until its turn, an expired connection stays usable.
+	closeInterval time.Duration
 
-	mu       sync.Mutex
-	conns    []*upstreamConn // ordered by idleSince, oldest first; guarded by mu
-	sweeping bool            // a call of sweep is scheduled; guarded by mu
+	mu        sync.Mutex
+	conns     []*upstreamConn // ordered by idleSince, oldest first; guarded by mu
+	sweeping  bool            // a call of sweep is scheduled; guarded by mu
+	nextClose time.Time       // from when closeInterval allows another closing; guarded by mu
 }
 
-// put adds a connection to the pool, or closes it if it is too old. If the pool is full, put closes the connection
+// put adds a connection to the pool, or closes it if it has expired. If the pool is full, put closes the connection
 // that has been idle the longest.
 func (p *idleConns) put(c *upstreamConn) {
-	if p.tooOld(c) {
-		c.close()
-		return
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.idleSince = time.Now()
+	if p.retireLocked(c) {
+		return
+	}
 	if p.conns = append(p.conns, c); len(p.conns) > maxIdleConns {
 		p.conns[0].close()
 		p.conns = slices.Delete(p.conns, 0, 1)
@@ -41,22 +44,36 @@ func (p *idleConns) put(c *upstreamConn) {
 	}
 }
 
-func (p *idleConns) tooOld(c *upstreamConn) bool {
-	return p.lifetime > 0 && time.Since(c.opened) >= p.lifetime
+// retireLocked closes c if it has expired and closeInterval allows it, and reports whether it did.
+func (p *idleConns) retireLocked(c *upstreamConn) bool {
+	now := time.Now()
+	tooOld := p.lifetime > 0 && now.Sub(c.opened) >= p.lifetime
+	expired := tooOld || now.Sub(c.idleSince) >= p.timeout
+	if !expired || now.Before(p.nextClose) {
+		return false
+	}
+	unused := min(now.Sub(p.nextClose), maxIdleConns*p.closeInterval)
+	p.nextClose = now.Add(p.closeInterval - unused)
+	c.close()
+	return true
+}
+
+func (p *idleConns) retire(c *upstreamConn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.retireLocked(c)
 }
 
 // take removes and returns the most recently used connection to host that is still usable, or nil.
 func (p *idleConns) take(host string) *upstreamConn {
-	for {
-		c := p.pop(host)
-		if c == nil {
-			return nil
-		}
-		if time.Since(c.idleSince) < p.timeout && !p.tooOld(c) && isQuiet(c.conn) {
+	for c := p.pop(host); c != nil; c = p.pop(host) {
+		if !isQuiet(c.conn) {
+			c.close()
+		} else if !p.retire(c) {
 			return c
 		}
-		c.close()
 	}
+	return nil
 }
 
 func (p *idleConns) pop(host string) *upstreamConn {
@@ -71,27 +88,24 @@ func (p *idleConns) pop(host string) *upstreamConn {
 	return nil
 }
 
-// sweep closes the connections that have timed out, and schedules itself again while others remain.
+// sweep closes expired connections, and schedules itself again while others remain.
 func (p *idleConns) sweep() {
-	p.closeOlder(p.timeout)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.conns = slices.DeleteFunc(p.conns, p.retireLocked)
 	if p.sweeping = len(p.conns) > 0; p.sweeping {
-		time.AfterFunc(p.timeout-time.Since(p.conns[0].idleSince), p.sweep)
+		time.AfterFunc(max(p.timeout-time.Since(p.conns[0].idleSince), time.Until(p.nextClose)), p.sweep)
 	}
 }
 
-// closeOlder closes the connections that have been idle for at least the given time.
-func (p *idleConns) closeOlder(age time.Duration) {
+// closeAll empties the pool, regardless of closeInterval.
+func (p *idleConns) closeAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.conns = slices.DeleteFunc(p.conns, func(c *upstreamConn) bool {
-		old := time.Since(c.idleSince) >= age
-		if old {
-			c.close()
-		}
-		return old
-	})
+	for _, c := range p.conns {
+		c.close()
+	}
+	p.conns = nil
 }
 
 // isQuiet reports whether an idle connection is still open and has no unread data. No goroutine reads from

@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"net"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,6 +61,54 @@ func TestConnectionThatExpiresInThePoolIsNotReused(t *testing.T) {
 			if got := dials.Load(); got != 2 {
 				t.Errorf("two reads used %d connections, want 2", got)
 			}
+		})
+	}
+}
+
+// countedConn counts the calls of Close.
+type countedConn struct {
+	net.Conn
+	closed *atomic.Int64
+}
+
+func (c countedConn) Close() error {
+	c.closed.Add(1)
+	return nil
+}
+
+// A relay in front of the application loses a port for a minute with each connection.
+func TestBusyPoolReplacesAbout200ConnectionsPerSecond(t *testing.T) {
+	for name, tt := range map[string]struct{ busy, idle time.Duration }{
+		"pauses between requests": {busy: time.Millisecond, idle: 2 * appIdleTimeout},
+		"slow requests":           {busy: appConnLifetime},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pool := &New(Config{}).appTransport.idle
+				var opened, closed atomic.Int64
+				var clients sync.WaitGroup
+				for range 60 {
+					clients.Go(func() {
+						for began := time.Now(); time.Since(began) < 2*time.Second; time.Sleep(tt.idle) {
+							c := pool.pop("host")
+							if c == nil {
+								opened.Add(1)
+								c = newUpstreamConn(countedConn{closed: &closed}, "host")
+							}
+							time.Sleep(tt.busy)
+							pool.put(c)
+						}
+					})
+				}
+				clients.Wait()
+				if got := closed.Load(); got < 400 || got > 500 {
+					t.Errorf("%d connections were closed in 2 s, want 400 and one burst", got)
+				}
+				time.Sleep(maxIdleConns * appCloseInterval)
+				if left := opened.Load() - closed.Load(); left != 0 {
+					t.Errorf("%d connections stay open after the load, want none", left)
+				}
+			})
 		})
 	}
 }

@@ -69,7 +69,7 @@ func newUpstream(maxIdle time.Duration, dial func(ctx context.Context, host stri
 
 // CloseIdleConnections closes the connections that no request is using.
 func (u *upstream) CloseIdleConnections() {
-	u.idle.closeOlder(0)
+	u.idle.closeAll()
 	u.duplex.CloseIdleConnections()
 }
 
