@@ -205,6 +205,9 @@ var examples = map[string][]example{
 			"a single host that proxies port 80 to the application on port 3000"},
 		{"lsnode setup --exec /srv/app/server --exec-on primary", "run the application, on the primary only"},
 		{"lsnode setup --archive s3://bucket/app --env credentials", "add an archive later"},
+		{"lsnode setup --export -o site.json", "on a working host: save the file for the next two commands"},
+		{"lsnode setup --inherit site.json --peers host1 --await", "add or replace a host"},
+		{"lsnode setup --inherit site.json --archive s3://bucket/app --await", "recover after the loss of all hosts"},
 	},
 	"completion": {
 		{"lsnode completion bash > /etc/bash_completion.d/lsnode", "for all users of bash"},

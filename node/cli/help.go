@@ -62,7 +62,7 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 // nodeFlagOrder is the order in which the help lists the flags of "run", "join" and "setup". The first entries name
 // the essential flags, which belong to no group. The entries that end in a colon are titles of flag groups.
 var nodeFlagOrder = []string{
-	"user", "env", "port", "writable", "check", "await",
+	"user", "env", "port", "writable", "check", "await", "export", "output", "inherit",
 	"name", "data-dir", "db", "peers", "token-file", "archive", "listen", "http",
 	"Databases:", "Cluster membership and failover:", "Backup:", "Running the application:", "Application proxy:", "Hooks:",
 	"SQL over HTTP:", "Change data capture:", "HTTP security:", "External NATS server:",

@@ -62,12 +62,13 @@ Essential flags:
   --archive=URL        Back up to s3://BUCKET/PREFIX, file:///DIR, Azure or SFTP
   --env=FILE           Add environment variables, such as archive credentials
   --peers=HOST[:PORT]  Join the cluster of this member
-  --token-file=FILE    A copy of cluster.token, to join or recover a cluster
+  --export -o FILE     Save the settings, the token and the credentials
+  --inherit=FILE       Use that file to join (--peers) or recover (--archive)
   --exec=CMD           Run the application
   --exec-on=WHERE      Run it only on the "primary", or "always" on every host
   --port=[PORT=]APP    Proxy port 80, or PORT, to the application's port APP
   --check              Check the settings, and change nothing
-  --await              Only wait until the service is ready
+  --await              Wait until the service is ready
 
 Run "lsnode setup --help" for all flags and more examples.
 `,

@@ -51,7 +51,8 @@ func (c *tokenRotateCmd) Run(a *app) error {
 		a.messagef("The cluster now accepts only the new token (key %s), "+
 			"stored as cluster.token in each node's data directory.\n"+
 			"Update your backup of the token and every place that supplies it (--token-file, configuration files, "+
-			"Kubernetes secrets).\n",
+			"Kubernetes secrets).\n"+
+			"If you keep a file from \"lsnode setup --export -o FILE\", export it again.\n",
 			done.KeyID)
 		for _, name := range done.Left {
 			a.messagef("%s was skipped; put the new token in its data directory before you restart it.\n", printable(name))

@@ -27,21 +27,23 @@ type setupCmd struct {
 	Env      string   `help:"Add the variables in this .env file, such as archive credentials, to the service's environment. LSNODE_TOKEN in the file sets the cluster token. Use - for standard input." placeholder:"FILE"`
 	Writable []string `help:"Create this directory for the application, and allow writes to it even under /home, /root, /etc or /usr. Repeatable; replaces the previous list. Database directories are always allowed." placeholder:"DIR" sep:"none"`
 	Check    bool     `help:"Check the settings, the peers and the archive credentials, and change nothing."`
-	Await    bool     `help:"Wait until the node, the archive and the application are ready. Then remove the settings replace and adopt-archive, which are meant for one start."`
+	Await    bool     `help:"Apply any other flags, and wait until the node, the archive and the application are ready. Then remove the settings replace and adopt-archive, which are meant for one start."`
+	Export   bool     `help:"With -o, write the file from which --inherit adds, replaces or recovers a host. It has the settings, the token and the credentials."`
+	Output   string   `short:"o" help:"File for --export, readable only by its owner." placeholder:"FILE"`
+	Inherit  string   `help:"Set up this host from a file of --export. Add --peers to join the cluster, or --archive to recover it after the loss of all hosts. Other flags override the file." placeholder:"FILE"`
 
 	// The remaining flags are internal and do not appear in --help. They are for deploy/hosts.sh and for
 	// subprocesses of "lsnode setup".
-	NodeOnly     bool   `hidden:"" help:"Neither change nor wait for an application that the node already runs."`
-	Export       bool   `hidden:"" help:"Print the settings that a new host copies, including secrets."`
-	Inherit      string `hidden:"" help:"On a host that was never set up, start from this output of --export." placeholder:"FILE"`
-	ProbeArchive string `hidden:"" help:"Test access to this archive with the caller's credentials, and print its databases." placeholder:"URL"`
-	LastCommits  string `hidden:"" help:"Print the time of each database's last commit in this archive." placeholder:"URL"`
+	NodeOnly      bool   `hidden:"" help:"Neither change nor wait for an application that the node already runs."`
+	ProbeArchive  string `hidden:"" help:"Test access to this archive with the caller's credentials, and print its databases." placeholder:"URL"`
+	SurveyArchive string `hidden:"" help:"Print whether this archive's cluster is running." placeholder:"URL"`
+	LastCommits   string `hidden:"" help:"Print the time of each database's last commit in this archive." placeholder:"URL"`
 }
 
 // setupFlags lists the flags that setup handles itself instead of copying them to the configuration file.
 var setupFlags = []string{
 	"help", "user", "port", "env", "writable", "check", "await", "node-only", "export", "inherit", "probe-archive", "token",
-	"token-file", "last-commits",
+	"token-file", "last-commits", "survey-archive", "output",
 }
 
 // Run implements "lsnode setup".
@@ -60,21 +62,76 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 		}
 		return a.printJSON(times)
 	}
+	if c.SurveyArchive != "" {
+		survey, err := setup.SurveyArchive(a.ctx, c.SurveyArchive, c.Token, c.ArchiveInterval)
+		if err != nil {
+			return err
+		}
+		return a.printJSON(survey)
+	}
+	passed := passedFlags(k)
+	toFile := slices.Contains(passed, "output")
+	if toFile && (!c.Export || c.Output == "" || hasOtherThan(passed, "export", "output")) {
+		return usagef("-o belongs to --export, which takes no other flags; run \"lsnode setup --export -o FILE\"")
+	}
+	if slices.Contains(passed, "inherit") && c.Inherit == "" {
+		return usagef("--inherit needs a file from \"lsnode setup --export -o FILE\"")
+	}
 	if os.Getuid() != 0 {
 		return errors.New("setup requires root; run it with sudo")
 	}
+	await := func(s *setup.Service) error { return s.Await(a.ctx, c.NodeOnly) }
+	return a.withService(k, func(s *setup.Service) error {
+		switch {
+		case toFile:
+			return s.ExportTo(a.ctx, c.Output)
+		case c.Export:
+			return s.Export()
+		case c.onlyWaits(passed, s.Joined()):
+			err := await(s)
+			if err != nil && c.Replace && s.Joined() {
+				return fmt.Errorf("%w\nThis host has joined, so --await only waits. To replace a file, first run \"lsnode setup --replace\"", err)
+			}
+			return err
+		}
+		if err := c.configure(a, s, k); err != nil || !c.Await || c.Check {
+			return err
+		}
+		return a.withService(k, await) // s still describes the earlier files
+	})
+}
+
+// onlyWaits reports whether the command must leave the service as it is. Even a setup without settings can restart the node.
+func (c *setupCmd) onlyWaits(passed []string, joined bool) bool {
+	notSettings := []string{"await", "check", "config", "node-only"}
+	if joined { // deploy/hosts.sh names these in its last wait, so that older versions remove them
+		notSettings = append(notSettings, "replace", "adopt-archive")
+	}
+	configures := !c.NodeOnly && hasOtherThan(passed, notSettings...)
+	return c.Await && !configures
+}
+
+// passedFlags returns the names of the flags on the command line, without those from variables or a configuration file.
+func passedFlags(k *kong.Context) (names []string) {
+	for _, p := range k.Path {
+		if p.Flag != nil && !p.Resolved {
+			names = append(names, p.Flag.Name)
+		}
+	}
+	return names
+}
+
+func hasOtherThan(names []string, known ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(known, name) })
+}
+
+// withService reads the installed service, calls use, and removes the service's secrets from its error.
+func (a *app) withService(k *kong.Context, use func(*setup.Service) error) error {
 	s, err := setup.Open("/", a.setupCLI(flagNames(k.Model)))
 	if err != nil {
 		return fmt.Errorf("read the current setup: %w", err)
 	}
-	switch {
-	case c.Export:
-		err = s.Export()
-	case c.Await:
-		err = s.Await(a.ctx, c.NodeOnly)
-	default:
-		err = c.configure(a, s, k)
-	}
+	err = use(s)
 	if _, ok := errors.AsType[setup.UsageError](err); ok {
 		err = usageError{err}
 	}
@@ -92,6 +149,12 @@ func (a *app) setupCLI(flags []string) setup.CLI {
 				values[key] = v.values
 			}
 			return values, err
+		},
+		Split: func(flag, value string) []string {
+			if flag == "archive" {
+				return splitURLs(value)
+			}
+			return splitList(value)
 		},
 		Check: func(path string, environ []string) (node.Config, string, error) {
 			checked, err := a.checkFile(path, environ)

@@ -67,7 +67,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 				noPrimary: lackPrimary(ctx, token, alive), alone: alone, soleContainer: alone && alive[0] != p.Owner.Members[0].Address}
 		}
 		if owners[p.URL] = p.Owner; hidden {
-			limit = longWatch + min(b.archives.Policy().Segment, time.Minute)
+			limit = hiddenWatch(b.archives.Policy().Segment)
 		}
 	}
 	if len(owners) == 0 {
@@ -77,7 +77,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 		for _, at := range sources {
 			st, err := at.Open(ctx)
 			if err == nil {
-				err = b.archives.checkQuiet(ctx, st, owners[at.URL], limit)
+				err = checkQuiet(ctx, st, owners[at.URL], limit, b.Logger)
 			}
 			if errors.Is(err, errUploading) {
 				return fmt.Errorf("archive %s belongs to running cluster %s: its members (%s) do not respond, but %w; "+

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -33,9 +34,12 @@ const (
 	listConcurrency = 32
 )
 
+// hiddenWatch returns the limit of checkQuiet for a primary that a firewall may hide, given its interval between uploads.
+func hiddenWatch(interval time.Duration) time.Duration { return longWatch + min(interval, time.Minute) }
+
 // checkQuiet returns an error wrapping errUploading if the primary that o records adds a segment to the archive. It
 // waits at most until the last upload is as old as limit. It only reads, with two listings per database.
-func (a *Archives) checkQuiet(ctx context.Context, st store.Store, o owner.Owner, limit time.Duration) error {
+func checkQuiet(ctx context.Context, st store.Store, o owner.Owner, limit time.Duration, log *slog.Logger) error {
 	if o.Epoch == 0 || o.Term.Stopped {
 		return nil
 	}
@@ -62,7 +66,7 @@ func (a *Archives) checkQuiet(ctx context.Context, st store.Store, o owner.Owner
 	}
 	// The record's own time covers a primary that has only just started.
 	if wait := quietWait(append(times, o.Written), limit, time.Now()); wait > 0 {
-		a.Logger.Info("the archive was written recently; waiting to see whether uploads continue", "archive", st.URL(),
+		log.Info("the archive was written recently; waiting to see whether uploads continue", "archive", st.URL(),
 			"wait", wait.Round(time.Millisecond))
 		backoff.Sleep(ctx, wait)
 	}

@@ -30,7 +30,7 @@ func TestCheckQuietFailsOnlyWhileUploadsArrive(t *testing.T) {
 			}()
 			check := func(when string, want error, most time.Duration) {
 				began := time.Now()
-				if err := a.checkQuiet(t.Context(), st, owner.Owner{Epoch: 3}, longWatch); !errors.Is(err, want) || time.Since(began) > most {
+				if err := checkQuiet(t.Context(), st, owner.Owner{Epoch: 3}, longWatch, a.Logger); !errors.Is(err, want) || time.Since(began) > most {
 					t.Errorf("%s uploads every %s: %v after %s", when, every, err, time.Since(began))
 				}
 			}

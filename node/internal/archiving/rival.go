@@ -110,7 +110,7 @@ func (s *destination) admitLocked(ctx context.Context, o owner.Owner, now *state
 		}
 	}
 	if r.watch {
-		if err := a.checkQuiet(ctx, s.store, o, shortWatch); errors.Is(err, errUploading) {
+		if err := checkQuiet(ctx, s.store, o, shortWatch, a.Logger); errors.Is(err, errUploading) {
 			r.refusal = err.Error()
 		} else if err != nil {
 			return err

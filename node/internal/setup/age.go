@@ -82,6 +82,15 @@ func (s *Service) backupAges(ctx context.Context, p servicePlan) (text string) {
 	return text + describeAges(newest, time.Now())
 }
 
+// describeTime formats a past time with its age.
+func describeTime(at, now time.Time) string {
+	age := now.Sub(at)
+	if age > time.Hour {
+		age = age.Truncate(time.Minute)
+	}
+	return fmt.Sprintf("%s, %s ago", at.UTC().Format(time.RFC3339), units.InWords(age))
+}
+
 // describeAges formats the result of [LastCommits], the newest backup first.
 func describeAges(times map[string]time.Time, now time.Time) (text string) {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(times)), func(name string) bool { return times[name].IsZero() })
@@ -91,11 +100,7 @@ func describeAges(times map[string]time.Time, now time.Time) (text string) {
 			text += fmt.Sprintf("and %d more, none of them newer\n", len(names)-i)
 			break
 		}
-		age := now.Sub(times[name])
-		if age > time.Hour {
-			age = age.Truncate(time.Minute)
-		}
-		text += fmt.Sprintf("the last archived commit of %s is from %s, %s ago\n", name, times[name].UTC().Format(time.RFC3339), units.InWords(age))
+		text += fmt.Sprintf("the last archived commit of %s is from %s\n", name, describeTime(times[name], now))
 	}
 	if unknown := len(times) - len(names); unknown > 0 {
 		text += fmt.Sprintf("warning: the age is unknown for %d of %d backups; see \"lsnode archive list\"\n", unknown, len(times))

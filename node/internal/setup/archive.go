@@ -62,6 +62,9 @@ func (s *Service) affectsArchive(p servicePlan) bool {
 // checkArchives tests access to the host's own or inherited archive. For a node that is not a member yet, it also checks
 // that the token fits the archive. If the node may bootstrap a cluster, origin tells whether it finds a backup.
 func (s *Service) checkArchives(ctx context.Context, p servicePlan) (origin string, _ error) {
+	if s.site != nil && len(p.config.Peers) == 0 {
+		return s.checkRecovery(ctx, p)
+	}
 	if !s.affectsArchive(p) {
 		return "", nil
 	}

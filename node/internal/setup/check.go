@@ -80,7 +80,7 @@ func (s *Service) checkPorts(cfg node.Config) error {
 	}
 	for _, route := range cfg.Proxies {
 		ours := func(one string) bool { return strings.HasPrefix(one, route.Listen+"=") }
-		if !running || !slices.ContainsFunc(s.values["proxy"], ours) {
+		if !running || !slices.ContainsFunc(s.installedProxies, ours) {
 			flags[route.Listen] = "--port PORT=APP"
 		}
 	}

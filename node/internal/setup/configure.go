@@ -23,18 +23,18 @@ type Request struct {
 	Token       string
 	TokenIsNew  bool     // deploy/hosts.sh has just generated Token
 	Peers       []string // addresses to check
-	Inherit     string   // a file with the output of [Service.Export]
-	Witness     bool     // a witness ignores Inherit
+	Inherit     string   // a file with the output of [Service.ExportTo] or [Service.Export]
+	Witness     bool     // a witness ignores the output of [Service.Export]
 
 	Check    bool // check the request, and change nothing
 	NodeOnly bool // do not change an application that the node already runs
 }
 
 // Configure validates a request and, unless r.Check is set, applies it.
-func (s *Service) Configure(ctx context.Context, r Request) error {
-	if r.Inherit != "" && s.fresh && !s.member && !r.Witness && s.value("witness") != "true" {
-		if err := s.inheritFrom(r.Inherit); err != nil {
-			return fmt.Errorf("copy the settings of a member: %w", err)
+func (s *Service) Configure(ctx context.Context, r Request) (err error) {
+	if r.Inherit != "" {
+		if r, err = s.inheritFrom(ctx, r); err != nil {
+			return err
 		}
 	}
 	s.hadProgram = s.hasProgram()
@@ -56,6 +56,9 @@ func (s *Service) Configure(ctx context.Context, r Request) error {
 	// deploy/hosts.sh runs --check before it installs the package.
 	if err != nil && r.Check && s.user == packageUser {
 		account, err = systemd.FutureUser(s.user), nil
+	}
+	if err == nil && s.site != nil {
+		err = s.checkKeyFiles(r, account)
 	}
 	if err != nil {
 		return err
@@ -87,17 +90,22 @@ func (s *Service) carryOut(ctx context.Context, r Request, plan servicePlan) err
 	}
 	s.reportRetention(ctx, plan)
 	s.reportOverruled(plan, r.NodeOnly)
-	summary, notices := "checks passed", ""
-	if r.Check {
-		if err = checkPeers(ctx, plan.config.Advertise, r.Peers); err == nil {
-			err = s.checkExistingFiles(ctx, plan.config)
+	if r.Check && s.site == nil { // with a site file, one peer is enough
+		if err := checkPeers(ctx, plan.config.Advertise, r.Peers); err != nil {
+			return err
 		}
-	} else {
-		notices = s.scopeNotice(plan) + s.sandboxNotice(plan)
-		summary, err = s.apply(ctx, plan, r.NodeOnly)
 	}
-	if err != nil {
-		return err
+	if r.Check || s.site != nil {
+		if err := s.checkExistingFiles(ctx, plan.config); err != nil {
+			return err
+		}
+	}
+	summary, notices := "checks passed", ""
+	if !r.Check {
+		notices = s.scopeNotice(plan) + s.sandboxNotice(plan)
+		if summary, err = s.apply(ctx, plan, r.NodeOnly); err != nil {
+			return err
+		}
 	}
 	_, err = fmt.Fprintln(s.cli.Out, summary)
 	s.cli.Messagef("%s", notices+origin)

@@ -3,10 +3,10 @@
 package setup
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"net"
-	"os"
 	"slices"
 	"strings"
 
@@ -37,8 +37,7 @@ var unsharedKeys = []string{
 func (s *Service) shared() (shared sharedSettings, err error) {
 	keys := slices.Clone(unsharedKeys)
 	for _, key := range []string{"listen", "http"} {
-		host, _, _ := net.SplitHostPort(s.value(key))
-		if ip := net.ParseIP(host); host != "" && host != "localhost" && !ip.IsUnspecified() && !ip.IsLoopback() {
+		if isHostSpecific(s.value(key)) {
 			keys = append(keys, key)
 		}
 	}
@@ -70,17 +69,28 @@ func (s *Service) Export() error {
 	return json.NewEncoder(s.cli.Out).Encode(shared)
 }
 
-// inheritFrom applies the output of "lsnode setup --export" in a file. An empty file has no effect.
-func (s *Service) inheritFrom(path string) error {
-	data, err := os.ReadFile(path)
-	if err != nil || len(data) == 0 {
-		return err
+// inheritFrom applies the file of --inherit, and returns the request with the additions of a site file.
+func (s *Service) inheritFrom(ctx context.Context, r Request) (Request, error) {
+	// deploy/hosts.sh passes --bootstrap-expect and a file to every host. The file is empty if there is nothing to copy.
+	fromScript := r.sets("bootstrap-expect")
+	site, shared, err := readExport(r.Inherit)
+	switch {
+	case errors.Is(err, errEmptyExport) && fromScript:
+		return r, nil
+	case err != nil:
+		return r, fmt.Errorf("read --inherit %s: %w", r.Inherit, err)
+	case site != nil:
+		return s.inheritSite(ctx, r, site)
+	case !fromScript:
+		s.notef("warning: %s was exported without -o, so it lacks the token, and applies only to a host's first setup; use %s",
+			r.Inherit, exportCommand)
 	}
-	var shared sharedSettings
-	if json.Unmarshal(data, &shared) != nil { // Do not wrap the decoder's error, which could quote a secret.
-		return fmt.Errorf("%s is not the output of \"lsnode setup --export\"", path)
+	if s.fresh && !s.member && !r.Witness && s.value("witness") != "true" {
+		if err := s.inherit(*shared); err != nil {
+			return r, fmt.Errorf("copy the settings of a member: %w", err)
+		}
 	}
-	return s.inherit(shared)
+	return r, nil
 }
 
 // inherit merges the settings that another member exported into s. It changes nothing on disk.
@@ -93,6 +103,11 @@ func (s *Service) inherit(shared sharedSettings) (err error) {
 	if s.text, err = systemd.Merge(s.text, shared.Config); err != nil {
 		return err
 	}
+	return s.useShared(shared)
+}
+
+// useShared applies the parts of shared other than the configuration, which s.text must already have.
+func (s *Service) useShared(shared sharedSettings) error {
 	s.environment.Set(shared.Environment...)
 	s.user, s.writable, s.inherited = shared.User, shared.Writable, true
 	s.inheritedPrivate = shared.Private

@@ -24,6 +24,8 @@ type CLI struct {
 	EnvName func(flag string) string // the environment variable of a flag
 	// Parse returns the values of each key in the text of [ConfigFile].
 	Parse func(text string, environ []string) (map[string][]string, error)
+	// Split returns the values in the environment variable of a repeatable flag.
+	Split func(flag, value string) []string
 	// Check validates a configuration file. The command that the file is for is "run" or "join".
 	Check func(path string, environ []string) (cfg node.Config, command string, err error)
 
@@ -92,6 +94,8 @@ type Service struct {
 	tokenNew bool
 	// inheritedPrivate is true if the settings come from a member that hides its configuration file from other users.
 	inheritedPrivate bool
+	site             *siteFile // the file from which this run adds or recovers the host, or nil
+	installedProxies []string  // the routes on which a running node listens, whatever this run inherits
 }
 
 // Open reads the service's current configuration, environment, user and token. The service's own files and its default
@@ -128,9 +132,13 @@ func Open(root string, cli CLI) (*Service, error) {
 		from = filepath.Join(s.dataDir(), api.TokenFile)
 	}
 	s.token = strings.TrimSpace(read(from))
+	s.installedProxies = s.values["proxy"]
 	s.fresh = s.value("token-file") == ""
 	return s, errors.Join(errs...)
 }
+
+// Joined reports whether the node belonged to a cluster when the service was opened.
+func (s *Service) Joined() bool { return s.member }
 
 // path returns the location of one of the service's own files, such as [ConfigFile].
 func (s *Service) path(standard string) string { return filepath.Join(s.root, standard) }

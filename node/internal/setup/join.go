@@ -1,0 +1,56 @@
+//go:build linux && cgo
+
+package setup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/replication"
+	declared "github.com/lsnode/lsnode/node/internal/settings"
+)
+
+// prepareJoin checks that the site file's cluster is running and accepts the token. The node then inherits the archive
+// from that cluster.
+func (s *Service) prepareJoin(ctx context.Context, r Request) (Request, error) {
+	clusters, otherToken := replication.PeerClusters(ctx, r.Token, r.Peers)
+	if err := s.site.checkPeers(r.Peers, clusters, otherToken); err != nil {
+		return r, err
+	}
+	live, known := declared.QueryArchive(ctx, r.Token, slices.Collect(maps.Keys(clusters)))
+	same := slices.Equal(live.URLs, s.site.Archive.URLs) && slices.Equal(live.Recipients, s.site.Archive.Recipients)
+	if known && !same {
+		s.notef("warning: the cluster's archive or its recipients differ from the file's, and the cluster's apply; "+
+			"for a later recovery, renew the file with %s", exportCommand)
+	}
+	if own := destinations(r.values("archive")); len(own) > 0 {
+		s.reportOmitted(live.URLs, own)
+		if !r.sets("archive-recipient") { // a node with its own URL rejects a key without recipients
+			r.Settings = append(r.Settings, listSetting("archive-recipient", live.Recipients))
+		}
+	}
+	return r, nil
+}
+
+// checkPeers judges the result of [replication.PeerClusters]. One member is enough, because the list may include the host
+// that is being replaced.
+func (f *siteFile) checkPeers(peers []string, clusters map[string]string, otherToken []string) error {
+	for _, peer := range slices.Sorted(maps.Keys(clusters)) {
+		if clusters[peer] != f.Cluster {
+			return fmt.Errorf("peer %s belongs to cluster %s, but the file describes cluster %s; correct --peers, or run %s on that peer",
+				peer, clusters[peer], f.Cluster, exportCommand)
+		}
+	}
+	switch {
+	case len(clusters) > 0:
+		return nil
+	case len(otherToken) > 0:
+		return fmt.Errorf("peer %s rejects the token; if the token was rotated, run %s there again, or pass the current token "+
+			"with --token-file; otherwise correct --peers", otherToken[0], exportCommand)
+	}
+	return fmt.Errorf("no member responds at %s; check the address, that lsnode runs there, and that the port is open (TCP and UDP) "+
+		"between the hosts; only if all hosts are lost, recover with --archive instead of --peers", strings.Join(peers, ", "))
+}

@@ -1,0 +1,137 @@
+//go:build linux && cgo
+
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/archiving"
+	"github.com/lsnode/lsnode/node/internal/health"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
+)
+
+// prepareRecovery adds the site file's recipients and vote to the request, unless it has its own.
+func (s *Service) prepareRecovery(r Request) Request {
+	archive, urls := s.site.Archive, destinations(r.values("archive"))
+	s.reportOmitted(archive.URLs, urls)
+	if !r.sets("archive-recipient") {
+		r.Settings = append(r.Settings, listSetting("archive-recipient", archive.Recipients))
+	}
+	switch {
+	case r.sets("archive-votes"):
+	case archive.Votes == nil:
+		s.notef("warning: the file does not record whether the archive votes; two hosts fail over only with --archive-votes")
+	case !*archive.Votes:
+	case errors.Is(config.MayVote(urls[0]), config.ErrCannotVote):
+		s.notef("warning: the lost cluster's archive voted, but %s cannot; a failover now needs three hosts", urls[0])
+	default:
+		r.Settings = append(r.Settings, systemd.Setting{Key: "archive-votes", Values: []string{"true"}})
+	}
+	return r
+}
+
+// reportOmitted warns of each of the cluster's destinations that is not among the given ones.
+func (s *Service) reportOmitted(cluster, given []string) {
+	locate := func(url string) open.Location {
+		at, _ := open.Parse(url) // the plan reports an invalid URL
+		return open.Location{Scheme: at.Scheme, Endpoint: at.Endpoint, Account: at.Account, Host: at.Host, Bucket: at.Bucket, Path: at.Path}
+	}
+	for _, url := range cluster {
+		if !slices.ContainsFunc(given, func(other string) bool { return locate(other) == locate(url) }) {
+			s.notef("warning: --archive omits %s, which may have newer backups and gets none from this host; to use it, repeat --archive", url)
+		}
+	}
+}
+
+// checkRecovery prints the backups' ages, and returns an error unless the archive has the backups of a lost cluster. The
+// node checks that too, but systemd would retry it until the cluster's next reboot lets it take the archive.
+func (s *Service) checkRecovery(ctx context.Context, p servicePlan) (origin string, _ error) {
+	cfg := p.config
+	var archived, used []string
+	for _, url := range cfg.Archives() {
+		names, err := s.probeAs(ctx, p.account, url, "")
+		if err != nil && len(cfg.Archives()) > 1 {
+			return "", fmt.Errorf("%w\nIf %s is lost too, omit its --archive", err, url)
+		} else if err != nil {
+			return "", err
+		}
+		if len(names) > 0 {
+			archived = append(archived, names...)
+			used = append(used, url)
+		}
+	}
+	if len(archived) == 0 {
+		return "", fmt.Errorf("NO BACKUP FOUND in %s; correct --archive, or mount its storage; "+
+			"to start an empty cluster, run setup without --inherit", strings.Join(cfg.Archives(), ", "))
+	}
+	s.cli.Messagef("%s", s.backupAges(ctx, p))
+	s.notef("checking that the cluster is not running")
+	owned := false
+	for _, url := range used {
+		var survey archiving.Survey
+		args := []string{"--survey-archive=" + url, "--archive-interval=" + cfg.ArchivePolicy.WithDefaults().Segment.String()}
+		if err := s.runAs(ctx, p.account, s.token, args, &survey); err != nil {
+			return "", fmt.Errorf("check whether a cluster still uses %s: %w; restore the access to it, and repeat the setup", url, err)
+		}
+		if err := checkLost(url, survey, cfg.Adopt); err != nil {
+			return "", err
+		}
+		if survey.Cluster != "" && survey.Cluster != s.site.Cluster {
+			s.notef("warning: %s has the backups of cluster %s, but the file describes cluster %s", url, survey.Cluster, s.site.Cluster)
+		}
+		owned = owned || survey.Cluster != ""
+	}
+	if !owned && !cfg.Adopt {
+		return "", fmt.Errorf("archive %s has no %s that identifies its cluster; to restore its backups anyway, pass --adopt-archive",
+			used[0], layout.ClusterKey)
+	}
+	origin = describeOrigin(cfg, archived, true)
+	if s.token != s.site.Token {
+		origin += "the recovered cluster has another token than the file; before you add hosts, run " + exportCommand + " here\n"
+	}
+	return origin, nil
+}
+
+// checkLost returns an error unless a survey allows a recovery. Signs of life count before the token and also in an
+// adoption, because a file from before a rotation would otherwise lead to the takeover of a running cluster's archive.
+func checkLost(url string, s archiving.Survey, adopt bool) error {
+	switch {
+	case len(s.Members) > 0 && s.NoPrimary:
+		return fmt.Errorf("the cluster of %s is still running; %s", url, health.JoinRemedy(s.Members, true))
+	case len(s.Members) > 0:
+		return fmt.Errorf("the cluster of %s is still running; to add this host, pass%s instead of --archive", url, asFlags("peers", s.Members[0]))
+	case len(s.Strangers) > 0 && !s.TokenFits:
+		return fmt.Errorf("the cluster of %s seems to be running, because a node with another token responds at its member's address %s; "+
+			"to add this host, run %s there, and pass --peers instead of --archive; to replace that cluster, stop lsnode there first",
+			url, s.Strangers[0], exportCommand)
+	case s.Uploading:
+		return fmt.Errorf("the cluster of %s is still uploading commits, although no member responds; to add this host, open the firewall "+
+			"between the hosts, and pass --peers instead of --archive; to replace that cluster, stop it first", url)
+	case s.Cluster != "" && !s.TokenFits && !adopt:
+		return fmt.Errorf("the token does not fit archive %s of cluster %s; if the token was rotated, use a newer file, or pass the "+
+			"current token with --token-file; if that token and all hosts are lost, pass --adopt-archive", url, s.Cluster)
+	}
+	return nil
+}
+
+// SurveyArchive calls [archiving.SurveyOwner] with this process's credentials.
+func SurveyArchive(ctx context.Context, url, token string, interval time.Duration) (archiving.Survey, error) {
+	parsed, err := secure.ParseToken(token)
+	if err != nil {
+		return archiving.Survey{}, err
+	}
+	st, err := open.Open(ctx, url, open.Options{})
+	if err != nil {
+		return archiving.Survey{}, err
+	}
+	return archiving.SurveyOwner(ctx, st, parsed, interval)
+}
