@@ -54,7 +54,9 @@ func unimplemented(err error) bool {
 }
 
 // classify wraps err with the matching error of package store, if there is one.
-func (s *Store) classify(err error) error {
+func (s *Store) classify(err error) error { return s.explainRegion(s.classifyResponse(err)) }
+
+func (s *Store) classifyResponse(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/internal/s3region"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
@@ -69,8 +70,8 @@ func (s *Service) checkArchives(ctx context.Context, p servicePlan) (origin stri
 		return "", nil
 	}
 	if err := s.checkInherited(ctx, p); err != nil {
-		return "", fmt.Errorf("as primary, this host could not continue the cluster's backups to %s: %w\n"+
-			"To set it up as a host that never becomes primary, pass --no-promote", strings.Join(p.inherited.URLs, ", "), err)
+		return "", fmt.Errorf("%w\nAs primary, this host could not continue the cluster's backups to %s. "+
+			"To set it up as a host that never becomes primary, pass --no-promote", err, strings.Join(p.inherited.URLs, ", "))
 	}
 	cfg, token := p.config, s.token
 	if s.member || cfg.Adopt {
@@ -211,6 +212,9 @@ func ProbeArchive(ctx context.Context, url, token string) (names []string, _ err
 	}
 	if err == nil {
 		names, err = archivedNames(ctx, st)
+	}
+	if wrong, ok := errors.AsType[*s3region.Error](err); ok {
+		return nil, wrong
 	}
 	switch {
 	case err == nil:
