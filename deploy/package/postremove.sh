@@ -11,7 +11,7 @@ if [ "$1" = purge ] || { [ "$1" = 0 ] && [ ! -e /var/lib/lsnode/identity.json ];
 	rm -f $dropins/user.conf $dropins/paths.conf $dropins/mounts.conf $dropins/00-plain-service.conf
 	rm -f /etc/lsnode/environment /etc/lsnode/cluster.token \
 		/etc/lsnode/environment.previous /etc/lsnode/lsnode.yml /etc/lsnode/lsnode.yml.previous /etc/lsnode/lsnode.yml.rpmsave \
-		/etc/lsnode/lsnode.yml.rpmnew /etc/lsnode/lsnode.yml.dpkg-dist /etc/lsnode/lsnode.yml.dpkg-old
+		/etc/lsnode/lsnode.yml.rpmnew /etc/lsnode/lsnode.yml.dpkg-dist /etc/lsnode/lsnode.yml.dpkg-old /etc/lsnode/lsnode.yml.before-exec
 	rmdir $dropins /etc/lsnode 2>/dev/null || true
 fi
 # In a downgrade to a package that ships lsnode.yml, dpkg has just unpacked that example. Without it, dpkg keeps the

@@ -33,9 +33,27 @@ const (
 // Await waits until the service works, and then removes the settings that are meant for one start.
 func (s *Service) Await(ctx context.Context, nodeOnly bool) error {
 	if err := s.await(ctx, nodeOnly); err != nil {
-		return err
+		s.reportPendingRecovery()
+		return s.withWayBack(err)
+	}
+	if !nodeOnly {
+		if st, err := localStatus(ctx, s.dataDir()); err == nil {
+			s.reportUnreplicated(st, s.dataDir())
+		}
+		if err := s.removeWayBack(); err != nil {
+			return err
+		}
 	}
 	return s.unset("replace", "adopt-archive")
+}
+
+// reportPendingRecovery warns that a node whose wait has failed may still take over an archive later.
+func (s *Service) reportPendingRecovery() {
+	cluster, _ := node.ClusterOf(s.dataDir()) // the node reports an unreadable data directory
+	if cluster == "" && s.value("peers") == "" && s.value("archive") != "" && systemd.Active() {
+		s.cli.Messagef("warning: the service keeps trying to start a cluster from the archive; " +
+			"if this host should not, run \"systemctl disable --now lsnode\"\n")
+	}
 }
 
 // await waits up to serviceTimeout for the lsnode service to pass checkService, and prints that check's

@@ -135,6 +135,15 @@ func (p servicePlan) checkApplication() error {
 	return p.checkVisible("--exec-dir", cfg.ExecDir)
 }
 
+// checkFamilies returns an error if the operator's drop-ins would keep the node from listening.
+func (p servicePlan) checkFamilies() error {
+	if d, denied := p.needs.DropIns.DeniesInternet(p.needs.Choice == systemd.SandboxLifted); denied {
+		return fmt.Errorf("with %s, the service could use neither IPv4 nor IPv6; add the line %s=%s after it, in %s",
+			d, d.Key, systemd.UnitFamilies, filepath.Join(serviceDropIns, d.File))
+	}
+	return nil
+}
+
 // checkVisible returns an error if the service would not see the same directory at dir as the caller does.
 // That is the case for a relative path, and under /tmp and /var/tmp if the service has private copies of them.
 func (p servicePlan) checkVisible(flag, dir string) error {
@@ -215,7 +224,7 @@ func (s *Service) checkSameCluster(ctx context.Context, p servicePlan, peers []s
 
 // checkPlan checks that the node could run on this host with the planned configuration.
 func (s *Service) checkPlan(p servicePlan) error {
-	errs := []error{s.checkPorts(p.config), p.checkApplication()}
+	errs := []error{s.checkPorts(p.config), p.checkApplication(), p.checkFamilies()}
 	for _, dir := range s.writable {
 		errs = append(errs, p.checkVisible("--writable", dir))
 	}

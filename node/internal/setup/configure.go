@@ -96,6 +96,7 @@ func (s *Service) carryOut(ctx context.Context, r Request, plan servicePlan) err
 		}
 	}
 	if r.Check || s.site != nil {
+		s.reportMissingPrograms(ctx, plan)
 		if err := s.checkExistingFiles(ctx, plan.config); err != nil {
 			return err
 		}
@@ -104,7 +105,7 @@ func (s *Service) carryOut(ctx context.Context, r Request, plan servicePlan) err
 	if !r.Check {
 		notices = s.scopeNotice(plan) + s.sandboxNotice(plan)
 		if summary, err = s.apply(ctx, plan, r.NodeOnly); err != nil {
-			return err
+			return s.withWayBack(err)
 		}
 	}
 	_, err = fmt.Fprintln(s.cli.Out, summary)
@@ -131,6 +132,9 @@ func (s *Service) apply(ctx context.Context, p servicePlan, nodeOnly bool) (summ
 			return "", err
 		}
 	}
+	if err := s.saveWayBack(p); err != nil {
+		return "", err
+	}
 	summary = "changed " + strings.Join(slices.Concat(p.changed, p.stored), ", ")
 	switch {
 	case s.inherited:
@@ -150,7 +154,7 @@ func (s *Service) apply(ctx context.Context, p servicePlan, nodeOnly bool) (summ
 			if !restarted {
 				return summary + notTried, err
 			}
-			return summary + "; restarted the application", err
+			return summary + "; restarted the application", errors.Join(err, s.removeWayBack())
 		}
 	}
 	restarted, err := systemd.Apply(append(p.otherFiles, p.configFile))

@@ -39,24 +39,30 @@ func newTestHost(t *testing.T) *testHost {
 	t.Setenv("PATH", h.root+":"+os.Getenv("PATH"))
 	h.cli.Out = &h.output
 	h.cli.Messagef = func(format string, values ...any) { fmt.Fprintf(&h.output, format, values...) }
-	h.cli.Parse = parseScalars
+	h.cli.Parse = parseLiterals
 	h.cli.Check = func(path string, _ []string) (node.Config, string, error) {
 		text, err := os.ReadFile(path)
 		testenv.Must(t, err)
-		values, err := parseScalars(string(text), nil)
+		values, err := parseLiterals(string(text), nil)
 		return node.Config{Name: "n1", DataDir: values["data-dir"][0], Exec: strings.Join(values["exec"], ""),
-			ExecPrimary: strings.Join(values["exec-primary"], "")}, "run", err
+			ExecDir: strings.Join(values["exec-dir"], ""), ExecPrimary: strings.Join(values["exec-primary"], "")}, "run", err
 	}
 	return h
 }
 
-// parseScalars is a [CLI.Parse] for files without lists and variables.
-func parseScalars(text string, _ []string) (map[string][]string, error) {
+// parseLiterals is a [CLI.Parse] for files without variables.
+func parseLiterals(text string, _ []string) (map[string][]string, error) {
 	var scalars map[string]any
 	err := yaml.Load([]byte(text), &scalars)
 	values := map[string][]string{}
 	for key, value := range scalars {
-		values[key] = []string{fmt.Sprint(value)}
+		items, isList := value.([]any)
+		if !isList {
+			items = []any{value}
+		}
+		for _, item := range items {
+			values[key] = append(values[key], fmt.Sprint(item))
+		}
 	}
 	return values, err
 }

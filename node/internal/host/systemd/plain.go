@@ -102,6 +102,9 @@ var allowLists = []string{"CapabilityBoundingSet", "RestrictAddressFamilies", "S
 func (all DropIns) NarrowedBy(plain string) (narrowed []Directive) {
 	for _, reset := range parseDropIn(PlainFile, plain) {
 		d, _ := all.Custom(reset.Key)
+		if d.Key == familiesKey && all.keepsUnitFamilies() {
+			continue
+		}
 		if slices.Contains(allowLists, d.Key) && d.Value != "" && !strings.HasPrefix(d.Value, "~") {
 			narrowed = append(narrowed, d)
 		}

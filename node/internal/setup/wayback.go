@@ -1,0 +1,68 @@
+//go:build linux && cgo
+
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
+)
+
+// serviceBeforeExec holds the configuration from before the host's first --exec, until a wait or a deploy succeeds. Setup
+// never restores it automatically: a slow migration looks like a failure, and only the operator can start the old service.
+const serviceBeforeExec = ConfigFile + ".before-exec"
+
+// saveWayBack writes serviceBeforeExec if the plan adds --exec, and removes it if the plan has none.
+func (s *Service) saveWayBack(p servicePlan) error {
+	joinsWithExec := s.fresh && !s.member && len(p.config.Peers) > 0
+	switch {
+	case p.config.Exec == "", s.inherited, joinsWithExec:
+		return s.removeWayBack()
+	case s.value("exec") != "":
+		return nil
+	}
+	earlier := s.text
+	if s.fresh && !s.member { // The earlier file is the package's example, so keep the new databases and backups instead.
+		values, err := s.cli.Parse(p.configFile.Text, s.environment.Variables())
+		if err != nil {
+			return err
+		}
+		keys := slices.DeleteFunc(slices.Collect(maps.Keys(values)), func(key string) bool {
+			return !strings.HasPrefix(key, "exec") && !strings.HasPrefix(key, "proxy")
+		})
+		if earlier, err = systemd.Edit(p.configFile.Text, removals(keys)); err != nil {
+			return err
+		}
+	}
+	return systemd.File{Path: s.path(serviceBeforeExec), Text: earlier, Mode: 0o600}.Write()
+}
+
+func (s *Service) removeWayBack() error {
+	if err := os.Remove(s.path(serviceBeforeExec)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// withWayBack appends the commands that undo a first --exec to err, if that change has yet to succeed.
+func (s *Service) withWayBack(err error) error {
+	saved, statErr := os.Stat(s.path(serviceBeforeExec))
+	if err == nil || statErr != nil {
+		return err
+	}
+	restart := ""
+	if s.value("exec-primary") != "" { // if the job worker stays, the sandbox does too, and setup sees no reason to restart
+		restart = " && systemctl restart lsnode"
+	}
+	return fmt.Errorf("%w\n\nCorrect the mistake and repeat the setup, or go back to the settings without --exec, saved at %s.\n"+
+		"To go back, remove any lines that you added with \"systemctl edit lsnode\", and run:\n  cp %s %s && lsnode setup%s\n"+
+		"Then enable and start the application's own service",
+		err, describeTime(saved.ModTime(), time.Now()), serviceBeforeExec, ConfigFile, restart)
+}
