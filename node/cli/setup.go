@@ -63,7 +63,7 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 		return a.printJSON(times)
 	}
 	if c.SurveyArchive != "" {
-		survey, err := setup.SurveyArchive(a.ctx, c.SurveyArchive, c.Token, c.ArchiveInterval)
+		survey, err := setup.SurveyArchive(a.ctx, c.SurveyArchive, c.Token, c.ArchiveIdentity, c.ArchiveInterval)
 		if err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/archive/store/sealed"
 	"github.com/lsnode/lsnode/node/internal/units"
@@ -28,11 +29,7 @@ const (
 func LastCommits(ctx context.Context, url string, identities []string) (map[string]time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
 	defer cancel()
-	keys, err := sealed.LoadKeys(nil, identities)
-	if err != nil {
-		return nil, err
-	}
-	st, err := open.Open(ctx, url, open.Options{Attempts: 2, Keys: keys})
+	st, err := openWithKeys(ctx, url, identities)
 	if err != nil {
 		return nil, err
 	}
@@ -60,15 +57,29 @@ func LastCommits(ctx context.Context, url string, identities []string) (map[stri
 	return times, readers.Wait()
 }
 
+// openWithKeys opens an archive that may be encrypted, for reading.
+func openWithKeys(ctx context.Context, url string, identities []string) (store.Store, error) {
+	keys, err := sealed.LoadKeys(nil, identities)
+	if err != nil {
+		return nil, err
+	}
+	return open.Open(ctx, url, open.Options{Attempts: 2, Keys: keys})
+}
+
+// identityFlags returns the flags with which a child process can decrypt the archive.
+func (p servicePlan) identityFlags() (args []string) {
+	for _, file := range p.config.ArchiveIdentities {
+		args = append(args, "--archive-identity="+file)
+	}
+	return args
+}
+
 // backupAges returns lines with the age of the backups that a recovery restores. Without them, a recovery from an
 // archive that the cluster stopped using long ago looks complete.
 func (s *Service) backupAges(ctx context.Context, p servicePlan) (text string) {
 	newest := map[string]time.Time{}
 	for _, url := range p.config.Archives() {
-		args := []string{"--last-commits=" + url}
-		for _, file := range p.config.ArchiveIdentities {
-			args = append(args, "--archive-identity="+file)
-		}
+		args := append(p.identityFlags(), "--last-commits="+url)
 		var times map[string]time.Time
 		if err := s.runAs(ctx, p.account, "", args, &times); err != nil {
 			text += fmt.Sprintf("warning: the age of the backups in %s is unknown: %v\n", url, s.Redact(err))

@@ -79,6 +79,9 @@ func (s *Service) describeSite(ctx context.Context) (site siteFile, err error) {
 			return site, err
 		}
 	}
+	if pathExists(s.path(serviceBeforeExec)) {
+		s.cli.Messagef("warning: setup has not seen the application's command work yet; check it with \"lsnode setup --await\"\n")
+	}
 	site = siteFile{Format: siteFormat, Cluster: s.cluster, Exported: time.Now().UTC().Truncate(time.Second), Token: s.token,
 		Archive: s.exportedArchive(ctx), Source: s.describeSource()}
 	if site.Settings, err = s.shared(); err != nil {
@@ -198,6 +201,9 @@ func (s *Service) exportNotice(site siteFile) string {
 	}
 	for _, path := range s.ambientCredentials(systemd.User{Name: user}.Home(), site.Archive.URLs) {
 		text += "  " + path + " (access to the archive)\n"
+	}
+	if dir := s.effectiveValue("db-dir"); dir != "" {
+		text += "  " + dir + " (--db-dir), as an empty directory\n"
 	}
 	for _, name := range site.Source.DropIns {
 		text += "  " + filepath.Join(serviceDropIns, name) + "\n"

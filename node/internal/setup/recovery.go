@@ -78,9 +78,9 @@ func (s *Service) checkRecovery(ctx context.Context, p servicePlan) (origin stri
 	owned := false
 	for _, url := range used {
 		var survey archiving.Survey
-		args := []string{"--survey-archive=" + url, "--archive-interval=" + cfg.ArchivePolicy.WithDefaults().Segment.String()}
+		args := append(p.identityFlags(), "--survey-archive="+url, "--archive-interval="+cfg.ArchivePolicy.WithDefaults().Segment.String())
 		if err := s.runAs(ctx, p.account, s.token, args, &survey); err != nil {
-			return "", fmt.Errorf("check whether a cluster still uses %s: %w; restore the access to it, and repeat the setup", url, err)
+			return "", fmt.Errorf("check whether a cluster still uses %s: %w; repeat the setup once this host can read that archive", url, err)
 		}
 		if err := checkLost(url, survey, cfg.Adopt); err != nil {
 			return "", err
@@ -124,12 +124,12 @@ func checkLost(url string, s archiving.Survey, adopt bool) error {
 }
 
 // SurveyArchive calls [archiving.SurveyOwner] with this process's credentials.
-func SurveyArchive(ctx context.Context, url, token string, interval time.Duration) (archiving.Survey, error) {
+func SurveyArchive(ctx context.Context, url, token string, identities []string, interval time.Duration) (archiving.Survey, error) {
 	parsed, err := secure.ParseToken(token)
 	if err != nil {
 		return archiving.Survey{}, err
 	}
-	st, err := open.Open(ctx, url, open.Options{})
+	st, err := openWithKeys(ctx, url, identities)
 	if err != nil {
 		return archiving.Survey{}, err
 	}

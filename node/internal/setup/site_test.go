@@ -69,11 +69,13 @@ func TestStoppedMemberExportsItsInheritedArchiveAndRegisteredDatabases(t *testin
 	h.write(DataDir+"/databases.json", `{"version": 1, "registered": {"queue": "/srv/q.db", "gone": "/srv/gone.db"}, "unregistered": ["gone"],
 		"paths": {"app": "/srv/moved.db", "acme": "/srv/tenants/acme.db", "far": "`+h.root+DataDir+`/db/far.db"}}`, 0o600)
 	h.write("/site.json", "earlier", 0o644)
+	h.write(serviceBeforeExec, "", 0o600)
 	site := h.export()
 	h.expectFile("/site.json", 0o600, h.read(DataDir+"/"+api.TokenFile))
 	expectText(t, site.Archive, "[file:///a] [age1x] <nil>")
 	expectText(t, site.Settings.Config, "app=/srv/app.db", "queue=/srv/q.db", "!gone", "!moved", "!acme", "!far", "!off")
-	expectText(t, &h.output, "whether the archive votes is unknown", "node does not respond", "data directory: far;", "secret", "not for staging")
+	expectText(t, &h.output, "whether the archive votes is unknown", "node does not respond", "data directory: far;", "secret", "not for staging",
+		"/srv/tenants (--db-dir)", "has not seen the application's command work")
 	if json.Unmarshal([]byte(h.read("/site.json")), new(sharedSettings)) == nil {
 		t.Error("the decoder of older versions accepts the file")
 	}
