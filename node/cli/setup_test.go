@@ -122,3 +122,30 @@ func TestRepeatedCommandsWarn(t *testing.T) {
 		}
 	}
 }
+
+func TestAwaitConfiguresOnlyWithSettings(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		flags         string
+		joined, waits bool
+	}{
+		{"", false, true},
+		{"--archive=file:///a", true, false},
+		{"--env=credentials", true, false},
+		{"--inherit=site.json", false, false},
+		{"--archive=file:///a --node-only", true, true},
+		{"--replace", false, false},
+		{"--replace --adopt-archive", true, true},
+		{"--replace --db=/a.db", true, false},
+	} {
+		a := &app{settings: &settings{environ: []string{"LSNODE_ARCHIVE=file:///b", "LSNODE_USER=app"}}}
+		parsed := new(cli)
+		parser, err := a.parser(parsed)
+		testenv.Must(t, err)
+		k, err := parser.Parse(strings.Fields("setup --await " + c.flags))
+		testenv.Must(t, err)
+		if got := parsed.Setup.onlyWaits(passedFlags(k), c.joined); got != c.waits {
+			t.Errorf("%q, joined %t: only waits = %t, want %t", c.flags, c.joined, got, c.waits)
+		}
+	}
+}

@@ -1,0 +1,119 @@
+package deploy
+
+import (
+	"testing"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// servicePrelude gives a simulated host a systemctl that really runs the node, so that one setup can configure and wait.
+const servicePrelude = `
+cat >/mnt/systemctl <<'END'
+#!/bin/sh
+running() { ! flock -n /run/node.lock true; }
+case $* in
+*ActiveState*) running && echo active ;;
+stop*) ! running || kill ${SIGNAL:-} $(cat /run/node.pid); flock -w 60 /run/node.lock true ;;
+enable*) running || {
+	exec 9>/run/node.lock; flock 9; . /etc/lsnode/environment
+	{ /mnt/program $COMMAND --config /etc/lsnode/lsnode.yml 9>&- & echo $! >/run/node.pid; wait; } >>/tmp/service.log 2>&1 &
+} ;;
+esac
+END
+printf '#!/bin/sh\ntail -n 20 /tmp/service.log\n' >/mnt/journalctl; chmod +x /mnt/journalctl
+trap 'SIGNAL=-KILL systemctl stop; kill -KILL $pids 2>/dev/null || true; wait' EXIT
+printed() { case $out in *"$1"*) ;; *) fail "the output lacks \"$1\": $out" ;; esac; }
+# wipe turns the host into a new one.
+wipe() { systemctl stop; rm -rf /etc/lsnode /etc/systemd/system/lsnode.service.d /var/lib/lsnode /opt/app; }
+inherit() { $lsnode setup --inherit /opt/site.json --name n4 --listen 10.0.0.4:7400 --await "$@"; }
+# refused TEXT FLAGS... checks that inherit fails without changing the host.
+refused() { text=$1; shift; expect 1 "$text" inherit "$@"; [ ! -e /etc/lsnode ] || fail "a refused setup has changed the host: $*"; }
+save() { expect 0 exported $lsnode setup --export -o /opt/site.json; }
+fill() { retry $lsnode sql $1 "CREATE TABLE IF NOT EXISTS t AS SELECT 'kept' AS v"; retry $lsnode sync $1 --archived; }
+restored() { expect 0 kept $lsnode sql $1 'SELECT v FROM t'; }
+archive='--archive file:///opt/archive'
+keys="--archive-identity /opt/key --archive-recipient $($lsnode archive keygen -o /opt/key)"
+mkdir /opt/app; touch /opt/app/app.db
+`
+
+func TestSiteFileRecoversAServer(t *testing.T) {
+	runSetupScript(t, servicePrelude+`
+		expect 0 ready setup $archive $keys --archive-votes --archive-retention 90d --await
+		fill app; $lsnode restore app -o /opt/app/queue.db; expect 0 '' $lsnode register /opt/app/queue.db
+		fill queue; retry sh -c "$lsnode status | grep 'expires after 90d'"
+		save; wipe
+		expect 2 'needs --peers or --archive' inherit
+		refused 'no member responds' --peers 10.0.0.1
+		refused '--archive-identity' $archive --archive-identity /opt/other --archive-recipient $($lsnode archive keygen -o /opt/other)
+		refused 'NO BACKUP FOUND' --archive file:///opt/typo
+		refused 'token does not fit' $archive --token $($lsnode token new); printed 'last archived commit of app'
+		expect 0 'checks passed' inherit $archive --check
+		expect 0 configured setup --peers 10.0.0.9 # a mistaken first attempt
+		expect 0 'restoring the backups' inherit $archive --replace
+		restored app; restored queue; [ -s /opt/app/queue.db ] || fail 'the registered database has another path'
+		expect 0 'archive-votes: true' cat /etc/lsnode/lsnode.yml
+		expect 1 '' grep -E 'replace|peers|retention' /etc/lsnode/lsnode.yml
+		retry sh -c "$lsnode status | grep 'expires after 90d'"
+		expect 0 ignoring inherit $archive; printed unchanged`)
+}
+
+func TestSiteFileJoinsOnlyItsRunningCluster(t *testing.T) {
+	runSetupScript(t, servicePrelude+`
+		mkdir /opt/archive; touch /tmp/n2.db; rm /opt/app/app.db
+		other 2 run $archive $keys --archive-votes
+		expect 0 ready setup --peers 10.0.0.2 --token-file /tmp/n2/cluster.token --archive-identity /opt/key --await
+		retry $lsnode sql app "CREATE TABLE IF NOT EXISTS t AS SELECT 'kept' AS v"; retry $lsnode sync --data-dir /tmp/n2 app --archived
+		save; expect 0 '"votes": true' cat /opt/site.json; printed file:///opt/archive; printed age1
+		retry $lsnode leave; wipe
+		refused 'pass --peers 10.0.0.2:7400 instead' $archive
+		expect 0 'export it again' $lsnode token rotate --data-dir /tmp/n2
+		refused 'rejects the token' --peers 10.0.0.2
+		join='--peers 10.0.0.1,10.0.0.2 --token-file /tmp/n2/cluster.token'
+		mkdir /opt/app; $lsnode restore file:///opt/archive/app --identity /opt/key -o /opt/app/app.db
+		sed -i s/kept/mine/ /opt/app/app.db
+		refused 'pass --replace' $join
+		sed -i s,/opt/archive,/opt/abandoned, /opt/site.json
+		expect 0 ready inherit $join --replace; printed "the cluster's apply"
+		restored app
+		expect 1 '' grep -E 'archive(-recipient|-votes)?:|replace' /etc/lsnode/lsnode.yml`)
+}
+
+func TestStaleSiteFileAdoptsOnlyALostCluster(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("watches an archive for uploads; set LSNODE_LONG=1")
+	}
+	runSetupScript(t, servicePrelude+`
+		expect 0 ready setup $archive $keys --await
+		fill app; save; cp /var/lib/lsnode/cluster.token /opt/old.token
+		expect 0 '' $lsnode token rotate
+		systemctl stop; mv /var/lib/lsnode /tmp/n1; mv /opt/app /opt/moved; wipe
+		$lsnode run --name n1 --listen 10.0.0.1:7400 --http 127.0.0.1:7481 --data-dir /tmp/n1 --db /opt/moved/app.db $archive $keys >/tmp/n1.log 2>&1 &
+		pids=$!; retry $lsnode sync --data-dir /tmp/n1 app --archived
+		refused 'seems to be running' $archive
+		refused 'seems to be running' $archive --adopt-archive
+
+		insert="$lsnode sql --data-dir /tmp/n1 app"
+		for _ in $(seq 600); do $insert 'INSERT INTO t VALUES (1)' || break; sleep 0.2; done >/dev/null 2>&1 &
+		retry $insert 'INSERT INTO t VALUES (1)'; retry $lsnode sync --data-dir /tmp/n1 app --archived
+		expect 1 'still uploading' unshare --net sh -c "ip link set lo up; $lsnode setup --inherit /opt/site.json $archive --adopt-archive"
+		kill $pids; wait; pids=''
+
+		refused 'token does not fit' $archive
+		expect 0 'checks passed' inherit $archive --token-file /tmp/n1/cluster.token --check
+		expect 0 'another token than the file' inherit $archive --adopt-archive
+		restored app
+		expect 1 differ cmp /opt/old.token /var/lib/lsnode/cluster.token`)
+}
+
+func TestWayBackFromAFailedFirstExec(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("waits for an application to fail repeatedly; set LSNODE_LONG=1")
+	}
+	runSetupScript(t, servicePrelude+`
+		expect 0 ready setup --await
+		expect 0 'changed archive' $lsnode setup $archive --await; fill app
+		expect 1 'go back' $lsnode setup --exec no-such-server --port 8080=3000 --await
+		expect 0 changed sh -c "$(echo "$out" | grep '^  cp ')"
+		expect 0 ready $lsnode setup --await; fill app
+		expect 1 '' grep -r no-such-server /etc/lsnode`)
+}
