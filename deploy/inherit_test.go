@@ -7,12 +7,14 @@ import (
 )
 
 // servicePrelude gives a simulated host a systemctl that really runs the node, so that one setup can configure and wait.
+// While /run/restarting exists, it reports a node that has exited as restarting.
 const servicePrelude = `
 cat >/mnt/systemctl <<'END'
 #!/bin/sh
 running() { ! flock -n /run/node.lock true; }
 case $* in
-*ActiveState*) running && echo active ;;
+*ActiveState*) if running || [ -e /run/restarting ]; then echo active; fi ;;
+*NRestarts*) [ ! -e /run/restarting ] || running || { echo >>/run/restarting; wc -l </run/restarting; } ;;
 stop*) ! running || kill ${SIGNAL:-} $(cat /run/node.pid); flock -w 60 /run/node.lock true ;;
 enable*) running || {
 	exec 9>/run/node.lock; flock 9; . /etc/lsnode/environment
@@ -41,7 +43,9 @@ func TestSiteFileRecoversAServer(t *testing.T) {
 		expect 0 ready setup $archive $keys --archive-votes --archive-retention 90d --await
 		fill app; $lsnode restore app -o /opt/app/queue.db; expect 0 '' $lsnode register /opt/app/queue.db
 		fill queue; retry sh -c "$lsnode status | grep 'expires after 90d'"
+		expect 2 'takes no other flags' $lsnode setup --export -o /opt/site.json --exec ignored
 		save; wipe
+		expect 2 'needs a file' $lsnode setup --inherit= $archive
 		expect 2 'needs --peers or --archive' inherit
 		refused 'no member responds' --peers 10.0.0.1
 		refused '--archive-identity' $archive --archive-identity /opt/other --archive-recipient $($lsnode archive keygen -o /opt/other)
@@ -49,6 +53,9 @@ func TestSiteFileRecoversAServer(t *testing.T) {
 		refused 'token does not fit' $archive --token $($lsnode token new); printed 'last archived commit of app'
 		expect 0 'checks passed' inherit $archive --check
 		expect 0 configured setup --peers 10.0.0.9 # a mistaken first attempt
+		echo text >/opt/app/queue.db
+		touch /run/restarting; expect 1 'keeps trying' inherit $archive; printed queue.db
+		rm /run/restarting
 		expect 0 'restoring the backups' inherit $archive --replace
 		restored app; restored queue; [ -s /opt/app/queue.db ] || fail 'the registered database has another path'
 		expect 0 'archive-votes: true' cat /etc/lsnode/lsnode.yml

@@ -74,7 +74,7 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 	if toFile && (!c.Export || c.Output == "" || hasOtherThan(passed, "export", "output")) {
 		return usagef("-o belongs to --export, which takes no other flags; run \"lsnode setup --export -o FILE\"")
 	}
-	if slices.Contains(passed, "inherit") && c.Inherit == "" {
+	if slices.Contains(passed, "inherit") && c.Inherit == "" && c.BootstrapExpect == 0 { // an unset shell variable must not start a cluster
 		return usagef("--inherit needs a file from \"lsnode setup --export -o FILE\"")
 	}
 	if os.Getuid() != 0 {

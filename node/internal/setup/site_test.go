@@ -138,6 +138,14 @@ func TestInheritRejectsUnusableFiles(t *testing.T) {
 	expectText(t, h.configure(Request{User: h.user, Inherit: h.sitePath(), Settings: set("bootstrap-expect", "3")}), "configured", "!warning")
 }
 
+func TestSiteFileSurvivesAWindowsEditor(t *testing.T) {
+	h := newMember(t, "exec: serve\n")
+	h.export()
+	h.write("/site.json", "\uFEFF"+strings.ReplaceAll(h.read("/site.json"), "\n", "\r\n"), 0o600)
+	_, _, err := readExport(h.sitePath())
+	testenv.Must(t, err)
+}
+
 func TestSiteFileIsIntroducedBeforeARefusal(t *testing.T) {
 	source := newMember(t, "db: [app=/srv/app.db]\narchive: file:///a\narchive-recipient: age1x\narchive-identity: /no/key\nexec: serve hunter22\n")
 	source.write(EnvironmentFile, "PASSWORD=hunter22\n", 0o600)

@@ -71,6 +71,7 @@ func readExport(path string) (*siteFile, *sharedSettings, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	data = bytes.TrimPrefix(data, []byte("\uFEFF")) // Windows editors add a byte order mark
 	var head struct {
 		Format int `json:"format"`
 		Config any `json:"config"`

@@ -86,6 +86,15 @@ func TestFailedFirstExecPrintsTheWayBack(t *testing.T) {
 	}
 }
 
+func TestWayBackNeverRevertsALaterSetting(t *testing.T) {
+	h := newTestHost(t)
+	h.configure(Request{User: h.user, Settings: set("exec", "serve")})
+	h.configure(Request{Environment: []string{"A=b"}})
+	expectText(t, h.open().withWayBack(errApplicationFailing), "go back")
+	h.configure(Request{Settings: set("archive-retention", "90d")})
+	expectText(t, h.open().withWayBack(errApplicationFailing), "!go back")
+}
+
 func TestSetupRefusesOnlyAListWithoutInternetFamilies(t *testing.T) {
 	h := newTestHost(t)
 	for _, c := range []struct{ exec, lists, want string }{

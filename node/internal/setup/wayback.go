@@ -19,11 +19,14 @@ import (
 // never restores it automatically: a slow migration looks like a failure, and only the operator can start the old service.
 const serviceBeforeExec = ConfigFile + ".before-exec"
 
-// saveWayBack writes serviceBeforeExec if the plan adds --exec, and removes it if the plan has none.
+// saveWayBack writes serviceBeforeExec if the plan adds --exec, and removes it if the plan has none. It also removes a copy
+// that would revert a later change of the databases, the archive or another unrelated setting.
 func (s *Service) saveWayBack(p servicePlan) error {
 	joinsWithExec := s.fresh && !s.member && len(p.config.Peers) > 0
 	switch {
 	case p.config.Exec == "", s.inherited, joinsWithExec:
+		return s.removeWayBack()
+	case s.value("exec") != "" && slices.ContainsFunc(slices.Concat(p.changed, p.stored), outdatesWayBack):
 		return s.removeWayBack()
 	case s.value("exec") != "":
 		return nil
@@ -34,14 +37,22 @@ func (s *Service) saveWayBack(p servicePlan) error {
 		if err != nil {
 			return err
 		}
-		keys := slices.DeleteFunc(slices.Collect(maps.Keys(values)), func(key string) bool {
-			return !strings.HasPrefix(key, "exec") && !strings.HasPrefix(key, "proxy")
-		})
+		keys := slices.DeleteFunc(slices.Collect(maps.Keys(values)), func(key string) bool { return !concernsApplication(key) })
 		if earlier, err = systemd.Edit(p.configFile.Text, removals(keys)); err != nil {
 			return err
 		}
 	}
 	return systemd.File{Path: s.path(serviceBeforeExec), Text: earlier, Mode: 0o600}.Write()
+}
+
+func concernsApplication(key string) bool {
+	return strings.HasPrefix(key, "exec") || strings.HasPrefix(key, "proxy")
+}
+
+// outdatesWayBack reports whether one of a plan's changes is a setting that the way back must not revert.
+func outdatesWayBack(change string) bool {
+	inOtherFile := slices.Contains([]string{"environment", "sandbox", "token", "user"}, change)
+	return !inOtherFile && !concernsApplication(change)
 }
 
 func (s *Service) removeWayBack() error {
