@@ -17,27 +17,52 @@ var (
 	files = map[fileKey][]*os.File{}
 )
 
-// fileKey identifies a file independently of its name.
-type fileKey struct{ device, inode uint64 }
-
-func keyOf(st os.FileInfo) fileKey {
-	sys := st.Sys().(*syscall.Stat_t)
-	return fileKey{device: uint64(sys.Dev), inode: sys.Ino}
+// fileKey identifies a file independently of its name, and a descriptor's access mode.
+type fileKey struct {
+	device, inode uint64
+	access        int // os.O_RDONLY or os.O_RDWR
 }
 
-// Put stores f, a descriptor of the file st, for reuse. It must hold no locks.
-func Put(st os.FileInfo, f *os.File) {
+func keyOf(st os.FileInfo, access int) fileKey {
+	sys := st.Sys().(*syscall.Stat_t)
+	return fileKey{device: uint64(sys.Dev), inode: sys.Ino, access: access}
+}
+
+// Open returns a stored descriptor of the file at path, or else opens the file. It does not follow a symbolic link.
+// access is os.O_RDONLY or os.O_RDWR.
+func Open(path string, access int) (*os.File, error) {
+	if st, err := os.Lstat(path); err == nil {
+		if f := take(keyOf(st, access)); f != nil {
+			return f, nil
+		}
+	}
+	return os.OpenFile(path, access|unix.O_NOFOLLOW, 0)
+}
+
+// Keep stores a result of [Open] for reuse. It must hold no locks.
+func Keep(f *os.File, access int) {
+	var key fileKey // matches no file, but keeps the garbage collector from closing f
+	if st, err := f.Stat(); err == nil {
+		key = keyOf(st, access)
+	}
+	put(key, f)
+}
+
+// Put stores f, a writable descriptor of the file st, for reuse. It must hold no locks.
+func Put(st os.FileInfo, f *os.File) { put(keyOf(st, os.O_RDWR), f) }
+
+func put(key fileKey, f *os.File) {
 	mu.Lock()
 	defer mu.Unlock()
-	key := keyOf(st)
 	files[key] = append(files[key], f)
 }
 
-// Take removes and returns a stored descriptor of the file st, or nil if there is none.
-func Take(st os.FileInfo) *os.File {
+// Take removes and returns a stored writable descriptor of the file st, or nil if there is none.
+func Take(st os.FileInfo) *os.File { return take(keyOf(st, os.O_RDWR)) }
+
+func take(key fileKey) *os.File {
 	mu.Lock()
 	defer mu.Unlock()
-	key := keyOf(st)
 	all := files[key]
 	if len(all) == 0 {
 		return nil

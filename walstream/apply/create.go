@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/internal/fileaccess"
+	"github.com/lsnode/lsnode/internal/retained"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -165,14 +166,15 @@ func install(name, path string) error {
 // A client may still have the empty file open, and its writes would be lost. To prevent them, replaceEmpty
 // writes a read-only database header into that file. The client finds the replica when it reopens the path.
 func replaceEmpty(name, path string) (err error) {
-	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
+	f, err := retained.Open(path, os.O_RDWR)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrExists, err)
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
 	if ok, err := sqlitefile.TryLockMain(f); err != nil || !ok {
+		retained.Keep(f, os.O_RDWR) // the client may be in this process
 		return errors.Join(fmt.Errorf("%w: %s is empty and in use", ErrExists, path), err)
 	}
+	defer func() { err = errors.Join(err, f.Close()) }()
 	err = unix.Renameat2(unix.AT_FDCWD, name, unix.AT_FDCWD, path, unix.RENAME_EXCHANGE)
 	if durable.NoFlags(err) {
 		return replaceLocked(f, name, path)
@@ -340,7 +342,7 @@ func recordNew(name string, pos walstream.Position, table *pagesum.Table, stateP
 // identify returns the values that distinguish the named file from a replacement, such as its device and inode
 // numbers.
 func identify(name string) (sqlitedb.Identity, error) {
-	f, err := os.Open(name)
+	f, err := os.OpenFile(name, unix.O_PATH, 0) // closing any other kind of descriptor would drop this process's locks
 	if err != nil {
 		return sqlitedb.Identity{}, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/internal/retained"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -65,8 +66,18 @@ func IsPlaceholder(path string) bool {
 	if err != nil || !st.Mode().IsRegular() || st.Size() != sqlitefile.MinPageSize {
 		return false
 	}
-	text, err := os.ReadFile(path)
-	return err == nil && bytes.Equal(text, sqlitefile.ReadonlyPage())
+	f, err := retained.Open(path, os.O_RDONLY)
+	if err != nil {
+		return false
+	}
+	text := make([]byte, sqlitefile.MinPageSize+1)
+	n, _ := f.ReadAt(text, 0) // a failed read does not match
+	if !bytes.Equal(text[:n], sqlitefile.ReadonlyPage()) {
+		retained.Keep(f, os.O_RDONLY) // a live database with small pages has this size until its first checkpoint
+		return false
+	}
+	_ = f.Close() // a placeholder has no writers, so its locks protect nothing
+	return true
 }
 
 // RemovePlaceholder removes the empty read-only database that [CreatePlaceholder] created at path, so that

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -245,6 +246,9 @@ func (r *hasher) addFile(path, name string) (err error) {
 	if err != nil || !st.Mode().IsRegular() || strings.HasSuffix(path, "-wal") || strings.HasSuffix(path, "-shm") ||
 		strings.HasSuffix(path, "-journal") {
 		return nil
+	}
+	if _, err := os.Lstat(symlink.Target(path) + "-shm"); err == nil {
+		return nil // Closing a live database would drop this process's locks on it.
 	}
 	f, err := os.Open(path)
 	if err != nil {
