@@ -15,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/confirm"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/guard"
 	"github.com/lsnode/lsnode/node/internal/host/logwriter"
@@ -95,7 +96,7 @@ type Running struct {
 }
 
 // Start runs a node in this process, like [Run], and returns once the node is serving. The node may become a
-// follower or the primary later; see [Running.Changes].
+// follower or the primary later; see [Running.Changes]. Call [Running.Ready] before opening a database.
 //
 // The node needs a guard process, which makes the databases read-only if this process dies or hangs. By
 // default, Start re-executes this program for that purpose, so main must call [Guard] first.
@@ -201,12 +202,18 @@ func (r *Running) Status(ctx context.Context) api.Status {
 // Sync waits until everything committed to the database before the call is durable on a quorum, so that no
 // failover can lose it. It returns a bookmark for the last of those commits. It works only on the primary.
 // It returns the errors of [api.Backend], or [ErrStopped] if the node is not serving.
+//
+// If the program has just created the database, Sync waits until the node has adopted the file. With the context that
+// package sqldriver passes to its callback, Sync confirms that one commit, as [api.Syncer.Sync] does.
 func (r *Running) Sync(ctx context.Context, database string) (bookmark string, err error) {
 	n := r.node.Load()
 	if n == nil {
 		return "", fmt.Errorf("sync %s: %w", database, ErrStopped)
 	}
-	synced, err := n.Sync(ctx, database)
+	if start, ok := confirm.Start(ctx); ok {
+		return n.confirmCommit(ctx, database, start)
+	}
+	synced, err := n.confirmer.SyncOnceAdopted(ctx, database)
 	return synced.Bookmark, err
 }
 

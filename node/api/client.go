@@ -12,6 +12,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/confirm"
 )
 
 // maxResponse is the maximum number of bytes that a client reads from one response. It does not apply to
@@ -47,6 +49,8 @@ type Error struct {
 	// The Unmade field explains a "not ready" error: it lists the databases that no application has created
 	// yet. It is empty if the node has any other reason for not being ready.
 	Unmade []string
+
+	evidence confirm.Evidence // for a failed sync
 }
 
 // Error returns the message.
@@ -289,5 +293,5 @@ func responseError(address string, code int, body []byte) error {
 			"check that this is the HTTP address of an lsnode node", address, code,
 			http.StatusText(code))
 	}
-	return &Error{Code: code, Message: e.Error, Unmade: e.Unmade}
+	return &Error{Code: code, Message: e.Error, Unmade: e.Unmade, evidence: e.Evidence}
 }

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/confirm"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/host/budget"
@@ -276,6 +277,8 @@ type errorBody struct {
 	// The Unmade field explains a failure of /readyz. It lists the configured databases that no application has
 	// created yet. It is empty if the node has any other reason for not being ready.
 	Unmade []string `json:"unmade,omitempty"`
+
+	confirm.Evidence // for a failed sync
 }
 
 func writeError(w http.ResponseWriter, code int, text string) {

@@ -4,12 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strconv"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/confirm"
 	"github.com/lsnode/lsnode/node/internal/host/batch"
 )
 
@@ -20,7 +22,7 @@ type Syncer struct {
 	client  *Client
 	path    string
 	timeout time.Duration
-	shared  batch.Group[Synced]
+	shared  batch.Group[timedSync]
 	// conn is nil if the Syncer is not connected. It needs no lock, because concurrent Sync calls are batched
 	// and only one request runs at a time.
 	conn *syncConn
@@ -35,7 +37,7 @@ type syncConn struct {
 // Syncer returns a Syncer for db with the given timeout per sync. The Syncer connects on first use and
 // reconnects when necessary. The caller must close it.
 func (c *Client) Syncer(db string, timeout time.Duration) *Syncer {
-	return &Syncer{client: c, path: databasePath(db, "sync"), timeout: timeout, shared: batch.Group[Synced]{Gather: true}}
+	return &Syncer{client: c, path: databasePath(db, "sync"), timeout: timeout, shared: batch.Group[timedSync]{Gather: true}}
 }
 
 // Close closes the connection. Sync must not be running, and must not be called afterwards.
@@ -51,30 +53,47 @@ func (s *Syncer) Close() error {
 //
 // Sync also returns an [*Error] with code 504 if the node may have lost and regained the primary role during
 // the call. The commits may then have been lost in a failover.
+//
+// With the context that package sqldriver passes to its callback, Sync confirms that one commit. The check above then
+// counts from the commit's start. In a cluster of up to three voters, Sync also succeeds if a switchover has handed the
+// commit over.
 func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
-	start := time.Now()
-	for range maxSyncAttempts {
-		attemptStart := time.Now()
-		synced, err := s.shared.Do(ctx, s.sync)
-		writableFor := time.Duration(synced.OpenMS) * time.Millisecond
-		if err != nil || writableFor == 0 || time.Since(start) < writableFor {
-			return synced, err
-		}
-		if attemptStart.Add(-writableFor - time.Millisecond).After(start) {
-			// The database was read-only at some point during this call, so this node may have lost the primary
-			// role. A failover in that period may have discarded the caller's commits, and another sync request
-			// cannot rule that out.
-			break
-		}
+	start, forCommit := confirm.Start(ctx)
+	if !forCommit {
+		start = time.Now()
 	}
-	return Synced{}, &Error{Code: http.StatusGatewayTimeout,
-		Message: "the database has been read-only in the meantime, so earlier commits may be lost"}
+	deadline := time.Now().Add(s.timeout)
+	var last timedSync
+	handedOver, err := confirm.Await(ctx, start, func() confirm.Response {
+		var err error
+		last, err = s.shared.Do(ctx, s.timedSync)
+		r := confirm.Response{Sent: last.sent, Received: last.received, OpenMS: last.OpenMS, Err: err}
+		if failed, ok := errors.AsType[*Error](err); ok && forCommit {
+			r.HandedOver = failed.evidence.HandedOver
+			r.Pending = failed.evidence.Pending && last.received.Before(deadline)
+		}
+		return r
+	})
+	switch {
+	case errors.Is(err, confirm.ErrInterrupted):
+		return Synced{}, &Error{Code: http.StatusGatewayTimeout, Message: err.Error()}
+	case handedOver != nil:
+		return Synced{Bookmark: handedOver.Bookmark, TXID: handedOver.TXID, Nodes: handedOver.Nodes}, nil
+	}
+	return last.Synced, err
 }
 
-// maxSyncAttempts limits how many requests one call to Sync sends. To rule out a failover, Sync checks that the
-// database has been writable for longer than the call has taken. A slow response lengthens the call and can
-// fail that check needlessly, so Sync retries.
-const maxSyncAttempts = 10
+// timedSync is the result of one request. Its times are set even if the request failed.
+type timedSync struct {
+	Synced
+	sent, received time.Time
+}
+
+func (s *Syncer) timedSync() (timedSync, error) {
+	sent := time.Now()
+	synced, err := s.sync()
+	return timedSync{Synced: synced, sent: sent, received: time.Now()}, err
+}
 
 // sync sends one sync request on behalf of a batch of concurrent Sync calls. If the existing connection
 // turns out to be broken, it reconnects.

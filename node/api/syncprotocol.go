@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/confirm"
 )
 
 // syncProtocol names the protocol to which a connection is upgraded for repeated syncs. Each line from the
@@ -55,6 +57,9 @@ func (s *Server) syncOnce(ctx context.Context, name string, timeout time.Duratio
 	failed := errorBody{Error: err.Error()}
 	if notSynced, ok := errors.AsType[*NotSynced](err); ok && notSynced.Reached != 0 {
 		failed.SyncedTXID = notSynced.Reached.String()
+	}
+	if failure, ok := errors.AsType[*confirm.Failure](err); ok && !archived { // a switchover proves nothing about the archive
+		failed.Evidence = failure.Evidence
 	}
 	return statusCodeOf(err), failed
 }

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/confirm"
 )
 
 // Unconfirmed is the error for a statement that committed locally but was not confirmed as durable, so a
@@ -28,7 +31,8 @@ func (e *Unconfirmed) Unwrap() error { return e.Err }
 // changes no row or only a temporary table.
 //
 // The wait function receives the statement's context or, for a [database/sql.Tx], the context that started the
-// transaction.
+// transaction. The driver adds the commit's start to that context. Pass it, or a context derived from it, to
+// api.Syncer.Sync or node.Running.Sync, which can then confirm a commit that a switchover has handed over.
 func Wrap(d driver.Driver, wait func(context.Context) error) driver.Driver {
 	return &wrapped{Driver: d, wait: wait}
 }
@@ -62,6 +66,7 @@ type conn struct {
 	readOnly bool  // SQLite returned a read-only error
 	inTx     bool  // a database/sql transaction is open
 	tracker  writeTracker
+	start    commitStart
 }
 
 // Unwrap returns the driver's own connection.
@@ -107,11 +112,11 @@ func (c *conn) stale() bool { return c.readOnly || c.number <= c.d.staleUpTo.Loa
 // afterCommit waits until a statement's commit is durable, by calling the function passed to [Wrap]. It reports
 // a failed wait as an [*Unconfirmed]. It does not wait inside a [database/sql.Tx], or if the err argument shows
 // that the statement failed, or if nothing was written.
-func (c *conn) afterCommit(ctx context.Context, e effects, err error) error {
+func (c *conn) afterCommit(ctx context.Context, start time.Time, e effects, err error) error {
 	if err := c.checkReadOnly(err); err != nil || c.inTx || c.d.wait == nil || !c.wrote(ctx, e) {
 		return err
 	}
-	if err := c.d.wait(ctx); err != nil {
+	if err := c.d.wait(confirm.WithStart(ctx, start)); err != nil {
 		return &Unconfirmed{Err: err}
 	}
 	return nil
@@ -175,9 +180,10 @@ type tx struct {
 
 // Commit implements [driver.Tx].
 func (t *tx) Commit() error {
+	t.c.start.note(effects{commits: true}, true)
 	err := t.Tx.Commit()
 	t.c.inTx = false
-	return t.c.afterCommit(t.ctx, effects{ends: true}, err)
+	return t.c.afterCommit(t.ctx, t.c.start.at, effects{ends: true}, err)
 }
 
 // Rollback implements [driver.Tx].
@@ -197,7 +203,7 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	if err == driver.ErrSkip { // ErrSkip is never wrapped
 		return nil, err
 	}
-	return result, c.afterCommit(ctx, does, err)
+	return result, c.afterCommit(ctx, c.start.at, does, err)
 }
 
 // QueryContext implements [driver.QueryerContext].

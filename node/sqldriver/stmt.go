@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"time"
 )
 
 type stmt struct {
@@ -31,7 +32,7 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (drive
 	}
 	does := s.c.track(ctx, effectsOf(s.query))
 	result, err := e.ExecContext(ctx, args)
-	return result, s.c.afterCommit(ctx, does, err)
+	return result, s.c.afterCommit(ctx, s.c.start.at, does, err)
 }
 
 // QueryContext implements [driver.StmtQueryContext].
@@ -58,7 +59,7 @@ func (c *conn) rows(ctx context.Context, e effects, r driver.Rows, err error) (d
 	if e == (effects{}) {
 		return r, nil
 	}
-	return &rows{Rows: r, c: c, ctx: ctx, effects: e, used: used, commits: !c.inTx}, nil
+	return &rows{Rows: r, c: c, ctx: ctx, start: c.start.at, effects: e, used: used, commits: !c.inTx}, nil
 }
 
 // rows wraps the result of a statement that may write, such as INSERT … RETURNING.
@@ -66,6 +67,7 @@ type rows struct {
 	driver.Rows
 	c       *conn
 	ctx     context.Context
+	start   time.Time // of the statement
 	effects effects
 	// This field is true if the connection has run an earlier statement. A connection that ran statements on a
 	// follower's read-only replica can stay read-only after the node becomes primary. The field shows whether a
@@ -99,7 +101,7 @@ func (r *rows) end() error {
 		return nil
 	}
 	r.commits = false
-	return r.c.afterCommit(r.ctx, r.effects, r.Rows.Close())
+	return r.c.afterCommit(r.ctx, r.start, r.effects, r.Rows.Close())
 }
 
 // ColumnTypeScanType implements [driver.RowsColumnTypeScanType].

@@ -68,6 +68,7 @@ type writeTracker struct {
 // track records statements that are about to run, and returns e. It reads the counters only outside a transaction,
 // because a transaction that has read does not wait for the write lock.
 func (c *conn) track(ctx context.Context, e effects) effects {
+	c.start.note(e, c.inTx)
 	t := &c.tracker
 	if !t.open && !c.inTx {
 		*t = writeTracker{writes: e.commits}

@@ -127,7 +127,7 @@ func (h *Coordinator) transferDatabases(ctx context.Context, r *role.Session, ta
 	if err := r.Phase.Fence(ctx, true); err != nil {
 		return err
 	}
-	h.transfer.Store(&transfer{epoch: uint64(r.Epoch), at: time.Now()})
+	h.transfer.Store(&transfer{epoch: uint64(r.Epoch), at: time.Now(), successor: target})
 	// This node and its successor now both have every commit. With at most three voters, two nodes are a
 	// quorum, so clients that are still waiting can be told that their commits are safe.
 	h.HandedOver.Store(len(h.Cluster.Voters()) <= 3)
@@ -149,8 +149,20 @@ func (h *Coordinator) drainLatecomers(ctx context.Context, r *role.Session, tran
 
 // A transfer records that a successor has all commits of an epoch, and that the databases are fenced.
 type transfer struct {
-	epoch uint64
-	at    time.Time
+	epoch     uint64
+	at        time.Time
+	successor string // node ID
+}
+
+// QuorumPartner returns the ID of the successor, if the given epoch was this node's last term, and the two nodes are a
+// quorum that has all of its commits.
+func (h *Coordinator) QuorumPartner(epoch uint64) (id string, ok bool) {
+	t := h.transfer.Load()
+	// The second load proves that HandedOver does not describe a later transfer.
+	if t == nil || t.epoch != epoch || !h.HandedOver.Load() || h.transfer.Load() != t {
+		return "", false
+	}
+	return t.successor, true
 }
 
 // Transferred reports whether the given term has ended in a transfer.

@@ -69,6 +69,12 @@ func TestTransferSucceedsOnlyIfTheSuccessorHasEverything(t *testing.T) {
 		if (err == nil) != c.transferred || h.Transferred(term) != c.transferred || h.HandedOver.Load() != c.quorum {
 			t.Errorf("%s: error %v, transferred %t, on a quorum %t", name, err, h.Transferred(term), h.HandedOver.Load())
 		}
+		if partner, ok := h.QuorumPartner(1); ok != c.quorum {
+			t.Errorf("%s: QuorumPartner(1) = %q, %t, want %t", name, partner, ok, c.quorum)
+		}
+		if _, ok := h.QuorumPartner(2); ok {
+			t.Errorf("%s: the transfer vouches for another epoch", name)
+		}
 	}
 }
 

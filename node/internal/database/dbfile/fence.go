@@ -215,6 +215,7 @@ func (d *Database) fenceOpenFile(ctx context.Context) error {
 // callback reports whether this node may still act as primary. If the callback returns false, Unfence returns
 // [ErrDeposed].
 func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstream.Place, lifted bool, err error) {
+	d.Handover.openedAt.Store(Clock())
 	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {
 		return place, false, err
 	}

@@ -44,6 +44,8 @@ type handoverRecord struct {
 	end walstream.Position
 	// since is the [Clock] time at which this node, as primary, began to accept writes.
 	since int64
+	// opened is [Handover.openedAt] at the switchover.
+	opened int64
 	// All commits made before this [Clock] time have reached the next primary. The value is 0 if the database's
 	// files were removed or replaced before this node stepped down, because commits to the new files were not
 	// replicated.
@@ -51,12 +53,16 @@ type handoverRecord struct {
 }
 
 // IntactAt checks that no other program has removed or replaced the open database files. It returns the current
-// [Clock] time, or 0 if the check fails or the database is closed.
+// [Clock] time, or 0 if the check fails or the database is closed. It also returns 0 if the file has unexplained pages,
+// which may belong to a commit that the log lacks.
 //
 // Commits made before the returned time went to the original files. Later commits may go to a replacement file,
 // which is not replicated. A switchover uses the time to tell which commits are sure to reach the next primary.
 func (d *Database) IntactAt() int64 {
 	now := Clock()
+	if d.Unexplained() {
+		return 0
+	}
 	d.content.Lock()
 	defer d.content.Unlock()
 	if !d.state.isOpen() {
@@ -75,6 +81,9 @@ type Handover struct {
 	// it lets applications write, so their commits come after that time. A canceled switchover does not change
 	// it.
 	ClosedAt atomic.Int64
+	// openedAt is the [Clock] time at which this node last opened the file as primary. Unlike ClosedAt, it is also set if
+	// the file was writable already, in which case its earlier history is unknown.
+	openedAt atomic.Int64
 	// Record of the last switchover in which this node passed the primary role to another node, or nil.
 	// [Database.Unfence] clears it when this node makes the database writable again.
 	last atomic.Pointer[handoverRecord]
@@ -86,7 +95,17 @@ type Handover struct {
 // The log ends at end. until is a [Clock] time, and the next primary must have every commit made before it. Get
 // that time from [Database.IntactAt] while holding the database's write lock.
 func (o *Handover) Record(end walstream.Position, until int64) {
-	o.last.Store(&handoverRecord{end: end, since: o.ClosedAt.Load(), until: until})
+	o.last.Store(&handoverRecord{end: end, since: o.ClosedAt.Load(), opened: o.openedAt.Load(), until: until})
+}
+
+// Period returns the [Clock] times between which a commit must have started for the last switchover to include it, and
+// the position at that switchover. It suits callers whose commit may be older than this process.
+func (o *Handover) Period() (end walstream.Position, from, until int64, ok bool) {
+	h := o.last.Load()
+	if h == nil || h.end.IsZero() || h.until == 0 || h.opened != o.openedAt.Load() {
+		return end, 0, 0, false
+	}
+	return h.end, h.opened, h.until, true
 }
 
 // Done reports whether a switchover has passed all commits since the file was last writable to the next primary.
