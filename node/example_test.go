@@ -22,6 +22,10 @@ import (
 // place of main.
 func TestMain(m *testing.M) {
 	node.Guard()
+	if len(os.Args) == 2 && os.Args[1] == serviceArgument {
+		Example_service()
+		return
+	}
 	testenv.Parallel(4) // the tests mostly wait for elections and for the archive
 	os.Exit(m.Run())
 }

@@ -1,0 +1,65 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// Ready blocks until the program may open its databases. On the primary, they are then writable, and the program may
+// create those that do not exist. A follower waits until it has a primary and its replicas are streaming, so it also
+// waits until the primary's program has created each of [Config.Databases].
+//
+// Ready returns [ErrStopped] if the node stops. If ctx is done first, the error says what is missing.
+func (r *Running) Ready(ctx context.Context) error {
+	poll := backoff.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
+	for {
+		missing := errors.New("the node is not serving")
+		if n := r.node.Load(); n != nil {
+			missing = n.checkOpenable()
+		}
+		if missing == nil {
+			return nil
+		}
+		select {
+		case <-r.done:
+			return fmt.Errorf("wait for the databases: %w", errors.Join(ErrStopped, r.err))
+		case <-ctx.Done():
+			return fmt.Errorf("wait for the databases: %v: %w", missing, ctx.Err())
+		case <-time.After(poll.Next()):
+		}
+	}
+}
+
+// checkOpenable returns nil if [Running.Ready] may return.
+func (n *Node) checkOpenable() error {
+	role := n.roles.Reported()
+	err := n.Ready()
+	switch {
+	case n.handover.Stopping():
+		return errors.New("the node is stopping")
+	case role != n.roles.Reported(), role == api.RoleCandidate:
+		return errors.Join(errors.New("an election is in progress"), err)
+	case role == api.RolePrimary:
+		if unready, ok := errors.AsType[*api.Error](err); ok && len(unready.Unmade) > 0 {
+			return nil
+		}
+		return err
+	case err != nil, role == api.RoleWitness:
+		return err
+	}
+	// A follower counts as ready before it has heard of a database, but a connection to its placeholder would break.
+	for _, db := range n.cfg.Databases {
+		d := n.databases.Known(db.Name)
+		served := d != nil && d.Progress.State().Served()
+		if !served && slices.Contains(n.databases.Names(), db.Name) {
+			return fmt.Errorf("%s has no replica yet", db.Name)
+		}
+	}
+	return nil
+}

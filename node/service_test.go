@@ -1,0 +1,148 @@
+package node_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/ports"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// serviceArgument makes the test binary run [Example_service].
+const serviceArgument = "example-service"
+
+func TestManualShowsTheExampleService(t *testing.T) {
+	source, err := os.ReadFile("example_service_test.go")
+	testenv.Must(t, err)
+	page, err := os.ReadFile("../docs/go.md")
+	testenv.Must(t, err)
+	program := strings.NewReplacer("package node_test", "package main", "Example_service", "main").Replace(string(source))
+	if !strings.Contains(string(page), "```go\n"+program+"```") {
+		t.Error("the program in docs/go.md differs from example_service_test.go")
+	}
+}
+
+// service is a process that runs [Example_service].
+type service struct {
+	t           *testing.T
+	listen, web string
+	env         []string
+	client      *api.Client
+	process     *exec.Cmd
+}
+
+func startService(t *testing.T, name, token, peers string) *service {
+	address := func() string {
+		a, err := ports.Address()
+		testenv.Must(t, err)
+		return a
+	}
+	s := &service{t: t, listen: address(), web: address(), client: &api.Client{Address: address(), Token: token}}
+	s.env = []string{"NAME=" + name, "DIR=" + t.TempDir(), "TOKEN=" + token, "PEERS=" + peers,
+		"LISTEN=" + s.listen, "STATUS=" + s.client.Address, "WEB=" + s.web}
+	s.start()
+	t.Cleanup(func() { _ = s.stop(syscall.SIGTERM) }) // it may have exited already
+	return s
+}
+
+func (s *service) start() {
+	s.process = exec.Command(os.Args[0], serviceArgument)
+	s.process.Env = s.env
+	s.process.Stderr = s.t.Output()
+	s.process.WaitDelay = 100 * time.Millisecond // the guard of a killed node keeps the pipe open
+	testenv.Must(s.t, s.process.Start())
+}
+
+func (s *service) stop(signal syscall.Signal) error {
+	if err := s.process.Process.Signal(signal); err != nil {
+		return err
+	}
+	if err := s.process.Wait(); !errors.Is(err, exec.ErrWaitDelay) {
+		return err
+	}
+	return nil
+}
+
+// request returns the status code and the body, or 0 and the error.
+func (s *service) request(method, text string) (int, string) {
+	request, err := http.NewRequest(method, "http://"+s.web+"/notes?text="+text, nil)
+	testenv.Must(s.t, err)
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body)
+	return response.StatusCode, strings.TrimSpace(string(body))
+}
+
+// addNote retries until one of the services has confirmed a note.
+func addNote(t *testing.T, text string, services ...*service) {
+	t.Helper()
+	testenv.Succeeds(t, "add the note "+text, func() (err error) {
+		for _, s := range services {
+			code, body := s.request(http.MethodPost, text)
+			switch code {
+			case http.StatusCreated:
+				return nil
+			case http.StatusGatewayTimeout:
+				t.Fatalf("the note %s is unconfirmed: %s", text, body)
+			}
+			err = fmt.Errorf("%d %s", code, body)
+		}
+		return err
+	})
+}
+
+func awaitNotes(t *testing.T, want string, services ...*service) {
+	t.Helper()
+	for _, s := range services {
+		var got string
+		testenv.Eventually(t, "the notes "+want, func() bool {
+			_, got = s.request(http.MethodGet, "")
+			return got == want
+		}, func() any { return got })
+	}
+}
+
+func TestExampleServiceSurvivesJoinSwitchoverAndKill(t *testing.T) {
+	testenv.Extended(t, "runs three processes through a failover")
+	t.Parallel()
+	token := secure.NewToken().Reveal()
+	n1 := startService(t, "n1", token, "")
+	n2 := startService(t, "n2", token, n1.listen)
+	addNote(t, "first", n1)
+	n3 := startService(t, "n3", token, n1.listen)
+	awaitNotes(t, `["first"]`, n1, n2, n3)
+	if code, body := n3.request(http.MethodPost, "refused"); code != http.StatusMisdirectedRequest {
+		t.Fatalf("a write on a follower got %d %s, want 421", code, body)
+	}
+	for _, s := range []*service{n1, n2, n3} {
+		testenv.Eventually(t, "three voters", func() bool {
+			status, _ := s.client.Status(t.Context())
+			return len(status.Nodes) == 3 && status.Nodes[0].Voter && status.Nodes[1].Voter && status.Nodes[2].Voter
+		})
+	}
+
+	testenv.Succeeds(t, "a switchover", func() error {
+		_, err := n1.client.Switchover(t.Context(), "n2", time.Minute)
+		return err
+	})
+	addNote(t, "switchover", n2) // its pool has read from the replica
+
+	_ = n2.stop(syscall.SIGKILL)
+	addNote(t, "kill", n1, n3)
+	n2.start()
+	awaitNotes(t, `["first","switchover","kill"]`, n1, n2, n3)
+	testenv.Must(t, n2.stop(syscall.SIGTERM))
+}
