@@ -14,6 +14,8 @@ var ErrInterrupted = errors.New("the database has been read-only in the meantime
 const (
 	// maxImprecise limits the syncs for a commit that is too close to one end of a period.
 	maxImprecise = 50
+	// maxPending limits the wait for a primary that is stuck while it opens or hands over the database.
+	maxPending = 10 * time.Second
 	// maxPendingPoll is the longest pause between syncs while the outcome is pending.
 	maxPendingPoll = 20 * time.Millisecond
 )
@@ -40,9 +42,10 @@ const (
 
 // Await calls sync until a response decides about the commit with the given start. It returns no error if the last
 // response confirms the commit, and also returns the period if that was the proof. It waits for a pending outcome only
-// until ctx is done.
+// until ctx is done, and for at most maxPending.
 func Await(ctx context.Context, start time.Time, sync func() Response) (*Period, error) {
 	poll := backoff.Backoff{Min: time.Millisecond, Max: maxPendingPoll}
+	deadline := time.Now().Add(maxPending)
 	for imprecisions := 0; ; {
 		r := sync()
 		again := false
@@ -53,7 +56,7 @@ func Await(ctx context.Context, start time.Time, sync func() Response) (*Period,
 			imprecisions++
 			again = imprecisions < maxImprecise
 		case pending:
-			again = poll.Wait(ctx)
+			again = time.Now().Before(deadline) && poll.Wait(ctx)
 		}
 		switch {
 		case again:

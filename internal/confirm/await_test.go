@@ -1,7 +1,6 @@
 package confirm
 
 import (
-	"context"
 	"errors"
 	"math/rand/v2"
 	"testing"
@@ -75,13 +74,11 @@ func TestNoShiftOrDelayConfirmsACommitOutsideThePeriod(t *testing.T) {
 
 func TestLastingDoubtIsUnconfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
 		for want, r := range map[error]Response{
 			ErrInterrupted: {Sent: at(100 * ms), Received: at(110 * ms), OpenMS: 80},
 			errDeposed:     {Err: errDeposed, Evidence: Evidence{Pending: true}},
 		} {
-			if _, err := Await(ctx, at(25*ms), func() Response { return r }); err != want {
+			if _, err := Await(t.Context(), at(25*ms), func() Response { return r }); err != want {
 				t.Errorf("Await() = %v, want %v", err, want)
 			}
 		}

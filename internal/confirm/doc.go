@@ -30,8 +30,8 @@
 //
 // # Clocks
 //
-// The caller shares a kernel with the node, because both map the wal-index. Their monotonic clocks thus have the same
-// rate, but a time namespace can shift them. The node therefore reports only how long ago each end was. It measures
-// that at an unknown moment between the request and the response, and the caller assumes the worst moment for each
-// end. A delay can only shrink the period. If the shrinking decides the outcome, the caller repeats the sync.
+// The caller shares a kernel with the node, because both map the wal-index, and both read CLOCK_MONOTONIC. Their clocks
+// thus run and pause together, but a time namespace can shift them. The node therefore reports only how long ago each
+// end was. It measures that at an unknown moment between the request and the response, and the caller assumes the worst
+// moment for each end. A delay can only shrink the period. If that decides the outcome, the caller repeats the sync.
 package confirm
