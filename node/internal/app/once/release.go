@@ -16,7 +16,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -247,8 +246,8 @@ func (r *hasher) addFile(path, name string) (err error) {
 		strings.HasSuffix(path, "-journal") {
 		return nil
 	}
-	if _, err := os.Lstat(symlink.Target(path) + "-shm"); err == nil {
-		return nil // Closing a live database would drop this process's locks on it.
+	if isLiveDatabase(path) {
+		return nil
 	}
 	f, err := os.Open(path)
 	if err != nil {
