@@ -31,8 +31,9 @@ type application struct {
 	idle       chan *app.Conn // open connections
 }
 
-// serveApplication serves plain SQLite at /plain, and lsnode_exec() at /exec, until the process is killed.
-func serveApplication(host, path, extension string) error {
+// serveApplication serves plain SQLite at /plain, lsnode_exec() at /exec and the wrapped Go driver at /driver, until
+// the process is killed.
+func serveApplication(host, path, extension, nodeAddress string) error {
 	listener, err := net.Listen("tcp", applicationAddress)
 	if err != nil {
 		return err
@@ -41,11 +42,18 @@ func serveApplication(host, path, extension string) error {
 	mux := http.NewServeMux()
 	mux.Handle("/plain", &application{host, path, "", make(chan *app.Conn, 16)})
 	mux.Handle("/exec", &application{host, path, extension, make(chan *app.Conn, 16)})
+	if err := handleDriver(mux, host, path, nodeAddress); err != nil {
+		return err
+	}
 	return http.Serve(listener, mux)
 }
 
+func requestedOp(r *http.Request) *model.Op {
+	return &model.Op{Kind: model.Kind(r.FormValue("kind")), Key: r.FormValue("key"), Value: r.FormValue("value"), Old: r.FormValue("old")}
+}
+
 func (a *application) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	o := &model.Op{Kind: model.Kind(r.FormValue("kind")), Key: r.FormValue("key"), Value: r.FormValue("value"), Old: r.FormValue("old")}
+	o := requestedOp(r)
 	if err := a.perform(o); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

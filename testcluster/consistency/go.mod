@@ -5,6 +5,7 @@ go 1.26.0
 require (
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/lsnode/lsnode v0.0.0
+	github.com/mattn/go-sqlite3 v1.14.55
 )
 
 require (
@@ -13,7 +14,6 @@ require (
 	github.com/aws/smithy-go v1.31.2 // indirect
 	github.com/google/go-tpm v0.9.8 // indirect
 	github.com/klauspost/compress v1.21.0 // indirect
-	github.com/mattn/go-sqlite3 v1.14.55 // indirect
 	github.com/minio/highwayhash v1.0.4 // indirect
 	github.com/nats-io/jwt/v2 v2.8.3 // indirect
 	github.com/nats-io/nats-server/v2 v2.15.3 // indirect

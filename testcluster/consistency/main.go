@@ -1,5 +1,5 @@
-// Command consistency checks the promises in docs/tested.md from outside. Clients use the SQL API, lsnode_exec() and
-// the proxy on every host during faults, and package model judges their results with Porcupine.
+// Command consistency checks the promises in docs/tested.md from outside. Clients use the SQL API, lsnode_exec(), the
+// Go driver and the proxy on every host during faults, and package model judges their results with Porcupine.
 //
 //	go run -C testcluster/consistency . [-seed N] [-passes N] [-only FAULT/TOPOLOGY] [-scripts=false]
 //
@@ -54,8 +54,8 @@ const scriptAttempts = 3
 func main() {
 	var err error
 	switch args := os.Args[1:]; {
-	case len(args) == 4 && args[0] == applicationCommand:
-		err = serveApplication(args[1], args[2], args[3])
+	case len(args) == 5 && args[0] == applicationCommand:
+		err = serveApplication(args[1], args[2], args[3], args[4])
 	case len(args) == 2 && args[0] == natsCommand:
 		err = chaos.ServeNATS(context.Background(), args[1])
 	case os.Getenv(app.EnvName) != "":

@@ -81,7 +81,7 @@ func (r *round) start(ctx context.Context, p chaos.RigPlan, flags []string) erro
 }
 
 func (r *round) startApplication(n *testcluster.Node) (*app.Child, error) {
-	return n.Space.Launcher(r.Apps).Start(applicationCommand, n.Name, n.DB(testcluster.DatabaseName), r.extensionPath())
+	return n.Space.Launcher(r.Apps).Start(applicationCommand, n.Name, n.DB(testcluster.DatabaseName), r.extensionPath(), n.HTTP)
 }
 
 // judge checks the operations against the final state.

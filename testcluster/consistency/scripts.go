@@ -26,9 +26,11 @@ type script struct {
 
 var scripts = []script{
 	{"isolated primary", []string{"--proxy-sync"},
-		[]*workload{sqlRetry, execRetry, proxyRetry, sqlSyncedRead, sqlLockedRead, noWait, plainRead}, (*stage).isolatePrimary},
+		[]*workload{sqlRetry, execRetry, driverRetry, proxyRetry, sqlSyncedRead, sqlLockedRead, noWait, plainRead}, (*stage).isolatePrimary},
 	{"isolated primary without --proxy-sync", nil,
 		[]*workload{sqlRegister, proxyNoSync}, (*stage).isolatePrimary},
+	{"failover and switchover before a sync", nil,
+		[]*workload{driverAppend, driverNoContext}, (*stage).stallAcrossFailover},
 	{"isolated follower", []string{"--proxy-sync"},
 		[]*workload{sqlStream, sqlBookmark, proxyBookmark, proxyCookies, sqlLockedRead, plainRead, sqlNoBookmark, proxyNoBookmark},
 		(*stage).isolateFollower},
@@ -64,10 +66,8 @@ func (s script) play(r *round, ctx context.Context) error {
 // isolatePrimary writes, retries and reads on a primary that still holds its lease, but whose commits reach no
 // follower. The failover loses all those commits.
 func (s *stage) isolatePrimary(ctx context.Context) error {
-	for _, n := range s.followers {
-		if err := s.Network.Drop(s.HostNumber(s.primary), s.HostNumber(n)); err != nil {
-			return err
-		}
+	if err := s.dropPrimarysPackets(); err != nil {
+		return err
 	}
 	var clients sync.WaitGroup
 	defer clients.Wait()
@@ -82,6 +82,16 @@ func (s *stage) isolatePrimary(ctx context.Context) error {
 	}
 	_, err := s.WaitPrimary(ctx, s.primary)
 	return errors.Join(err, s.Network.Heal())
+}
+
+// dropPrimarysPackets keeps the first primary from reaching its followers.
+func (s *stage) dropPrimarysPackets() error {
+	for _, n := range s.followers {
+		if err := s.Network.Drop(s.HostNumber(s.primary), s.HostNumber(n)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // isolateFollower moves two sessions to a follower that lacks a commit. One session wrote the commit, and one read it.

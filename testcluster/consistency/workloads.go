@@ -49,13 +49,15 @@ var (
 	sqlBookmark    = &workload{name: "sql-bookmark", kinds: list, perform: (*client).sql, reads: model.Monotonic, carries: byBookmark}
 	sqlStream      = &workload{name: "sql-stream", kinds: list, perform: (*client).sql, reads: model.Monotonic, carries: byBaton}
 	execRetry      = &workload{name: "exec-retry", kinds: idempotent, perform: retrying((*client).exec)}
+	driverAppend   = &workload{name: "driver-append", kinds: list[:1], perform: (*client).driver}
+	driverRetry    = &workload{name: "driver-retry", kinds: idempotent, perform: retrying((*client).driver)}
 	proxyRegister  = &workload{name: "proxy-register", kinds: register, perform: (*client).proxy}
 	proxyRetry     = &workload{name: "proxy-retry", kinds: idempotent, perform: (*client).proxyWithRetries}
 	proxyBookmark  = &workload{name: "proxy-bookmark", kinds: list, perform: (*client).proxy, reads: model.Monotonic, carries: byBookmark}
 	proxyCookies   = &workload{name: "proxy-cookies", kinds: list, perform: (*client).proxy, reads: model.Monotonic, carries: byCookies}
 
 	promises = []*workload{sqlRegister, sqlRetry, sqlArchive, sqlSyncedRead, sqlLockedRead, sqlTransaction, sqlSameNode,
-		sqlBookmark, sqlStream, execRetry, proxyRegister, proxyRetry, proxyBookmark, proxyCookies}
+		sqlBookmark, sqlStream, execRetry, proxyRegister, proxyRetry, proxyBookmark, proxyCookies, driverAppend, driverRetry}
 )
 
 // The controls use a weaker level than their check requires. They run only under the scripted faults that break them.
@@ -65,5 +67,6 @@ var (
 	plainRead       = &workload{name: "read-without-sync", kinds: list, perform: (*client).sql, control: true}
 	sqlNoBookmark   = &workload{name: "sql-without-bookmark", kinds: list, perform: (*client).sql, reads: model.Monotonic, control: true}
 	proxyNoBookmark = &workload{name: "proxy-without-bookmark", kinds: list, perform: (*client).proxy, reads: model.Monotonic, control: true}
+	driverNoContext = &workload{name: "driver-without-context", kinds: list[:1], perform: (*client).driver, control: true}
 	proxyNoSync     = &workload{name: "proxy-without-sync", kinds: list[:1], perform: (*client).proxy, control: true}
 )
