@@ -184,7 +184,8 @@ func (l *live) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if !known || l.replica.Start() != apply.StartClean || l.table.Position() != l.replica.Applied() || !l.matchesPosition() {
+	suspect := l.replica.Start() != apply.StartClean || l.db.SchemaError() != nil
+	if !known || suspect || l.table.Position() != l.replica.Applied() || !l.matchesPosition() {
 		l.log.Info("verifying the replica", "path", l.path, "start", l.replica.Start())
 		return l.verify(ctx, l.replica.Start() == apply.StartCrashed || l.replica.Start() == apply.StartRebooted)
 	}

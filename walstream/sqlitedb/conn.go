@@ -20,6 +20,8 @@ type Conn struct {
 	c       *sqlite3.SQLiteConn // nil if the Conn was created after DB.StandStill, which forbids new SQLite connections
 	reading bool                // a transaction started by BeginRead is open
 	walOpen bool                // SQLite has opened the WAL, which it does on the first read
+	// schemaErr is set if the connection skips statements of the schema; see [DB.SchemaError].
+	schemaErr error
 }
 
 // The StandStill method lets [DB.Snapshot] work after the database's files were renamed or unlinked. It stops
@@ -32,12 +34,15 @@ func (db *DB) StandStill() { db.noConnect.Store(true) }
 // errNoConnect is returned for statements on a Conn created after [DB.StandStill].
 var errNoConnect = errors.New("the database is closing and allows only page reads")
 
-// dial opens a connection to an existing file.
-func dial(path string, busy time.Duration) (*Conn, error) {
+// dial opens a connection to an existing file, with additional URI parameters.
+func dial(path string, busy time.Duration, parameters ...string) (*Conn, error) {
 	// Use an escaped URI, so that the path may contain any character. go-sqlite3 parses everything after the
 	// first question mark as parameters.
 	dsn := (&url.URL{Scheme: "file", OmitHost: true, Path: path}).String()
 	dsn += fmt.Sprintf("?mode=rw&_mutex=no&_busy_timeout=%d", busy.Milliseconds())
+	for _, parameter := range parameters {
+		dsn += "&" + parameter
+	}
 	dc, err := (&sqlite3.SQLiteDriver{}).Open(dsn)
 	if err != nil {
 		return nil, err
@@ -75,7 +80,7 @@ func (db *DB) Conn(ctx context.Context) (*Conn, error) {
 		if err != nil {
 			return nil, fmt.Errorf("connect to %s: %w", db.path, err)
 		}
-		if c, err = dial(db.realPath, db.busyTimeout); err != nil {
+		if c, err = db.dialAnySchema(); err != nil {
 			if sqliteCode(err) == sqlite3.ErrCorrupt || sqliteCode(err) == sqlite3.ErrNotADB {
 				return nil, db.refuse(Malformed, err)
 			}

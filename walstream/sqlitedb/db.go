@@ -44,6 +44,8 @@ type DB struct {
 	identity    Identity
 	busyTimeout time.Duration
 	shared      bool
+	// foundInWALMode is true if the header indicated WAL mode before SQLite opened the file.
+	foundInWALMode bool
 
 	main, wal, shm *os.File // never closed while a connection is open
 	index          *sqlitefile.Index
@@ -59,7 +61,8 @@ type DB struct {
 	// gone. From then on, clients cannot combine a new database file with the old WAL, so the method stops
 	// checking for that hazard.
 	walGone   atomic.Bool
-	noConnect atomic.Bool // set by StandStill: open no more SQLite connections
+	noConnect atomic.Bool           // set by StandStill: open no more SQLite connections
+	schemaErr atomic.Pointer[error] // see SchemaError
 
 	mu struct {
 		sync.Mutex
@@ -72,6 +75,8 @@ type DB struct {
 // wraps [ErrTooMany] if file descriptors are exhausted. Unless [Options.Shared] is set, this process must
 // have no other handle on the database. Closing any descriptor of a file drops all of the process's POSIX
 // locks on it.
+//
+// A database in WAL mode opens even if its schema is unparsable; see [DB.SchemaError].
 func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	o.BusyTimeout = cmp.Or(o.BusyTimeout, 2*time.Second)
 	db := &DB{path: path, busyTimeout: o.BusyTimeout, shared: o.Shared, writeSem: make(chan struct{}, 1)}
@@ -95,7 +100,7 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 			return nil, err
 		}
 	}
-	c, err := dial(db.realPath, db.busyTimeout)
+	c, err := db.dialFirst()
 	if err != nil {
 		return nil, db.refuseSQLite(err)
 	}

@@ -77,6 +77,7 @@ func (db *DB) readHeader(size int64) error {
 		return db.refuse(TooNew, fmt.Errorf("its read version is %d", h.ReadVersion))
 	}
 	db.pageSize = h.PageSize
+	db.foundInWALMode = h.ReadVersion == sqlitefile.MarkWAL
 	return nil
 }
 

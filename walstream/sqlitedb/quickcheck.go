@@ -16,7 +16,7 @@ var ErrMalformed = errors.New("the database file is malformed")
 
 // QuickCheck runs PRAGMA quick_check, which reads the whole database without blocking writers. It reports only
 // structural damage: violated constraints are the application's concern, and a schema that needs the application's
-// functions or modules cannot be checked.
+// functions or modules cannot be checked. An unparsable schema counts as damage.
 func (db *DB) QuickCheck(ctx context.Context) (err error) {
 	c, err := db.Conn(ctx)
 	if Refused(err) == Malformed {
@@ -26,6 +26,10 @@ func (db *DB) QuickCheck(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+	if c.schemaErr != nil {
+		return fmt.Errorf("%w: %w (if the application's SQLite can read the file, it is enough to recreate that object "+
+			"without this syntax)", ErrMalformed, c.schemaErr)
+	}
 	finding, err := c.firstFinding(ctx)
 	switch code := sqliteCode(err); {
 	case code == sqlite3.ErrCorrupt, code == sqlite3.ErrNotADB:

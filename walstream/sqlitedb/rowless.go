@@ -35,6 +35,9 @@ const dataTablesFilter = `WHERE type = 'table' AND rootpage <> 0 AND name NOT LI
 // ignores the tables of migration tools, SQLite's internal tables, and the shadow tables that hold the
 // structure of FTS5 and R*Tree indexes.
 func (c *Conn) Rowless() (bool, error) {
+	if c.schemaErr != nil {
+		return false, c.db.refuse(Malformed, c.schemaErr)
+	}
 	names, err := c.queryText("SELECT coalesce(group_concat(name, char(0)), '') FROM sqlite_schema AS s " + dataTablesFilter)
 	if err != nil {
 		return false, fmt.Errorf("list tables: %w", err)

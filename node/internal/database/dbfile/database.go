@@ -131,6 +131,7 @@ type Database struct {
 	Handover   Handover
 	Disk       DiskCheck
 	SoleWAL    SoleWAL
+	Schema     SchemaWatch
 	unsealed   unsealedMarker
 	comparison comparisonFile
 	legacy     doubtFile
@@ -215,6 +216,7 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.comparison = comparisonFile(filepath.Join(dir, "comparison.json"))
 	d.legacy = doubtFile(filepath.Join(dir, "doubt"))
 	d.SoleWAL = SoleWAL{d: d, stamps: stopStamps(dir), rescuing: txidMarker{dir, "rescuing-wal-"}}
+	d.Schema.d = d
 	d.Disk.marker = filepath.Join(dir, "unchecked")
 	d.Progress.OnStateChange = d.emitStateChange
 	d.Progress.OnAdvance = moved
@@ -277,6 +279,12 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	if err != nil {
 		return errors.Join(err, file.Close())
 	}
+	pacer := &Pacer{node: d.Shared, name: d.Name, file: file, longReads: &d.longReads}
+	inspect := &inspector{name: d.Name, path: d.Path, file: file, table: table, log: d.TXLog, history: &d.History,
+		pacer: pacer, counts: d.Counts}
+	if err := inspect.refuseDamagedSchema(ctx); err != nil {
+		return errors.Join(err, table.Close(), file.Close())
+	}
 	recreated := d.createdAfterRecord()
 	replica, err := apply.Open(apply.Config{
 		DB: file, Table: table, SyncLog: d.TXLog.Sync, Logger: d.Logger,
@@ -289,11 +297,8 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	if err != nil {
 		return errors.Join(err, table.Close(), file.Close())
 	}
-	d.Parts = Parts{File: file, Table: table, replica: replica, recreated: recreated,
+	d.Parts = Parts{File: file, Table: table, replica: replica, Pacer: pacer, inspect: inspect, recreated: recreated,
 		wasIntact: replica.Start() == apply.StartClean || replica.Start() == apply.StartTouched && replica.Record().Ended}
-	d.Pacer = &Pacer{node: d.Shared, name: d.Name, file: file, longReads: &d.longReads}
-	d.inspect = &inspector{name: d.Name, path: d.Path, file: file, table: table, log: d.TXLog, history: &d.History,
-		pacer: d.Pacer, counts: d.Counts}
 	d.Modes.former = d.Modes.remembered()
 	d.reviewLastRun()
 	d.state.setHandle(reconcile.Open)
@@ -376,6 +381,7 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	// Clear any checkpoint error from the status. The next failed checkpoint reports it again.
 	d.Progress.Checkpointed(nil)
 	d.awaitBorrowersLocked()
+	d.Schema.last.Store(nil)
 	d.Unsynced.Remove(d.Name, d.Unsynced.Ticket(d.Name))
 	d.updateMetricsLocked()
 	d.reportedStats.replica = apply.Stats{}
