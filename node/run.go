@@ -477,6 +477,7 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.handOverForArchive(ctx) })
 	group.Go(func() error { n.vote.ApplyConfig(ctx); return nil })
 	group.Go(func() error { return n.announceProblems(ctx) })
+	group.Go(func() error { n.watchSchemas(ctx); return nil })
 	if n.cfg.ArchiveFailover > 0 {
 		group.Go(func() error { n.newArchiveFailover().Run(ctx); return nil })
 	}

@@ -16,13 +16,14 @@ import (
 // Facts holds the observations that a node's verdict needs, but that have no field in its status.
 type Facts struct {
 	Now           time.Time
-	ArchiveVotes  bool          // the archive is a voter, which the status of a node without --archive omits
-	NoPrimary     time.Duration // for how long this node has known no primary
-	Unheard       []string      // see [health.Situation]
-	ElectionError error         // why this node's last election failed
-	Stalled       []string      // the databases that are behind and make no progress
-	Unjudged      error         // why this node cannot tell whether all its files are replicated
-	ClockJump     error         // a jump of the host's clock that no other clock confirms or refutes
+	ArchiveVotes  bool             // the archive is a voter, which the status of a node without --archive omits
+	NoPrimary     time.Duration    // for how long this node has known no primary
+	Unheard       []string         // see [health.Situation]
+	ElectionError error            // why this node's last election failed
+	Stalled       []string         // the databases that are behind and make no progress
+	Unjudged      error            // why this node cannot tell whether all its files are replicated
+	ClockJump     error            // a jump of the host's clock that no other clock confirms or refutes
+	SchemaErrors  map[string]error // by database, why SQLite cannot parse its schema
 	BrokenLinks   []links.Link
 	Application   app.Faults
 	DownTargets   []string       // see [app.Proxies.DownTargets]
@@ -57,6 +58,7 @@ func Assess(st api.Status, facts Facts) api.Status {
 	f.application(facts.Application)
 	f.downTargets(facts.DownTargets)
 	f.lockedOut(st.Databases, facts.LockedOut)
+	f.unparsableSchemas(st.Databases, facts.SchemaErrors)
 	f.misnamed(st, facts.Names)
 	f.missingFlags(st, facts.Now)
 	f.clockJump(st, facts.ClockJump)

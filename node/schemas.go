@@ -1,0 +1,32 @@
+package node
+
+import (
+	"context"
+
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/backoff"
+)
+
+// watchSchemas checks that SQLite can parse each database's schema, until ctx is done. A read replica leaves that to the
+// other hosts, which have the same schemas.
+func (n *Node) watchSchemas(ctx context.Context) {
+	if n.cfg.Nonvoter {
+		return
+	}
+	for backoff.Until(ctx, aligned.After(problemInterval)) {
+		for _, d := range n.databases.All() {
+			d.Schema.Poll(ctx)
+		}
+	}
+}
+
+// schemaErrors returns SQLite's error for each database whose schema it cannot parse.
+func (n *Node) schemaErrors() map[string]error {
+	errs := map[string]error{}
+	for _, d := range n.databases.All() {
+		if err := d.Schema.Err(); err != nil {
+			errs[d.Name] = err
+		}
+	}
+	return errs
+}
