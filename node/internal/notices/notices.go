@@ -125,6 +125,8 @@ func (l *list) settings() {
 			remedy = "they have different releases, so deploy to all hosts"
 		case "exec-on":
 			remedy = "a follower with --exec-on always runs a second copy of the application, so use the same value on all voters"
+		case "nats":
+			remedy = "commits arrive late between a node with that flag and one without, so set it on all nodes or on none"
 		case "archive-failover":
 			remedy = "backups do not fail over from a host without that flag, so set it on all hosts that can become primary"
 		}
