@@ -60,10 +60,22 @@ func TestNATSDenies(t *testing.T) {
 	t.Logf("a commit was pulled within %s", time.Since(began))
 	n1.waitFor("the primary tells", func() bool { return strings.HasPrefix(n1.natsError(), "publish on nats://…@127.0.0.1:") })
 	n2.waitFor("the follower tells", func() bool { return strings.HasPrefix(n2.natsError(), "subscribe on nats://…@127.0.0.1:") })
+	waitForMetric := func(value string) {
+		t.Helper()
+		sample := "\nlsnode_nats_failing " + value + "\n"
+		for _, n := range []*testNode{n1, n2} {
+			n.waitFor(sample, func() bool { return strings.Contains(n.get("/metrics"), sample) })
+		}
+	}
+	waitForMetric("1")
 
 	testenv.Must(t, s.ReloadOptions(allow("lsnode.>")))
 	n1.waitFor("nothing is wrong on the primary", func() bool { return n1.natsError() == "" })
 	n2.waitFor("nothing is wrong on the follower", func() bool { return n2.natsError() == "" })
+	waitForMetric("0")
+
+	s.Shutdown()
+	waitForMetric("1")
 }
 
 func TestNATSFilesAreCheckedAtStart(t *testing.T) {

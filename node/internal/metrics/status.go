@@ -40,7 +40,7 @@ type statusCollector struct {
 	all       []*prometheus.Desc               // Every metric descriptor of this collector; Describe sends them.
 
 	paused, rotating, timing, timingLease, problems      *prometheus.Desc
-	info, role, epoch, hasPrimary, nodes                 *prometheus.Desc
+	info, role, epoch, hasPrimary, nodes, natsFailing    *prometheus.Desc
 	state, dbEpoch, txid, synced, lag, lagTxids, walSize *prometheus.Desc
 	quarantined, damaged, guard, restarts, failing       *prometheus.Desc
 	guardLate, guardLateWorst                            *prometheus.Desc
@@ -72,11 +72,13 @@ func newStatusCollector(sources Sources, databases *databaseCollector) *statusCo
 		role:       d("role", "1 for this node's current role, 0 for the others.", "role"),
 		epoch:      d("epoch", "Highest epoch known to this node; each election increments it."),
 		hasPrimary: d("has_primary", "1 if this node knows of a primary."),
-		paused:     d("paused", "1 while failover is paused: no node takes over if the primary dies."),
-		rotating:   d("token_rotation", "1 while the cluster's token is being rotated; see lsnode status for progress."),
-		nodes:      d("nodes", "Members of the cluster as this node sees them.", "voter", "alive"),
-		guard:      d("guard_alive", "1 while this node's guard is alive, 0 when it has none."),
-		restarts:   d("guard_restarts_total", "Times this node's guard died and was restarted."),
+		natsFailing: d("nats_failing",
+			"1 while this node cannot connect to the external NATS server, or is denied its use; absent without --nats."),
+		paused:   d("paused", "1 while failover is paused: no node takes over if the primary dies."),
+		rotating: d("token_rotation", "1 while the cluster's token is being rotated; see lsnode status for progress."),
+		nodes:    d("nodes", "Members of the cluster as this node sees them.", "voter", "alive"),
+		guard:    d("guard_alive", "1 while this node's guard is alive, 0 when it has none."),
+		restarts: d("guard_restarts_total", "Times this node's guard died and was restarted."),
 		guardLate: d("guard_late_fences",
 			"Times this node's guard fenced the databases so late that another node may already have been writable, "+
 				"since the data directory was created."),
@@ -197,6 +199,9 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	set(c.epoch, float64(st.Epoch))
 	set(c.hasPrimary, boolToFloat(st.Primary != ""))
 	set(c.paused, boolToFloat(st.Paused != nil))
+	if st.NATS != nil {
+		set(c.natsFailing, boolToFloat(st.NATS.Error != ""))
+	}
 	c.collectTiming(st.Timing, set)
 	set(c.rotating, boolToFloat(st.Token.Rotation != nil))
 	set(c.guard, boolToFloat(st.Guard.State == api.GuardAlive))
