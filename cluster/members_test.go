@@ -303,6 +303,8 @@ func testLostDataDir(t *testing.T) {
 	thief := w.add(lost.name, nil)
 	if err := thief.tryStart(primary.c.Address()); !errors.Is(err, cluster.ErrNameTaken) {
 		t.Errorf("take the name of a live node: %v", err)
+	} else if !strings.Contains(err.Error(), "--name") {
+		t.Errorf("the error for a taken name does not advise --name: %v", err)
 	}
 	lost.kill()
 	if err := os.RemoveAll(lost.dir); err != nil {

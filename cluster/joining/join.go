@@ -46,6 +46,9 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 		if errors.Is(err, member.ErrTwin) {
 			return fmt.Errorf("join cluster: %w", j.yieldIdentity(err))
 		}
+		if errors.Is(err, member.ErrNameTaken) {
+			return fmt.Errorf("join cluster: %w; give this node another name with --name", err)
+		}
 		if ctx.Err() != nil && lastErr != nil {
 			return fmt.Errorf("join cluster: %w (%w)", lastErr, ctx.Err())
 		}

@@ -202,7 +202,7 @@ func eachToken(path, createFlag string, add func(line string) error) (err error)
 	}()
 	f, err := os.Open(path)
 	if err != nil {
-		return err
+		return hideTokenInPath(path, err)
 	}
 	defer f.Close()
 	body, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))

@@ -127,7 +127,7 @@ func DialAddress(address string) (string, error) {
 func ReadToken(path string) (string, error) {
 	body, err := os.ReadFile(path)
 	if err != nil {
-		return "", fmt.Errorf("read token: %w", err)
+		return "", fmt.Errorf("read token: %w", hideTokenInPath(path, err))
 	}
 	var token string
 	for number, line := range tokenLines(body) {

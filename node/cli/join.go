@@ -37,9 +37,10 @@ func (c *joinCmd) node(a *app) (node.Config, error) {
 	return cfg, nil
 }
 
-// peers returns --peers with the default port where there is none.
+// peers returns --peers without surrounding spaces, and with the default port where there is none.
 func (c *joinCmd) peers() (all []string) {
 	for _, peer := range c.Peers {
+		peer = strings.TrimSpace(peer)
 		host, dns := strings.CutPrefix(peer, "dns:")
 		host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 		isName := strings.Trim(host, "0123456789") != "" && !strings.Contains(host, ":") // a number is a port without a host
