@@ -7,6 +7,11 @@
 #   docker compose start n1            # n1 rejoins as a follower
 #   docker compose run --rm restore    # restore the database from the archive
 #
+# The nodes' status pages are at http://127.0.0.1:7481, :7482 and :7483. If n1 had commits that the
+# others lacked at the kill, it moves them to its quarantine, and the pages report that:
+#
+#   docker compose exec n1 lsnode quarantine list
+#
 # Ports are published only on this machine's loopback. The S3 credentials are for the demo only; the
 # S3 server is not reachable from outside the Compose network.
 #
@@ -34,6 +39,7 @@ x-node: &node
     LSNODE_TOKEN_FILE: /run/lsnode/cluster.token
     LSNODE_ARCHIVE: s3://archive/demo?endpoint=http://s3:7070&region=us-east-1&path-style=true
     LSNODE_ARCHIVE_FAILOVER: 1m
+    LSNODE_ON_PRIMARY_CHANGE: "true" # the demo application needs no restart after a promotion
     AWS_ACCESS_KEY_ID: ${LSNODE_S3_KEY:-lsnode}
     AWS_SECRET_ACCESS_KEY: ${LSNODE_S3_SECRET:-for-the-demo-only}
     AWS_EC2_METADATA_DISABLED: "true"

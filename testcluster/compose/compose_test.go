@@ -51,6 +51,7 @@ func TestCompose(t *testing.T) {
 			return err
 		})
 	}
+	p.checkGreen("n1", "n2", "n3")
 	killed := p.primary("n1", "n2", "n3")
 	rest := without([]string{"n1", "n2", "n3"}, killed)
 	p.docker("kill", p.container(killed))
@@ -66,6 +67,26 @@ func TestCompose(t *testing.T) {
 	p.partition(logStep)
 	p.restore()
 	logStep("restored from the S3 container")
+}
+
+// checkGreen waits until the nodes report no problem or notice, and checks that their hooks have succeeded although
+// the image has no shell.
+func (p *project) checkGreen(nodes ...string) {
+	p.t.Helper()
+	for _, node := range nodes {
+		p.wait(node+" to report no problem or notice", func() error {
+			st, err := p.status(node)
+			if findings := slices.Concat(st.Problems, st.Notices); len(findings) > 0 {
+				return fmt.Errorf("it reports %+v", findings)
+			}
+			return err
+		})
+	}
+	for line := range strings.Lines(p.compose(append([]string{"logs", "--no-color"}, nodes...)...)) {
+		if strings.Contains(line, "hook") && strings.Contains(line, "error") {
+			p.t.Errorf("a hook has failed: %s", line)
+		}
+	}
 }
 
 // partition disconnects the primary from the network. It checks that another node takes over and that the

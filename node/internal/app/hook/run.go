@@ -29,6 +29,9 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 	if ctx.Err() != nil {
 		return fmt.Errorf("not started: %w", context.Cause(ctx))
 	}
+	if command == "true" { // a notice advises this hook, so it must work in an image without a shell
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// Pdeathsig fires when the thread that started the child exits, so keep that thread alive.
