@@ -168,12 +168,27 @@ var pageTemplate = template.Must(template.New("page").Parse(`<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
-<meta http-equiv="refresh" content="5">
 <title>Notes on {{.Node}}</title>
 <style>:root{color-scheme:light dark}body{font:16px/1.5 system-ui,sans-serif;max-width:40rem;margin:2rem auto;padding:0 1rem}td{padding-right:1rem;vertical-align:top}</style>
-<h1>Notes on {{.Node}}</h1>
-<p>This node: {{.Role}}. Primary: {{.Primary}}. {{.Count}} notes in this node's replica.</p>
+<h1 id="heading">Notes on {{.Node}}</h1>
+<p id="state">This node: {{.Role}}. Primary: {{.Primary}}. {{.Count}} notes in this node's replica.</p>
 <form method="post" action="/notes"><label>New note <input name="text" required></label> <button>Add</button></form>
-<table>{{range .Notes}}<tr><td>{{.ID}}<td>{{.Node}}<td>{{.At}}<td>{{.Text}}{{end}}</table>
+<table id="notes">{{range .Notes}}<tr><td>{{.ID}}<td>{{.Node}}<td>{{.At}}<td>{{.Text}}{{end}}</table>
+<script type="module">
+// Reloading the page would discard the note that the visitor is typing, so only the other parts are replaced.
+async function refresh() {
+  try {
+    const response = await fetch("/");
+    if (!response.ok) throw new Error(await response.text());
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    document.title = page.title;
+    for (const id of ["heading", "state", "notes"]) document.getElementById(id).replaceWith(page.getElementById(id));
+  } catch (error) {
+    document.getElementById("state").textContent = "Cannot update the notes: " + error.message;
+  }
+  setTimeout(refresh, 1000);
+}
+setTimeout(refresh, 1000);
+</script>
 </html>
 `))
