@@ -62,6 +62,7 @@ async function refresh() {
 
 function show() {
   summarise();
+  $("main").classList.toggle("stale", Boolean(state.failed));
   if (!state.overview) return;
   const st = state.overview.status;
   set($("here"), st.node);
