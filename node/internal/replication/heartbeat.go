@@ -47,9 +47,6 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 // heartbeatInterval is how often the primary sends heartbeats.
 const heartbeatInterval = 200 * time.Millisecond
 
-// slowSync is the duration of an fsync from which one per heartbeat would take a quarter of the disk's time.
-const slowSync = heartbeatInterval / 4
-
 // The primary sends heartbeats in periodic rounds, and each receiver flushes its log to disk. No quorum depends
 // on nonvoting replicas, so they take turns: a round normally includes at most replicasPerRound of them.
 //
@@ -80,8 +77,7 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 			h.Shared.Logger.Error("cannot sync the log to disk", "error", err)
 		}
 		own, sampled := h.Ends(), synced
-		idle := own == last
-		if !idle {
+		if own != last {
 			r.Barrier.MarkDurable(h.Cluster.Self(), own.Positions)
 			last = own
 		}
@@ -106,10 +102,10 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 				h.send(ctx, r, id, own, sampled)
 			})
 		}
-		// A node that is alone has nothing to send, until another one joins. It only syncs its log, and on a slow disk
-		// the application's fsyncs would queue behind five of those a second.
+		// A node that is alone has nothing to send, until another one joins. It only syncs its log, and no caller
+		// waits for that: syncs, uploads and change streams sync the log themselves.
 		interval := time.Second
-		if len(nodes) > 1 || !idle && time.Since(start) < slowSync {
+		if len(nodes) > 1 {
 			interval, changed = heartbeatInterval, nil
 		}
 		select {
