@@ -40,7 +40,7 @@ func (r *Replica) Stats() Stats {
 // checkpoint starts when the WAL has grown by about Config.CheckpointFrames, or when nothing has been applied
 // for Config.IdleAfter. Run then copies the WAL into the database, restarts the WAL if possible, and records
 // the applied position in the state file. Under continuous load a WAL restart requires pausing Apply, which Run
-// does once the WAL reaches four times CheckpointFrames.
+// does once the WAL reaches four times CheckpointFrames. Config.IdleCheckpointInterval can delay an idle checkpoint.
 //
 // While the replica is fenced, Run also lets the checkpoints of other clients complete. Failures, such as a full
 // disk, are logged and retried. Only one Run may be active at a time.
@@ -52,6 +52,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	next := r.checkpointInterval() // WAL length that triggers the next checkpoint
 	var retry <-chan time.Time     // set while readers keep a long WAL from restarting
 	var clients <-chan time.Time   // set while the replica is fenced
+	var lastIdle time.Time         // time of the last checkpoint, if that was a complete one of the idle replica
 	for {
 		if clients == nil && r.Fenced() {
 			clients = time.After(nextCheckpointerPoll())
@@ -71,6 +72,11 @@ func (r *Replica) Run(ctx context.Context) error {
 			}
 			continue
 		case <-idle.C:
+			if delay := r.idleCheckpointDelay(lastIdle); delay > 0 {
+				sqlitedb.Apart(r.releaseIdleResources)
+				idle.Reset(delay)
+				continue
+			}
 			isIdle = true
 		case <-retry:
 			if r.obstructed() {
@@ -98,6 +104,7 @@ func (r *Replica) Run(ctx context.Context) error {
 			retry = time.After(readerPoll)
 		}
 		next = r.walFrames() + r.checkpointInterval()
+		lastIdle = time.Time{}
 		switch {
 		// Back off: let the WAL grow further before the next checkpoint. An immediate retry could stall
 		// replication again for nothing.
@@ -105,11 +112,8 @@ func (r *Replica) Run(ctx context.Context) error {
 			next += r.walFrames() / 4
 			idle.Reset(r.c.IdleAfter)
 		case isIdle: // nothing to do until the next Apply
-			sqlitedb.Apart(func() {
-				if err := r.releaseIdleResources(); err != nil {
-					r.c.Logger.Warn("cannot release the resources of an idle replica", "path", r.c.DB.Path(), "error", err)
-				}
-			})
+			lastIdle = time.Now()
+			sqlitedb.Apart(r.releaseIdleResources)
 		}
 	}
 }
@@ -141,12 +145,13 @@ func (r *Replica) checkpointInterval() uint32 {
 
 // releaseIdleResources frees the buffers and the checkpoint file descriptor, which are needed only while
 // transactions are being applied.
-func (r *Replica) releaseIdleResources() error {
+func (r *Replica) releaseIdleResources() {
 	r.apply.Lock()
 	r.apply.page1, r.apply.update = nil, new(pagesum.Update)
 	r.apply.Unlock()
-	_, err := r.c.DB.Rest()
-	return err
+	if _, err := r.c.DB.Rest(); err != nil {
+		r.c.Logger.Warn("cannot release the resources of an idle replica", "path", r.c.DB.Path(), "error", err)
+	}
 }
 
 // walFrames returns the number of frames in the WAL.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -114,7 +113,7 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 		if err = r.apply.w.Acquire(ctx); err == nil {
 			r.apply.lock = lock
 			r.fenced.Store(true)
-			nudge.Send(r.kick) // wake Run, which does not checkpoint without the write lock
+			r.expediteCheckpoint() // wake Run, which does not checkpoint without the write lock
 			return nil
 		}
 		// The write lock is released below, so the next iteration must acquire it again.

@@ -7,7 +7,6 @@ import (
 	"os"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 	"golang.org/x/sys/unix"
@@ -112,7 +111,7 @@ func (r *Replica) Forget(ctx context.Context) error {
 		return err
 	}
 	r.clearReleased()
-	defer nudge.Send(r.kick) // Run may have retained the WAL until now
+	defer r.expediteCheckpoint() // Run may have retained the WAL until now
 	return r.invalidatePosition(func(s *state) { *s = state{} })
 }
 

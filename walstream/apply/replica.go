@@ -14,7 +14,6 @@ import (
 
 	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -63,6 +62,9 @@ type Config struct {
 	// IdleAfter is how long the replica must go without a transaction to count as idle. An idle replica
 	// checkpoints its WAL and saves its position to disk. The default is 3 s.
 	IdleAfter time.Duration
+	// IdleCheckpointInterval is the minimum time between two checkpoints of an idle replica, so that occasional
+	// transactions share the fsyncs of one. The replica still frees its buffers after IdleAfter. The default is 0.
+	IdleCheckpointInterval time.Duration
 	// MaxPause is the initial timeout when a WAL restart waits for readers. Replication stalls during that
 	// wait. The default is 5 ms.
 	//
@@ -174,7 +176,8 @@ type Replica struct {
 
 	// fenced is true while the Replica keeps applications from writing by holding SQLite's write lock. It is
 	// atomic so that the Fenced method never blocks.
-	fenced atomic.Bool
+	fenced    atomic.Bool
+	expedited atomic.Bool // see expediteCheckpoint
 
 	apply struct {
 		vtime.Mutex // held while writing frames; guards the fields below
@@ -336,7 +339,7 @@ func (r *Replica) Settle(pos walstream.Position) {
 	r.c.Table.Begin(r.c.Table.PageCount(), nil).Commit(pos)
 	r.apply.doubt = DoubtNothing
 	r.setApplied(pos)
-	nudge.Send(r.kick) // Run may have retained the WAL until now
+	r.expediteCheckpoint() // Run may have retained the WAL until now
 }
 
 func (r *Replica) setApplied(pos walstream.Position) {

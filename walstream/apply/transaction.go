@@ -50,6 +50,7 @@ func (r *Replica) applyTxn(ctx context.Context, t *walstream.Txn, repair bool) e
 	}
 	if repair {
 		r.apply.doubt = DoubtNothing
+		r.expediteCheckpoint() // the database file itself may still be damaged
 	}
 	r.setApplied(t.Post)
 	nudge.Send(r.kick)
