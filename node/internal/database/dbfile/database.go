@@ -289,7 +289,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	replica, err := apply.Open(apply.Config{
 		DB: file, Table: table, SyncLog: d.TXLog.Sync, Logger: d.Logger,
 		StatePath: d.AppliedPath(), FileMode: d.Modes.atOpen(), FileGroup: d.FileGroup, Checkpointed: d.Progress.Checkpointed,
-		IdleAfter: idleAfter(d.OpenCount()),
+		IdleAfter: idleAfter(d.OpenCount()), IdleCheckpointInterval: time.Minute,
 	})
 	if err == nil {
 		err = d.legacy.migrate(ctx, replica)
