@@ -90,7 +90,7 @@ type Database struct {
 	// If the heal field is true, the archive is damaged. The next snapshot must then come from the live
 	// database, not from archived objects.
 	//
-	// This field and the next five need no lock, because a database runs only one maintenance job at a time.
+	// This field and the next six need no lock, because a database runs only one maintenance job at a time.
 	heal bool
 	// The size, by key, of each object that passed the last periodic check of the archive. The next check skips
 	// reading an object whose size is unchanged. The map is cleared if a check or a test restore finds damage
@@ -101,6 +101,7 @@ type Database struct {
 	// everything.
 	outline    *restore.Outline
 	fullListAt time.Time // when a periodic check last started to list all objects
+	anchors    anchors   // as of the last periodic check; nil if the next check must be a full one
 	// The encryption keys have changed, and a snapshot with the new keys has already been requested.
 	rekeyRequested bool
 	// renewed is the snapshot of this epoch that was last uploaded again, with the time of its first upload.
@@ -344,8 +345,12 @@ func (a *Archiver) do(ctx context.Context, d *Database, j job) error {
 	case jobUpload:
 		return a.upload(ctx, d)
 	case jobReport:
-		defer a.lendIfSlow()()
+		a.lend(1) // only concurrent reports can share Raft's fsyncs
+		defer a.lend(-1)
 		return a.publishReport(ctx, d)
+	case jobSpotCheck:
+		a.spotCheck(ctx, d)
+		return nil
 	case jobSnapshot:
 		return a.snapshot(ctx, d)
 	case jobCompact, jobProve:
@@ -397,6 +402,7 @@ func (a *Archiver) scheduleLocked(d *Database, now time.Time) {
 	if d.forgotten {
 		return
 	}
+	d.plan.joinReportRound(now)
 	for l, t := range d.tasks {
 		if t.running || t.starved {
 			continue

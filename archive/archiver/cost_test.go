@@ -1,12 +1,18 @@
 package archiver
 
 import (
+	"context"
+	"iter"
+	"maps"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // TestTenantRequestCost measures a month of a tenant with 12 commits a day and a daily restart, once its oldest
@@ -46,24 +52,75 @@ func (w *world) wantMonthlyCost(span time.Duration, limit float64) {
 	}
 }
 
-// TestRequestCosts measures the requests for one database with the default policy, in virtual time, and scales them
-// to 30 days. docs/reference/stores.md quotes the figures that it logs.
+// listCounter counts the entries of a store's listings.
+type listCounter struct {
+	store.Store
+	entries *atomic.Int64
+}
+
+func (c listCounter) Unwrap() store.Store { return c.Store }
+
+func (c listCounter) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
+	return func(yield func(store.Object, error) bool) {
+		for o, err := range c.Store.List(ctx, prefix, after, delimited) {
+			c.entries.Add(1)
+			if !yield(o, err) {
+				return
+			}
+		}
+	}
+}
+
+// age fills the archive as a month of commits at the given interval does. It omits the commits that would leave only
+// expired segments, and postpones the listings, which are slow in a large store.
+func (w *world) age(p Policy, every time.Duration) {
+	end := time.Now().Add(p.Retention + p.Snapshot)
+	for time.Now().Before(end) {
+		w.archiver.update(w.archiver.Database(testDB), func(s *planner, _ time.Time) {
+			s.restUntil, s.proveAt, s.sweepAt = end, end, end
+		})
+		w.run(time.Hour, max(every, p.Span(time.Until(end), 0)))
+		w.content.Lock()
+		maps.DeleteFunc(w.history, func(txid walstream.TXID, _ map[uint32][]byte) bool { return txid+100 < w.pos.TXID })
+		w.content.Unlock()
+	}
+	w.run(3*p.Grace, every)
+}
+
+// TestRequestCosts measures the requests for one database with the default policy and an aged archive, in virtual
+// time, and scales them to 30 days. docs/reference/stores.md quotes the figures that it logs.
 func TestRequestCosts(t *testing.T) {
 	t.Parallel()
 	if !testenv.Long() {
 		t.Skip("a measurement; set LSNODE_LONG=1")
 	}
-	const day = 24 * time.Hour
+	const month = 30 * 24 * time.Hour
 	for _, tt := range []struct {
 		name        string
 		every, span time.Duration
 		limit       float64 // dollars
-	}{{"idle", 30 * day, 30 * day, 0.05}, {"minute", time.Minute, day, 2}, {"second", time.Second, time.Hour, 20}} {
+	}{
+		{"idle", month, month, 0.05},
+		{"minute", time.Minute, 24 * time.Hour, 1.5},
+		{"ten seconds", 10 * time.Second, 12 * time.Hour, 3},
+		{"second", time.Second, 2 * time.Hour, 20},
+	} {
 		t.Run(tt.name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
+				var listed atomic.Int64
+				w.wrap = func(s store.Store) store.Store { return listCounter{s, &listed} }
 				w.newTerm(testPolicy())
+				w.age(testPolicy(), tt.every)
+				w.mu.Lock()
+				clear(w.requests)
+				w.mu.Unlock()
+				listed.Store(0)
 				w.run(tt.span, tt.every)
 				w.wantMonthlyCost(tt.span, tt.limit)
+				keys := w.store.Keys()
+				w.t.Logf("%d listed entries; %d objects stored, of which %d are snapshots", listed.Load()*int64(month/tt.span),
+					len(keys), strings.Count(strings.Join(keys, " "), "/0009/"))
+				w.wantRestored(restore.Target{}, w.pos.TXID)
 			})
 		})
 	}

@@ -18,13 +18,14 @@ func TestNoJobStarvesAnother(t *testing.T) {
 	s.found(1, walstream.Position{Epoch: 1, TXID: 1}, now)
 	s.snapshot, s.changed = now, true
 	setDue := [jobKinds]func(at time.Time){
-		jobUpload:   func(at time.Time) { s.dirty = at },
-		jobReport:   func(at time.Time) { s.reportedAt = at },
-		jobCompact:  func(at time.Time) { s.due[0], s.due[1] = at, at },
-		jobSnapshot: func(at time.Time) { s.healAt = at },
-		jobSweep:    func(at time.Time) { s.sweepAt = at },
-		jobRemove:   func(at time.Time) { s.removeAt = at },
-		jobProve:    func(at time.Time) { s.proveAt = at },
+		jobUpload:    func(at time.Time) { s.dirty = at },
+		jobReport:    func(at time.Time) { s.reportedAt = at },
+		jobCompact:   func(at time.Time) { s.due[0], s.due[1] = at, at },
+		jobSnapshot:  func(at time.Time) { s.healAt = at },
+		jobSweep:     func(at time.Time) { s.sweepAt = at },
+		jobRemove:    func(at time.Time) { s.removeAt = at },
+		jobSpotCheck: func(at time.Time) { s.spotCheckAt = at },
+		jobProve:     func(at time.Time) { s.proveAt = at },
 	}
 	for _, l := range []lane{laneUpload, laneMaintenance} {
 		ahead := map[job][]job{} // for each due job, the jobs that have overtaken it

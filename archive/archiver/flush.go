@@ -19,13 +19,15 @@ func (a *Archiver) Flush(ctx context.Context, name string) error {
 			a.mu.Unlock()
 			return fmt.Errorf("archive %s: %w", name, ErrUnknown)
 		}
+		now := time.Now()
+		d.plan.expedite(goal, now)
 		if d.plan.archived.TXID >= goal {
+			a.scheduleLocked(d, now)
 			a.mu.Unlock()
 			return nil
 		}
 		ended := make(chan error, 1)
 		d.flushWaiters = append(d.flushWaiters, ended)
-		now := time.Now()
 		d.plan.requestFlush(now)
 		a.scheduleLocked(d, now)
 		a.mu.Unlock()

@@ -16,15 +16,16 @@ import (
 type job int
 
 const (
-	jobNone     job = iota
-	jobUpload       // upload committed transactions
-	jobReport       // report progress to the cluster
-	jobCompact      // merge segments of one level into a single segment of the next level
-	jobSnapshot     // upload a snapshot
-	jobSweep        // find expired objects
-	jobRemove       // delete expired objects after the grace period
-	jobProve        // check that the archive is restorable
-	jobTest         // run a test restore
+	jobNone      job = iota
+	jobUpload        // upload committed transactions
+	jobReport        // report progress to the cluster
+	jobCompact       // merge segments of one level into a single segment of the next level
+	jobSnapshot      // upload a snapshot
+	jobSweep         // find expired objects
+	jobRemove        // delete expired objects after the grace period
+	jobProve         // check that the archive is restorable
+	jobSpotCheck     // check that the snapshot and the manifest are unchanged
+	jobTest          // run a test restore
 	jobKinds
 )
 
@@ -101,6 +102,11 @@ type planner struct {
 	proveAt time.Time // When the next restorability check is due; zero if none is scheduled.
 	proven  Proof     // the last successful restorability check
 	tests   testState // state of test restores
+	// Until restUntil, ordinary segments cause a spot check instead of a restorability check.
+	restUntil   time.Time
+	spotCheckAt time.Time // zero if no spot check is scheduled
+	// expedited is the last transaction that a caller has flushed, or that was uploaded as a snapshot.
+	expedited walstream.TXID
 	// distrusted is true if a test restore found the archive damaged. The next snapshot must then be read from
 	// the live database instead of being built from the archive.
 	distrusted bool
@@ -115,9 +121,10 @@ type planner struct {
 	lastReport     Report
 	// reportedAt is when the archive's progress was last saved in the Raft state. It is zero until this
 	// planner's first save.
-	reportedAt time.Time
-	wanted     bool           // A snapshot was requested, either by a caller or because of damage or new encryption keys.
-	wantedTXID walstream.TXID // the requested snapshot must include this transaction
+	reportedAt  time.Time
+	reportRound time.Time      // when unreported progress is saved together with that of other databases
+	wanted      bool           // A snapshot was requested, either by a caller or because of damage or new encryption keys.
+	wantedTXID  walstream.TXID // the requested snapshot must include this transaction
 
 	hold walstream.Epoch // see [Config.Hold]
 	// The reasons why expired objects stay in the store, for the status: the last search could not judge them,
@@ -209,7 +216,7 @@ func (s *planner) candidates(l lane) []candidate {
 	if s.hold == HoldAll {
 		removeAt, sweepAt = time.Time{}, time.Time{}
 	}
-	all := []candidate{{jobProve, s.proveAt}, {jobRemove, removeAt}}
+	all := []candidate{{jobProve, s.proveAt}, {jobSpotCheck, s.spotCheckAt}, {jobRemove, removeAt}}
 	for _, at := range s.due {
 		all = append(all, candidate{jobCompact, at})
 	}
@@ -231,8 +238,17 @@ func (s *planner) uploadAt() time.Time {
 	if s.flushRequested {
 		return s.dirty
 	}
+	noBackup := s.archived.IsZero() && s.lastReport.TXID == 0
+	repairWaits := s.archived.IsZero() && !s.healAt.IsZero()
+	snapshotWaits := s.wanted && s.archived.TXID < max(s.wantedTXID, 1)
+	if noBackup || repairWaits || snapshotWaits {
+		return s.dirty.Add(min(s.policy.Segment, maxSnapshotDelay))
+	}
 	return after(s.dirty, s.policy.Segment)
 }
+
+// maxSnapshotDelay replaces a longer segment interval for an upload that is a snapshot, or that a snapshot waits for.
+const maxSnapshotDelay = time.Second
 
 func (s *planner) reportAt() time.Time {
 	now := s.report()
@@ -241,8 +257,18 @@ func (s *planner) reportAt() time.Time {
 		return time.Time{}
 	case s.reportedAt.IsZero() || !slices.Equal(s.lastReport.Deletes, now.Deletes):
 		return longAgo
+	case now.routineAfter(s.lastReport) && s.expedited <= s.lastReport.TXID:
+		return s.reportRound
 	}
 	return s.reportedAt.Add(s.policy.Progress)
+}
+
+// joinReportRound schedules unreported progress for the next round. All databases have the same rounds, so that Raft
+// stores their reports with shared fsyncs.
+func (s *planner) joinReportRound(now time.Time) {
+	if s.reportRound.IsZero() && !s.lastReport.same(s.report()) {
+		s.reportRound = nextMultiple(s.policy.Progress, now)
+	}
 }
 
 // longAgo is the due time of a job that should run immediately.
@@ -313,9 +339,11 @@ func (s *planner) resume(waiting []object, now time.Time) {
 // The uploaded method updates the planner after a successful upload of object o. The archive now ends at pos.
 func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Position, now time.Time) {
 	s.found(folder, pos, o.Time)
-	s.proveBy(now.Add(proveAfter))
+	s.joinReportRound(now)
+	s.scheduleCheck(now)
 	if o.Level == layout.LevelSnapshot {
-		if !s.healAt.IsZero() { // the status reports the damage until a check passes
+		s.expedite(pos.TXID, now) // a running check may miss the snapshot
+		if !s.healAt.IsZero() {   // the status reports the damage until a check passes
 			s.proveBy(now)
 		}
 		s.madeSnapshot(pos, now)
@@ -415,7 +443,11 @@ func (s *planner) dropPending(inputs []object, now time.Time) {
 // boundary returns when the current compaction interval ends at the given level. The result has a monotonic
 // clock reading, so a jump of the wall clock cannot delay compaction.
 func (s *planner) boundary(level int, now time.Time) time.Time {
-	interval := s.policy.Compaction[level]
+	return nextMultiple(s.policy.Compaction[level], now)
+}
+
+// nextMultiple returns when the wall clock next shows a multiple of interval.
+func nextMultiple(interval time.Duration, now time.Time) time.Time {
 	return now.Add(interval - now.Sub(now.Truncate(interval)))
 }
 
@@ -461,7 +493,10 @@ func (s *planner) report() Report {
 }
 
 // reported records that the progress report r was stored in the Raft state.
-func (s *planner) reported(r Report, now time.Time) { s.lastReport, s.reportedAt = r, now }
+func (s *planner) reported(r Report, now time.Time) {
+	s.lastReport, s.reportedAt = r, now
+	s.reportRound = time.Time{}
+}
 
 // The swept method records the result of a search for expired archive objects. It queues the ranges for
 // deletion, until the queue has maxDeletes entries.
@@ -548,7 +583,7 @@ func (s *planner) failed(l lane, j job, err error, now time.Time) {
 // a compaction or a check reported. The failure of a job that is no longer due is then cleared too.
 func (s *planner) succeeded(l lane, j job, now time.Time) {
 	s.failures[j] = failure{}
-	if j == jobProve || j.expires() {
+	if j == jobProve || j == jobSpotCheck || j.expires() {
 		return
 	}
 	all := s.candidates(l)

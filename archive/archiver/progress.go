@@ -58,6 +58,11 @@ func (r Report) same(o Report) bool {
 		!o.Proven.worthReporting(r.Proven) && !o.Tested.worthReporting(r.Tested)
 }
 
+// routineAfter reports whether r has no news of an epoch, a snapshot or a test restore that the last report lacks.
+func (r Report) routineAfter(last Report) bool {
+	return r.Epoch == last.Epoch && r.Snapshot.Equal(last.Snapshot) && !r.Tested.worthReporting(last.Tested)
+}
+
 // Encode returns the report as it is stored in the Raft state.
 func (r Report) Encode() (json.RawMessage, error) {
 	r.Version = reportVersion

@@ -10,14 +10,17 @@ import (
 )
 
 // The archiver periodically checks that the archive can be restored. A check can miss a segment that is
-// uploaded while it runs, so another check must follow soon.
+// uploaded while it runs, so another check must follow.
 func TestUploadDuringCheck(t *testing.T) {
 	now := time.Now()
 	s := newPlanner(sweepPolicy(), Report{}, now)
 	s.uploaded(1, object{Segment: layout.Segment{Min: 6, Max: 6}}, walstream.Position{Epoch: 1, TXID: 6}, now)
 	s.proved(5, now)
-	if wait := s.proveAt.Sub(now); wait > proveAfter {
+	if wait := s.proveAt.Sub(now); wait > proveRest {
 		t.Errorf("the next check is due in %s", wait)
+	}
+	if wait := s.spotCheckAt.Sub(now); wait != proveAfter {
+		t.Errorf("the next spot check is due in %s, want %s", wait, proveAfter)
 	}
 }
 

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// proveAfter is how soon after an upload the archiver checks that the archive can be restored.
+	// proveAfter is how soon after an upload the archiver checks that the archive can be restored, unless a spot
+	// check suffices; see proveRest.
 	proveAfter = 15 * time.Second
 	// After a failover, the new primary checks that each archived database can be restored. The check of the
 	// nth database is delayed by proveFirst + n*proveFirstEach, so that many databases do not flood the store
@@ -46,6 +47,7 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 		d.outline, d.fullListAt = nil, time.Now()
 	}
 	all := d.outline == nil
+	d.anchors = nil
 	var plan *restore.Plan
 	var outline *restore.Outline
 	var good map[string]int64
@@ -79,6 +81,10 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 		err = a.repairLevelGaps(ctx, s, d, plan)
 	}
 	d.proven, d.outline = good, outline
+	// An idle database saves these requests, and the first segment of an epoch needs a full check for its new manifest.
+	if plan.Manifest().Epoch == a.cfg.Epoch && plan.TXID > a.Status(d.name).Proven {
+		d.anchors = statAnchors(ctx, s, plan)
+	}
 	a.update(d, func(p *planner, now time.Time) {
 		p.proved(plan.TXID, now)
 		p.proveBy(now.Add(a.idleIntervalLocked()))
@@ -227,8 +233,10 @@ func (s *planner) proveBy(at time.Time) {
 func (s *planner) proved(txid walstream.TXID, now time.Time) {
 	s.proven = Proof{TXID: txid, At: now.UTC()}
 	s.proveAt, s.healWait = now.Add(proveIdle), 0
+	s.restUntil = now.Add(proveRest)
+	s.spotCheckAt = time.Time{}
 	if s.archived.TXID > txid { // An upload finished during the check.
-		s.proveBy(now.Add(proveAfter))
+		s.scheduleCheck(now)
 	}
 	if due := s.periodicAt(); s.archived.IsZero() && due.After(now) {
 		s.proveBy(due)
@@ -242,6 +250,7 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 // broken records that the archive is not restorable and schedules a snapshot: immediately the first time,
 // and then with exponential backoff.
 func (s *planner) broken(now time.Time) {
+	s.restUntil, s.spotCheckAt = time.Time{}, time.Time{}
 	s.healAt = now.Add(s.healWait)
 	s.healWait = backoff.Double(s.healWait, healFirst, healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)

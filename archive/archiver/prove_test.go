@@ -10,11 +10,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// TestHeals checks that the archive of an active database is restorable again about a minute after a random
+// TestHeals checks that the archive of an active database is restorable again five minutes after a random
 // object is deleted, emptied or overwritten.
 func TestHeals(t *testing.T) { heals(t, nil) }
 
-// TestHealsEncrypted checks that an encrypted archive of an active database is restorable again about a minute
+// TestHealsEncrypted checks that an encrypted archive of an active database is restorable again five minutes
 // after a random object is deleted, emptied or overwritten.
 func TestHealsEncrypted(t *testing.T) {
 	testenv.Extended(t, "repeats TestHeals with encryption")
@@ -45,9 +45,9 @@ func heals(t *testing.T, keys *sealed.Keys) {
 			bad := [][]byte{nil, {}, make([]byte, o.Size/2)}[w.rnd.IntN(3)]
 			w.store.Corrupt(key, bad)
 			w.run(time.Minute, 700*time.Millisecond)
-			time.Sleep(2 * time.Second)
+			time.Sleep(proveRest - time.Minute + 2*time.Second)
 			if got, err := w.restored(restore.Target{}); err != nil || got != w.pos.TXID {
-				t.Fatalf("%d: a minute after %s became %d bytes, nil %v: restored to %d of %d: %v", i, key, len(bad), bad == nil, got, w.pos.TXID, err)
+				t.Fatalf("%d: five minutes after %s became %d bytes, nil %v: restored to %d of %d: %v", i, key, len(bad), bad == nil, got, w.pos.TXID, err)
 			}
 		}
 	})
@@ -82,7 +82,7 @@ func TestFewRequests(t *testing.T) {
 		w.newTerm(p)
 		w.run(20*time.Second, 500*time.Millisecond)
 		gets, segments := w.requestCount(store.KindGet), w.eventCount(KindSegment)
-		w.run(2*time.Minute, 500*time.Millisecond)
+		w.run(proveRest, 500*time.Millisecond)
 		gets, segments = w.requestCount(store.KindGet)-gets, w.eventCount(KindSegment)-segments
 		if segments < 50 || gets > 30 {
 			w.t.Errorf("%d objects were read while %d segments were written", gets, segments)

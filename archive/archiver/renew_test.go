@@ -79,6 +79,9 @@ func TestOtherRecipients(t *testing.T) {
 					}
 				}
 				ends = append(ends, w.pos.TXID)
+				if i == 2 { // The next primary cannot read these segments, so its folder branches off at the last report.
+					time.Sleep(testPolicy().Progress)
+				}
 			}
 			if got, err := w.restoredWith(first.keys(t), restore.Target{}); !errors.Is(err, store.ErrSealed) {
 				t.Errorf("the newest state by the oldest key: %d, %v", got, err)

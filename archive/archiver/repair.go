@@ -26,7 +26,10 @@ func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, d
 			return err
 		}
 		repaired[hole.Segment] = true
-		a.update(d, func(*planner, time.Time) { a.evidence.checkFailed = true })
+		a.update(d, func(p *planner, now time.Time) {
+			a.evidence.checkFailed = true
+			p.proveBy(now.Add(proveAfter)) // other objects may be lost too
+		})
 		repairErr := a.repair(ctx, s, d, hole)
 		if errors.Is(repairErr, compose.ErrGap) {
 			return err

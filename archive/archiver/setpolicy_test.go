@@ -36,9 +36,8 @@ func TestSetPolicy(t *testing.T) {
 		}
 		// Under the new policy, the waiting commits are due immediately. Give their upload time to finish.
 		time.Sleep(5 * time.Second)
-		if _, err := w.restored(restore.Target{}); err != nil {
-			t.Errorf("what has waited: %v", err)
-		}
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+		before = w.eventCount(KindSegment)
 		w.run(time.Minute, time.Second)
 		if n := w.eventCount(KindSegment) - before; n < 25 || n > 61 {
 			t.Errorf("%d segments in a minute by the quick policy", n)

@@ -3,7 +3,8 @@ package archiver
 import "time"
 
 // Uploads and reports wait for fsyncs. On a slow disk, many concurrent fsyncs cost little more than a few, because they
-// share the file system's journal commits. A job that waits for long therefore lends its place in the lane to the next one.
+// share the file system's journal commits. An upload that waits for long therefore lends its place in the lane to the next
+// job. A report always does.
 const (
 	lendAfter = 20 * time.Millisecond
 	maxLent   = 60

@@ -54,16 +54,29 @@ func (a *Archiver) flushAndVerify(ctx context.Context, name string) error {
 	if err := a.Flush(ctx, name); err != nil || uploads && based || goal == 0 {
 		return err
 	}
+	return a.awaitRestorable(ctx, name, goal)
+}
+
+// Verify checks that a database can be restored up to its last archived transaction. If it finds damage, it starts a
+// repair and waits for the result. If ctx is done during that wait, the error is [Unusable].
+func (a *Archiver) Verify(ctx context.Context, name string) error {
+	return a.awaitRestorable(ctx, name, a.Status(name).TXID)
+}
+
+func (a *Archiver) awaitRestorable(ctx context.Context, name string, goal walstream.TXID) error {
+	var damage error
 	for retry := (backoff.Backoff{Min: recheckFirst, Max: recheckLongest}); ; {
 		err := a.verify(ctx, name, goal)
 		if err == nil {
 			return nil
 		}
-		if !Unusable(err) {
+		if Unusable(err) {
+			damage = err
+		} else if damage == nil || ctx.Err() == nil {
 			return fmt.Errorf("check the archive of %s: %w", name, err)
 		}
 		if !retry.Wait(ctx) {
-			return fmt.Errorf("wait for the repair of the archive of %s: %w: %w", name, ctx.Err(), err)
+			return fmt.Errorf("wait for the repair of the archive of %s: %w: %w", name, ctx.Err(), damage)
 		}
 	}
 }

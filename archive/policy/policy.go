@@ -17,7 +17,7 @@ type Policy struct {
 	Segment time.Duration
 	// Compaction lists how often segments are merged into larger ones, in ascending order. Uploaded segments
 	// are in level 0. At the end of each interval Compaction[i], the new segments of level i are merged into a
-	// segment of level i+1. Default 30s, 5m, 1h.
+	// segment of level i+1. The intervals may be shorter than Segment. Default 30s, 5m, 1h.
 	Compaction []time.Duration
 	// Snapshot is the interval between scheduled snapshots of a database that has changed. Default 24h.
 	Snapshot time.Duration
@@ -85,12 +85,10 @@ func (p Policy) Validate() error {
 		errs = append(errs, fmt.Errorf("archive compaction: %d levels exceed the maximum of %d", len(p.Compaction),
 			layout.LevelSnapshot-1))
 	}
-	last := p.Segment
+	var last time.Duration
 	for _, d := range p.Compaction {
 		if d < last || d <= 0 {
-			errs = append(errs,
-				fmt.Errorf("archive compaction %v: intervals must ascend, starting from the archive interval (%v)", p.Compaction,
-					p.Segment))
+			errs = append(errs, fmt.Errorf("archive compaction %v: intervals must ascend and be greater than 0", p.Compaction))
 			break
 		}
 		last = d

@@ -101,12 +101,19 @@ func (a *Archives) FlushOnShutdown(r *role.Session, left time.Duration) error {
 		return nil
 	}
 	a.awaitConsolidation(ctx, r, min(finalFlushTimeout, left/2))
+	var damage error
+	began := time.Now()
 	err := a.Flush(ctx, r)
+	deadline, _ := ctx.Deadline()
+	if err == nil && hasTimeForCheck(time.Since(began), time.Until(deadline)) {
+		damage = a.checkBeforeStop(ctx, r)
+		err = a.Flush(ctx, r) // a sole voter's applications can commit during the check
+	}
 	if err = cmp.Or(a.checkNotTaken(ctx, r), err); err != nil { // after a takeover, a restart archives nothing
 		return err
 	}
 	a.recordStop(ctx)
-	return nil
+	return damage
 }
 
 // ErrNoTerm means that a sole voter has no term in which to upload. Its files stay writable between terms, so an empty
