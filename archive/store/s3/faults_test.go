@@ -109,6 +109,7 @@ func TestErrorClasses(t *testing.T) {
 	}{
 		{"InternalError", s3server.InternalError, nil, 3},
 		{"SlowDown", s3server.SlowDown, nil, 3},
+		{"RequestCanceled", s3server.Answer{Status: http.StatusRequestTimeout, Code: "RequestCanceled"}, nil, 3},
 		{"Full", s3server.Full, nil, 0},
 		{"ExpiredToken", s3server.ExpiredToken, store.ErrDenied, 1},
 		{"ExpiredTokenAmazon", s3server.Answer{Status: http.StatusBadRequest, Code: "ExpiredToken"}, store.ErrDenied, 1},

@@ -166,8 +166,8 @@ func New(ctx context.Context, o Options) (*Store, error) {
 }
 
 // retryer returns the retry policy. Besides the SDK's defaults, it retries conflicts between concurrent
-// requests (409) and throttling (429). These are matched by status, because the error codes vary between
-// servers. The policy honors Retry-After up to MaxBackoff. It disables the SDK's retry budget, which all
+// requests (409), timeouts (408) and throttling (429). These are matched by status, because the error codes vary
+// between servers. The policy honors Retry-After up to MaxBackoff. It disables the SDK's retry budget, which all
 // requests share and an outage would exhaust.
 func retryer(o Options) aws.Retryer {
 	return retry.NewStandard(func(ro *retry.StandardOptions) {
@@ -181,7 +181,9 @@ func retryer(o Options) aws.Retryer {
 		ro.RateLimiter = ratelimit.None
 		ro.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(retryDenied)}, ro.Retryables...)
 		ro.Retryables = append(ro.Retryables,
-			retry.RetryableHTTPStatusCode{Codes: map[int]struct{}{http.StatusConflict: {}, http.StatusTooManyRequests: {}}},
+			retry.RetryableHTTPStatusCode{Codes: map[int]struct{}{
+				http.StatusRequestTimeout: {}, http.StatusConflict: {}, http.StatusTooManyRequests: {},
+			}},
 			retry.RetryableErrorCode{Codes: map[string]struct{}{"SlowDown": {}}})
 	})
 }
