@@ -24,6 +24,8 @@ type access struct {
 	token azcore.TokenCredential // Microsoft Entra ID token source
 
 	tokenErr error // why the Microsoft Entra ID settings in the environment are unusable
+
+	advice string // appended to the error about missing credentials
 }
 
 // Environment variables, named as in Azure's own tools.
@@ -61,8 +63,20 @@ func (o Options) access(env func(string) string) (access, error) {
 	}
 	if a.key == "" && a.sas == "" {
 		a.token, a.tokenErr = entra(env)
+		a.advice = litestreamAdvice(env)
 	}
 	return a, nil
+}
+
+// litestreamAdvice says how to use a credential in one of Litestream's variables. It returns "" if there is none.
+func litestreamAdvice(env func(string) string) string {
+	switch {
+	case env("LITESTREAM_AZURE_SAS_TOKEN") != "":
+		return "; lsnode ignores LITESTREAM_AZURE_SAS_TOKEN, so copy it to " + envSAS
+	case env("LITESTREAM_AZURE_ACCOUNT_KEY") != "":
+		return "; lsnode ignores LITESTREAM_AZURE_ACCOUNT_KEY, so copy it to " + envKey
+	}
+	return ""
 }
 
 // isAccountEndpoint reports whether endpoint is the account's blob service URL, with the account in the
@@ -96,8 +110,8 @@ func (a access) client(name string, o *container.ClientOptions) (*container.Clie
 	}
 	return deniedClient(at, o,
 		fmt.Errorf("no credentials for account %s; set %s and %s or %s, %s, "+
-			"or the variables for Microsoft Entra ID (see docs/stores.md)",
-			a.account, envAccount, envKey, envSAS, envConnection))
+			"or the variables for Microsoft Entra ID (see docs/stores.md)%s",
+			a.account, envAccount, envKey, envSAS, envConnection, a.advice))
 }
 
 // deniedClient returns a client that fails every request with [store.ErrDenied] without sending it.

@@ -89,6 +89,8 @@ func TestCredentials(t *testing.T) {
 		{"AppService", azuretest.Account, managed, ""},
 		{"AppServiceSelected", azuretest.Account, append(managed, "AZURE_TOKEN_CREDENTIALS=ManagedIdentityCredential", "AZURE_CLIENT_ID=second"), ""},
 		{"AppServiceUnknownIdentity", azuretest.Account, append(managed, "AZURE_CLIENT_ID=unknown"), "No such identity."},
+		{"LitestreamKey", azuretest.Account, []string{"LITESTREAM_AZURE_ACCOUNT_KEY=SESAME"}, "LITESTREAM_AZURE_ACCOUNT_KEY, so copy it to AZURE_STORAGE_KEY"},
+		{"LitestreamSignature", azuretest.Account, []string{"LITESTREAM_AZURE_SAS_TOKEN=SESAME"}, "LITESTREAM_AZURE_SAS_TOKEN, so copy it to AZURE_STORAGE_SAS_TOKEN"},
 		{"None", azuretest.Account, nil, "AZURE_STORAGE_KEY"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

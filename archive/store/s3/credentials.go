@@ -62,11 +62,13 @@ func (k *credentialReloader) attempt(ctx context.Context, in middleware.Finalize
 	next middleware.FinalizeHandler) (middleware.FinalizeOutput, middleware.Metadata, error) {
 	renewal := k.renewal.Load()
 	out, metadata, err := next.HandleFinalize(ctx, in)
-	if r, ok := in.Request.(*smithyhttp.Request); err != nil && ok && isCredentialsError(r.Method, err) &&
-		k.renew(ctx, renewal) {
-		err = &outdatedError{err}
+	if r, ok := in.Request.(*smithyhttp.Request); err == nil || !ok || !isCredentialsError(r.Method, err) {
+		return out, metadata, err
 	}
-	return out, metadata, err
+	if k.renew(ctx, renewal) {
+		return out, metadata, &outdatedError{err}
+	}
+	return out, metadata, explainLitestreamKey(err, k.source.last())
 }
 
 // isCredentialsError reports whether err may be caused by the credentials. Status 400 counts for HEAD

@@ -75,7 +75,7 @@ func (s *keySource) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	if r.err != nil && !usable(keys) {
 		return aws.Credentials{}, fmt.Errorf(
 			"%w: no credentials (AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a shared credentials file or a role): %w",
-			store.ErrDenied, r.err)
+			store.ErrDenied, explainLitestreamKey(r.err, keys))
 	}
 	return keys, nil
 }
