@@ -29,7 +29,7 @@ func tutorial(t *testing.T, own *strings.Replacer) (steps []step) {
 		if block[1] == "shell" {
 			steps = append(steps, step{commands: own.Replace(block[2])})
 		} else {
-			steps[len(steps)-1].prints = block[2]
+			steps[len(steps)-1].prints = own.Replace(block[2])
 		}
 	}
 	return steps
@@ -65,8 +65,9 @@ func TestTutorial(t *testing.T) {
 	steps := tutorial(t, strings.NewReplacer(
 		"HOST1=10.0.0.1 HOST2=10.0.0.2 HOST3=10.0.0.3", "", // the test harness testdata/three.sh sets these variables
 		// The operator's container has no Go. It mounts the output of these two commands.
-		"go run -C tools/release . -local v1.0.0", "mkdir dist && cp /old/hosts.sh /old/*.deb dist",
-		"go run -C tools/release . -local v1.0.1", "rm dist/* && cp /new/hosts.sh /new/*.deb dist",
+		"go run -C tools/release . -local v0.0.1", "mkdir dist && cp /old/hosts.sh /old/*.deb dist",
+		"go run -C tools/release . -local v0.0.2", "rm dist/* && cp /new/hosts.sh /new/*.deb dist",
+		"lsnode_0.0.1_", "lsnode_1.0.0_", "lsnode_0.0.2_", "lsnode_1.0.1_", // the versions that the other tests build too
 		"s3://BUCKET/notes?region=eu-central-1", "s3://archive/notes?endpoint=http://own:7070&region=us-east-1&path-style=true",
 		"=KEY\n", "=lsnodetest\n", "=SECRET\n", "=lsnodetestsecret\n",
 	))
