@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/litestream03"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -18,7 +19,7 @@ type scope struct {
 }
 
 // Marks returns the epochs that have a folder, as [Source.Epochs] does, and the database's marks. It takes one
-// listing.
+// listing, unless the folders could be generations of Litestream 0.3, which it omits.
 func (s *Source) Marks(ctx context.Context) (epochs []walstream.Epoch, marks layout.Marks, err error) {
 	for o, err := range s.store.List(ctx, s.database+"/", "", true) {
 		if err != nil {
@@ -30,6 +31,13 @@ func (s *Source) Marks(ctx context.Context) (epochs []walstream.Epoch, marks lay
 		} else if _, epoch, err := layout.ParseEpochFolder(o.Key); err == nil && strings.HasSuffix(o.Key, "/") {
 			epochs = append(epochs, epoch)
 		}
+	}
+	if s.database == litestream03.Directory {
+		generations, err := litestream03.Generations(ctx, s.store)
+		if err != nil {
+			return nil, nil, err
+		}
+		epochs = slices.DeleteFunc(epochs, func(e walstream.Epoch) bool { return slices.Contains(generations, e) })
 	}
 	return epochs, marks, nil
 }

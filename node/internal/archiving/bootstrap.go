@@ -85,8 +85,16 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	r := &bootstrapRestore{bootstrap: b, ownership: ownership}
 	if err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Place) error {
 		r.sources, r.planned, r.unregistered, r.deleted = sources, nil, nil, map[string]state.Position{}
-		if err := r.plan(ctx); err != nil || b.Config.Adopt || ownership.Cluster == "" {
+		if err := r.plan(ctx); err != nil {
 			return err
+		}
+		if len(ownership.Owned) > 0 || len(r.archived) > 0 { // otherwise checkArchiveRoot rejects such a replica
+			for _, at := range sources {
+				r.warnOfLitestream03(ctx, at)
+			}
+		}
+		if b.Config.Adopt || ownership.Cluster == "" {
+			return nil
 		}
 		for _, at := range sources {
 			r.warnOfNestedCopy(ctx, at, ownership.Cluster)

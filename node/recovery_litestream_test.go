@@ -1,0 +1,63 @@
+package node
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// addLitestream03 stores a snapshot under a key of Litestream 0.3.
+func (k *testArchive) addLitestream03() {
+	const key = "generations/3f9a1c0be27d4856/snapshots/00000000.snapshot.lz4"
+	testenv.Must(k.t, k.store.Put(k.t.Context(), key, store.Bytes([]byte("x")), nil))
+}
+
+func TestBootstrapRefusesLitestream03Replica(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		k := newTestArchive(t)
+		k.addLitestream03()
+		err := tryBootstrap(t, k.config())
+		if err == nil || !strings.Contains(err.Error(), "Litestream 0.3") {
+			t.Fatalf("bootstrap: %v, want an error that names Litestream 0.3", err)
+		}
+		if strings.Contains(err.Error(), "--skip-database") {
+			t.Errorf("the error advises skipping the replica: %v", err)
+		}
+		if _, err := owner.Read(t.Context(), k.store); !errors.Is(err, owner.ErrNone) {
+			t.Errorf("owner.Read() = %v, want %v", err, owner.ErrNone)
+		}
+	})
+}
+
+func TestBootstrapWarnsOfLitestream03BesideItsArchive(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		k := newTestArchive(t)
+		k.claim()
+		k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1)")
+		k.addLitestream03()
+		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+		testenv.Must(t, err)
+		defer log.Close()
+		cfg := k.config()
+		cfg.Listen, cfg.HTTP = "127.0.0.1:0", "127.0.0.1:0"
+		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+		n := startWith(t, cfg)
+		n.waitFor("a term as primary", func() bool { return n.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
+		dbtest.WantRows(t, cfg.Databases[0].Path, "1")
+		n.stop()
+		text, err := os.ReadFile(log.Name())
+		testenv.Must(t, err)
+		if !strings.Contains(string(text), "Litestream 0.3") {
+			t.Errorf("the log does not mention Litestream 0.3:\n%s", text)
+		}
+	})
+}
