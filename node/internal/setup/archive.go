@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/litestream03"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
@@ -243,5 +244,9 @@ func archivedNames(ctx context.Context, st store.Store) (names []string, _ error
 	if claimed { // looking into the folders would take a request for each tenant
 		return names, nil
 	}
-	return restore.Databases(ctx, st) // the folders may be unrelated, as above a mistyped prefix
+	names, err := restore.Databases(ctx, st) // the folders may be unrelated, as above a mistyped prefix
+	if err == nil && len(names) == 0 {
+		err = litestream03.CheckNewArchive(ctx, st)
+	}
+	return names, err
 }
