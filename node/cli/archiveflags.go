@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,6 +60,7 @@ type archiveFlags struct {
 	identityFlag
 	spool  string   // directory for temporary files while a restore reads commits that are not archived yet
 	silent []string // URLs of the archive destinations that timed out; later searches for a database skip them
+	latest bool     // the command restores the latest state, so a superseded Litestream replica is an error
 }
 
 // The find method locates databases in an archive. The string argument is a URL, the name of a database in
@@ -86,7 +88,14 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 		if !inspect && errors.Is(err, errEmptyArchive) {
 			err = a.withSiblingNames(err, named, open.Options{Keys: keys})
 		}
-		if err == nil && !inspect && p.name != "" {
+		if err != nil {
+			return nil, err
+		}
+		if p.litestream && f.latest {
+			return []*archiveLocation{p}, p.checkNotSuperseded(a.ctx)
+		}
+		a.warnOfLitestream03(p)
+		if !inspect && p.name != "" {
 			p.store, err = held.Open(a.ctx, p.store, p.name)
 		}
 		return []*archiveLocation{p}, err
@@ -114,7 +123,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 			return nil, err
 		}
 		if len(names) == 0 {
-			return nil, fmt.Errorf("read %s: %w", strings.Join(urls, ", "), errEmptyArchive)
+			return nil, cmp.Or(a.findLitestream03(places), fmt.Errorf("read %s: %w", strings.Join(urls, ", "), errEmptyArchive))
 		}
 	}
 	var all []*archiveLocation
@@ -129,13 +138,14 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 			p, err = a.firstWithData(places, name, err)
 		}
 		if named != "" && errors.Is(err, restore.ErrNoDatabase) {
-			err = a.withDatabaseNames(err, name, places)
+			err = errors.Join(a.withDatabaseNames(err, name, places), a.findLitestream03(places))
 		}
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, p)
 	}
+	a.warnOfLitestream03(all[0])
 	return all, nil
 }
 

@@ -79,6 +79,9 @@ func (c *restoreCmd) followSources(a *app, options open.Options) (name string, a
 		return cmp.Or(name, "replica"), []livecopy.Place{{URL: at.String(),
 			Open: func(ctx context.Context) (*restore.Source, error) {
 				p, err := resolveLocation(ctx, c.URL, options)
+				if err == nil {
+					err = p.checkNotSuperseded(ctx)
+				}
 				if err == nil && c.Promote && p.name != "" {
 					p.store, err = held.Open(ctx, p.store, p.name)
 				}

@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/lsnode/lsnode/archive/litestream03"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
@@ -44,7 +47,17 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 	if err != nil {
 		return nil, usagef("%w", err) // Omit the URL: it may contain a secret.
 	}
+	p, err := identifyLocation(ctx, at, options)
+	if err != nil {
+		return nil, explainLeadingSlash(ctx, err, raw, at, options)
+	}
+	return p, nil
+}
+
+// identifyLocation is resolveLocation for a parsed URL.
+func identifyLocation(ctx context.Context, at open.Location, options open.Options) (_ *archiveLocation, err error) {
 	p := &archiveLocation{url: at.String()}
+	var deniedAbove error // ignored for a Litestream replica, whose key may be limited to its own prefix
 	if above, name := at.Split(); walstream.ValidName(name) {
 		if p.store, err = above.Open(ctx, options); err != nil {
 			return nil, fmt.Errorf("open archive: %w", err)
@@ -57,7 +70,9 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 		// A new database may not have been archived yet. But a two-host cluster can also write recent commits
 		// to a separate log in the same object store, the archive voter's log. Look for the database there too.
 		if len(epochs) == 0 {
-			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
+			if held, err = (voted{}).Holds(ctx, p.store, name); errors.Is(err, store.ErrDenied) {
+				deniedAbove = err
+			} else if err != nil {
 				return nil, err
 			}
 		}
@@ -75,11 +90,17 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 	if p.databases, err = restore.Databases(ctx, p.store); err != nil {
 		return nil, err
 	}
-	if len(p.databases) == 0 {
-		return nil, fmt.Errorf("read %s: %w. Otherwise the URL is not an archive, an archived database or a Litestream replica",
-			p.url, errEmptyArchive)
+	if len(p.databases) > 0 {
+		return p, deniedAbove
 	}
-	return p, nil
+	switch exists, err := litestream03.Exists(ctx, p.store); {
+	case exists:
+		return nil, litestream03Error(p.url)
+	case deniedAbove != nil || err != nil:
+		return nil, cmp.Or(deniedAbove, err)
+	}
+	return nil, fmt.Errorf("read %s: %w. Otherwise the URL is not an archive, an archived database or a Litestream replica",
+		p.url, errEmptyArchive)
 }
 
 // source returns the database that p refers to, or a usage error if p is an entire archive.

@@ -109,6 +109,7 @@ func (c *restoreCmd) Run(a *app) error {
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target, exact bool,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)
+	f.latest = target.TXID == 0 && target.Time.IsZero()
 	name, point, err = f.restoreWith(a, named, target, func(ctx context.Context, from *restore.Point, with restore.Options) (err error) {
 		if err := from.Plan.RequireExact(); exact && err != nil {
 			return err
