@@ -16,6 +16,7 @@ ARG VERSION=
 RUN GOFLAGS=-buildvcs=false ./deploy/build-static.sh /out
 RUN mkdir -p /out/empty /out/etc && cp /etc/ssl/certs/ca-certificates.crt /out/etc/
 RUN install -d -m 0777 /out/root/var/lib/lsnode /out/root/run/lsnode /out/root/srv/app && install -d -m 1777 /out/root/tmp
+RUN doc=/out/root/usr/share/doc/lsnode && mkdir -p $doc && cp LICENSE $doc/ && ./deploy/licenses.sh >$doc/LICENSES
 
 # Docker resets an empty volume to the owner and mode of the directory where it is mounted. These
 # directories are writable by every user, so that --user can name the application's user.

@@ -8,6 +8,7 @@ FROM ${BASE}
 ARG TARGETARCH
 COPY ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY root/ /
+COPY texts/LICENSE texts/LICENSES /usr/share/doc/lsnode/
 COPY ${TARGETARCH}/lsnode /usr/local/bin/lsnode
 USER 65532:65532
 ENV LSNODE_DATA_DIR=/var/lib/lsnode

@@ -115,6 +115,9 @@ func run(args []string) error {
 		}
 	}
 	if !local {
+		if err := checkSystemLicenses(texts); err != nil {
+			return err
+		}
 		if err := r.image(); err != nil {
 			return fmt.Errorf("prepare the image: %w", err)
 		}

@@ -6,8 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
 )
 
 // texts collects the architecture-independent release files, such as the systemd unit, configuration, manual and
@@ -61,30 +59,36 @@ func (r *release) copyManual(dir string) error {
 	return os.CopyFS(filepath.Join(dir, "docs"), os.DirFS(filepath.Join(r.root, "docs")))
 }
 
-// licences returns the license texts of Go and of the third-party modules that lsnode links. Most of these
-// licenses require their text to be distributed with the binary.
+// licences returns the license texts of the third-party code that lsnode links. Most of these licenses require
+// their text to be distributed with the binary.
 func (r *release) licences() ([]byte, error) {
-	const form = `{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}}{{"\t"}}{{.Dir}}{{end}}{{end}}`
-	cmd := exec.Command("go", "list", "-deps", "-f", form, "./cmd/lsnode")
-	cmd.Dir = r.root
-	list, err := output(cmd)
-	if err != nil {
-		return nil, fmt.Errorf("list modules: %w", err)
-	}
-	root, err := output(exec.Command("go", "env", "GOROOT"))
+	// Tests set r.root to earlier commits, which lack the script.
+	script, err := filepath.Abs(filepath.Join("..", "..", "deploy", "licenses.sh"))
 	if err != nil {
 		return nil, err
 	}
-	modules := strings.Split("Go\t"+strings.TrimSpace(root)+"\n"+strings.TrimSpace(list), "\n")
-	slices.Sort(modules)
-	var all bytes.Buffer
-	for _, m := range slices.Compact(modules) {
-		name, dir, _ := strings.Cut(m, "\t")
-		if err := appendLicences(&all, name, dir); err != nil {
-			return nil, err
+	cmd := exec.Command(script)
+	cmd.Dir = r.root
+	cmd.Stderr = os.Stderr
+	text, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("collect the licenses: %w", err)
+	}
+	return text, nil
+}
+
+// checkSystemLicenses returns an error if the directory of texts lacks a license that comes from the build machine.
+func checkSystemLicenses(texts string) error {
+	text, err := os.ReadFile(filepath.Join(texts, "LICENSES"))
+	if err != nil {
+		return err
+	}
+	for _, heading := range []string{"glibc: copyright", "glibc: LGPL-2.1", "root certificates"} {
+		if !bytes.Contains(text, []byte("==== "+heading)) {
+			return fmt.Errorf("the licenses lack %q; build the release on Debian or Ubuntu, or pass -local", heading)
 		}
 	}
-	return all.Bytes(), nil
+	return nil
 }
 
 // output runs cmd and returns its stdout. On failure, the error includes stderr.
@@ -96,31 +100,6 @@ func output(cmd *exec.Cmd) (string, error) {
 		err = fmt.Errorf("%s: %w: %s", cmd, err, messages.Bytes())
 	}
 	return string(out), err
-}
-
-func appendLicences(all *bytes.Buffer, module, dir string) error {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return err
-	}
-	found := false
-	for _, e := range entries {
-		name := strings.ToUpper(e.Name())
-		if e.IsDir() || !strings.HasPrefix(name, "LICEN") && !strings.HasPrefix(name, "NOTICE") &&
-			!strings.HasPrefix(name, "COPYING") {
-			continue
-		}
-		text, err := os.ReadFile(filepath.Join(dir, e.Name()))
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(all, "==== %s: %s\n\n%s\n", module, e.Name(), text)
-		found = true
-	}
-	if !found {
-		return fmt.Errorf("%s has no licence in %s; check whether it may be distributed", module, dir)
-	}
-	return nil
 }
 
 func copyFile(from, to string) error {
