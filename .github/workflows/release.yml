@@ -28,20 +28,8 @@ jobs:
         run: sudo apt-get update && sudo apt-get install -y gcc gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - name: Build
         run: go run -C tools/release . "$GITHUB_REF_NAME"
-      - name: Publish the files
-        env:
-          GH_TOKEN: ${{ github.token }}
-        run: |
-          flags=(--verify-tag --generate-notes)
-          case "$GITHUB_REF_NAME" in *-*) flags+=(--prerelease) ;; esac
-          find dist -maxdepth 1 -type f -print0 | xargs -0 gh release create "$GITHUB_REF_NAME" "${flags[@]}"
       - uses: docker/setup-buildx-action@v4
-      - name: Publish the images
+      - name: Publish
         env:
           GH_TOKEN: ${{ github.token }}
-        run: |
-          image="ghcr.io/${GITHUB_REPOSITORY,,}"
-          echo "$GH_TOKEN" | docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin
-          tags=(-t "$image:${GITHUB_REF_NAME#v}")
-          case "$GITHUB_REF_NAME" in *-*) ;; *) tags+=(-t "$image:latest") ;; esac
-          docker buildx build --push --platform linux/amd64,linux/arm64 -f deploy/release.Dockerfile "${tags[@]}" dist/image
+        run: .ci/publish
