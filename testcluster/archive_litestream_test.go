@@ -17,13 +17,14 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// TestLitestreamRestoresNode checks that unmodified Litestream can restore from lsnode's S3 archive, given the
-// folder of an epoch that has a snapshot. The result must be byte for byte the same as lsnode's own restore,
-// and as the node's database after a checkpoint.
-func TestLitestreamRestoresNode(t *testing.T) {
-	t.Parallel()
+// litestreamBinary builds the pinned Litestream. The variable LITESTREAM selects another binary, such as version 0.3.
+func litestreamBinary(t *testing.T) string {
+	t.Helper()
 	if !long() {
 		t.Skip("builds Litestream; LSNODE_LONG=1 runs it")
+	}
+	if path := os.Getenv("LITESTREAM"); path != "" {
+		return path
 	}
 	tool := exec.CommandContext(t.Context(), "go", "tool", "-n", "litestream")
 	tool.Dir = "../tools/litestream"
@@ -31,7 +32,15 @@ func TestLitestreamRestoresNode(t *testing.T) {
 	if err != nil {
 		t.Fatalf("build litestream: %v", err)
 	}
-	litestream := strings.TrimSpace(string(out))
+	return strings.TrimSpace(string(out))
+}
+
+// TestLitestreamRestoresNode checks that unmodified Litestream can restore from lsnode's S3 archive, given the
+// folder of an epoch that has a snapshot. The result must be byte for byte the same as lsnode's own restore,
+// and as the node's database after a checkpoint.
+func TestLitestreamRestoresNode(t *testing.T) {
+	t.Parallel()
+	litestream := litestreamBinary(t)
 	a := newOnS3(t, 5*time.Minute, testcluster.Options{Size: 1, Args: []string{"--archive-compaction", "2s,10s"}})
 	n := a.startFirst()
 	for range 2 { // Each iteration ends by restarting the node, which begins a new epoch.
