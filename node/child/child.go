@@ -75,6 +75,10 @@ type Child struct {
 	state  State
 	change notify.Notifier // notified when any field that mu guards changes
 	killed atomic.Bool     // [Child.Kill] has ended the current run's process group
+
+	daemons daemonState // guarded by mu
+	// refused holds the processes for which the kernel has refused a signal. Only Run replaces it, under mu.
+	refused proctree.Table
 }
 
 // New returns a Child whose application is not running.
@@ -126,6 +130,8 @@ func (c *Child) Kill() {
 		c.wanted = Life{}
 		if c.group != 0 {
 			_ = syscall.Kill(-c.group, syscall.SIGKILL) // the group may have exited
+		}
+		if c.group != 0 || c.daemons.due() {
 			c.killed.Store(true)
 		}
 	})
@@ -141,14 +147,15 @@ func (c *Child) set(do func()) {
 func (c *Child) isUp() (up bool, change <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.group != 0, c.change.Next()
+	return c.group != 0 || c.daemons.due(), c.change.Next()
 }
 
 // request is the desired state of the application: whether it should run, for which epoch, and how many
 // restarts have been requested so far. Any change to it stops the current process.
 type request struct {
-	life     Life
-	restarts uint64
+	life        Life
+	restarts    uint64
+	stopDaemons bool // see [Child.StopWithDaemons]
 }
 
 // next returns whether and how the application should run now. The returned channel is closed when the answer
@@ -156,7 +163,7 @@ type request struct {
 func (c *Child) next() (request, Program, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return request{c.wanted, c.state.Restarts}, c.program, c.change.Next()
+	return request{c.wanted, c.state.Restarts, c.daemons.due()}, c.program, c.change.Next()
 }
 
 // Run starts and stops the application in response to calls to [Child.Want] and [Child.Restart]. It forwards
@@ -178,8 +185,13 @@ func (c *Child) Run(ctx context.Context) error {
 		failed     request          // the desired state that was in effect when the application last failed
 		retry      <-chan time.Time // fires when the back-off after a failure is over; nil if there is no back-off
 	)
+	defer c.settleDaemons()
 	for ctx.Err() == nil {
 		req, program, change := c.next()
+		if req.stopDaemons {
+			c.settleDaemons()
+			continue
+		}
 		if req.life.Runs && (retry == nil || req != failed) {
 			retry, stopStatus = nil, 0
 			end := c.runLife(ctx, req, program, signals)
@@ -279,7 +291,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 			}
 			p.refresh() // the signal may end this run, like a stop
 			forwarded[s.(syscall.Signal)] = time.Now()
-			p.signal(s.(syscall.Signal))
+			c.signalGroup(p, s.(syscall.Signal))
 		case <-stable.C:
 			c.set(func() { c.state.Failures, c.state.Failure = 0, "" })
 		case <-change:
@@ -294,7 +306,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 	default:
 	}
 	c.set(func() { c.state.PID = 0 })
-	p.stop(stop)
+	c.stop(p, stop)
 	c.awaitExit(p)
 	end = exit{cause: stopped, status: p.status}
 	if p.status == 128+int(stop) {
@@ -316,6 +328,7 @@ func (c *Child) markRunning(req request, pid int) (wanted bool) {
 			return
 		}
 		c.group, c.current = pid, req.life
+		c.daemons.addOrigin(pid)
 		c.killed.Store(false)
 		c.state.Run++
 		c.state.PID, c.state.Since, c.state.Applied, c.state.BackingOff = pid, time.Now(), req.restarts, false
@@ -411,7 +424,7 @@ func (p *process) signal(s syscall.Signal) {
 }
 
 // stop asks the process group to exit, unless it has already got SIGTERM. Many programs skip their cleanup at a second one.
-func (p *process) stop(s syscall.Signal) {
+func (c *Child) stop(p *process, s syscall.Signal) {
 	if p.atSIGTERM != nil {
 		return
 	}
@@ -419,7 +432,7 @@ func (p *process) stop(s syscall.Signal) {
 	if s == syscall.SIGTERM {
 		p.atSIGTERM = maps.Clone(p.members)
 	}
-	p.signal(s)
+	c.signalGroup(p, s)
 }
 
 // refresh updates p.members.
@@ -427,6 +440,9 @@ func (p *process) refresh() { p.members = proctree.List().Members(p.pid, p.membe
 
 // killTimeout limits the wait for the application's processes to disappear after SIGKILL.
 const killTimeout = time.Second
+
+// exitPollInterval is how often a stop checks for remaining processes.
+const exitPollInterval = 10 * time.Millisecond
 
 // awaitExit waits for all members to exit, and sends them SIGKILL after the grace period or once c.killed is set. It
 // always waits for the group's leader, but stops waiting for the others killTimeout after the grace period.
@@ -437,24 +453,25 @@ const killTimeout = time.Second
 func (c *Child) awaitExit(p *process) {
 	defer func() { <-p.ended }()
 	overdue := false
-	defer func() { c.logKill(p, overdue) }()
+	var refused proctree.Table // at the last SIGKILL
+	defer func() { c.logKill(p, overdue, refused) }()
 	deadline := time.Now().Add(c.config.Grace)
 	select {
 	case <-p.ended:
-		p.stop(syscall.SIGTERM)
+		c.stop(p, syscall.SIGTERM)
 	case <-time.After(c.config.Grace):
 	}
-	for terminated := map[int]bool{}; ; time.Sleep(10 * time.Millisecond) {
+	for terminated := map[int]bool{}; ; time.Sleep(exitPollInterval) {
 		p.refresh()
 		if c.killed.Load() {
 			maps.Copy(p.members, proctree.List().StartedBy(p.pid))
-			p.members.Kill()
+			refused = p.members.Signal(syscall.SIGKILL)
 		}
 		late := time.Since(deadline)
 		if late >= 0 {
 			overdue = overdue || len(p.members) > 0
 			p.signal(syscall.SIGKILL)
-			p.members.Kill()
+			refused = p.members.Signal(syscall.SIGKILL)
 		}
 		if len(p.members) == 0 || late > killTimeout {
 			return
@@ -463,17 +480,24 @@ func (c *Child) awaitExit(p *process) {
 			missed := m.Group != p.pid || !p.atSIGTERM[pid].Runs()
 			if missed && !p.members[m.Parent].Runs() && !terminated[pid] {
 				terminated[pid] = true
-				c.config.Logger.Info("stopping a process that the "+c.config.Name+" has left behind", "pid", pid, "name", m.Name)
-				_ = syscall.Kill(pid, syscall.SIGTERM) // the process may have exited
+				c.terminateOrphan(pid, m)
 			}
 		}
 	}
 }
 
+// terminateOrphan sends SIGTERM to a process that no parent will stop.
+func (c *Child) terminateOrphan(pid int, p proctree.Process) {
+	c.config.Logger.Info("stopping a process that the "+c.config.Name+" has left behind", "pid", pid, "name", p.Name)
+	c.noteRefusal(proctree.Table{pid: p}.Signal(syscall.SIGTERM), syscall.SIGTERM)
+}
+
 // logKill warns if a run has ended with SIGKILL, because its work may be unfinished. overdue means that one of its
-// processes has outlasted the grace period.
-func (c *Child) logKill(p *process, overdue bool) {
+// processes has outlasted the grace period, and refused holds the processes that could not be killed.
+func (c *Child) logKill(p *process, overdue bool, refused proctree.Table) {
 	switch {
+	case len(refused) > 0:
+		c.noteRefusal(refused, syscall.SIGKILL)
 	case c.killed.Load():
 		c.config.Logger.Warn("killed the "+c.config.Name+", because this node could not wait for --exec-stop-timeout", "pid", p.pid)
 	case overdue:

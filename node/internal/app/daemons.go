@@ -9,6 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/app/connections"
 )
 
@@ -55,5 +56,15 @@ func (a *Supervisor) watchDaemons(ctx context.Context, _ child.State) {
 		if a.daemon.Swap(&text) == nil {
 			a.Shared.Logger.Error(text + "; " + DaemonRemedy)
 		}
+	}
+}
+
+// stopDaemons is called when the node leaves the primary role. If lsnode is process 1 and runs the application only on the
+// primary, it stops both commands with their daemons. An image's start script expects its daemons to end with the container,
+// and would not replace one whose connection has become read-only. stopDaemons does not block.
+func (a *Supervisor) stopDaemons() {
+	if a.isInit && a.child != nil && a.Config.ExecOn == config.ExecPrimary {
+		a.child.StopWithDaemons()
+		a.worker.child.StopWithDaemons()
 	}
 }

@@ -11,12 +11,13 @@ type Faults struct {
 	WritesFail bool   // see [Supervisor.AwaitRecovery]
 	Daemon     string // describes a daemon that has outlived a restart
 	Hook       error  // the failure of this term's promote hook
+	Signal     error  // names a running process for which the kernel has refused a signal
 }
 
 // Faults returns the application's current faults.
 func (a *Supervisor) Faults() Faults {
 	term := a.writesFail.Load()
-	f := Faults{WritesFail: term != nil && !committed(term.session)}
+	f := Faults{WritesFail: term != nil && !committed(term.session), Signal: a.checkSignals()}
 	if text := a.daemon.Load(); text != nil {
 		f.Daemon = *text
 	}

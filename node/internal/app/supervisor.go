@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,7 @@ type Supervisor struct {
 
 	onSettings func() // see [NewSupervisor]
 	fresh      bool   // the node started with an archive, but without a cluster
+	isInit     bool   // lsnode is process 1, as in a container
 
 	process // the application; its child is nil without Config.Exec
 	// worker has a child if the node runs any command, so that "lsnode restart-app" can add a job worker.
@@ -74,7 +76,7 @@ const (
 // application. env holds the variables that [config.Config.PrepareExec] returns. onSettings is called when
 // "lsnode restart-app" has changed the settings in effect, or when [Supervisor.Release] has changed.
 func NewSupervisor(r *role.Roles, env []string, onSettings func()) *Supervisor {
-	a := &Supervisor{Roles: r, onSettings: onSettings}
+	a := &Supervisor{Roles: r, onSettings: onSettings, isInit: os.Getpid() == 1}
 	a.drain, a.origins.ofPeers = a.proxies.drain, a.peerOrigins
 	a.running, a.stop = context.WithCancel(context.Background())
 	if !a.Config.HasApplication() {
@@ -149,7 +151,11 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 		go a.worker.watchHealth(ctx, a.checkWorker)
 		tasks.Go(func() { _ = a.worker.child.Run(ctx) }) // The only error is the exit status, which Run has logged.
 	}
-	stop := func() { a.stop(); tasks.Wait() }
+	stop := func() {
+		a.stopDaemons()
+		a.stop()
+		tasks.Wait()
+	}
 	if a.child == nil {
 		return func() error { stop(); return nil }
 	}
@@ -261,6 +267,7 @@ func (a *Supervisor) Primary(ctx context.Context) {
 	case !a.perTerm():
 	case a.Config.ExecOn == config.ExecPrimary:
 		defer a.child.Want(child.Life{})
+		defer a.stopDaemons()
 	default:
 		select {
 		case <-a.started:
@@ -286,7 +293,12 @@ func (a *Supervisor) Halt(ctx context.Context) {
 		return
 	}
 	defer a.pause(ctx, stopDrainTimeout)()
-	if err := a.child.Halt(ctx); err != nil {
+	a.stopDaemons()
+	err := a.child.Halt(ctx)
+	if err == nil && a.isInit {
+		err = a.worker.child.Halt(ctx) // HaltWorker has left only its daemons
+	}
+	if err != nil {
 		a.Shared.Logger.Warn("cannot hand over before stopping the application", "error", err)
 	}
 }

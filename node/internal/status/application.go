@@ -7,6 +7,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/app"
 	"github.com/lsnode/lsnode/node/internal/health"
+	"github.com/lsnode/lsnode/node/internal/host/proctree"
 	"github.com/lsnode/lsnode/node/internal/notices"
 )
 
@@ -18,6 +19,9 @@ func (f *findings) application(faults app.Faults) {
 	}
 	if faults.Daemon != "" {
 		f.add(health.KindApplication, false, app.DaemonRemedy, "%s", faults.Daemon)
+	}
+	if faults.Signal != nil {
+		f.add(health.KindApplication, false, proctree.RefusalRemedy, "%s %v", f.node, faults.Signal)
 	}
 	if faults.Hook != nil {
 		f.add(health.KindApplication, false,

@@ -33,6 +33,7 @@ func TestAssessment(t *testing.T) {
 		"unjudged file":        {facts: Facts{Unjudged: cause}, mayFail: 1, problem: "are replicated: the cause"},
 		"failed writes":        {facts: Facts{Application: app.Faults{WritesFail: true}}, mayFail: 1, problem: "status 500"},
 		"daemon":               {facts: Facts{Application: app.Faults{Daemon: "process 7"}}, mayFail: 1, problem: "process 7"},
+		"refused signal":       {facts: Facts{Application: app.Faults{Signal: cause}}, mayFail: 1, problem: "n1 the cause"},
 		"locked out":           {facts: Facts{LockedOut: map[string]int{"b": 7}}, mayFail: 1, problem: "b on n1 has locked out a process (PID 7)"},
 		"locked-out container": {facts: Facts{LockedOut: map[string]int{"a": 0, "b": 0}}, mayFail: 1, problem: "2 databases"},
 		"failed hook":          {facts: Facts{Application: app.Faults{Hook: cause}}, mayFail: 1, problem: "--on-promote failed"},

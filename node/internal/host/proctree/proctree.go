@@ -6,6 +6,7 @@
 package proctree
 
 import (
+	"errors"
 	"syscall"
 
 	"github.com/prometheus/procfs"
@@ -74,8 +75,30 @@ func (t Table) Members(group int, known Table) Table {
 }
 
 // Kill sends SIGKILL to the processes, which must have been listed just before.
-func (t Table) Kill() {
-	for pid := range t {
-		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited, or belong to another user
+func (t Table) Kill() { t.Signal(syscall.SIGKILL) }
+
+// RefusalRemedy is the advice if the kernel refuses a signal.
+const RefusalRemedy = "lsnode needs the capability KILL to stop another user's process; " +
+	"add it and recreate the container (cap_add in Compose), or stop that process and run it as lsnode's user"
+
+// Signal sends s to the processes, which must have been listed just before. It returns those that this process may not signal.
+func (t Table) Signal(s syscall.Signal) (refused Table) {
+	refused = Table{}
+	for pid, p := range t {
+		if errors.Is(syscall.Kill(pid, s), syscall.EPERM) { // any other error means that the process has exited
+			refused[pid] = p
+		}
 	}
+	return refused
+}
+
+// StillRunning returns the processes that have not exited since they were listed.
+func (t Table) StillRunning() Table {
+	running := Table{}
+	for pid, earlier := range t {
+		if p := Get(pid); p.Runs() && p.start == earlier.start {
+			running[pid] = p
+		}
+	}
+	return running
 }

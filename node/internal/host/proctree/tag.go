@@ -51,3 +51,17 @@ func (t Table) StartedBy(group int) Table {
 	maps.DeleteFunc(tagged, func(pid int, _ Process) bool { return Origin(pid) != group })
 	return t.Members(group, tagged)
 }
+
+// Daemons returns the running processes that commands with the given process groups have left behind. It relies on
+// tags and on known, as in [Table.Members], because an unrelated process may have reused the ID of a group.
+func (t Table) Daemons(origins map[int]bool, known Table) Table {
+	const noGroup = -1
+	roots := Table{}
+	maps.Copy(roots, known)
+	for pid, p := range t {
+		if origins[Origin(pid)] {
+			roots[pid] = p
+		}
+	}
+	return t.Members(noGroup, roots)
+}

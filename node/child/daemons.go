@@ -1,0 +1,89 @@
+package child
+
+import (
+	"maps"
+	"syscall"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/host/proctree"
+)
+
+// StopWithDaemons stops the application, and then the daemons that any of its runs has started. Both share one grace
+// period. It does not block, but [Child.Halt] and the application's next start wait for the daemons.
+func (c *Child) StopWithDaemons() {
+	c.set(func() {
+		c.wanted = Life{}
+		if len(c.daemons.origins) > 0 && !c.daemons.due() {
+			c.daemons.deadline = time.Now().Add(c.config.Grace)
+		}
+	})
+}
+
+// daemonState holds the information that is needed to stop an application's daemons.
+type daemonState struct {
+	origins  map[int]bool // the process groups of the runs that may have left daemons
+	deadline time.Time    // the end of the grace period, or zero if the daemons may keep running
+}
+
+func (d *daemonState) due() bool { return !d.deadline.IsZero() }
+
+func (d *daemonState) addOrigin(group int) {
+	if d.origins == nil {
+		d.origins = map[int]bool{}
+	}
+	d.origins[group] = true
+}
+
+// settleDaemons stops the daemons if that is due, and forgets them in any case. No run may be in progress.
+func (c *Child) settleDaemons() {
+	c.mu.Lock()
+	state := c.daemons
+	c.mu.Unlock()
+	if state.due() {
+		c.stopDaemons(state)
+	}
+	c.set(func() { c.daemons = daemonState{} })
+}
+
+// stopDaemons waits for the daemons to exit, and signals them by the rules of [Child.awaitExit].
+func (c *Child) stopDaemons(state daemonState) {
+	seen, terminated := proctree.Table{}, map[int]bool{}
+	defer reap(seen)
+	var refused proctree.Table
+	killed := 0 // the ID of a daemon that was sent SIGKILL
+	for ; ; time.Sleep(exitPollInterval) {
+		daemons := proctree.List().Daemons(state.origins, seen)
+		maps.Copy(seen, daemons)
+		late := time.Since(state.deadline)
+		gaveUp := killed != 0 && late > killTimeout
+		if len(daemons) == 0 || gaveUp {
+			break
+		}
+		kill := late >= 0 || c.killed.Load()
+		if kill {
+			refused = daemons.Signal(syscall.SIGKILL)
+		}
+		for pid, d := range daemons {
+			if kill {
+				killed = pid
+			} else if !daemons[d.Parent].Runs() && !terminated[pid] {
+				terminated[pid] = true
+				c.terminateOrphan(pid, d)
+			}
+		}
+	}
+	if len(refused) > 0 {
+		c.noteRefusal(refused, syscall.SIGKILL)
+	} else if killed != 0 {
+		c.config.Logger.Warn("killed a daemon of the "+c.config.Name+", because it did not exit in time; see --exec-stop-timeout",
+			"pid", killed, "name", seen[killed].Name)
+	}
+}
+
+// reap collects the exited daemons that this process has adopted as process 1. Package reaper takes seconds, during which
+// a start script that checks a PID file would mistake the zombie for a running daemon.
+func reap(daemons proctree.Table) {
+	for pid := range daemons {
+		_, _ = syscall.Wait4(pid, nil, syscall.WNOHANG, nil) // it may have another parent
+	}
+}
