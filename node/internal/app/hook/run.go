@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/oomscore"
+	"github.com/lsnode/lsnode/node/internal/host/proctree"
 )
 
 const (
@@ -40,7 +41,11 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
 	cmd.Env = append(os.Environ(), env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	var killErr error // cmd.Wait waits for Cancel
+	cmd.Cancel = func() error {
+		killErr = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+		return killErr
+	}
 	cmd.WaitDelay = outputWaitDelay
 	out := &lineWriter{onLine: onLine}
 	cmd.Stdout, cmd.Stderr = out, out
@@ -51,6 +56,8 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 	}
 	out.flush()
 	switch {
+	case errors.Is(killErr, syscall.EPERM):
+		return fmt.Errorf("cannot signal the overdue hook: %w; %s", killErr, proctree.RefusalRemedy)
 	case errors.Is(context.Cause(ctx), errStopping):
 		return fmt.Errorf("killed: %w", errStopping)
 	case ctx.Err() != nil:
