@@ -30,6 +30,7 @@ func TestOverride(t *testing.T) {
 	scenario("Failover", (*imageSite).testFailover, asRoot, tini, puid, noShell)
 	scenario("Backups", (*imageSite).testBackups, asRoot, tini, puid, noShell)
 	scenario("Uploads", (*imageSite).testUploads, tini, noShell)
+	scenario("Hardened", (*imageSite).testHardened, puid)
 	scenario("FailedUpgrade", (*imageSite).testFailedUpgrade, asRoot)
 }
 

@@ -72,6 +72,7 @@ func (s *imageSite) wrapApplication() {
 	for _, h := range append(standbys, primary) {
 		h.sh("sed -i '/# for uploads$/s/# //' " + overrideFile)
 		h.edit(overrideFile, "LSNODE_EXEC: exec", "LSNODE_EXEC: exec sync-uploads run")
+		h.edit(overrideFile, "STOP_TIMEOUT: 10s", "STOP_TIMEOUT: 15s")
 		h.retry("sync-uploads check")
 		h.sh(s.block("sync-uploads check"))
 		h.retry(clusterHealth)

@@ -22,6 +22,7 @@ services:
     healthcheck:
       test: [CMD, /usr/local/bin/lsnode, health]
       interval: 5s
+      timeout: 6s # the image may specify a shorter one
       start_period: 10m # longer than a restore
     restart: unless-stopped
     stop_signal: SIGTERM # the image may specify another signal

@@ -4,13 +4,15 @@ services:
   app:
     entrypoint: [/usr/local/bin/lsnode]
     command: ${NODE_COMMAND:?set it in .env}
+    init: false # as process 1, lsnode also stops the image's daemons on a standby
+    cap_add: [KILL] # to stop an application that changes its user, even after cap_drop
     env_file: lsnode.env
     environment:
       LSNODE_DB: app=/data/app.db,users=/data/users.db # adapt: every SQLite file, with a name of its own
       LSNODE_EXEC: exec /start.sh # adapt: the image's entry point and command
       LSNODE_EXEC_ON: primary
       LSNODE_EXEC_SUPERVISE: "true"
-      # LSNODE_EXEC_STOP_TIMEOUT: 10s # for uploads
+      LSNODE_EXEC_STOP_TIMEOUT: 10s # Docker's default; lsnode needs the rest of stop_grace_period
       LSNODE_PROXY: ":7080=127.0.0.1:8080" # adapt: 8080 is the application's port in the container
       LSNODE_PROXY_SYNC: "true"
       LSNODE_ARCHIVE_FAILOVER: 1m
@@ -32,6 +34,7 @@ services:
     healthcheck: # the image's own check would fail on a standby
       test: [CMD, /usr/local/bin/lsnode, health]
       interval: 5s
+      timeout: 6s # the image may specify a shorter one
       start_period: 10m # longer than a restore
     restart: unless-stopped
     stop_signal: SIGTERM # the image may specify another signal
