@@ -242,11 +242,26 @@ install() {
 	file='' staged='' && store "$1"
 }
 
+# show_waiting COMMAND... merges a command's messages into its output, but reports each reason for a wait
+# immediately. A pipeline drops the command's exit status, so a last line marks success.
+show_waiting() {
+	{ "$@" 2>&1 && printf '\nhosts.sh: succeeded\n'; } | (
+		while IFS= read -r line || [ -n "$line" ]; do
+			case $line in
+			'hosts.sh: succeeded') exit 0 ;;
+			'waiting: '*) report "$host" "$line" >&2 ;;
+			*) printf '%s\n' "$line" ;;
+			esac
+		done
+		exit 1
+	)
+}
+
 # setup [FLAG] runs "lsnode setup" on $host and stores its output in $output. The commands are sent on
 # standard input, which keeps the token and other secrets out of sudo's log.
 setup() {
 	output=$(
-		on "$host" sh 2>&1 <<-END
+		show_waiting on "$host" sh <<-END
 			{
 			secrets=\$(mktemp -d) || exit
 			trap 'rm -rf "\$secrets"' EXIT

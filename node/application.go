@@ -42,6 +42,9 @@ func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	return epoch, over, ok && h.app.CanWrite(epoch)
 }
 
+// PrimaryCalls implements [once.Host].
+func (h execOnceHost) PrimaryCalls() []once.Call { return h.app.PrimaryCalls() }
+
 // Reclaimer implements [once.Host].
 func (h execOnceHost) Reclaimer() once.Reclaimer { return h }
 

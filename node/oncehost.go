@@ -33,10 +33,16 @@ func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep)
 		return once.Run(ctx, onceHost{n}, req, report)
 	}
 	n.app.NoteRelease(once.Published(req))
+	n.app.NoteCall(req)
+	defer n.app.NoteWaiting("")
 	migrating, end := n.app.BeginOnce()
 	defer end()
 	return once.Run(ctx, execOnceHost{onceHost{n}}, req, func(step api.OnceStep) error {
-		if step.Step == api.OnceRun {
+		switch step.Step {
+		case api.OnceWaiting:
+			n.app.NoteWaiting(step.Text)
+		case api.OnceRun:
+			n.app.NoteWaiting("")
 			migrating()
 		}
 		if step.Warning != "" {
@@ -230,3 +236,6 @@ func (h onceHost) EndTask(ctx context.Context, e state.EndTask) error {
 
 // Reclaimer implements [once.Host]. Only the node's own application may request the primary role.
 func (onceHost) Reclaimer() once.Reclaimer { return nil }
+
+// PrimaryCalls implements [once.Host]. A deploy restarts only the node's own application.
+func (onceHost) PrimaryCalls() []once.Call { return nil }

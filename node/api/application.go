@@ -47,7 +47,7 @@ type RestartApp struct {
 
 // Values of RestartStep.Step.
 const (
-	RestartBegun   = "restarting" // the restart on Node has begun
+	RestartBegun   = "restarting" // the restart on Node has begun; repeated with Text if the application waits
 	RestartHealthy = "restarted"  // the application on Node is healthy again; Text may hold a warning
 	RestartSkipped = "skipped"    // nothing was restarted on Node; Text gives the reason
 	RestartDone    = "done"       // final step: the request has succeeded

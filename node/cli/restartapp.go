@@ -64,6 +64,10 @@ func (a *app) restartApp(f *localFlags, client *api.Client, req api.RestartApp, 
 	begun := false
 	end, err := client.RestartApp(a.ctx, req, func(step api.RestartStep) {
 		begun = begun || step.Step == api.RestartBegun
+		if step.Step == api.RestartBegun && step.Text != "" {
+			a.messagef("waiting: %s: %s\n", printable(step.Node), printable(step.Text)) // hosts.sh relies on the prefix
+			return
+		}
 		report(step)
 		if step.Step == api.RestartHealthy && step.Text != "" {
 			a.messagef("warning: %s: %s\n", printable(step.Node), printable(step.Text))

@@ -19,6 +19,7 @@ const (
 	methodRestart = "app.restart"
 	methodStatus  = "app.status"
 	methodOrigins = "app.origins"
+	methodWaiting = "app.waiting"
 )
 
 // Deployer connects rolling application restarts (package rollout) to the cluster. It sends the requests of a
@@ -62,12 +63,13 @@ func (d *Deployer) Handle() {
 	d.handle(methodCheck, func([]byte) (any, error) { return replyOf(d.app.CheckRestart()), nil })
 	d.handle(methodStatus, func([]byte) (any, error) { return d.app.candidate(), nil })
 	d.handle(methodOrigins, func([]byte) (any, error) { return d.app.origins.list(), nil })
+	d.handle(methodWaiting, func([]byte) (any, error) { return d.app.waiting(), nil })
 	d.handle(methodRestart, func(body []byte) (any, error) {
 		var req rollout.Restart
 		if err := rpc.Decode(body, &req); err != nil {
 			return nil, err
 		}
-		result := d.app.Restart(req.Timeout, func() error {
+		result := d.app.Restart(req, func() error {
 			if d.app.Cluster.State().Primary.Epoch > req.Epoch {
 				return rollout.ErrPrimaryChanged
 			}
@@ -160,6 +162,12 @@ func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart
 		err = context.Cause(ctx)
 	}
 	return result, err
+}
+
+// Waiting implements [rollout.Cluster].
+func (d *Deployer) Waiting(ctx context.Context, node string) (why string) {
+	_ = d.app.Cluster.Call(ctx, node, methodWaiting, struct{}{}, &why) // older versions lack the method
+	return why
 }
 
 // Run implements [api.AppRestarter].

@@ -15,6 +15,7 @@ type onceNotes struct {
 	warning  atomic.Pointer[onceNote]
 	failure  atomic.Pointer[string]      // see [Supervisor.WarnDeploy]
 	release  atomic.Pointer[releaseNote] // see [Supervisor.Release]
+	waiting  atomic.Pointer[string]      // see [Supervisor.NoteWaiting]
 }
 
 // onceNote is a text from an "lsnode once" call of the application process with the start number run.

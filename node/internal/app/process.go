@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -104,6 +105,9 @@ func (a *Supervisor) Status() *api.Application {
 	}
 	status := a.status()
 	status.Warning = a.warning()
+	if status.State != api.ApplicationRunning {
+		status.Error = cmp.Or(a.waiting(), status.Error)
+	}
 	if a.restarting.Load() {
 		status.State = api.ApplicationRestarting
 	}

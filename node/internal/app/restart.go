@@ -82,7 +82,7 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 //
 // While waiting, Restart polls interrupted(). It gives up if that function returns an error, or when the
 // timeout expires.
-func (a *Supervisor) Restart(timeout time.Duration, interrupted func() error) (result rollout.Result) {
+func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (result rollout.Result) {
 	if !a.Config.HasApplication() {
 		return rollout.Result{Skipped: "it has no --exec"}
 	}
@@ -90,7 +90,7 @@ func (a *Supervisor) Restart(timeout time.Duration, interrupted func() error) (r
 		return rollout.Result{Error: errRestarting.Error()}
 	}
 	defer a.restarting.Store(false)
-	ctx, cancel := context.WithTimeout(a.running, timeout)
+	ctx, cancel := context.WithTimeout(a.running, req.Timeout)
 	defer cancel()
 	pause := func() error {
 		switch {
@@ -99,7 +99,7 @@ func (a *Supervisor) Restart(timeout time.Duration, interrupted func() error) (r
 		case a.running.Err() != nil:
 			return errStopping
 		}
-		return fmt.Errorf("timed out after %s", timeout)
+		return fmt.Errorf("timed out after %s", req.Timeout)
 	}
 	for a.migrations.Load() > 0 { // stopping the application now would interrupt a migration
 		if err := pause(); err != nil {
@@ -118,7 +118,9 @@ func (a *Supervisor) Restart(timeout time.Duration, interrupted func() error) (r
 	if err != nil {
 		return rollout.Result{Error: err.Error()}
 	}
+	ownCalls := a.trackCalls(req.PrimaryCalls)
 	result = a.deploy(ctx, cfg, program, pause)
+	result.Calls = ownCalls()
 	for _, warning := range []*string{a.daemon.Load(), a.notes.failure.Load()} {
 		if warning != nil {
 			result.Warning = strings.TrimSuffix(*warning+"; "+result.Warning, "; ")

@@ -60,7 +60,7 @@ func newRestartFixture(t *testing.T, changes ...func(*config.Config)) *restartFi
 }
 
 func (f *restartFixture) restart(timeout time.Duration, interrupted func() error) rollout.Result {
-	return f.Restart(timeout, interrupted)
+	return f.Restart(rollout.Restart{Timeout: timeout}, interrupted)
 }
 
 // drained reports whether the proxies keep requests from the application.

@@ -60,6 +60,7 @@ type Supervisor struct {
 	// migrations is the number of the application's "lsnode once" calls whose command is running on this host.
 	migrations atomic.Int64
 	notes      onceNotes
+	calls      onceCalls
 
 	writes     writeResults
 	writesFail atomic.Pointer[failingTerm] // set while writes fail

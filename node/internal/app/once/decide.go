@@ -25,6 +25,8 @@ type view struct {
 	use      use          // this host's earlier requests for the task
 	deployed *state.State // see Host.Deployed
 	reused   bool         // see checkReuse
+
+	primaryCalls []Call // see Host.PrimaryCalls
 }
 
 // action is the next step for a request.
@@ -39,6 +41,7 @@ const (
 	beginIfUnchanged
 	done
 	fail
+	reject // like fail, but the command is not at fault, so there is nothing to roll back
 )
 
 const noPrimary = "the cluster has no primary; a majority of the voters must be running"
@@ -89,10 +92,16 @@ func decideOnState(v view) (action, string) {
 	if v.primary == "" {
 		return wait, noPrimary
 	}
+	if why := filesDiffer(v); why != "" {
+		return reject, why
+	}
 	where := fmt.Sprintf("the command runs on the primary, %s, when lsnode once is called there; "+
 		"to run it here instead, run lsnode switchover --to %s", v.primary, v.self)
 	if t.End == state.TaskDone {
 		where = why + "; " + where
+	}
+	if v.req.Checksum && !tried {
+		where = fmt.Sprintf("no host has run release %s, so the primary is not deployed yet, or its files differ; %s", v.req.ID, where)
 	}
 	return wait, where
 }

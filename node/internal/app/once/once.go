@@ -37,6 +37,9 @@ type Host interface {
 	Local() *Local
 	// Deployed returns the state at the last "lsnode restart-app" that found this node primary, or nil.
 	Deployed() *state.State
+	// PrimaryCalls returns the calls of the primary's application, if an "lsnode restart-app" has restarted it and is now
+	// restarting the caller.
+	PrimaryCalls() []Call
 	// ModifiedSince is [ModifiedSince] on the host's file system.
 	ModifiedSince(dir string, since time.Time) bool
 	// Changed returns a channel that is closed at the next change in the cluster. Call it before reading the
@@ -100,6 +103,8 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 			return awaitReplicas(ctx, h, v, report, why)
 		case fail:
 			return report(failedStep(h, v.req, why))
+		case reject:
+			return report(api.OnceStep{Step: api.OnceFailed, Text: why})
 		case begin, beginIfUnchanged:
 			r := attempt{h: h, req: v.req, report: report, epoch: epoch, termDone: over}
 			begun, err := r.try(ctx, v, do == beginIfUnchanged, why)
@@ -133,6 +138,7 @@ func (v *view) observe(h Host, waited time.Duration) (epoch uint64, over <-chan 
 	wasStale := v.stale
 	v.stale = !h.Current()
 	v.state, v.deployed = h.State(), h.Deployed()
+	v.primaryCalls = h.PrimaryCalls()
 	if v.self, v.primary = h.Names(); v.stale {
 		v.state, v.primary = h.Local().history(v.state), ""
 	}

@@ -35,6 +35,8 @@ type fakeCluster struct {
 	modified map[string]time.Time // when each release directory was last changed
 	deployed *state.State
 	isolated string // the node that has restarted without a quorum, and so has no state
+
+	primaryCalls []Call
 }
 
 // node is one Host of a fakeCluster.

@@ -20,7 +20,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/app/once"
+	"github.com/lsnode/lsnode/node/internal/host/background"
 )
 
 const (
@@ -32,6 +35,8 @@ const (
 	stopAllowance = 15 * time.Second
 	// renewInterval is how often a rollout renews its lock.
 	renewInterval = time.Second
+	// waitingInterval is how often a rollout queries why a host's restart has not ended.
+	waitingInterval = 2 * time.Second
 )
 
 // ErrUnsupported is returned by a [Cluster] for a node whose version cannot restart the application.
@@ -54,6 +59,8 @@ type Restart struct {
 	// changed.
 	Epoch   uint64        `json:"epoch"`
 	Timeout time.Duration `json:"timeout"`
+	// PrimaryCalls holds the primary's [Result].Calls, if this rollout has restarted the primary's application.
+	PrimaryCalls []once.Call `json:"primaryCalls,omitempty"`
 }
 
 // Result is the outcome of a [Restart]. If Skipped and Error are empty, the application is healthy.
@@ -68,6 +75,8 @@ type Result struct {
 	Warning string `json:"warning,omitempty"`
 	// Stopping means that the node was shutting down, so an error says nothing about the application.
 	Stopping bool `json:"stopping,omitempty"`
+	// Calls holds the restarted application's "lsnode once" calls that identify their release by a checksum.
+	Calls []once.Call `json:"calls,omitempty"`
 }
 
 // Cluster gives a rollout access to the nodes, which are identified by ID. It must be safe for concurrent
@@ -83,6 +92,8 @@ type Cluster interface {
 	Check(ctx context.Context, node string) (hasApplication bool, err error)
 	// Restart blocks until the node has restarted its application, or has failed to.
 	Restart(ctx context.Context, node string, req Restart) (Result, error)
+	// Waiting returns why the node's application waits in "lsnode once", or "" if it is not known to wait.
+	Waiting(ctx context.Context, node string) string
 }
 
 // rollout is the state of one call to Run.
@@ -92,6 +103,8 @@ type rollout struct {
 	lock    LockRequest
 	report  func(api.RestartStep)
 	skipped bool // an ephemeral host was skipped, which may have had an application
+
+	primaryCalls []once.Call // see [Restart]
 }
 
 // Run restarts the application on the selected nodes, one at a time, and returns the final outcome. The self
@@ -217,7 +230,12 @@ func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Re
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout+stopAllowance)
 	defer cancel()
 	r.report(api.RestartStep{Step: api.RestartBegun, Node: h.Name})
-	result, err := r.cluster.Restart(ctx, h.ID, Restart{Epoch: r.lock.Epoch, Timeout: timeout})
+	stopReports := background.Run(func(ctx context.Context) { r.reportWaiting(ctx, h) })
+	result, err := r.cluster.Restart(ctx, h.ID, Restart{Epoch: r.lock.Epoch, Timeout: timeout, PrimaryCalls: r.primaryCalls})
+	stopReports()
+	if h.ID == r.primary.ID {
+		r.primaryCalls = result.Calls
+	}
 	switch {
 	case h.Ephemeral && err != nil:
 		r.skipEphemeral(h, err.Error())
@@ -234,6 +252,17 @@ func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Re
 		r.report(api.RestartStep{Step: api.RestartHealthy, Node: h.Name, Seconds: result.Took.Seconds(), Text: result.Warning})
 	}
 	return result
+}
+
+// reportWaiting reports each new reason for which a host's application waits, until ctx is done. It repeats the host's
+// first step, because older clients take any unknown step for a success.
+func (r *rollout) reportWaiting(ctx context.Context, h Host) {
+	for last := ""; backoff.Sleep(ctx, waitingInterval); {
+		if why := r.cluster.Waiting(ctx, h.ID); why != "" && why != last {
+			last = why
+			r.report(api.RestartStep{Step: api.RestartBegun, Node: h.Name, Text: why})
+		}
+	}
 }
 
 func (r *rollout) skipEphemeral(h Host, why string) {
