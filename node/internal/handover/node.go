@@ -82,6 +82,7 @@ type Cluster interface {
 	VotingHosts() []string
 	IsVoter(node string) bool
 	SoleVoter() bool
+	Alive(node string) bool
 	Hears(node string, within time.Duration) bool
 	Removal() error
 	Changed() <-chan struct{}
