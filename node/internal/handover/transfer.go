@@ -35,6 +35,7 @@ func (h *Coordinator) Handover(ctx context.Context, target string) (err error) {
 	defer func() {
 		if err != nil {
 			h.App.Resume()
+			err = h.explainFullDisk(err)
 		}
 	}()
 	// Writes continue during these waits. The job worker may take seconds to finish a job.
