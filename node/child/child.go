@@ -195,6 +195,7 @@ func (c *Child) Run(ctx context.Context) error {
 		if req.life.Runs && (retry == nil || req != failed) {
 			retry, stopStatus = nil, 0
 			end := c.runLife(ctx, req, program, signals)
+			c.pruneOrigins()
 			switch {
 			case end.cause == stopped:
 				stopStatus = end.status

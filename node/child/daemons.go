@@ -34,6 +34,24 @@ func (d *daemonState) addOrigin(group int) {
 	d.origins[group] = true
 }
 
+// pruneOriginsAt is the number of recorded runs from which it is worth reading every process's tag.
+const pruneOriginsAt = 64
+
+// pruneOrigins forgets the runs that have no process left, so that a crash loop cannot grow the record.
+func (c *Child) pruneOrigins() {
+	c.mu.Lock()
+	recorded := len(c.daemons.origins)
+	c.mu.Unlock()
+	if recorded < pruneOriginsAt {
+		return
+	}
+	live := map[int]bool{}
+	for pid := range proctree.List() {
+		live[proctree.Origin(pid)] = true
+	}
+	c.set(func() { maps.DeleteFunc(c.daemons.origins, func(group int, _ bool) bool { return !live[group] }) })
+}
+
 // settleDaemons stops the daemons if that is due, and forgets them in any case. No run may be in progress.
 func (c *Child) settleDaemons() {
 	c.mu.Lock()

@@ -18,6 +18,19 @@ func TestStopWithDaemons(t *testing.T) {
 		b.c.Want(Life{Runs: true, Epoch: 2})
 		b.eventually("the next run", func() bool { return strings.Count(b.notes(), "up") == 2 })
 	}
+	afterManyRuns := func(b *fixture) {
+		const unusedPID = 1 << 22
+		for i := range pruneOriginsAt {
+			b.c.set(func() { b.c.daemons.addOrigin(unusedPID + i) })
+		}
+		nextRun(b)
+		b.c.set(func() {
+			if got := len(b.c.daemons.origins); got != 2 {
+				b.t.Errorf("%d runs are recorded, want the daemon's and the current one", got)
+			}
+		})
+		stop(b)
+	}
 	for name, c := range map[string]struct {
 		prefix   string
 		grace    time.Duration
@@ -29,6 +42,7 @@ func TestStopWithDaemons(t *testing.T) {
 		"ignored SIGTERM": {"trap '' TERM;", time.Millisecond, stop, false},
 		"kill":            {"trap '' TERM;", time.Hour, func(b *fixture) { b.halt(); b.c.StopWithDaemons(); b.c.Kill(); b.halt() }, false},
 		"earlier run":     {"", time.Hour, func(b *fixture) { nextRun(b); stop(b) }, false},
+		"many runs":       {"", time.Hour, afterManyRuns, false},
 		"immediate start": {"", time.Hour, func(b *fixture) { b.c.StopWithDaemons(); nextRun(b) }, false},
 		"shutdown":        {"", time.Hour, func(b *fixture) { b.c.StopWithDaemons(); b.stop(); _ = b.wait() }, false},
 	} {
