@@ -9,14 +9,16 @@ import (
 
 // A follower with other files fails a deploy that includes the primary. A deploy of that host alone waits, and says why.
 func TestDeployWithDifferentFilesFailsOrExplainsItsWait(t *testing.T) {
-	testenv.Tool(t, "sqlite3")
+	testenv.Tool(t, "sqlite3", "python3")
 	runSetupScript(t, `
-		migrate() { echo "$lsnode once --data-dir $1 -- sh m.sh && exec sleep 600"; }
+		migrate() { echo "$lsnode once --data-dir $1 -- sh m.sh && exec python3 -m http.server --bind 127.0.0.1 $2"; }
 		mkdir /opt/one /opt/two /opt/three; echo true | tee /opt/one/m.sh >/opt/two/m.sh
-		expect 0 '' setup --timing wan --exec-on always --exec-dir /opt/one --exec "$(migrate /var/lib/lsnode)"
+		expect 0 '' setup --timing wan --exec-on always --exec-dir /opt/one --exec "$(migrate /var/lib/lsnode 8001)" \
+			--exec-health http://127.0.0.1:8001/
 		sqlite3 /opt/app/app.db 'PRAGMA journal_mode=WAL; CREATE TABLE t(v)'
 		service; expect 0 ready $lsnode setup --await
-		other 2 join --peers 10.0.0.1 --token-file /etc/lsnode/cluster.token --exec-on always --exec-dir /opt/two --exec "$(migrate /tmp/n2)"
+		other 2 join --peers 10.0.0.1 --token-file /etc/lsnode/cluster.token --exec-on always --exec-dir /opt/two \
+			--exec "$(migrate /tmp/n2 8002)" --exec-health http://127.0.0.1:8002/
 		retry grep 'already run' /tmp/n2.log; retry $lsnode switchover --to n2
 
 		echo '# 12:01' >/opt/one/m.sh; echo '# 12:02' >/opt/two/m.sh

@@ -105,9 +105,7 @@ func (a *Supervisor) Status() *api.Application {
 	}
 	status := a.status()
 	status.Warning = a.warning()
-	if status.State != api.ApplicationRunning {
-		status.Error = cmp.Or(a.waiting(), status.Error)
-	}
+	status.Error = cmp.Or(a.waiting(), status.Error)
 	if a.restarting.Load() {
 		status.State = api.ApplicationRestarting
 	}
