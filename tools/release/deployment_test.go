@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	nginxPage = "docs/nginx.md"
-	nginxSite = "/etc/nginx/sites-available/default"
+	failoverPage = "docs/failover.md"
+	nginxPage    = "docs/nginx.md"
+	nginxSite    = "/etc/nginx/sites-available/default"
 )
 
 var (

@@ -92,7 +92,7 @@ func (r *reader) replaceDynamicUser() {
 // moveRuntimeDirectory runs an application that cannot start while the lock of its last run exists.
 func (r *reader) moveRuntimeDirectory() {
 	const server = "exec python3 -I site.py"
-	steps := filledBlocks(r.t, nginxPage, "A unit with RuntimeDirectory", 2, "NAME", "site", "COMMAND", "mkdir /run/site/lock && "+server)
+	steps := filledBlocks(r.t, failoverPage, "A unit with RuntimeDirectory", 2, "NAME", "site", "COMMAND", "mkdir /run/site/lock && "+server)
 	lines, command := steps[0], steps[1]
 	h := r.provisionFirst(currentPackage)
 	h.do("mkdir /etc/systemd/system/site.service.d")
