@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -17,10 +18,11 @@ type debianApp struct {
 	notes     string   // a query for the names of all notes
 	client    appClient
 
-	follow     func(*deployment) // the manual's path from one server to three
-	flags      string            // to add to the manual's flags
-	localReads bool              // whether followers must serve their own reads
-	ownService bool              // whether the application runs without --exec
+	follow       func(*deployment) // the manual's path from one server to three
+	flags        string            // to add to the manual's flags
+	replicaPaths string            // the pattern of the paths that only read
+	localReads   bool              // whether followers must serve their own reads
+	ownService   bool              // whether the application runs without --exec
 }
 
 var debianApps = []debianApp{
@@ -28,7 +30,7 @@ var debianApps = []debianApp{
 		name: "Fossil", packages: []string{"fossil"}, user: "fossil", service: "fossil", port: "3000",
 		databases: []string{"app=/srv/fossil/project.fossil"},
 		notes:     "SELECT xmsg FROM chat", client: fossilClient{},
-		follow: (*deployment).runOnEveryHost, localReads: true,
+		follow: (*deployment).runOnEveryHost, replicaPaths: "/chat-query", localReads: true,
 	},
 	{
 		name: "ntfy", packages: []string{"ntfy"}, user: "_ntfy", service: "ntfy", port: "80",
@@ -138,6 +140,12 @@ func (d *deployment) primary() (found *host) {
 		return err
 	})
 	return found
+}
+
+// primaryFirst returns all hosts, beginning with the primary.
+func (d *deployment) primaryFirst() []*host {
+	i := slices.Index(d.hosts, d.primary())
+	return slices.Concat(d.hosts[i:], d.hosts[:i])
 }
 
 // awaitHealth waits until all hosts vote, and none reports a problem.

@@ -16,9 +16,8 @@ const (
 )
 
 var (
-	databaseFlags    = regexp.MustCompile(`( --db \S+)+`)
-	proxyFlag        = regexp.MustCompile(`--proxy :\S+`)
-	applicationFlags = regexp.MustCompile(`--exec .*`)
+	databaseFlags = regexp.MustCompile(`( --db \S+)+`)
+	proxyFlag     = regexp.MustCompile(`--proxy :\S+`)
 )
 
 // deployment takes a Debian application from one server to three, with the commands that the manual prints.
@@ -62,7 +61,7 @@ func (d *deployment) enableService(h *host) {
 // blocks returns the commands of a section of the manual, with the application's values, databases and further flags.
 func (d *deployment) blocks(page, section string, count int) []string {
 	blocks := filledBlocks(d.t, page, section, count, "APPUSER", d.user, "APPSERVICE", d.service, "APPDIR", d.dir,
-		"COMMAND", d.command, "restart site", "restart "+d.service)
+		"COMMAND", d.command, "/articles/*", d.replicaPaths, "restart site", "restart "+d.service)
 	for i, block := range blocks {
 		block = databaseFlags.ReplaceAllString(block, " --db "+strings.Join(d.databases, " --db "))
 		blocks[i] = proxyFlag.ReplaceAllString(block, "$0 "+d.flags)
@@ -79,10 +78,10 @@ func (d *deployment) copyUnitSettings() {
 	h.do(show("Environment") + " >>credentials")
 }
 
-// addHosts provisions two more hosts, copies the first server's secrets and configuration to them, and calls join.
+// addHosts provisions two more hosts, copies the first server's settings and files to them, and calls join.
 func (d *deployment) addHosts(join func(*host)) {
 	first := d.hosts[0]
-	first.do("cp /var/lib/lsnode/cluster.token .; tar -cPf /media/volume/files.tar credentials cluster.token " + d.files)
+	first.do(exportCommand(d.t) + "; tar -cPf /media/volume/files.tar " + exportedFile + " " + d.files)
 	for range 2 {
 		h := d.provision("prepare")
 		must(d.t, copyFile(filepath.Join(first.dir, "volume", "files.tar"), filepath.Join(h.dir, "volume", "files.tar")))
@@ -91,22 +90,29 @@ func (d *deployment) addHosts(join func(*host)) {
 	}
 }
 
-// withFlagsOf replaces the application's flags in the commands for a new host with those of another setup command.
-func withFlagsOf(setup, addHost string) string {
-	flags, _, _ := strings.Cut(strings.TrimPrefix(setup, "lsnode setup "), "\n")
-	return applicationFlags.ReplaceAllLiteralString(addHost, flags)
+// backUp runs the README's commands for one server.
+func (d *deployment) backUp() {
+	d.hosts[0].do(d.blocks("README.md", "Back up and restore one server", 2)[0])
+}
+
+// join runs the README's command for a new host.
+func (d *deployment) join(h *host) { h.do(d.blocks("README.md", "Fail over", 3)[1]) }
+
+func (d *deployment) joinBehindNginx(h *host) {
+	d.join(h)
+	d.reloadNginx(h)
+}
+
+func (d *deployment) reloadNginx(h *host) {
+	h.do(d.blocks(nginxPage, "Send requests through lsnode", 1)[0])
 }
 
 // runOnPrimary follows the README to the end of "Fail over".
 func (d *deployment) runOnPrimary() {
-	first := d.hosts[0]
-	first.do(d.blocks("README.md", "Back up and restore one server", 1)[0])
+	d.backUp()
 	d.copyUnitSettings()
-	steps := d.blocks("README.md", "Fail over", 5)
-	check, replace, addHost := steps[0], steps[1], steps[3]
-	first.do(check)
-	first.do(replace)
-	d.addHosts(func(h *host) { h.do(addHost) })
+	d.hosts[0].do(d.blocks("README.md", "Fail over", 3)[0])
+	d.addHosts(d.join)
 }
 
 // runOnEveryHost continues with the README's next section.
@@ -118,47 +124,48 @@ func (d *deployment) runOnEveryHost() {
 	}
 }
 
-// restartWithHook follows the README's link for an application that keeps its service.
+// restartWithHook follows the guide's link for an application that keeps its service.
 func (d *deployment) restartWithHook() {
 	const page = "docs/applications.md"
 	rule := strings.NewReplacer(`"app"`, `"`+d.user+`"`, "site.service", d.service+".service").
 		Replace(manual(d.t, page, "(?s)```js\n(polkit.*?)```"))
 	setHook := d.blocks(page, "An application in its own service", 1)[0]
 	first := d.hosts[0]
-	first.do(d.blocks("README.md", "Back up and restore one server", 1)[0])
+	d.backUp()
 	first.write(polkitRules, rule)
 	first.do(setHook)
 	d.addHosts(func(h *host) {
 		h.write(polkitRules, rule)
-		h.do(withFlagsOf(setHook, d.blocks("README.md", "Fail over", 5)[3]))
+		d.join(h)
 		d.enableService(h)
 	})
 }
 
-// runBehindNginx follows docs/nginx.md, and takes the way back once.
+// runBehindNginx follows docs/failover.md, and takes the way back once.
 func (d *deployment) runBehindNginx() {
 	first := d.hosts[0]
-	first.do(d.blocks(nginxPage, "Back up every database", 1)[0])
+	d.backUp()
 	d.copyUnitSettings()
-	first.do(d.blocks(nginxPage, "Check the settings", 1)[0])
-	steps := d.blocks(nginxPage, "Replace the unit", 2)
-	replace, goBack := steps[0], steps[1]
-	for _, step := range []string{replace, goBack, replace} {
+	first.do(d.blocks(failoverPage, "Check the settings", 1)[0])
+	steps := d.blocks(failoverPage, "Replace the service", 2)
+	replace, enableOwnService := steps[0], steps[1]
+	first.do(first.failFirstCommand(replace))
+	for _, step := range []string{enableOwnService, replace} {
 		first.do(step)
 		eventually(d.t, func() error { return d.client.logIn(d.newVisitor(first.address + ":80")) })
 	}
 	d.configureNginx("")
-	d.addHosts(func(h *host) { h.do(d.blocks(nginxPage, "Add two hosts", 1)[0]) })
+	d.addHosts(d.joinBehindNginx)
 }
 
 // keepPHPFPM follows the section of docs/nginx.md for PHP.
 func (d *deployment) keepPHPFPM() {
 	first := d.hosts[0]
-	first.do(d.blocks(nginxPage, "Back up every database", 1)[0])
+	d.backUp()
 	startProxy := d.blocks(nginxPage, "php-fpm", 1)[0]
 	first.do(startProxy)
 	d.configureNginx(manual(d.t, nginxPage, "(?s)## php-fpm.*?```nginx\n(.*?)```"))
-	d.addHosts(func(h *host) { h.do(withFlagsOf(startProxy, d.blocks(nginxPage, "Add two hosts", 1)[0])) })
+	d.addHosts(d.joinBehindNginx)
 	d.awaitHealth()
 	d.expectTransparentNginx()
 }
@@ -166,7 +173,7 @@ func (d *deployment) keepPHPFPM() {
 // configureNginx installs the manual's public server block on the first server, together with an inner one.
 func (d *deployment) configureNginx(inner string) {
 	d.hosts[0].write(nginxSite, manual(d.t, nginxPage, "(?s)```nginx\n(.*?)```")+inner)
-	d.hosts[0].do(d.blocks(nginxPage, "Send requests through lsnode", 1)[0])
+	d.reloadNginx(d.hosts[0])
 }
 
 // expectTransparentNginx checks that PHP sees the visitor's address and URL, that a large upload arrives, and that

@@ -14,7 +14,10 @@ type reader struct {
 	public []string // the addresses at which the site must accept writes
 
 	// The README's code blocks.
-	backUp, checkFlags, prepare, goBack, addHost, tryFailover, everyHost, addReplica, joinReplica string
+	backUp, prepare, addHost, tryFailover, everyHost, addReplica, joinReplica string
+
+	// The failover guide's code blocks for a live site.
+	checkFlags, enableOwnService string
 }
 
 // codeBlocks returns the unmarked code blocks of a page's section, with the values for site.py. There must be count of them.
@@ -27,7 +30,7 @@ func codeBlocks(t *testing.T, page, section string, count int) []string {
 // filledBlocks is like codeBlocks for any application. It takes pairs of a placeholder and its value.
 func filledBlocks(t *testing.T, page, section string, count int, pairs ...string) (blocks []string) {
 	t.Helper()
-	values := strings.NewReplacer(append(pairs, "FIRST-HOST", "10.0.0.1", "s3://BUCKET/PREFIX", archiveURL("site"))...)
+	values := strings.NewReplacer(append(pairs, "FIRST-HOST", "10.0.0.1", "HOST1", "10.0.0.1", "s3://BUCKET/PREFIX", archiveURL("site"))...)
 	text := manual(t, page, `(?s)\n## `+section+`\n(.*?)(?:\n## |$)`)
 	for _, match := range regexp.MustCompile("(?s)```(\\w*)\n(.*?)\n```").FindAllStringSubmatch(text, -1) {
 		if match[1] == "" {
@@ -41,14 +44,17 @@ func filledBlocks(t *testing.T, page, section string, count int, pairs ...string
 }
 
 func newReader(t *testing.T, files labFiles) *reader {
-	failOver := codeBlocks(t, "README.md", "Fail over", 5)
+	failOver := codeBlocks(t, "README.md", "Fail over", 3)
 	replica := codeBlocks(t, "README.md", "Add a read replica", 2)
 	return &reader{
-		site:       newSite(t, files, 0o600),
-		backUp:     codeBlocks(t, "README.md", "Back up and restore one server", 1)[0],
-		checkFlags: failOver[0], prepare: failOver[1], goBack: failOver[2], addHost: failOver[3], tryFailover: failOver[4],
+		site:    newSite(t, files, 0o600),
+		backUp:  codeBlocks(t, "README.md", "Back up and restore one server", 2)[0],
+		prepare: failOver[0], addHost: failOver[1], tryFailover: failOver[2],
 		everyHost:  codeBlocks(t, "README.md", "Serve reads on every host", 1)[0],
 		addReplica: replica[0], joinReplica: replica[1],
+
+		checkFlags:       strings.Replace(codeBlocks(t, failoverPage, "Check the settings", 1)[0], ":8080=", ":80=", 1),
+		enableOwnService: codeBlocks(t, failoverPage, "Replace the service", 2)[1],
 	}
 }
 
@@ -85,7 +91,7 @@ func (r *reader) followInOrder() {
 	r.hosts[0].do(r.checkFlags)
 	r.expectWrites()
 	r.primaryOnly = true
-	r.growToThree(r.prepare, func(h *host) { h.do(r.addHost) })
+	r.growToThree(r.prepare, r.join)
 
 	// The first drill makes the primary a follower, where the second must run. --yes answers their questions.
 	r.primary.do(strings.NewReplacer("NAME", r.others(r.primary)[0].name, "drill", "drill --yes").Replace(r.tryFailover))
@@ -109,10 +115,8 @@ func (r *reader) followInOrder() {
 func (r *reader) goBackAndRetry() {
 	h := r.hosts[0]
 	h.do(r.checkFlags)
-	if out, err := h.try(strings.Replace(r.prepare, "site.py", "mistyped.py", 1)); err == nil {
-		r.t.Fatalf("setup reports that a mistyped command works: %s", out)
-	}
-	h.do(r.goBack)
+	h.do(h.failFirstCommand(r.prepare))
+	h.do(r.enableOwnService)
 	r.expectWorking()
 	h.do("! curl -s localhost:80") // the old service may need that port
 	h.do("test ! -e " + plainDropIn)
@@ -120,6 +124,20 @@ func (r *reader) goBackAndRetry() {
 	h.do(r.prepare)
 	r.publishProxies()
 	r.restartEachNode()
+}
+
+// failFirstCommand runs a host's first setup with --exec, but with a mistyped program. It returns the way back that setup prints.
+func (h *host) failFirstCommand(setup string) string {
+	t := h.lab.t
+	t.Helper()
+	out, err := h.try(strings.Replace(setup, "--exec '", "--exec 'mistyped && ", 1))
+	if err == nil {
+		t.Fatalf("setup reports that a mistyped command works: %s", out)
+	}
+	t.Log(out)
+	wayBack, err := extract(out, `\bcp .*lsnode setup`)
+	must(t, err)
+	return wayBack
 }
 
 func (r *reader) addOnlyReadReplicas() {
@@ -130,12 +148,11 @@ func (r *reader) addOnlyReadReplicas() {
 	r.restartEachNode()
 }
 
-// keepOwnService follows the README's link for an application that keeps its service.
+// keepOwnService follows the guide's link for an application that keeps its service.
 func (r *reader) keepOwnService() {
 	prepare := codeBlocks(r.t, "docs/applications.md", "An application in its own service", 1)[0]
-	addHost := r.addHostWith(manual(r.t, "docs/applications.md", `lsnode setup (--on-promote .*)`))
-	r.growToThree(prepare, func(h *host) {
-		h.do(addHost)
+	r.growToThree(prepare+"\n"+exportCommand(r.t), func(h *host) {
+		r.join(h)
 		h.startApplication()
 	})
 }
@@ -143,7 +160,9 @@ func (r *reader) keepOwnService() {
 // changeExistingCluster adds the flags to three hosts that lack them, the primary last, as docs/configure.md says.
 func (r *reader) changeExistingCluster() {
 	for range 2 {
-		r.addWithOwnService(r.addHostWith(""))
+		h := r.provision(currentPackage)
+		r.join(h)
+		h.startApplication()
 	}
 	r.expectWorking()
 	for _, h := range append(r.others(r.primary), r.primary) {
@@ -155,9 +174,10 @@ func (r *reader) changeExistingCluster() {
 	r.restartEachNode()
 }
 
-// addHostWith returns the README's commands for a new host, with other flags for the application.
-func (r *reader) addHostWith(flags string) string {
-	return applicationFlags.ReplaceAllLiteralString(r.addHost, flags)
+// join copies the first server's exported file to a new host, and runs the README's command there.
+func (r *reader) join(h *host) {
+	h.write(exportedFile, r.hosts[0].read(exportedFile))
+	h.do(r.addHost)
 }
 
 func (r *reader) addWithOwnService(commands string) {
@@ -217,7 +237,8 @@ func TestServersCorrectedName(t *testing.T) {
 	r.primaryOnly = true
 
 	h := r.provision(currentPackage)
-	h.do(strings.NewReplacer("--db app=", "--db other=", "lsnode setup --await", "").Replace(r.addHost))
+	h.do("lsnode setup --user app --db other=/srv/app/app.db --env credentials --peers 10.0.0.1" + withToken +
+		" --archive-failover 1m " + regexp.MustCompile(`--exec .* --proxy-sync`).FindString(r.prepare))
 	h.await("lsnode status | grep streaming")
 	correction := codeBlocks(t, "docs/operations.md", "Database names", 1)[0]
 	h.do(strings.NewReplacer("NAME", "app", "db.sqlite3", "app.db").Replace(correction))

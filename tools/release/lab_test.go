@@ -299,6 +299,14 @@ func (h *host) write(path, text string) {
 	must(h.lab.t, err)
 }
 
+// read returns the content of a text file on the host.
+func (h *host) read(path string) string {
+	h.lab.t.Helper()
+	text, err := h.try("cat " + path)
+	must(h.lab.t, err)
+	return text
+}
+
 // install installs, upgrades or downgrades the Debian package.
 func (h *host) install(name string) {
 	h.lab.t.Helper()

@@ -64,7 +64,7 @@ func (c *comparison) growFromOwnUnit() {
 	first.do("rm /srv/app/report /tmp/written")
 	first.do(forProbe.Replace(c.checkFlags + "\n" + c.prepare))
 	c.compare(first, "as the only host")
-	c.provisionProbe().do(forProbe.Replace(c.addHost))
+	c.join(c.provisionProbe())
 	c.provisionProbe()
 	c.runHostsScript()
 	c.primaryOnly, c.entrance = true, first.address

@@ -77,7 +77,7 @@ func TestServersFloatingIP(t *testing.T) {
 		"--on-promote '", "--on-promote '"+manual(t, page, "begin it with `(.*?)`"), 1)
 	for _, h := range o.hosts {
 		h.write(manual(t, page, "`(\\S+floating-ip.conf)`"), manual(t, page, "(?s)```ini\n(.*?)```"))
-		h.do(hooks + awaitSetup)
+		h.do(hooks)
 		h.do(manual(t, page, `script "(.*)"`)) // keepalived's check works behind the load balancer
 	}
 	expectAddress := func() {
@@ -112,6 +112,40 @@ func TestServersFloatingIP(t *testing.T) {
 	failed.boot()
 	o.expectWorking()
 	expectAddress()
+}
+
+// The manual's drop-in for a floating IP also works in a plain service, and does not restrict the application there.
+func TestServersFloatingIPWithExec(t *testing.T) {
+	r := newReader(t, prepareLabs(t))
+	t.Parallel()
+	const (
+		page         = "docs/address.md"
+		restrictions = "grep -E '^(CapBnd|NoNewPrivs|Seccomp)' " + applicationProc + "/status"
+		hasAddress   = "ip address | grep -F 10.0.0.9/"
+	)
+	addDropIn := func(h *host) {
+		h.do("mkdir -p " + dropIns)
+		h.write(manual(t, page, "`(\\S+floating-ip.conf)`"), manual(t, page, "(?s)```ini\n(.*?)```"))
+	}
+	first := r.provisionFirst(currentPackage)
+	first.do(r.backUp + "\n" + r.prepare)
+	want := first.do(restrictions)
+	addDropIn(first)
+	first.do(manual(t, page, "(?s)(systemctl daemon-reload.*?)\n```") + "\n" + exportCommand(t))
+	second := r.provision(currentPackage)
+	addDropIn(second)
+	r.join(second)
+
+	r.public = []string{"10.0.0.9"}
+	for _, h := range []*host{second, first} {
+		r.promote(h)
+		h.await(hasAddress + " && lsnode health --cluster")
+		r.others(h)[0].await("! " + hasAddress)
+		r.expectWrites()
+		if got := h.do(restrictions); got != want {
+			t.Errorf("the application on %s has the restrictions %q, want %q", h.name, got, want)
+		}
+	}
 }
 
 // Setup bind-mounts a database's directory only under ProtectSystem=strict, because the service would otherwise stay on

@@ -42,7 +42,8 @@ func (r *reader) liftSandboxAfterUpgrade() {
 	steps := codeBlocks(r.t, setupPage, "A plain service", 2)
 	lift, restore := steps[0], steps[1]
 	h := r.provisionFirst(sandboxingPackage)
-	h.do(r.backUp + "\n" + r.prepare)
+	// That package waits only in a separate command, and cannot export to a file.
+	h.do(strings.NewReplacer(" --await", awaitSetup, exportCommand(r.t), "").Replace(r.backUp + "\n" + r.prepare))
 	h.install(currentPackage)
 	h.do("lsnode setup | grep -x unchanged")
 	h.expectApplication("Umask: 0027", "NoNewPrivs: 1")
@@ -99,10 +100,10 @@ func (r *reader) moveRuntimeDirectory() {
 	h.write("/etc/systemd/system/site.service.d/run.conf", "[Service]\nRuntimeDirectory=site")
 	h.do("systemctl daemon-reload; systemctl restart site\n" + r.backUp)
 	h.write(dropIns+"/override.conf", "[Service]\n"+lines)
-	h.do("systemctl daemon-reload\n" + r.checkFlags + "\n" + strings.Replace(r.prepare, server, command, 1))
+	h.do("systemctl daemon-reload; cp /etc/lsnode/lsnode.yml .\n" + r.checkFlags + "\n" + strings.Replace(r.prepare, server, command, 1))
 	h.do("lsnode restart-app; runuser -u nobody -- ls /run/site/lock")
 
-	h.do("rm " + dropIns + "/override.conf\n" + r.goBack)
+	h.do("rm " + dropIns + "/override.conf; cp lsnode.yml /etc/lsnode; lsnode setup\n" + r.enableOwnService)
 	h.do("touch /run/site/socket; systemctl restart lsnode; ls /run/site/socket")
 }
 

@@ -84,9 +84,10 @@ func TestServersUploads(t *testing.T) {
 }
 
 func (s *uploadSite) setUpSyncthing() {
-	steps := s.blocks(uploadsPage, "Set up Syncthing", 3)
-	printID := strings.Replace(steps[0], "apt install", "dpkg -s >/dev/null", 1) // the lab has no route to a mirror
-	s.configure = steps[1]
+	install := s.blocks(uploadsPage, "Install Syncthing", 1)[0]
+	printID := strings.Replace(install, "apt install", "dpkg -s >/dev/null", 1) // the lab has no route to a mirror
+	steps := s.blocks(uploadsPage, "Connect the hosts", 2)
+	s.configure = steps[0]
 	for _, h := range s.hosts {
 		s.configure = strings.Replace(s.configure, fmt.Sprint("=ID", h.number), "="+h.do(printID), 1)
 	}
@@ -94,17 +95,26 @@ func (s *uploadSite) setUpSyncthing() {
 		h.do(s.configure)
 		h.do(printID) // must keep the list of hosts
 	}
-	s.hosts[0].await(withLocalPath + steps[2])
+	s.hosts[0].await(withLocalPath + steps[1])
 	for _, h := range s.hosts {
 		h.do("grep -rq " + noteText(s.confirmed.list()[0]) + " " + uploadsDir)
 	}
 	s.awaitSyncthing()
 }
 
+// wrapApplication takes the steps for an existing cluster. A mistyped command must leave the site working.
 func (s *uploadSite) wrapApplication() {
-	for _, h := range slices.Backward(s.hosts) { // the primary last
+	steps := s.blocks(uploadsPage, "Wait for the files in a switchover", 2)
+	setTimeout, setCommand := steps[0], steps[1]
+	for _, h := range slices.Backward(s.primaryFirst()) {
 		s.awaitHealth()
-		h.do(s.blocks(uploadsPage, "Wait for the files in a switchover", 1)[0])
+		h.do(setTimeout)
+	}
+	s.awaitHealth()
+	s.expectExit(s.primary(), strings.Replace(setCommand, "sync-uploads", "sync-upload", 1), 1, "sync-upload: not found")
+	for _, h := range s.primaryFirst() {
+		must(s.t, s.writeAndRead(s.newVisitor(h.address+":80")))
+		h.do(setCommand)
 	}
 	s.awaitHealth()
 }
@@ -297,7 +307,7 @@ print("counting signals", flush=True)
 signal.sigwait([signal.SIGTERM])
 sys.exit(42 if signal.sigtimedwait([signal.SIGTERM], 1) else 41)`)
 	s.command = "python3 count.py"
-	h.do(s.blocks(uploadsPage, "Wait for the files in a switchover", 1)[0])
+	h.do(s.blocks(uploadsPage, "Wait for the files in a switchover", 2)[1])
 	s.awaitHealth()
 	h.do("lsnode switchover --to " + h.name)
 	h.await("journalctl -u lsnode | grep 'counting signals'")

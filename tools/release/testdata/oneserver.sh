@@ -1,23 +1,24 @@
-# Follows the README's section on one server. The variables setup, health and restore hold its commands.
+# Follows the README's section on one server. The variables setup, health, restore, export and recover hold its commands.
 on() { ssh root@$1 "$2" || fail "$1: $2"; }
 query() { on $1 "runuser -u app -- sqlite3 -cmd '.timeout 5000' $db '$2'"; }
 prepare() {
 	scp -q /old/*.deb root@$1:
 	on $1 'dpkg -i *.deb && useradd app && install -d -o app -g app /srv/app'
-	printf 'AWS_ACCESS_KEY_ID=lsnodetest\nAWS_SECRET_ACCESS_KEY=lsnodetestsecret\n' | on $1 'cat >credentials'
 }
 start_s3
 s3=$!
 
 echo "== the service"
 prepare $HOST1
+printf 'AWS_ACCESS_KEY_ID=lsnodetest\nAWS_SECRET_ACCESS_KEY=lsnodetestsecret\nAWS_REGION=us-east-1\n' | on $HOST1 'cat >credentials'
 query $HOST1 'CREATE TABLE notes (n); INSERT INTO notes VALUES (1)'
 on $HOST1 "$setup"
 on $HOST1 "$health"
 on $HOST1 'systemctl is-enabled lsnode && [ "$(ps -o user= -p $(systemctl show -P MainPID lsnode))" = app ]'
 query $HOST1 'INSERT INTO notes VALUES (2)'
 on $HOST1 'lsnode sync --archived app'
-scp -q root@$HOST1:/var/lib/lsnode/cluster.token .
+on $HOST1 "$export"
+scp -q root@$HOST1:site.json .
 
 echo "== a restore"
 on $HOST1 "$restore"
@@ -26,8 +27,8 @@ on $HOST1 "$restore"
 echo "== a new server"
 on $HOST1 'systemctl disable --now lsnode'
 prepare $HOST2
-scp -q cluster.token root@$HOST2:
-on $HOST2 "$setup --token-file cluster.token"
+scp -q site.json root@$HOST2:
+on $HOST2 "$recover"
 on $HOST2 "$health"
 [ "$(query $HOST2 'INSERT INTO notes VALUES (4); SELECT sum(n) FROM notes')" = 7 ] || fail "the recovery lacks a row"
 
