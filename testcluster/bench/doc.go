@@ -20,6 +20,7 @@
 //	bulk        time until a bulk load is visible on both followers, against bare SQLite
 //	changes     write overhead of the change log, and latency of change events
 //	proxy       requests per second through a follower's proxy, against Caddy
+//	proxy-latency latency of Puma, gunicorn and Node.js at 70% load behind the proxy, against plain nginx
 //	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)
 //	tenant-archive  only the archive's share of "tenants": monthly requests and disaster recovery (-tenants)
 //	tenant-join   time for two nodes to join, and for the first host failure after that (-tenants)

@@ -29,6 +29,7 @@ var parts = []part{
 	{"changes", "what lists of changed rows cost the writer, and how long after a commit its event is there",
 		(*bench).changes},
 	{"proxy", "requests a second through a follower's proxy, beside Caddy", (*bench).proxy},
+	{"proxy-latency", "latency of busy application servers behind the proxy, beside plain nginx", (*bench).proxyLatency},
 	{"tenants", "the proxy's cost and guarantees with one database per tenant", (*bench).tenants},
 	{"tenant-archive", "a tenant's monthly archive requests, and disaster recovery of all tenants", (*bench).tenantArchive},
 	{"tenant-join", "two nodes joining a host with many tenants, and the first host failure", (*bench).tenantJoin},

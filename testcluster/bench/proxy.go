@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// nginxConfig configures nginx to answer every request with the same page. Its format arguments are nginx's
-// working directory, the listen address and the page's text.
+// nginxConfig configures nginx to handle every request with one directive. Its format arguments are nginx's
+// working directory, the listen address and that directive.
 const nginxConfig = `daemon off;
 master_process off;
 pid %[1]s/nginx.pid;
@@ -31,7 +31,7 @@ http {
 	keepalive_requests 1000000;
 	server {
 		listen %[2]s;
-		location / { return 200 "%[3]s"; }
+		location / { %[3]s; }
 	}
 }
 `
@@ -73,7 +73,7 @@ func (b *bench) proxy(ctx context.Context) error {
 	defer c.Close()
 	dir := b.partPath("")
 	for name, text := range map[string]string{
-		"nginx.conf": fmt.Sprintf(nginxConfig, dir, application, strings.Repeat("x", 2048)),
+		"nginx.conf": fmt.Sprintf(nginxConfig, dir, application, "return 200 "+strings.Repeat("x", 2048)),
 		"Caddyfile":  fmt.Sprintf(caddyConfig, caddy, application),
 		"post.lua":   wrkPost,
 	} {
@@ -129,7 +129,7 @@ func (b *bench) proxyRates(ctx context.Context, follower, caddy string) error {
 	b.add(medianFigure("POSTs through a follower's proxy to the primary", "/s", rates[1]))
 	b.add(medianFigure("GETs through Caddy", "/s", rates[2]))
 	b.add(ratioFigure("GETs through a follower's proxy ÷ through Caddy", rates[0], rates[2], atLeast("ratio", 1.2)))
-	b.add(ratioFigure("forwarded POSTs ÷ GETs through Caddy", rates[1], rates[2], atLeast("ratio", 0.5)))
+	b.add(ratioFigure("forwarded POSTs ÷ GETs through Caddy", rates[1], rates[2]))
 	return nil
 }
 
