@@ -117,6 +117,12 @@ func TestSetupRefusesOnlyAListWithoutInternetFamilies(t *testing.T) {
 	expectText(t, h.expectPlain(true, "exec", "true"), "!warning")
 }
 
+func TestListsThatThePlainServiceResetsGetNoWarning(t *testing.T) {
+	h := newTestHost(t)
+	h.write(serviceDropIns+"/00-floating-ip.conf", "RestrictAddressFamilies=AF_PACKET\nSystemCallFilter=@mount\n", 0o644)
+	expectText(t, h.expectPlain(true, "exec", "true"), "!warning")
+}
+
 func TestErrorBeginsWithTheStoresRegion(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")

@@ -102,7 +102,9 @@ var allowLists = []string{"CapabilityBoundingSet", "RestrictAddressFamilies", "S
 func (all DropIns) NarrowedBy(plain string) (narrowed []Directive) {
 	for _, reset := range parseDropIn(PlainFile, plain) {
 		d, _ := all.Custom(reset.Key)
-		if d.Key == familiesKey && all.keepsUnitFamilies() {
+		isReset := d.File < PlainFile
+		isComplete := d.Key == familiesKey && all.keepsUnitFamilies()
+		if isReset || isComplete {
 			continue
 		}
 		if slices.Contains(allowLists, d.Key) && d.Value != "" && !strings.HasPrefix(d.Value, "~") {
