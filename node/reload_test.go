@@ -72,7 +72,10 @@ func testReload(t *testing.T) {
 		t.Error("a part of a wrong configuration was applied")
 	}
 
-	if n.metric(`lsnode_archive_segments_total{database="app"}`)+n.metric(`lsnode_archive_snapshots_total{database="app"}`) > 0 {
+	n.waitFor("the first backup", func() bool { return n.metric(`lsnode_archive_snapshots_total{database="app"}`) > 0 })
+	dbtest.SQLite(t, first, "INSERT INTO t VALUES(1)")
+	n.waitFor("a backlog", func() bool { return n.metric(`lsnode_archive_backlog_transactions{database="app"}`) > 0 })
+	if n.metric(`lsnode_archive_segments_total{database="app"}`) > 0 {
 		t.Error("archived before the interval")
 	}
 	next := cfg

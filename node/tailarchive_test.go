@@ -28,7 +28,7 @@ func (k *testArchive) client(n *testNode) *api.Client {
 	return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), HTTP: n.http, Token: k.token.Reveal()}
 }
 
-// slowPolicy has intervals so long that no scheduled archiving happens during a test.
+// slowPolicy has intervals so long that only the first backup is scheduled during a test.
 var slowPolicy = ArchivePolicy{Segment: 20 * time.Minute, Compaction: []time.Duration{time.Hour}}
 
 // A primary that stops without a successor archives its last commits first, regardless of the archive

@@ -18,6 +18,7 @@ func afterIdleCheckpoint(t *testing.T, test func(*testing.T, *source, *testRepli
 			c.IdleCheckpointInterval = time.Minute
 		})
 		c.mustApply(t, s.step(t, "insert into t values(1)"))
+		c.Settle(s.pos)
 		c.run(t)
 		time.Sleep(2 * time.Second)
 		test(t, s, c)
