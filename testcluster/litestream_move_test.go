@@ -54,6 +54,7 @@ func newScriptSite(t *testing.T, litestream string) *scriptSite {
 	testenv.Must(t, os.Symlink(n.Binary, filepath.Join(s.home, "lsnode")))
 	s.env = append(os.Environ(), "PATH="+s.home+":"+os.Getenv("PATH"), "LITESTREAM_CONFIG=litestream.yml", "REPLICA=app.db",
 		"LSNODE_ARCHIVE="+s.url, "LSNODE_TOKEN="+secure.NewToken().Reveal(), "LSNODE_LISTEN="+n.Listen, "LSNODE_HTTP="+n.HTTP)
+	s.env = append(s.env, "AWS_CA_BUNDLE=") // Litestream 0.5 fails if it is set, and this server uses plain HTTP
 	return s
 }
 
