@@ -38,6 +38,17 @@ func TestBootstrapRefusesLitestream03Replica(t *testing.T) {
 	})
 }
 
+func TestBootstrapAcceptsSkippedLitestream03Replica(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		k := newTestArchive(t)
+		k.addLitestream03()
+		cfg := k.config()
+		cfg.Adopt = true
+		cfg.SkipDatabases = []string{"generations"}
+		testenv.Must(t, tryBootstrap(t, cfg))
+	})
+}
+
 func TestBootstrapWarnsOfLitestream03BesideItsArchive(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		k := newTestArchive(t)

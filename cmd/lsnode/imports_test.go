@@ -56,6 +56,8 @@ var allowed = []struct {
 	{"cluster/joining", clusterBaseAnd("cluster/member", "cluster/founding", "cluster/reconfig", "cluster/rotation", "cluster/recovery")},
 	// From walstream, cluster needs only positions, durable file writes, notifications and socket I/O.
 	{"cluster", []string{"cluster", "walstream itself", "walstream/durable", "walstream/notify", "walstream/rawio"}},
+	// Package litestream03 belongs to the archive's layer, but node could not import it from archive/internal.
+	{"internal/litestream03", []string{"archive/layout", "archive/store itself", "walstream itself"}},
 	{"archive", []string{"archive", "walstream"}},
 	{"walstream/rawio", nil},
 	{"walstream/sqlitefile", nil},

@@ -7,10 +7,10 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/lsnode/lsnode/archive/litestream03"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/internal/litestream03"
 )
 
 // litestream03Error returns the error for a location whose only backup was written by Litestream 0.3.

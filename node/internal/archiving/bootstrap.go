@@ -88,9 +88,9 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		if err := r.plan(ctx); err != nil {
 			return err
 		}
-		if len(ownership.Owned) > 0 || len(r.archived) > 0 { // otherwise checkArchiveRoot rejects such a replica
-			for _, at := range sources {
-				r.warnOfLitestream03(ctx, at)
+		for _, at := range sources {
+			if err := r.checkLitestream03(ctx, at); err != nil {
+				return err
 			}
 		}
 		if b.Config.Adopt || ownership.Cluster == "" {

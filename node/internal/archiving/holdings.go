@@ -11,7 +11,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/layout"
-	"github.com/lsnode/lsnode/archive/litestream03"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
@@ -154,16 +153,11 @@ func readManifest(ctx context.Context, st store.Store, name string, epoch walstr
 }
 
 // checkArchiveRoot returns an error if st is a database's directory within an archive, whose URL "lsnode restore"
-// takes, or a replica of Litestream 0.3. It reads nothing above st, which the credentials may forbid.
+// takes. It reads nothing above st, which the credentials may forbid.
 func checkArchiveRoot(ctx context.Context, st store.Store) error {
 	for o, err := range st.List(ctx, "", "", true) {
 		if err != nil {
 			return fmt.Errorf("list archive %s: %w", st.URL(), err)
-		}
-		if o.Key == litestream03.Directory+"/" {
-			if err := litestream03.CheckNewArchive(ctx, st); err != nil {
-				return err
-			}
 		}
 		if _, _, err := layout.ParseEpochFolder("db/" + o.Key); err != nil {
 			continue
