@@ -15,11 +15,11 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/layout"
-	"github.com/lsnode/lsnode/archive/litestream03"
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/internal/litestream03"
 	"github.com/lsnode/lsnode/internal/s3region"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/archiving"
@@ -217,6 +217,9 @@ func ProbeArchive(ctx context.Context, url, token string) (names []string, _ err
 	if wrong, ok := errors.AsType[*s3region.Error](err); ok {
 		return nil, wrong
 	}
+	if err == nil && len(names) == 0 && token != "" { // members and --adopt-archive pass no token
+		err = litestream03.CheckNewArchive(ctx, st)
+	}
 	switch {
 	case err == nil:
 		return names, checkOwner(ctx, url, token)
@@ -244,9 +247,5 @@ func archivedNames(ctx context.Context, st store.Store) (names []string, _ error
 	if claimed { // looking into the folders would take a request for each tenant
 		return names, nil
 	}
-	names, err := restore.Databases(ctx, st) // the folders may be unrelated, as above a mistyped prefix
-	if err == nil && len(names) == 0 {
-		err = litestream03.CheckNewArchive(ctx, st)
-	}
-	return names, err
+	return restore.Databases(ctx, st) // the folders may be unrelated, as above a mistyped prefix
 }
