@@ -109,6 +109,15 @@ func tailOf(path string) string {
 // litestreamReplicate starts Litestream replicating db to the replica URL, and returns once replication has
 // started.
 func (b *bench) litestreamReplicate(ctx context.Context, replica, db string) (stop func(), err error) {
+	s, err := b.litestreamServer(ctx, replica, db)
+	if err != nil {
+		return nil, err
+	}
+	return s.stop, nil
+}
+
+// litestreamServer is like litestreamReplicate, but returns the process.
+func (b *bench) litestreamServer(ctx context.Context, replica, db string) (*server, error) {
 	path, err := b.litestream(ctx)
 	if err != nil {
 		return nil, err
@@ -126,7 +135,7 @@ func (b *bench) litestreamReplicate(ctx context.Context, replica, db string) (st
 		s.stop()
 		return nil, err
 	}
-	return s.stop, nil
+	return s, nil
 }
 
 // awaitLitestream waits until Litestream has uploaded the newest commit of db to url. Litestream does not report that, so

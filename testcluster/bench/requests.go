@@ -22,11 +22,15 @@ type archivedDB struct {
 	name  string
 	db    string
 	proxy *s3server.Proxy
+	pids  []int // the processes that archive it
 }
 
 // requests counts the S3 requests of lsnode and Litestream side by side: first while idle, and then for the
 // same time under the same commit load.
-func (b *bench) requests(ctx context.Context) error {
+func (b *bench) requests(ctx context.Context) error { return b.withArchivedDBs(ctx, b.countRequests) }
+
+// withArchivedDBs starts lsnode and Litestream with a database each, and calls measure after their first uploads.
+func (b *bench) withArchivedDBs(ctx context.Context, measure func(context.Context, [2]archivedDB) error) error {
 	if why := b.lacks("run", "--archive"); why != "" {
 		return &skipError{why}
 	}
@@ -54,20 +58,22 @@ func (b *bench) requests(ctx context.Context) error {
 	if err := b.startFirst(ctx, c); err != nil {
 		return err
 	}
-	if all[1].db, err = b.plain("litestream"); err != nil {
+	if all[1].db, err = b.plain("litestream-s3"); err != nil {
 		return err
 	}
-	end, err := b.litestreamReplicate(ctx, litestreamURL(all[1].proxy.Endpoint()), all[1].db)
+	litestream, err := b.litestreamServer(ctx, litestreamURL(all[1].proxy.Endpoint()), all[1].db)
 	if err != nil {
 		return err
 	}
-	defer end()
+	defer litestream.stop()
+	all[0].pids = processes(c.Nodes[0])
+	all[1].pids = []int{litestream.cmd.Process.Pid}
 	for _, a := range all { // wait for the initial upload
 		if err := a.waitQuiet(ctx, 1); err != nil {
 			return err
 		}
 	}
-	return b.countRequests(ctx, all)
+	return measure(ctx, all)
 }
 
 // litestreamURL returns the URL of Litestream's replica on the S3 server.

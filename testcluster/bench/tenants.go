@@ -137,13 +137,18 @@ type processWork struct {
 //
 // perf counts the system calls in the kernel. A tracer such as strace would slow a node with thousands of databases
 // until it loses its lease.
-func measureWork(pids []int, work func()) (used processWork, err error) {
+func measureWork(pids []int, work func()) (processWork, error) {
+	return measureCalls(pids, "raw_syscalls:sys_enter", work)
+}
+
+// measureCalls is like [measureWork], but counts the given comma-separated perf events.
+func measureCalls(pids []int, events string, work func()) (used processWork, err error) {
 	var ids []string
 	for _, pid := range pids {
 		ids = append(ids, strconv.Itoa(pid))
 	}
 	// perf counts while its child runs. The child reports its start, and exits when its input is closed.
-	cmd := exec.Command("perf", "stat", "-x", " ", "-e", "raw_syscalls:sys_enter", "-p", strings.Join(ids, ","),
+	cmd := exec.Command("perf", "stat", "-x", " ", "-e", events, "-p", strings.Join(ids, ","),
 		"--", "sh", "-c", "echo; cat")
 	var report strings.Builder
 	cmd.Stderr = &report
@@ -161,8 +166,12 @@ func measureWork(pids []int, work func()) (used processWork, err error) {
 	if err == nil {
 		err = errors.Join(stop.Close(), cmd.Wait())
 	}
-	if err == nil {
-		_, err = fmt.Sscan(report.String(), &used.calls)
+	for _, line := range strings.SplitN(strings.TrimSpace(report.String()), "\n", 1+strings.Count(events, ",")) {
+		var calls float64
+		if err == nil {
+			_, err = fmt.Sscan(line, &calls)
+		}
+		used.calls += calls
 	}
 	if err != nil {
 		return used, fmt.Errorf("count system calls with perf, which needs root: %w: %.200s", err, report.String())
