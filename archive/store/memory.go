@@ -25,6 +25,7 @@ type Memory struct {
 
 	mu      sync.Mutex
 	objects map[string]memoryObject
+	keys    []string // of objects, sorted, so that a page of a listing does not visit every object
 }
 
 type memoryObject struct {
@@ -45,7 +46,7 @@ func (m *Memory) Inject(faults ...Fault) { m.faults.set(faults) }
 func (m *Memory) Keys() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.Sorted(maps.Keys(m.objects))
+	return append([]string(nil), m.keys...)
 }
 
 // Corrupt overwrites an object's content directly and leaves its metadata unchanged. If content is nil, it
@@ -55,7 +56,7 @@ func (m *Memory) Corrupt(key string, content []byte) {
 	defer m.mu.Unlock()
 	o, ok := m.objects[key]
 	if !ok || content == nil {
-		delete(m.objects, key)
+		m.removeLocked(key)
 		return
 	}
 	o.content = bytes.Clone(content)
@@ -81,7 +82,7 @@ func (m *Memory) Put(ctx context.Context, key string, body Body, meta Meta) (err
 	if _, ok := m.objects[key]; ok {
 		return fmt.Errorf("put %s: %w", key, ErrExists)
 	}
-	m.objects[key] = memoryObject{content: content, meta: maps.Clone(meta), modified: time.Now()}
+	m.setLocked(key, memoryObject{content: content, meta: maps.Clone(meta), modified: time.Now()})
 	return fault.Lost
 }
 
@@ -102,7 +103,7 @@ func (m *Memory) Replace(ctx context.Context, key, version string, content []byt
 		return "", fmt.Errorf("replace %s: %w", key, ErrChanged)
 	}
 	o := memoryObject{content: bytes.Clone(content), meta: maps.Clone(meta), modified: time.Now()}
-	m.objects[key] = o
+	m.setLocked(key, o)
 	if fault.Lost != nil {
 		return "", fault.Lost
 	}
@@ -181,17 +182,19 @@ func (m *Memory) page(ctx context.Context, prefix, after string, delimited bool,
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	keys := slices.DeleteFunc(slices.Collect(maps.Keys(m.objects)), func(key string) bool { return !strings.HasPrefix(key, prefix) })
-	slices.Sort(keys)
+	first, _ := slices.BinarySearch(m.keys, max(prefix, after))
 	last := after
-	for _, key := range keys {
+	for _, key := range m.keys[first:] {
+		if !strings.HasPrefix(key, prefix) || len(objects) == limit {
+			break
+		}
 		entry := Object{Key: key}
 		if dir, _, below := strings.Cut(key[len(prefix):], "/"); below && delimited {
 			entry.Key = prefix + dir + "/"
 		} else {
 			entry.Size, entry.Modified = int64(len(m.objects[key].content)), m.objects[key].modified
 		}
-		if entry.Key <= last || len(objects) == limit {
+		if entry.Key <= last {
 			continue
 		}
 		objects, last = append(objects, entry), entry.Key
@@ -212,9 +215,23 @@ func (m *Memory) Delete(ctx context.Context, keys ...string) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, key := range keys {
-		delete(m.objects, key)
+		m.removeLocked(key)
 	}
 	return fault.Lost
+}
+
+func (m *Memory) setLocked(key string, o memoryObject) {
+	m.objects[key] = o
+	if i, found := slices.BinarySearch(m.keys, key); !found {
+		m.keys = slices.Insert(m.keys, i, key)
+	}
+}
+
+func (m *Memory) removeLocked(key string) {
+	delete(m.objects, key)
+	if i, found := slices.BinarySearch(m.keys, key); found {
+		m.keys = slices.Delete(m.keys, i, i+1)
+	}
 }
 
 // URL implements [Store].
