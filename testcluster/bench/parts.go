@@ -59,7 +59,7 @@ var parts = []part{
 	{"start", "from start to primary with a large and a small database, after a clean stop", (*bench).start},
 	{"cold-start", "starts without a volume, with 50 MB at 30 ms per request, beside Litestream", (*bench).coldStart},
 	{"idle", "what many idle databases cost, beside Litestream", (*bench).idle},
-	{"quiet", "wakeups and CPU of one idle host, beside Litestream", (*bench).quiet},
+	{"quiet", "wakeups, CPU, disk writes and requests of one quiet host, beside Litestream", (*bench).quiet},
 	{"quiet-replica", "the traffic of an idle read replica", (*bench).quietReplica},
 	{"databases", "lag and CPU with a growing number of databases", (*bench).growDatabases},
 	{"many", "until many databases can be written on another node, after a kill and a switchover", (*bench).failoverMany},
