@@ -40,4 +40,24 @@
 //   - Finding and deleting expired objects needs no successful write to the store, so a full store recovers.
 //
 // The package does not elect the primary or decide who owns the archive. It relies on [Node] for both.
+//
+// # Temporary files and snapshots
+//
+// lsnode normally writes a snapshot or merged segment to a temporary file, and then uploads that file. If the file
+// would exceed 60 MB or a quarter of the free disk space, lsnode streams the data straight to the store instead.
+//
+// A snapshot must show one state of the database, although the application keeps writing during the upload. lsnode
+// therefore needs the old contents of the pages that the application overwrites, and normally gets them from the
+// archive. That is impossible for the first snapshot, and for one that repairs the archive. For those, lsnode saves
+// the old contents itself: 16 MB in memory, and the rest in the data directory.
+//
+// If the saved pages or the WAL outgrow the free disk space, the upload fails and is retried. If saving the pages
+// failed, the retry holds a read transaction open instead. That transaction can make the WAL grow too large, or block
+// one of the application's checkpoints. If that happens, lsnode copies the snapshot to a temporary file and ends the
+// transaction. This requires free space of twice the snapshot's size.
+//
+// The primary also writes a snapshot when the database's page size changes. If its first upload has every page, as
+// after VACUUM, it downloads the header of the last archived object to compare the sizes. If that download fails or
+// takes more than 5 seconds, it writes a snapshot too. A store that has just been slow to list the objects gets up to
+// a minute.
 package archiver

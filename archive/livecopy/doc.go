@@ -33,4 +33,22 @@
 //     writable.
 //
 // The replica's state is stored in a directory next to the database; see [Folder].
+//
+// # Polling over SFTP
+//
+// "restore --follow" polls the archive for new segments. SFTP can only list a whole directory, so the command
+// normally guesses the next segment's name and checks whether that file exists. It lists the whole directory of
+// uncompacted segments only:
+//
+//   - at startup;
+//   - when the commit rate more than doubles;
+//   - after 10 seconds without a new segment, and then once a minute while the directory stays unchanged.
+//
+// The table shows the cost of one poll. It was measured against OpenSSH on the same machine, with the 86,400
+// uncompacted segments that the default settings keep.
+//
+//	poll             transferred  CPU time of lsnode  CPU time of sshd
+//	1 new commit     9 kB         0.01 s              0.01 s
+//	100 new commits  50 kB        0.07 s              0.02 s
+//	full listing     61 MB        1.1 s               3.3 s
 package livecopy

@@ -5,6 +5,20 @@
 // The actual read then finds its data cached, so it holds its locks only briefly.
 //
 // Everything here is a hint. Errors are left to the actual read or write.
+//
+// # Reads that a node does not pace
+//
+// A follower always reads at full speed. So does a primary during an election, a switchover or a stop, and while
+// --exec or --proxy waits for the databases. A database's first scan, its first snapshot and a copy to another host
+// also run at full speed if:
+//
+//   - no application has committed for 15 s,
+//   - a sync has waited for 2 s, or has failed because of the scan,
+//   - an application's checkpoint blocks writers, or
+//   - the -wal exceeds 48 MiB, or its disk has less than 192 MiB free.
+//
+// A later scan, as after a reboot, always runs at full speed, because backups and followers wait for it. "lsnode
+// snapshot" runs at full speed if no application has committed for 15 s.
 package diskpace
 
 import (

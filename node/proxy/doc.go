@@ -41,4 +41,25 @@
 //
 // The package accesses the cluster only through [Cluster]. It speaks unencrypted HTTP/1.1. TLS for clients must
 // be terminated in front of it, and the node-to-node port provides TLS between nodes.
+//
+// # Forms of bookmarks
+//
+// A bookmark has one of two forms, and every node accepts both:
+//
+//   - A position for each database. The proxy uses this form if --proxy-db lists up to eight databases. Without that
+//     flag, it does so if the cluster has up to eight databases and the node has no --db-dir.
+//   - One position for the whole cluster. The proxy uses this form in all other cases. It is shorter than 80 bytes
+//     and names no database.
+//
+// # Buffers and connections
+//
+// To resend a request, the proxy buffers up to 1 MiB of its body. A body of up to 16 KiB is always buffered. Larger
+// bodies share 16 MiB per node, of which a quarter is reserved for those of up to 128 KiB. A body that does not fit
+// is streamed without a buffer. A follower then sends the body only when the primary is ready for it. That takes one
+// more round trip, and lets the request wait for a switchover or a restart. A follower also sends every body without
+// a Content-Length in that way.
+//
+// Servers such as Puma reserve a thread for each open connection, while requests on other connections wait. The proxy
+// therefore closes a connection to the application after 2 ms of idleness, and reuses none that is older than 100 ms.
+// These two rules close at most 200 connections per second, so under heavy load connections last longer.
 package proxy

@@ -74,4 +74,30 @@
 // The comparison with rqlite is skipped unless -rqlited names a binary. By default, Litestream and the S3
 // server are built from the modules under tools/. A missed target is reported, but does not make the command
 // fail.
+//
+// # Figures for developers
+//
+// docs/speed.md describes the machine, and has the figures that users need. The next two tables come from "-parts
+// tenants -rounds 1 -time 1s -signups 100 -failures 0". Counting system calls needs root and perf. CPU time covers
+// all nodes.
+//
+//	With an archive                     300 tenants  3,000 tenants
+//	CPU time per tenant for a failover  3.8 ms       3.9 ms
+//	… for a switchover                  7.3 ms       8.7 ms
+//	… for two nodes joining             17 ms        18 ms
+//
+//	Per request without idle work, with 1 / 3,000 tenants  CPU time        System calls
+//	GET on the primary                                     0.38 / 0.42 ms  38 / 49
+//	GET on a follower                                      0.21 / 0.27 ms  11 / 20
+//	Synced POST through a follower                         2.3 / 3.9 ms    141 / 199
+//
+// "-parts tenant-reads -rounds 1" counts the bytes that all three nodes read from files and sockets in each of two
+// switchovers, and in the six seconds after it. The nodes run without root, as the service does.
+//
+//	Twenty idle tenants  Read per switchover  Range
+//	10 MB each           44.02 MB             43.99 to 44.05 MB
+//	100 MB each          44.00 MB             43.98 to 44.03 MB
+//
+// At full speed on two cores, compressing and rebuilding pages for a read replica lowers the commit rate to 0.88 of
+// that with whole pages ("-wan lan -rounds 5 -time 1s").
 package main

@@ -13,4 +13,17 @@
 // It needs root, and downloads Compose, ntfy and Syncthing from Debian 13 without installing them.
 //
 // The tests are skipped with -short, or if Docker or Docker Compose is unavailable.
+//
+// # What TestOverride covers
+//
+// Each site starts with data and without lsnode. It goes through backups, switchovers, a host's crash, upgrades, a
+// recovery and the way back, and must keep every confirmed message. Two of the images also run with Syncthing, where
+// every confirmed attachment must download after each of ten switchovers under load. One also runs with "cap_drop:
+// [ALL]" and a daemon.
+//
+// # What TestOneContainer covers
+//
+// The test runs the three supported setups. Each goes through twenty deploys under write load with 10 s to stop,
+// including migrations, broken releases and one-off commands. Every confirmed row must be on the site and in a
+// restore.
 package compose

@@ -20,6 +20,26 @@
 //
 // Each row is judged alone, so the order of commits to different rows is not checked. Killed hosts keep their page
 // cache, so fsync is not tested either.
+//
+// # Controls
+//
+// To show that it can detect a violation, the suite also runs each weaker level under a scripted fault. These
+// controls must fail:
+//
+//	Control                              Fault                                Result
+//	"Lsnode-Commit: no", or the proxy    The primary is isolated.             A write is lost.
+//	  without --proxy-sync
+//	The Go driver, if its callback       The primary loses and regains its    A write is lost.
+//	  discards the context                 role between a commit and its
+//	                                       sync.
+//	"Lsnode-Commit: majority"            All hosts are lost.                  The archive lacks a write.
+//	A plain read                         The primary or a follower is         The read shows a lost write, or old
+//	                                       isolated.                            data.
+//	A session without a bookmark         A follower is isolated or lags.      The session sees older data than
+//	                                                                            before.
+//
+// Each row is judged separately, in histories of at most 200 operations. A run fails if over 1% of a workload's
+// histories stay undecided.
 package main
 
 import (

@@ -4,6 +4,12 @@
 // The emulation is not atomic. Two writers that both check before either writes can both succeed, and the later write
 // wins. Segments and snapshots have one writer, the primary of their epoch. For the other objects, package owner
 // confirms a claim after a delay, a node rereads the owner before it deletes, and such a store never votes.
+//
+// # Claiming an archive
+//
+// Two writers can pass that check at the same time, so lsnode takes more care with cluster.json, the object that
+// names the cluster that owns the archive. A cluster that claims the archive writes this object, and checks after 3
+// seconds that no other cluster has replaced it. lsnode also rereads the object before it deletes backups.
 package unconditional
 
 import (

@@ -21,4 +21,26 @@
 //
 // [Deployer] serves "lsnode restart-app" (package rollout). On each host it drains the proxies, rereads the
 // configuration, restarts the application, and waits until it is healthy.
+//
+// # The default health check
+//
+// When the application starts outside a deploy, the default check must guess whether it is still loading. A failed
+// connection or status 502 means that it is, so requests are withheld. Status 503, status 504 or no response may
+// instead be normal for "/". For those results, lsnode decides by how the application responded to the check after
+// its previous start. lsnode forgets that response when the node restarts.
+//
+//	The previous process                                                 Requests are withheld for up to
+//	Responded within a second, with a status other than 502, 503 or 504  30 s
+//	Was slow, or returned 502, 503 or 504                                0.25 s
+//	Unknown, as at the first start                                       2 s
+//
+// Until a deploy has selected a name, the default check uses a recent visitor's. If it gets no response under that
+// name, requests are withheld for at most 2 s. If it gets status 503 or 504, a second request without the name
+// decides, so that a maintenance page is not mistaken for a loading application.
+//
+// # Directories that are not replicated
+//
+// lsnode refuses to replicate some directories below --db-dir, such as symbolic links. A write to a database in such
+// a directory must not be confirmed, so the proxy searches the directory on every write request. It searches one
+// level at a time, and goes no deeper once it has seen 1,000 files without finding a database.
 package app

@@ -21,4 +21,32 @@
 // Operations that need only the local file and log are in package dbfile and are shared by both roles. The
 // documentation of package node describes what is made durable, and in which order. This package does not take
 // part in elections.
+//
+// # WAL frames without checksums
+//
+// SQLite before 3.50 can write commits to the -wal without their checksums. When SQLite next recovers the -wal, as
+// after a crash, it drops those commits. lsnode therefore adds the missing checksums. If a single voter dies before
+// it has done so, its guard adds them. The guard's fence survives the recovery of such a -wal.
+//
+// If both are killed, lsnode restores the dropped commits at its next start, provided that:
+//
+//   - the commits are in the node's transaction log,
+//   - the -wal still holds them, and
+//   - nothing was committed since.
+//
+// Otherwise the database continues without those commits, and lsnode reports a replaced file. The loss goes
+// unreported only if the node had not read the commits yet, or if a power failure has also erased the node's record
+// of them.
+//
+// # The record of a single voter's stop
+//
+// After its last upload, a single voter checkpoints and empties each -wal.
+//
+// The node records the state of the emptied files. At its next start, it reads new commits from the -wal. It must
+// scan the whole database instead if:
+//
+//   - the database file has changed, for example through a checkpoint, cp, chown or chmod;
+//   - the host has rebooted, and the -wal was written or deleted since the stop;
+//   - the record is missing, for example after a power failure, or because the file system's timestamps count whole
+//     seconds.
 package database

@@ -2,6 +2,17 @@
 // replica announces all use it, so that one tenant's trouble or a signup takes a node out of service in none of them.
 //
 // It also turns a node's view of the cluster into advice; see [Situation].
+//
+// # Time limits for stalled replication
+//
+// A follower that is behind reports a problem after 15 s without progress. Three situations get more than 15 s:
+//
+//   - A host that scans, creates or rewrites a database file gets one more second per 5 MB, because that work shows
+//     no progress.
+//   - A host gets a minute if no commit is known to be missing, but the primary has not confirmed that the host is up
+//     to date. A busy disk delays those confirmations.
+//   - A database gets five more minutes while others on its host are behind and make progress, because they share the
+//     link. Databases that wait their turn to be copied, as in a join, have no limit while that queue moves.
 package health
 
 import (

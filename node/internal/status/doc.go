@@ -8,4 +8,10 @@
 //   - [Failover], [Timing] and [TimingChange] convert replicated state to its API form.
 //
 // The package only observes. It changes neither the cluster state nor any database.
+//
+// # Restore windows on the status page
+//
+// The node lists a database again after an upload, at most once a minute. Because objects expire, it also does so
+// after a thirtieth of the retention period, by default a day. When a listing succeeds after an error, the other
+// databases with errors become unknown until they are listed again.
 package status

@@ -25,4 +25,14 @@
 // Invariants:
 //   - Every entry is counted as reversed, already reversed, left, or a conflict. Every conflict is listed.
 //   - The script commits entirely or not at all, even in a client that continues after errors; see package sqlscript.
+//
+// # Tables that were emptied and seeded
+//
+// A seeded row looks like an update of the old row with its ID. undo suspects an updated row if its key is the rowid,
+// its table lost rows, no higher ID survived unchanged, and any AUTOINCREMENT counter fell.
+//
+// Without children, such a row is a conflict only if its table is selected, no column of its update is, and no
+// deleted ID lies between it and the highest unchanged ID. A new row would have taken that deleted ID first. For the
+// same reason, an updated row above a deleted ID shows that the table was not emptied. These rules also apply to a
+// table without a primary key.
 package undo

@@ -8,7 +8,7 @@ import (
 )
 
 // TestTable checks that Classify, Decide and DecidePrimary return the expected result for each kind of file
-// in the table in docs/reference/files.md.
+// in the table in the package comment.
 func TestTable(t *testing.T) {
 	copied := Observation{Quiescent: true, Readable: true, Fenced: true, MatchesRecord: true}
 	with := func(o Observation, change func(*Observation)) Observation { change(&o); return o }
