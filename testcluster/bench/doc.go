@@ -79,7 +79,7 @@
 //
 // docs/speed.md describes the machine, and has the figures that users need. The next two tables come from "-parts
 // tenants -rounds 1 -time 1s -signups 100 -failures 0". Counting system calls needs root and perf. CPU time covers
-// all nodes.
+// all nodes. The nodes run as root.
 //
 //	With an archive                     300 tenants  3,000 tenants
 //	CPU time per tenant for a failover  3.8 ms       3.9 ms

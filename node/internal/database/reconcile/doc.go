@@ -31,35 +31,32 @@
 //
 // # Decisions by role
 //
-// In the table, the first row that matches the file applies. The actions are:
+// The actions are:
 //
 //   - fetch: the node downloads a new replica;
-//
 //   - capture: the node accepts the file's content and replicates it;
-//
 //   - repair: the node overwrites the wrong pages with correct ones from its log or from another node;
-//
 //   - quarantine: the node saves a copy of the file for your review;
-//
 //   - fail over: the node gives up the primary role, and then treats the file as a follower does;
-//
 //   - report: "lsnode status" shows the problem.
 //
-//     File                        Follower or candidate       Primary                     Single voter
-//     Missing                     fetch                       fail over                   restore at start, else
-//     wait
-//     Being modified              wait until unchanged for a  fail over                   wait
-//     second
-//     Unreadable                  rename to                   fail over                   report
-//     app.db.replaced-TIME,
-//     fetch
-//     Matches the log             continue                    continue                    continue
-//     Matches an earlier commit   catch up                    fail over                   capture
-//     in the log
-//     Has all logged commits,     quarantine and repair, but  capture                     capture
-//     plus newer ones             capture if the node is
-//     becoming primary
-//     Damaged, no newer commits   repair                      fail over if possible,      report
-//     else report
-//     Anything else               quarantine and repair       fail over                   capture
+// In the table, the first row that matches the file applies:
+//
+//	File                        Follower or candidate       Primary                     Single voter
+//	Missing                     fetch                       fail over                   restore at start, else
+//	                                                                                      wait
+//	Being modified              wait until unchanged for a  fail over                   wait
+//	                              second
+//	Unreadable                  rename to                   fail over                   report
+//	                              app.db.replaced-TIME,
+//	                              fetch
+//	Matches the log             continue                    continue                    continue
+//	Matches an earlier commit   catch up                    fail over                   capture
+//	  in the log
+//	Has all logged commits,     quarantine and repair, but  capture                     capture
+//	  plus newer ones             capture if the node is
+//	                              becoming primary
+//	Damaged, no newer commits   repair                      fail over if possible,      report
+//	                                                          else report
+//	Anything else               quarantine and repair       fail over                   capture
 package reconcile
