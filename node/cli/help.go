@@ -54,7 +54,8 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 		}
 	}
 	b.WriteString("\nFlags for all commands: --config FILE, --log-level LEVEL, --help\n" +
-		"Run \"lsnode help <command>\" for a command's flags and examples.\n")
+		"Run \"lsnode help <command>\" for a command's flags and examples.\n" +
+		"The manual is in /usr/share/doc/lsnode/docs, or in docs/ of the source code.\n")
 	_, err := fmt.Fprint(ctx.Stdout, b.String())
 	return err
 }
