@@ -170,7 +170,7 @@ func TestClusterWaitsForVolumes(t *testing.T) {
 	})
 }
 
-// The steps are those of "Moving to a larger disk" in docs/reference/files.md.
+// The steps are those of "Moving to a larger disk" in docs/reference/disks.md.
 func TestMoveToALargerDisk(t *testing.T) {
 	for name, removesRecord := range map[string]bool{"by the manual": true, "with the old volume's record": false} {
 		virtualtest.RunSub(t, name, func(t *testing.T) {

@@ -68,7 +68,7 @@ func TestCheckpointRecipeEmptiesTheWALDuringOverlappingReads(t *testing.T) {
 	testenv.Must(t, err)
 }
 
-// The steps are those of "database or disk is full" in troubleshooting.md.
+// The steps are those of "If the WAL fills a follower's disk" in docs/reference/disks.md.
 func TestFollowerRecoversFromAWALThatFillsItsVolume(t *testing.T) {
 	testenv.Extended(t, "fills a volume in two clusters")
 	t.Parallel()
