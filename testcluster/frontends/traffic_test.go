@@ -100,7 +100,7 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 	}
 }
 
-// The manual's server blocks agree on the settings whose reasons load-balancers.md gives.
+// The manual's server blocks agree on the settings whose reasons nginx.md gives.
 func TestNginxBlocksAgree(t *testing.T) {
 	for _, page := range []string{"nginx.md", "address.md", "load-balancers.md"} {
 		block := strings.Join(strings.Fields(snippet(t, page, "nginx", 0)), " ")
