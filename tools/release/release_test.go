@@ -150,11 +150,11 @@ func TestHostsInput(t *testing.T) {
 	t.Log(runOnHosts(t, filepath.Join("testdata", "input.sh"), djangoPackages...))
 }
 
-// The commands in docs/deploy.md work: they set up lsnode for an existing Django application and deploy a
+// The commands in docs/install.md work: they set up lsnode for an existing Django application and deploy a
 // schema migration under load.
 func TestDjango(t *testing.T) {
 	long(t)
-	if err := copyFile(filepath.Join("..", "..", "docs", "deploy.md"), filepath.Join(packaged(t, "v1.0.1"), "deploy.md")); err != nil {
+	if err := copyFile(filepath.Join("..", "..", "docs", "install.md"), filepath.Join(packaged(t, "v1.0.1"), "install.md")); err != nil {
 		t.Fatal(err)
 	}
 	t.Log(runOnHosts(t, filepath.Join("testdata", "django.sh"), djangoPackages...))

@@ -1,6 +1,6 @@
-# Runs the first two shell blocks of docs/deploy.md. The first sets up lsnode for a Django application
+# Runs the first two shell blocks of docs/install.md. The first sets up lsnode for a Django application
 # whose database exists on one host. The second deploys a release with a migration, here under load.
-block() { awk -v n="$1" '/^```/ { inside = $0 == "```shell" && ++seen == n; next } inside' /new/deploy.md; }
+block() { awk -v n="$1" '/^```/ { inside = $0 == "```shell" && ++seen == n; next } inside' /new/install.md; }
 mkdir dist && cp /old/hosts.sh /old/*.deb dist
 i=0
 for host in $HOST1 $HOST2 $HOST3; do printf 'Host web%s\n HostName %s\n' $((i += 1)) $host >>/root/.ssh/config; done
