@@ -17,15 +17,16 @@ var fenced = regexp.MustCompile("(?ms)^```(shell|text)\n(.*?)^```$")
 // hostIn matches one of the tutorial's example host addresses after regexp.QuoteMeta has escaped it.
 var hostIn = regexp.MustCompile(`10\\\.0\\\.0\\\.\d`)
 
-// tutorial returns the steps of docs/tutorial.md. The replacer substitutes test values for the placeholders
+// tutorial returns the steps of testdata/tutorial.md. The replacer substitutes test values for the placeholders
 // in the commands.
 func tutorial(t *testing.T, own *strings.Replacer) (steps []step) {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "tutorial.md"))
+	page, err := os.ReadFile(filepath.Join("testdata", "tutorial.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, block := range fenced.FindAllStringSubmatch(string(page), -1) {
+	text := strings.Replace(string(page), "SAMPLE_APPLICATION\n", application(t), 1)
+	for _, block := range fenced.FindAllStringSubmatch(text, -1) {
 		if block[1] == "shell" {
 			steps = append(steps, step{commands: own.Replace(block[2])})
 		} else {
@@ -38,13 +39,9 @@ func tutorial(t *testing.T, own *strings.Replacer) (steps []step) {
 // application returns the source of the tutorial's app.py.
 func application(t *testing.T) string {
 	t.Helper()
-	for _, s := range tutorial(t, strings.NewReplacer()) {
-		if _, text, ok := strings.Cut(s.commands, "cat >v1/app.py <<'END'\n"); ok {
-			return strings.TrimSuffix(text, "END\n")
-		}
-	}
-	t.Fatal("the tutorial has no application")
-	return ""
+	source, err := os.ReadFile(filepath.Join("..", "..", "docs", "examples", "app.py"))
+	must(t, err)
+	return string(source)
 }
 
 // buildS3Server builds the S3 server versitygw for test scripts that run in a container. The binary goes into a
@@ -88,7 +85,7 @@ func TestTutorial(t *testing.T) {
 			deploys++
 			before, after = "start_load\n", fmt.Sprintf("stop_load notes\njobs_run deploy%d\n", deploys)
 		case strings.Contains(s.commands, "reboot"):
-			after = "until_true " + manual(t, "docs/tutorial.md", "repeat `(.*?)` until") + "\n" +
+			after = "until_true " + manual(t, "tools/release/testdata/tutorial.md", "repeat `(.*?)` until") + "\n" +
 				`[ "root@$(primary)" != "$PRIMARY" ] || fail "the reboot caused no failover"` + "\n" +
 				"until_true worker_is_on_primary\n"
 		case strings.Contains(s.commands, "--archive"):
