@@ -120,7 +120,7 @@ func settingsRow(f *kong.Flag, only string) string {
 	case f.Target.Type() == reflect.TypeFor[time.Duration]():
 		form += " DURATION"
 	default:
-		form += " " + cmp.Or(f.PlaceHolder, strings.ToUpper(f.Value.Name))
+		form += " " + strings.ReplaceAll(cmp.Or(f.PlaceHolder, strings.ToUpper(f.Value.Name)), "|", `\|`)
 	}
 	if before, defaultText, ok := strings.Cut(help, " Default: "); ok {
 		help, standard = before, asCode(strings.TrimSuffix(defaultText, "."))

@@ -181,7 +181,9 @@ func (s *imageSite) roles() (primary *dockerHost, standbys []*dockerHost) {
 func (s *imageSite) switchTo(h *dockerHost) {
 	s.t.Helper()
 	h.retry(clusterHealth)
-	h.sh(s.block("switchover --to", "web2", h.name))
+	if primary, _ := s.roles(); primary != h { // a drill rejects the primary as its target
+		h.sh(s.block("drill --switchover --to", "web2", h.name+" --yes"))
+	}
 	s.client.check("a switchover to "+h.name, h)
 	if primary, _ := s.roles(); primary != h {
 		s.t.Fatalf("the primary is %s, want %s", primary.name, h.name)

@@ -112,6 +112,16 @@ func TestNginxBlocksAgree(t *testing.T) {
 	}
 }
 
+// The block for HTTPS can replace the site's block, on whose headers the block for php-fpm relies.
+func TestHTTPSBlockSetsTheSitesHeaders(t *testing.T) {
+	https := snippet(t, "address.md", "nginx", 0)
+	for line := range strings.Lines(snippet(t, "nginx.md", "nginx", 0)) {
+		if line = strings.TrimSpace(line); strings.HasPrefix(line, "proxy_set_header") && !strings.Contains(https, line) {
+			t.Errorf("address.md lacks %q", line)
+		}
+	}
+}
+
 // checkTraffic checks the headers and events that pass through the server at address. It then breaks the event
 // stream, and reports whether the stream looked complete.
 func checkTraffic(t *testing.T, address string, breakStream chan<- struct{}) (complete bool) {
