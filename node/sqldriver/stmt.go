@@ -1,6 +1,7 @@
 package sqldriver
 
 import (
+	"bytes"
 	"context"
 	"database/sql/driver"
 	"errors"
@@ -48,9 +49,9 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 
 // The rows method wraps r if the query may write. For a read-only query, it returns r unchanged.
 //
-// Outside a transaction, a writing query commits only when its result is exhausted or closed. At that point,
-// the wrapper waits for the commit to become durable. The wrapper also detects read-only errors that the
-// underlying driver delays until Next.
+// Outside a transaction, a writing query commits only when its result is exhausted or closed. The wrapper
+// therefore reads the whole result, and waits for the commit to become durable. It also detects read-only errors
+// that the underlying driver delays until Next.
 func (c *conn) rows(ctx context.Context, e effects, r driver.Rows, err error) (driver.Rows, error) {
 	used := c.used
 	if err := c.checkReadOnly(err); err != nil {
@@ -75,16 +76,54 @@ type rows struct {
 	used bool
 	// The commits field is true if finishing these rows will commit the statement.
 	commits bool
+	// drained is true once the driver has returned its last row. unread holds the rows that Next has yet to return.
+	drained bool
+	unread  [][]driver.Value
 }
 
-// Next implements [driver.Rows]. After the last row it waits for the commit to become durable.
+// Next implements [driver.Rows]. It waits for the commit to become durable before it returns the first row. A later
+// failure could go unnoticed: if the context ends, database/sql closes the rows and discards the error.
 func (r *rows) Next(dest []driver.Value) error {
-	err := r.Rows.Next(dest)
-	if errors.Is(err, io.EOF) {
-		if err := r.end(); err != nil {
+	if r.commits {
+		if err := r.drain(len(dest)); err != nil {
 			return err
 		}
-	} else if r.c.markIfReadOnly(err, r.used) {
+	}
+	if !r.drained {
+		return r.read(dest)
+	}
+	if len(r.unread) == 0 {
+		return io.EOF
+	}
+	copy(dest, r.unread[0])
+	r.unread = r.unread[1:]
+	return nil
+}
+
+// drain buffers all rows, which commits the statement, and waits for that commit. It leaves the driver's rows open,
+// because they describe the columns.
+func (r *rows) drain(columns int) error {
+	for {
+		row := make([]driver.Value, columns)
+		if err := r.read(row); errors.Is(err, io.EOF) {
+			r.commits, r.drained = false, true
+			return r.c.afterCommit(r.ctx, r.start, r.effects, nil)
+		} else if err != nil {
+			return err
+		}
+		for i, v := range row {
+			if b, ok := v.([]byte); ok {
+				row[i] = bytes.Clone(b) // The driver may reuse its buffer.
+			}
+		}
+		r.unread = append(r.unread, row)
+	}
+}
+
+// read fetches the next row from the driver.
+func (r *rows) read(dest []driver.Value) error {
+	err := r.Rows.Next(dest)
+	if r.c.markIfReadOnly(err, r.used) {
 		// The write was rejected as read-only, so there is no commit to wait for. Returning driver.ErrBadConn
 		// to request a retry would not help: database/sql does not retry a query once it has started reading
 		// the rows.

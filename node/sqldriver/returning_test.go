@@ -1,0 +1,44 @@
+package sqldriver
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"path/filepath"
+	"testing"
+
+	"github.com/mattn/go-sqlite3"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// A caller that has a row may never see a later error, so only a confirmed commit returns rows.
+func TestReturningYieldsOnlyConfirmedRows(t *testing.T) {
+	var fail error
+	d := Wrap(&sqlite3.SQLiteDriver{}, func(context.Context) error { return fail })
+	db := sql.OpenDB(connector{d, filepath.Join(t.TempDir(), "app.db")})
+	defer db.Close()
+	_, err := db.Exec("CREATE TABLE t(x BLOB)")
+	testenv.Must(t, err)
+	insert := func() (all string, err error) {
+		rows, err := db.Query("INSERT INTO t VALUES(x'61'), (x''), ('b') RETURNING x")
+		testenv.Must(t, err)
+		defer rows.Close()
+		for rows.Next() {
+			if types, err := rows.ColumnTypes(); err != nil || types[0].DatabaseTypeName() != "BLOB" {
+				t.Errorf("column types = %v, %v", types, err)
+			}
+			var x string
+			testenv.Must(t, rows.Scan(&x))
+			all += x + ";"
+		}
+		return all, rows.Err()
+	}
+	if got, err := insert(); got != "a;;b;" || err != nil {
+		t.Errorf("confirmed: rows %q, error %v", got, err)
+	}
+	fail = errors.New("no majority")
+	if got, err := insert(); got != "" || !errors.Is(err, fail) {
+		t.Errorf("unconfirmed: rows %q, error %v", got, err)
+	}
+}
