@@ -42,3 +42,13 @@ func TestReturningYieldsOnlyConfirmedRows(t *testing.T) {
 		t.Errorf("unconfirmed: rows %q, error %v", got, err)
 	}
 }
+
+func TestSelectIsNotBuffered(t *testing.T) {
+	d := Wrap(&sqlite3.SQLiteDriver{}, func(context.Context) error { return nil })
+	db := sql.OpenDB(connector{d, filepath.Join(t.TempDir(), "app.db")})
+	defer db.Close()
+	const failsAtSecondRow = "WITH v(x) AS (VALUES('1'), ('malformed')) SELECT json(x) FROM v"
+	if err := db.QueryRow(failsAtSecondRow).Scan(new(string)); err != nil {
+		t.Errorf("the wrapper has read beyond the first row: %v", err)
+	}
+}
