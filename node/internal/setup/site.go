@@ -118,6 +118,9 @@ func (s *Service) introduceSite(r Request) {
 	if worker := s.requested(r, "exec-primary"); len(worker) > 0 {
 		show("job worker", worker)
 	}
+	if dir := s.requested(r, "exec-dir"); len(dir) > 0 {
+		show("directory", dir)
+	}
 	if !s.fresh {
 		s.notef("these settings replace those of this host's earlier setup")
 	}

@@ -256,3 +256,12 @@ func TestSignsOfLifeBlockEvenAnAdoption(t *testing.T) {
 		}
 	}
 }
+
+// A deploy often changes only the directory, so the command alone does not reveal an outdated file.
+func TestSiteFileIsIntroducedWithItsReleaseDirectory(t *testing.T) {
+	source, h := newMember(t, "exec: serve\nexec-dir: /opt/app/v1\n"), newTestHost(t)
+	h.inherit(source, Request{})
+	expectText(t, &h.output, "directory: /opt/app/v1")
+	h.inherit(source, Request{Settings: set("exec-dir", "/opt/app/v2")})
+	expectText(t, &h.output, "directory: /opt/app/v2")
+}
