@@ -39,6 +39,9 @@ set_up_syncthing() { sh /usr/share/doc/lsnode/docs/examples/syncthing/setup.sh "
 pack_files() {
 	umask 077
 	tar -cPf files.tar.new --exclude "$database*" --exclude "$uploads" --exclude "$nginx_hosts" $files
+	# The empty directories carry their owners and modes, which can keep the data private or let nginx read it.
+	tar -rPf files.tar.new --no-recursion "$(dirname "$database")/."
+	tar -rPf files.tar.new --no-recursion "$uploads/."
 	mv files.tar.new files.tar
 }
 
