@@ -187,7 +187,7 @@ func (c *setupCmd) configure(a *app, s *setup.Service, k *kong.Context) error {
 	}
 	r := setup.Request{
 		Settings: given, User: c.User, Writable: c.Writable, Peers: c.peers(), Inherit: c.Inherit, Witness: c.Witness,
-		TokenIsNew: a.settings.env("LSNODE_TOKEN_IS_NEW") != "", Check: c.Check, NodeOnly: c.NodeOnly,
+		TokenIsNew: a.settings.env("LSNODE_TOKEN_IS_NEW") != "", Check: c.Check, Await: c.Await, NodeOnly: c.NodeOnly,
 	}
 	if err := c.loadSecrets(a, &r); err != nil {
 		return err

@@ -27,6 +27,7 @@ type Request struct {
 	Witness     bool     // a witness ignores the output of [Service.Export]
 
 	Check    bool // check the request, and change nothing
+	Await    bool // the caller waits for the service afterwards
 	NodeOnly bool // do not change an application that the node already runs
 }
 

@@ -86,6 +86,11 @@ func (s *Service) inheritFrom(ctx context.Context, r Request) (Request, error) {
 			r.Inherit, exportCommand)
 	}
 	if s.fresh && !s.member && !r.Witness && s.value("witness") != "true" {
+		// Without --await, a released script may rely on starting a new cluster from such a file.
+		if r.Await && !r.joins() && r.Token == "" {
+			return r, UsageError{fmt.Errorf("%s has no token, so this host would start a separate cluster; create the file with %s",
+				r.Inherit, exportCommand)}
+		}
 		if err := s.inherit(*shared); err != nil {
 			return r, fmt.Errorf("copy the settings of a member: %w", err)
 		}

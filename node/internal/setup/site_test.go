@@ -265,3 +265,9 @@ func TestSiteFileIsIntroducedWithItsReleaseDirectory(t *testing.T) {
 	h.inherit(source, Request{Settings: set("exec-dir", "/opt/app/v2")})
 	expectText(t, &h.output, "directory: /opt/app/v2")
 }
+
+func TestRedirectedExportStartsNoCluster(t *testing.T) {
+	h := newTestHost(t)
+	h.write("/site.json", `{"config": "exec: app"}`, 0o600)
+	expectText(t, h.open().Configure(t.Context(), Request{User: h.user, Inherit: h.sitePath(), Await: true}), "separate cluster", "-o FILE")
+}
