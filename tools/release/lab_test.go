@@ -23,7 +23,7 @@ var (
 const (
 	oldestPackage   = "7c9b20a9"
 	bindingPackage  = "0986a4ac" // its setup bind-mounts the databases' directories
-	previousPackage = "45327d38"
+	previousPackage = "058effe2"
 	currentPackage  = "current"
 
 	// sandboxingPackage is the last one whose setup leaves a new application in the sandbox.
@@ -31,7 +31,9 @@ const (
 )
 
 // earlierVersions holds the version number of each earlier commit's package.
-var earlierVersions = map[string]string{oldestPackage: "v0.1.0", bindingPackage: "v0.2.0", previousPackage: "v0.3.0"}
+var earlierVersions = map[string]string{
+	oldestPackage: "v0.1.0", bindingPackage: "v0.2.0", sandboxingPackage: "v0.3.0", previousPackage: "v0.4.0",
+}
 
 // The addresses are those of the manual's examples. Host N has 10.0.0.N.
 const (
