@@ -4,7 +4,8 @@ import "testing"
 
 func TestNewHostScriptPacksTheDataDirectoriesModesWithoutTheirFiles(t *testing.T) {
 	runTool(t, ".", "", "sh", "-euxc", `
-		sed -e "s,=/srv/app,=$1/data," -e "s,^/opt/app,$1/code," -e '\,^/etc/,d' ../docs/examples/new-host.sh >"$1/new-host.sh"
+		sed -e "s,=/srv/app,=$1/data," -e "s,^/opt/app,$1/code," -e '\,^/etc/,d' -e '/lsnode setup/d' \
+			../docs/examples/new-host.sh >"$1/new-host.sh"
 		cd "$1"
 		mkdir -m 750 code data
 		mkdir -m 710 data/uploads

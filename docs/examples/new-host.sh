@@ -2,7 +2,7 @@
 # Prepares a new host for a Django site with nginx, uploads and a timer. It covers the steps outside lsnode, and
 # does not join the cluster. Adapt it to your site, and run it as root; see docs/failover.md.
 #
-#   sh new-host.sh pack                    on a working host: save the site's files beside this script
+#   sh new-host.sh pack                    on a working host: save the site's files and lsnode's settings beside this script
 #   sh new-host.sh install                 on the new host: install the site, and print the host's Syncthing ID
 #   sh new-host.sh connect ADDRESS=ID...   on every host: pass the list of all hosts to Syncthing and nginx
 #
@@ -43,6 +43,7 @@ pack_files() {
 	tar -rPf files.tar.new --no-recursion "$(dirname "$database")/."
 	tar -rPf files.tar.new --no-recursion "$uploads/."
 	mv files.tar.new files.tar
+	lsnode setup --export -o site.json
 }
 
 install_site() {
