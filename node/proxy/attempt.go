@@ -95,6 +95,7 @@ func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*
 // is empty. It returns nil if a response was passed to the client. The attempt is cancelled if the request
 // has not been sent by sendBy.
 func (t *delivery) attempt(sendBy time.Time, r *http.Request, node string) error {
+	t.tried = time.Now()
 	a := &attempt{delivery: t, onHeader: func() {}, once: t.atMostOnce(r)}
 	through := t.p.remote
 	if node == "" {

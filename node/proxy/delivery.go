@@ -55,6 +55,7 @@ type delivery struct {
 
 	arrived time.Time // when the request's header had been read
 	began   time.Time // when delivery started, which is after a small body had been read too
+	tried   time.Time // when the latest attempt started
 
 	streaming atomic.Bool // a response of unknown length has started
 	endless   atomic.Bool // that response is a WebSocket or an event stream

@@ -64,7 +64,7 @@ func (t *delivery) processResponse(resp *http.Response) error {
 			return fmt.Errorf("read the primary's bookmark: %w", err)
 		}
 	}
-	t.p.sample(resp, t.arrived)
+	t.p.sample(resp, t.tried)
 	if t.fromPeer {
 		resp.Header.Set(HeaderBookmark, marks.String())
 		return nil

@@ -34,9 +34,9 @@
 //	Was slow, or returned 502, 503 or 504                                0.25 s
 //	Unknown, as at the first start                                       2 s
 //
-// Until a deploy has selected a name, the default check uses a recent visitor's. If it gets no response under that
-// name, requests are withheld for at most 2 s. If it gets status 503 or 504, a second request without the name
-// decides, so that a maintenance page is not mistaken for a loading application.
+// Until a deploy has selected a name, the default check uses a recent visitor's, unless "/" took over a second for the
+// last visitor. After a change of name, the previous response counts as unknown. On status 503 or 504, a second request
+// without the name decides, so that a maintenance page is not mistaken for a loading application.
 //
 // # Directories that are not replicated
 //

@@ -57,7 +57,12 @@ func (a *Supervisor) guess(ctx context.Context, check healthCheck, s child.State
 
 // withVisitorsName returns the default check with the origin of a recent visitor, if there is one and no deploy has
 // selected another. Applications such as Django mail their administrators about each request for an unknown name.
+//
+// A page that is known to be slow is requested without the name, because running it could occupy the only worker.
 func (a *Supervisor) withVisitorsName(check healthCheck) healthCheck {
+	if a.origins.slowRoot.Load() {
+		return check
+	}
 	if visitors := a.origins.list(); check.origin == (origin{}) && len(visitors) > 0 {
 		check.origin = visitors[0]
 	}
@@ -67,13 +72,17 @@ func (a *Supervisor) withVisitorsName(check healthCheck) healthCheck {
 // fetchGuess requests the page for [Supervisor.guess], under a visitor's name if possible.
 //
 // With that name, the check reaches a page that may be slow or under maintenance, whereas the previous response may have
-// been a prompt rejection. That response therefore counts as unknown during a silence. After an ambiguous status, a
-// request without the name decides, because an application that rejects it has loaded.
+// been a prompt rejection. After a change of name, that response therefore counts as unknown during a silence. After an
+// ambiguous status, a request without the name decides, because an application that rejects it has loaded.
 func (a *Supervisor) fetchGuess(ctx context.Context, check healthCheck, s child.State) (status int, err error) {
 	fetch := func(h healthCheck) (int, error) {
 		ctx, cancel := context.WithTimeout(ctx, guessTimeout)
 		defer cancel()
-		return h.fetch(ctx)
+		status, err := h.fetch(ctx)
+		if err == nil && !lifecycle.Loading(status) {
+			a.lastName.Store(&h.origin)
+		}
+		return status, err
 	}
 	named := a.withVisitorsName(check)
 	if named.origin == check.origin {
@@ -81,6 +90,9 @@ func (a *Supervisor) fetchGuess(ctx context.Context, check healthCheck, s child.
 	}
 	until := a.intent.guessUntil.Load()
 	release := time.AfterFunc(unknownPatience, func() { a.intent.guessUntil.CompareAndSwap(until, new(time.Now())) })
+	if last := a.lastName.Load(); last != nil && *last == named.origin {
+		release.Stop()
+	}
 	status, err = fetch(named)
 	release.Stop()
 	ambiguous := lifecycle.Loading(status) && status != http.StatusBadGateway && status != check.previous
@@ -100,5 +112,8 @@ func (a *Supervisor) timePage(ctx context.Context, check healthCheck, took time.
 		defer cancel()
 		status, _ := a.withVisitorsName(check).fetch(ctx)
 		a.slowPage.Store(status == 0)
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			a.origins.slowRoot.Store(true)
+		}
 	}
 }

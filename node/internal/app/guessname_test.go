@@ -102,6 +102,44 @@ func TestSlowPageUnderAVisitorsNameReleasesRequests(t *testing.T) {
 	testenv.Eventually(t, "requests pass", func() bool { return s.phase() == lifecycle.Unknown })
 }
 
+func TestSilenceUnderAnUnchangedNameWithholdsRequests(t *testing.T) {
+	testenv.Extended(t, "outlasts unknownPatience")
+	t.Parallel()
+	var loading atomic.Bool
+	s := newNamedSite(t, func(http.ResponseWriter, *http.Request) {
+		if loading.Swap(true) {
+			time.Sleep(unknownPatience + promptResponse/2)
+		}
+	})
+	until := new(time.Now().Add(time.Hour))
+	for range 2 {
+		s.intent.guessUntil.Store(until)
+		_, err := s.guess(t.Context(), s.healthCheckOf(s.next), child.State{Since: time.Now()})
+		testenv.Must(t, err)
+	}
+	if s.intent.guessUntil.Load() != until {
+		t.Error("requests were released while the application was loading")
+	}
+}
+
+func TestCheckDoesNotRunAPageThatIsSlowForVisitors(t *testing.T) {
+	t.Parallel()
+	s := newNamedSite(t, func(http.ResponseWriter, *http.Request) { t.Error("the check occupies a worker with the slow page") })
+	r := &router{Proxies: &Proxies{origins: &s.origins}}
+	visit := func(path string, took time.Duration) {
+		r.Sample(0, httptest.NewRequest("GET", "http://shop.example"+path, nil), took)
+	}
+	visit("/", 2*promptResponse)
+	visit("/logo.png", 0)
+	s.startAgain(t)
+	s.awaitChecks(t)
+
+	visit("/", 0)
+	if s.withVisitorsName(healthCheck{}).origin == (origin{}) {
+		t.Error("the check omits the name although the page is fast again")
+	}
+}
+
 func TestApplicationThatLoadsUnderEveryNameGetsNoRequests(t *testing.T) {
 	t.Parallel()
 	s := newNamedSite(t, maintenancePage)
