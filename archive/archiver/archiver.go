@@ -181,6 +181,9 @@ func (a *Archiver) Database(name string) *Database {
 	case last == renewal.Post && recorded(renewal.Pre) && len(a.databases) > promptRenewals:
 		d.plan.deferred = now.Add(a.opening + a.cfg.Policy.Segment + time.Duration(len(a.databases))*renewalEach)
 	default:
+		// The backlog can be as old as the last archived commit. If each term started a new interval, repeated
+		// failovers could postpone the upload indefinitely.
+		d.plan.waited = max(0, now.Sub(lastReport.Time))
 		d.touchLocked(now)
 	}
 	d.plan.firstCheck = now.Add(max(a.opening, proveFirst) + time.Duration(len(a.databases))*proveFirstEach)

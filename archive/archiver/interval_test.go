@@ -50,3 +50,24 @@ func TestSnapshotsDoNotWaitForTheInterval(t *testing.T) {
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 	})
 }
+
+func TestNewPrimaryDoesNotRestartTheInterval(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		hourly := Policy{Segment: time.Hour}.WithDefaults()
+		w.newTerm(hourly)
+		time.Sleep(time.Minute)
+		w.commit()
+		for range 2 {
+			time.Sleep(25 * time.Minute)
+			w.newTerm(hourly)
+		}
+		time.Sleep(11 * time.Minute)
+		inherited := w.pos.TXID
+		w.wantRestored(restore.Target{}, inherited)
+
+		w.commit() // waits for a whole interval again
+		time.Sleep(59 * time.Minute)
+		w.wantRestored(restore.Target{}, inherited)
+	})
+}

@@ -73,6 +73,8 @@ type planner struct {
 	// The dirty field is the time at which the database started waiting for its next upload, usually because of
 	// a commit. It is zero if no upload is needed.
 	dirty time.Time
+	// waited is how long the unarchived commits may already have waited under earlier primaries.
+	waited time.Duration
 	// deferred is when to upload a renewal of the schema version, if nothing else needs an upload; see renewalEach.
 	deferred time.Time
 	// flushRequested makes the next upload start immediately, instead of waiting for more commits to
@@ -223,14 +225,6 @@ func (s *planner) candidates(l lane) []candidate {
 	return append(all, candidate{jobSnapshot, s.snapshotAt()}, candidate{jobSweep, sweepAt})
 }
 
-// after returns t+d, or the zero time if t is zero.
-func after(t time.Time, d time.Duration) time.Time {
-	if t.IsZero() {
-		return t
-	}
-	return t.Add(d)
-}
-
 func (s *planner) uploadAt() time.Time {
 	if s.dirty.IsZero() {
 		return s.deferred
@@ -241,10 +235,11 @@ func (s *planner) uploadAt() time.Time {
 	noBackup := s.archived.IsZero() && s.lastReport.TXID == 0
 	repairWaits := s.archived.IsZero() && !s.healAt.IsZero()
 	snapshotWaits := s.wanted && s.archived.TXID < max(s.wantedTXID, 1)
+	shortest := min(s.policy.Segment, maxSnapshotDelay)
 	if noBackup || repairWaits || snapshotWaits {
-		return s.dirty.Add(min(s.policy.Segment, maxSnapshotDelay))
+		return s.dirty.Add(shortest)
 	}
-	return after(s.dirty, s.policy.Segment)
+	return s.dirty.Add(max(s.policy.Segment-s.waited, shortest))
 }
 
 // maxSnapshotDelay replaces a longer segment interval for an upload that is a snapshot, or that a snapshot waits for.
@@ -357,6 +352,7 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 // upload. The argument is the arrival time of the first such commit, or zero if there was none.
 func (s *planner) caughtUp(dirty time.Time) {
 	s.dirty, s.flushRequested, s.deferred = dirty, false, time.Time{}
+	s.waited = 0
 }
 
 // add queues the new segment o for merging into the next level, unless it is in the top level. It also
