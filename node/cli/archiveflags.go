@@ -91,6 +91,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 		if err != nil {
 			return nil, err
 		}
+		a.warnOfSharedPrefix(p)
 		if p.litestream && f.latest {
 			return []*archiveLocation{p}, p.checkNotSuperseded(a.ctx)
 		}

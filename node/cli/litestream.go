@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
@@ -58,6 +59,25 @@ func (a *app) warnOfLitestream03(p *archiveLocation) {
 	if exists, _ := litestream03.Exists(ctx, p.store); exists { // a failure must not prevent a restore
 		a.messagef("warning: %s also holds %s\n", p.store.URL(), litestream03.Description)
 	}
+}
+
+// warnOfSharedPrefix warns if p is a replica of Litestream 0.5 whose prefix also holds an archive. After a move that
+// kept the prefix, the archive's URL would otherwise silently yield the data from the day of the move.
+func (a *app) warnOfSharedPrefix(p *archiveLocation) {
+	if !p.litestream {
+		return
+	}
+	ctx, cancel := context.WithTimeout(a.ctx, nameHintTimeout)
+	defer cancel()
+	if _, err := p.store.Stat(ctx, layout.ClusterKey); err != nil { // a failure must not prevent a restore
+		return
+	}
+	advice := "append the database's name to the URL's path"
+	if names, _ := restore.Databases(ctx, p.store); len(names) > 0 {
+		advice = "append one of these names to the URL's path: " + strings.Join(names, ", ")
+	}
+	a.messagef("warning: reading the Litestream replica in %s, which also holds an lsnode archive that may be newer; "+
+		"to read that archive, %s\n", p.url, advice)
 }
 
 // findLitestream03 returns an error that describes the first replica of Litestream 0.3 among the destinations, or nil.

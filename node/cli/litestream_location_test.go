@@ -80,6 +80,18 @@ func TestRestoreRejectsReplicaThatLitestream03Superseded(t *testing.T) {
 	wantRestore(t, 0, "warning: the newest backup", url, "--timestamp", archivetest.Time(17).Format(time.RFC3339))
 }
 
+func TestRestoreOfAReplicaWarnsOfAnArchiveAtItsPrefix(t *testing.T) {
+	st, err := dir.New(t.TempDir(), nil)
+	testenv.Must(t, err)
+	archivetest.New(t, st, "", archivetest.Options{Litestream: true}, "raw 1-1")
+	wantRestore(t, 0, "", st.URL())
+
+	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3")
+	writeObjectAt(t, st.URL(), "cluster.json", time.Now())
+	wantRestore(t, 0, "append one of these names to the URL's path: app\n", st.URL())
+	wantRestore(t, 0, "", st.URL()+"/app")
+}
+
 // serveReplica serves a Litestream replica below a prefix of an S3 bucket, and denies access to keys that do not start
 // with allowed. It returns the query of the bucket's URL. The real test server can store no key that starts with a slash.
 func serveReplica(t *testing.T, prefix, allowed string) string {
