@@ -122,3 +122,33 @@ func TestStopFailsOnlyIfItsCheckFindsLastingDamage(t *testing.T) {
 		})
 	}
 }
+
+func TestStopFailsIfKnownDamageOfAnIdleDatabaseRemains(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l := newLife(t, time.Millisecond)
+		l.useArchive(false)
+		h := l.addHost(Config{})
+		l.repair()
+		l.pass(time.Second)
+		time.Sleep(6 * time.Minute) // until no check is pending
+		h.readOnlyKey.Store(true)
+		for _, key := range l.archive.Keys() {
+			if filepath.Ext(key) == ".ltx" {
+				l.archive.Corrupt(key, nil)
+			}
+		}
+		name := h.node().databases.All()[0].Name
+		if _, err := h.node().roles.Session().Archiver.Test(t.Context(), name); !archiver.Unusable(err) {
+			t.Fatalf("the test restore returned %v, want the archive's damage", err)
+		}
+		p := h.process
+		h.terminate()
+		time.Sleep(handover.KillTimeout)
+		if h.reap(); h.process != nil {
+			t.Fatal("the node has missed its shutdown deadline")
+		}
+		if !archiver.Unusable(p.err) {
+			t.Errorf("the stop returned %v, want the archive's damage", p.err)
+		}
+	})
+}

@@ -133,3 +133,21 @@ func TestVerifyTellsDamageFromATimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestVerifyWaitsForTheRepairOfADamagedPage(t *testing.T) {
+	t.Parallel()
+	afterFirstCheck(t, "slow snapshot", func(w *world) {
+		w.corruptSnapshot()
+		w.store.Inject(store.Fault{Kind: store.KindPut, Delay: 5 * time.Second})
+		if _, err := w.archiver.Test(w.t.Context(), testDB); !Unusable(err) {
+			w.t.Fatalf("the test restore returned %v, want the damage", err)
+		}
+		ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
+		defer cancel()
+		if err := w.archiver.Verify(ctx, testDB); !Unusable(err) {
+			w.t.Errorf("Verify returned %v during the repair, want the damage", err)
+		}
+		testenv.Must(w.t, w.archiver.Verify(w.t.Context(), testDB))
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+	})
+}

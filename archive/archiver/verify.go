@@ -60,7 +60,23 @@ func (a *Archiver) flushAndVerify(ctx context.Context, name string) error {
 // Verify checks that a database can be restored up to its last archived transaction. If it finds damage, it starts a
 // repair and waits for the result. If ctx is done during that wait, the error is [Unusable].
 func (a *Archiver) Verify(ctx context.Context, name string) error {
+	for damage := a.unrepairedDamage(name); damage != nil; damage = a.unrepairedDamage(name) {
+		if backoff.Sleep(ctx, recheckFirst); ctx.Err() != nil {
+			return fmt.Errorf("wait for the repair of the archive of %s: %w: %w", name, ctx.Err(), damage)
+		}
+	}
 	return a.awaitRestorable(ctx, name, a.Status(name).TXID)
+}
+
+// unrepairedDamage returns the damage that a test restore has found, until a new snapshot is stored. A restorability
+// check can miss that damage, because it reads no pages.
+func (a *Archiver) unrepairedDamage(name string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if d := a.databases[name]; d != nil && !d.plan.healAt.IsZero() && Unusable(d.testErr) {
+		return d.testErr
+	}
+	return nil
 }
 
 func (a *Archiver) awaitRestorable(ctx context.Context, name string, goal walstream.TXID) error {

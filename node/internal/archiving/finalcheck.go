@@ -22,7 +22,7 @@ func hasTimeForCheck(flush, left time.Duration) bool {
 	return flush < finalFlushTimeout && left/2 > finalFlushTimeout
 }
 
-// checkBeforeStop checks the archives whose last uploads still await their restorability check, because the log that
+// checkBeforeStop checks the archives that are known to be damaged or await a restorability check, because the log that
 // can repair them may disappear with this node. It uses at most half of the time until the deadline of ctx. An
 // unfinished check is no error, but damage that leaves a database without a restorable destination is.
 func (a *Archives) checkBeforeStop(ctx context.Context, r *role.Session) error {
@@ -49,7 +49,7 @@ func (a *Archives) checkDestinations(checkCtx, repairCtx context.Context, r *rol
 	damage := make([]error, len(statuses))
 	var checks sync.WaitGroup
 	for i, s := range statuses {
-		if awaitsCheck := s.Found && s.TXID > s.Proven; !awaitsCheck {
+		if awaitsCheck := s.Found && s.TXID > s.Proven; !awaitsCheck && !archiver.Unusable(s.Err) {
 			continue
 		}
 		checks.Go(func() {
