@@ -22,18 +22,39 @@ func TestStopRepairsASegmentThatAwaitsItsCheck(t *testing.T) {
 		cfg.ArchivePolicy.Compaction = []time.Duration{time.Hour}
 		dbtest.CreateTable(t, cfg.Databases[0].Path)
 		n := start(t, cfg)
-		time.Sleep(30 * time.Second)
-		dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(1)")
-		var segments []string
-		n.waitFor("a segment", func() bool {
-			segments, _ = filepath.Glob(filepath.Join(k.dir, "app/*/ltx/0/*.ltx"))
-			return len(segments) > 0
-		})
-		time.Sleep(time.Second)
-		testenv.Must(t, os.Remove(segments[0]))
+		loseUncheckedSegment(t, k, n, cfg.Databases[0].Path)
 		n.stop()
 		k.wantArchived("1")
 	})
+}
+
+func TestStopOfAWholeClusterRepairsASegmentThatAwaitsItsCheck(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		k := newTestArchive(t)
+		w := newTrio(t, func(cfg *Config) {
+			cfg.Archive = k.config().Archive
+			cfg.ArchivePolicy.Compaction = []time.Duration{time.Hour}
+		})
+		primary := w.primary()
+		loseUncheckedSegment(t, k, primary.testNode, primary.path)
+		for _, n := range append(w.others(primary), primary) {
+			n.stop()
+		}
+		k.wantArchived("1")
+	})
+}
+
+// loseUncheckedSegment commits a row after the archive's first check, and deletes that row's segment.
+func loseUncheckedSegment(t *testing.T, k *testArchive, n *testNode, path string) {
+	time.Sleep(30 * time.Second)
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1)")
+	var segments []string
+	n.waitFor("a segment", func() bool {
+		segments, _ = filepath.Glob(filepath.Join(k.dir, "app/*/ltx/0/*.ltx"))
+		return len(segments) > 0
+	})
+	time.Sleep(time.Second)
+	testenv.Must(t, os.Remove(segments[0]))
 }
 
 func TestLoneNodeSyncsItsLogOnceASecond(t *testing.T) {

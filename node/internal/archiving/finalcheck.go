@@ -22,10 +22,10 @@ func hasTimeForCheck(flush, left time.Duration) bool {
 	return flush < finalFlushTimeout && left/2 > finalFlushTimeout
 }
 
-// checkBeforeStop checks the archives that are known to be damaged or await a restorability check, because the log that
+// CheckBeforeStop checks the archives that are known to be damaged or await a restorability check, because the log that
 // can repair them may disappear with this node. It uses at most half of the time until the deadline of ctx. An
 // unfinished check is no error, but damage that leaves a database without a restorable destination is.
-func (a *Archives) checkBeforeStop(ctx context.Context, r *role.Session) error {
+func (a *Archives) CheckBeforeStop(ctx context.Context, r *role.Session) error {
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := r.Within(ctx)
 	defer cancel()
@@ -43,7 +43,7 @@ func (a *Archives) checkBeforeStop(ctx context.Context, r *role.Session) error {
 	return group.Wait()
 }
 
-// checkDestinations is [Archives.checkBeforeStop] for one database.
+// checkDestinations is [Archives.CheckBeforeStop] for one database.
 func (a *Archives) checkDestinations(checkCtx, repairCtx context.Context, r *role.Session, d *database.Database) error {
 	statuses := r.Archiver.Status(d.Name)
 	damage := make([]error, len(statuses))

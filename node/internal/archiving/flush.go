@@ -105,9 +105,10 @@ func (a *Archives) FlushOnShutdown(r *role.Session, left time.Duration) error {
 	began := time.Now()
 	err := a.Flush(ctx, r)
 	deadline, _ := ctx.Deadline()
-	// With other voters, the writers are blocked by now, and the next primary checks the archive anyway.
+	// With other voters, the writers are blocked by now. The check then runs when a voter's exit ends the quorum, or under
+	// the next primary.
 	if err == nil && a.Cluster.SoleVoter() && hasTimeForCheck(time.Since(began), time.Until(deadline)) {
-		damage = a.checkBeforeStop(ctx, r)
+		damage = a.CheckBeforeStop(ctx, r)
 		err = a.Flush(ctx, r) // applications can commit during the check
 	}
 	if err = cmp.Or(a.checkNotTaken(ctx, r), err); err != nil { // after a takeover, a restart archives nothing

@@ -101,6 +101,9 @@ func (h *Coordinator) handleExit(ctx context.Context, from string, request exitR
 	defer cancelPreparing()
 	h.awaitOpened(preparing)
 	flushErr := h.flushWithin(preparing, term, stepDownBudget)
+	if flushErr == nil {
+		h.checkArchives(preparing, term)
+	}
 	h.outwaitTransactions(preparing, term)
 	if h.notice.stopping() { // the application may write while it exits, so give it the time that the lease would
 		h.Databases.Await(brief, term.Phase.Blocked)
@@ -121,6 +124,17 @@ func (h *Coordinator) flushWithin(ctx context.Context, term *role.Session, timeo
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return h.Archives().Flush(ctx, term)
+}
+
+// checkArchives runs the archives' pending checks before the quorum ends, because no primary may follow that could
+// repair them.
+func (h *Coordinator) checkArchives(ctx context.Context, term *role.Session) {
+	if term.Archiver == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepDownBudget)
+	defer cancel()
+	_ = h.Archives().CheckBeforeStop(ctx, term) // it logs the damage that remains
 }
 
 // quorumStays reports whether a quorum of the voters keeps running, and waits up to half a lease for that evidence. With
