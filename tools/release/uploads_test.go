@@ -291,10 +291,11 @@ func (s *uploadSite) expectWrongDirectoryToBeHarmless() {
 	h := s.hosts[s.primary().number%3]
 	setUp := func(dir string) string { return strings.Replace(s.configure, uploadsDir, dir, 1) }
 	s.expectExit(s.primary(), "(set -e; "+setUp("/srv/app")+")", 1, "choose a directory that holds only uploads")
-	h.do("install -d -o app /srv/empty; " + setUp("/srv/empty"))
-	h.await(withLocalPath + s.checkCommand() + " 2>&1 | grep 'marker missing'")
+	s.expectExit(h, "(set -e; install -d -o app /srv/empty; "+setUp("/srv/empty")+")", 1, "already copies")
 	const moved = `'/srv/app/a & "b"'`
-	h.do("systemctl stop syncthing-uploads; mv " + uploadsDir + " " + moved + "; " + setUp(moved))
+	h.do("systemctl stop syncthing-uploads; mv " + uploadsDir + " " + moved + "; " + setUp("/srv/empty"))
+	h.await(withLocalPath + s.checkCommand() + " 2>&1 | grep 'marker missing'")
+	h.do("systemctl stop syncthing-uploads; rm -r /srv/empty; " + setUp(moved))
 	s.awaitSyncthing()
 }
 
