@@ -76,6 +76,7 @@ func (p *hotPair) follower(mayMerge bool, starts ...walstream.Position) *Followe
 
 // run runs f until stop is called, which the test's cleanup also does.
 func (p *hotPair) run(f *Follower) (stop func()) {
+	p.s.forgetStreaming()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); f.Run(ctx) }()

@@ -259,15 +259,19 @@ func (s *testNode) following(primary *testNode, epoch walstream.Epoch, line stat
 			return primary.d.TXLog.FindChecksum(db, sum)
 		},
 	})
-	// A test that waits for the state "streaming" must not see that of an earlier follower.
-	if s.status().State == api.StateStreaming {
-		s.d.Progress.SetState(api.StateCatchingUp, nil)
-	}
+	s.forgetStreaming()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); f.Run(ctx) }()
 	defer func() { cancel(); <-done }()
 	do(f)
+}
+
+// forgetStreaming keeps a test that waits for the state "streaming" from seeing that of an earlier follower.
+func (s *testNode) forgetStreaming() {
+	if s.status().State == api.StateStreaming {
+		s.d.Progress.SetState(api.StateCatchingUp, nil)
+	}
 }
 
 // awaitVisible waits until readers see position goal.
