@@ -2,7 +2,6 @@ package sqldriver
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"database/sql/driver"
 	"errors"
@@ -82,21 +81,16 @@ type rows struct {
 	unread  [][]driver.Value
 }
 
-// Next implements [driver.Rows]. For a write, it waits for the commit to become durable before it returns the first
-// row. A later failure could go unnoticed: if the context ends, database/sql closes the rows and discards the error.
-// The result of a SELECT can be large, so it streams, and any write of its functions is confirmed at the end.
+// Next implements [driver.Rows]. It waits for the commit to become durable before it returns the first row. A later
+// failure could go unnoticed: if the context ends, database/sql closes the rows and discards the error.
 func (r *rows) Next(dest []driver.Value) error {
-	if r.commits && r.effects.writes && r.c.d.wait != nil {
+	if r.commits {
 		if err := r.drain(len(dest)); err != nil {
 			return err
 		}
 	}
 	if !r.drained {
-		err := r.read(dest)
-		if errors.Is(err, io.EOF) {
-			return cmp.Or(r.end(), err)
-		}
-		return err
+		return r.read(dest)
 	}
 	if len(r.unread) == 0 {
 		return io.EOF
