@@ -3,6 +3,7 @@ package node
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -124,8 +125,15 @@ func TestStopFailsOnlyIfItsCheckFindsLastingDamage(t *testing.T) {
 			l.pass(3 * time.Second)
 			time.Sleep(2 * time.Second) // for the last upload
 			if damaged {
-				l.archive.Corrupt(h.node().roles.Session().Archiver.At(0).Newest(), nil)
 				h.readOnlyKey.Store(true)
+				time.Sleep(time.Second) // for a compaction that has begun
+				// Depending on the time of day, a compacted segment also has the last commit.
+				last := h.node().roles.Session().Archiver.At(0).Status("app").TXID
+				for _, key := range l.archive.Keys() {
+					if strings.HasSuffix(key, last.String()+".ltx") {
+						l.archive.Corrupt(key, nil)
+					}
+				}
 			} else {
 				l.archive.Inject(store.Fault{Kind: store.KindList, Delay: time.Hour})
 			}
