@@ -77,8 +77,9 @@ func (k kamal) proxyImage() string {
 	}
 	dir := k.t.TempDir()
 	build(k.t, k.ctx, dir, nil, "cp", binary, "kamal-proxy")
+	base := importImage(k.t, k.ctx, "proxy-base", libraries(k.t, k.ctx, binary))
 	// The working directory exists only to create /tmp, where the proxy puts its socket.
-	writeFile(k.t, filepath.Join(dir, "Dockerfile"), "FROM "+imageName("base")+"\nWORKDIR /tmp\nCOPY kamal-proxy /usr/local/bin/\n")
+	writeFile(k.t, filepath.Join(dir, "Dockerfile"), "FROM "+base+"\nWORKDIR /tmp\nCOPY kamal-proxy /usr/local/bin/\n")
 	return k.buildImage("kamal-proxy", dir)
 }
 
