@@ -104,7 +104,8 @@ func (r *reader) moveRuntimeDirectory() {
 	h.do("lsnode restart-app; runuser -u nobody -- ls /run/site/lock")
 
 	h.do("rm " + dropIns + "/override.conf; cp lsnode.yml /etc/lsnode; lsnode setup\n" + r.enableOwnService)
-	h.do("touch /run/site/socket; systemctl restart lsnode; ls /run/site/socket")
+	h.await("touch /run/site/socket") // systemctl can return before systemd has created the directory
+	h.do("systemctl restart lsnode; ls /run/site/socket")
 }
 
 // reloadWithoutProcps reloads the service on a minimal system, where kill is only a shell builtin.
