@@ -32,6 +32,7 @@ func TestServersExportedFile(t *testing.T) {
 		"voting archive":    (*exportedSite).keepArchiveVote,
 		"stale file":        (*exportedSite).useStaleFile,
 		"lost file":         (*exportedSite).recoverWithoutFile,
+		"mistaken recovery": (*exportedSite).takeArchiveBack,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &exportedSite{reader: newReader(t, files), recovery: codeBlocks(t, archivePage, "Disaster recovery", 2)[0]}
@@ -160,6 +161,29 @@ func (s *exportedSite) recoverWithoutFile() {
 		eventually(s.t, s.checkPrimary)
 		eventually(s.t, s.checkWrite) // also reads all earlier rows
 	}
+}
+
+// takeArchiveBack recovers while the cluster is only stopped, and then returns the archive to that cluster with the
+// steps in recovery.md. It runs them on a host that has inherited the archive.
+func (s *exportedSite) takeArchiveBack() {
+	first := s.hosts[0]
+	s.exportFrom(first)
+	second := s.add()
+	second.do("systemctl stop lsnode")
+	first.do("systemctl stop lsnode")
+	newer := s.newServer()
+	newer.do(s.recovery + "; lsnode sync app --archived")
+	s.discard(newer)
+
+	first.do("systemctl start --no-block lsnode")
+	second.do("systemctl start lsnode")
+	first.await(curl + "localhost:7480/primary")
+	first.await("lsnode health --cluster 2>&1 | grep adopt-archive")
+	second.do("echo archive: " + archiveURL("site") + " >>/etc/lsnode/lsnode.yml")
+	second.do("echo 'adopt-archive: true' >>/etc/lsnode/lsnode.yml; echo COMMAND=run >>/etc/lsnode/environment; systemctl restart lsnode")
+	s.expectServing()
+	second.do("sed -i /^adopt-archive:/d /etc/lsnode/lsnode.yml; systemctl restart lsnode")
+	s.expectServing()
 }
 
 // exportFrom replaces the operator's copy of the file, and returns the export's messages.
