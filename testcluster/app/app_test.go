@@ -249,7 +249,8 @@ func TestProber(t *testing.T) {
 }
 
 // setWriteVersion sets the write version of a database that other processes have open. It checkpoints the
-// WAL and then overwrites the header byte, from a separate process.
+// WAL and then overwrites the header byte, from a separate process. A fence also commits a row, because an open
+// connection would otherwise keep writing with its cached header.
 func setWriteVersion(t *testing.T, db string, version byte) {
 	t.Helper()
 	testenv.Tool(t, "python3")
@@ -257,7 +258,13 @@ func setWriteVersion(t *testing.T, db string, version byte) {
 import sqlite3, sys
 c = sqlite3.connect(sys.argv[1], timeout=5, isolation_level=None)
 c.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+fences = int(sys.argv[2]) > 2
+if fences:
+    c.execute("BEGIN IMMEDIATE")
+    c.execute("INSERT INTO meta(name, value) VALUES(hex(randomblob(8)), 0)")
 f = open(sys.argv[1], "r+b", buffering=0); f.seek(18); f.write(bytes([int(sys.argv[2])]))
+if fences:
+    c.execute("COMMIT")
 import os; os._exit(0)`, db, fmt.Sprint(version)).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
