@@ -182,7 +182,8 @@ func (s *exportedSite) takeArchiveBack() {
 	second.do("echo archive: " + archiveURL("site") + " >>/etc/lsnode/lsnode.yml")
 	second.do("echo 'adopt-archive: true' >>/etc/lsnode/lsnode.yml; echo COMMAND=run >>/etc/lsnode/environment; systemctl restart lsnode")
 	s.expectServing()
-	second.do("sed -i /^adopt-archive:/d /etc/lsnode/lsnode.yml; systemctl restart lsnode")
+	second.do("sed -i /^adopt-archive:/d /etc/lsnode/lsnode.yml; sed -i /^COMMAND=run/d /etc/lsnode/environment")
+	second.do("grep COMMAND=join /etc/lsnode/environment && systemctl restart lsnode")
 	s.expectServing()
 }
 
