@@ -22,6 +22,7 @@ const repairAttempts = 20
 // chunks to limit the read rate.
 func (v *Verifier) Check(ctx context.Context, d *database.Database,
 	throttle func(context.Context, time.Duration)) (found *dbfile.Report, repaired bool, err error) {
+	readInTerm := v.Roles.Session()
 	if found, err = d.Examine(ctx, throttle); err != nil {
 		return found, false, err
 	}
@@ -39,7 +40,12 @@ func (v *Verifier) Check(ctx context.Context, d *database.Database,
 	})
 	remaining, retry := found, backoff.Backoff{}
 	for range repairAttempts {
-		err = v.repair(ctx, d, remaining)
+		// A promotion may have repaired the file. A new primary therefore reads the pages again before it gives up its role.
+		term := v.Roles.Session()
+		if term == nil || term == readInTerm {
+			err = v.repair(ctx, d, remaining)
+		}
+		readInTerm = term
 		now, lerr := d.Recheck(ctx, remaining)
 		if lerr == nil {
 			remaining = now

@@ -11,12 +11,13 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 // Concurrent verifications of one database get separate scans for damaged pages. Polling again returns the same
 // scan instead of starting another.
 func TestConcurrentDeepChecks(t *testing.T) {
-	v := New(nil, nil)
+	v := New(new(role.Roles), nil)
 	defer v.Close()
 	d := &database.Database{Database: &dbfile.Database{Name: "app", Progress: dbfile.NewProgress(), Shared: &dbfile.Shared{}}}
 	a, b := v.startDeepCheck(d, "a"), v.startDeepCheck(d, "b")
