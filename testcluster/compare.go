@@ -29,12 +29,14 @@ func (c *Cluster) Compare(ctx context.Context) (app.Digest, error) {
 // node's file. If the files differ, it returns the digests along with the error.
 func (c *Cluster) CompareDatabase(ctx context.Context, name string) (map[*Node]app.Digest, error) {
 	for limit := time.Now().Add(compareLimit); ; {
+		// One comparison of a large database can outlast the limit, so the last attempt begins after it.
+		last := time.Now().After(limit)
 		reported, err := c.WaitEqual(ctx, name)
 		if err != nil {
 			return nil, err
 		}
 		found, err := c.compare(ctx, name, reported)
-		if err == nil || ctx.Err() != nil || time.Now().After(limit) {
+		if err == nil || ctx.Err() != nil || last {
 			return found, err
 		}
 	}
