@@ -58,7 +58,9 @@ func TestLitestreamRestoresNode(t *testing.T) {
 		q := url.Values{"endpoint": {a.server.Endpoint()}, "region": {s3server.Region}, "forcePathStyle": {"true"}}
 		folder := fmt.Sprintf("s3://%s/%s/%s/%s?%s", s3server.Bucket, prefix, testcluster.DatabaseName, ours.Epoch, q.Encode())
 		path := filepath.Join(t.TempDir(), "theirs.db")
-		if out, err := exec.CommandContext(a.ctx, litestream, "restore", "-o", path, folder).CombinedOutput(); err != nil {
+		restore := exec.CommandContext(a.ctx, litestream, "restore", "-o", path, folder)
+		restore.Env = append(os.Environ(), "AWS_CA_BUNDLE=") // Litestream 0.5 fails if it is set, and this server uses plain HTTP
+		if out, err := restore.CombinedOutput(); err != nil {
 			t.Fatalf("litestream restore %s: %v: %s", folder, err, out)
 		}
 		got, err := os.ReadFile(path)
