@@ -189,6 +189,8 @@ func testEphemeralChurnLeavesNoTrace(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") == "" {
 		return // gossip needs several seconds to declare the nodes dead
 	}
+	// In virtual time, all nodes die at once. Gossip probes them one by one, which outlasts the timeout below.
+	time.Sleep(time.Duration(starts) * 2 * time.Second)
 	testenv.Eventually(t, "the primary has forgotten them", func() bool {
 		places, _ := os.ReadFile(filepath.Join(n1.dir, "places.json"))
 		for _, id := range ids {
