@@ -44,7 +44,9 @@ const caddyFrame = `{
 func (w *webCluster) nginx(path string) string {
 	w.t.Helper()
 	address := w.address()
-	config := w.snippet("load-balancers.md", "nginx", 0)
+	config := w.snippet("nginx.md", "nginx", 0)
+	upstream, _, _ := strings.Cut(config.text, "map ")
+	config.replace(upstream, w.snippet("load-balancers.md", "nginx", 0).text, 1)
 	config.replace("listen 80;", "listen "+address+";", 1)
 	for i, n := range w.Nodes {
 		config.replace(fmt.Sprintf("10.0.0.%d:8080", i+1), w.fronts[n], 1)

@@ -107,7 +107,7 @@ func TestNginxRenewsOnEveryHost(t *testing.T) {
 		ca.resolve((i + 1) % len(hosts))
 		obtain := replace(t, snippet(t, "address.md", "shell", 0), "10.0.0.1", host, "/usr/sbin/nginx -s reload", reload)
 		run(t, "sh", "-c", strings.TrimSpace(obtain)+" --server "+directory+local)
-		nginx(t, dir, relays[i]+replace(t, snippet(t, "address.md", "nginx", 0), "listen 443", "listen "+host+":443", "/etc/letsencrypt", dir+"/etc"))
+		nginx(t, dir, relays[i]+replace(t, siteBlock(t, "address.md"), "listen 443", "listen "+host+":443", "/etc/letsencrypt", dir+"/etc"))
 		run(t, "sh", "-c", reload)
 		first := ca.awaitCertificate(host, "")
 

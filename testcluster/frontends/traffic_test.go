@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"testing"
 	"time"
@@ -32,7 +33,9 @@ func startApplication(t *testing.T) (breakStream chan struct{}) {
 	breakStream = make(chan struct{}, 1)
 	application := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/events" {
-			fmt.Fprint(w, r.Header["X-Forwarded-Host"], r.Header["Forwarded"])
+			visitor, _, _ := strings.Cut(r.Header.Get("X-Forwarded-For"), ",")
+			fmt.Fprintln(w, r.Header["X-Forwarded-Host"], r.Header["Forwarded"])
+			fmt.Fprint(w, visitor, r.Header["X-Real-Ip"])
 			return
 		}
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -56,7 +59,7 @@ func startApplication(t *testing.T) (breakStream chan struct{}) {
 	return breakStream
 }
 
-// Every configuration in the manual hides a visitor's X-Forwarded-Host and Forwarded headers and passes events on
+// Every configuration in the manual replaces the forwarding headers that a visitor sends, and passes events on
 // immediately. With nginx and HAProxy, a truncated response does not look complete. Caddy 2.6 fails that check
 // in any configuration, as the manual warns.
 func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
@@ -73,7 +76,7 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 		address      string
 		edits        []string
 	}{
-		{"load-balancers.md", "haproxy", 0, "10.0.0.10:80", []string{":80\n    option", "10.0.0.10:80\n    option", "1:80\n", "1:8080\n", "2:80\n", "2:8080\n", "3:80\n", "3:8080\n"}},
+		{"load-balancers.md", "haproxy", 0, "10.0.0.10:80", []string{"bind :80", "bind 10.0.0.10:80", "1:80\n", "1:8080\n", "2:80\n", "2:8080\n", "3:80\n", "3:8080\n"}},
 		{"address.md", "nginx", 0, "10.0.0.1:443", []string{"/etc/letsencrypt/live/" + site, certificates}},
 		{"address.md", "caddy", 0, "10.0.0.1:443", ownCertificate},
 		{"load-balancers.md", "haproxy", 1, "10.0.0.10:80", nil},
@@ -83,7 +86,11 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 		{"address.md", "caddy", 2, "10.0.0.1:443", ownCertificate[2:]},
 	} {
 		t.Run(fmt.Sprint(tt.page, " ", tt.server, " ", tt.number), func(t *testing.T) {
-			dir, config := t.TempDir(), replace(t, "\n"+snippet(t, tt.page, tt.server, tt.number), tt.edits...)
+			config := snippet(t, tt.page, tt.server, tt.number)
+			if tt.server == "nginx" {
+				config = siteBlock(t, tt.page)
+			}
+			dir, config := t.TempDir(), replace(t, "\n"+config, tt.edits...)
 			switch tt.server {
 			case "nginx":
 				startNginx(t, tt.address, config)
@@ -100,24 +107,32 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 	}
 }
 
-// The manual's server blocks agree on the settings whose reasons nginx.md gives.
-func TestNginxBlocksAgree(t *testing.T) {
-	for _, page := range []string{"nginx.md", "address.md", "load-balancers.md"} {
-		block := strings.Join(strings.Fields(snippet(t, page, "nginx", 0)), " ")
-		for setting, want := range map[string]bool{"'' '';": true, "proxy_next_upstream_timeout 50s;": true, "proxy_buffering": false} {
-			if got := strings.Contains(block, setting); got != want {
-				t.Errorf("%s has %q: %t, want %t", page, setting, got, want)
-			}
-		}
+// siteBlock returns the site's nginx block from nginx.md, with the lines that the given page replaces.
+func siteBlock(t *testing.T, page string) string {
+	t.Helper()
+	block, lines := snippet(t, "nginx.md", "nginx", 0), snippet(t, page, "nginx", 0)
+	switch page {
+	case "address.md":
+		return replace(t, block, "listen 80;\n", lines)
+	case "load-balancers.md":
+		upstream, _, _ := strings.Cut(block, "map ")
+		return replace(t, block, upstream, lines)
 	}
+	return block
 }
 
-// The block for HTTPS can replace the site's block, on whose headers the block for php-fpm relies.
-func TestHTTPSBlockSetsTheSitesHeaders(t *testing.T) {
-	https := snippet(t, "address.md", "nginx", 0)
-	for line := range strings.Lines(snippet(t, "nginx.md", "nginx", 0)) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "proxy_set_header") && !strings.Contains(https, line) {
-			t.Errorf("address.md lacks %q", line)
+// The site's block has the settings that keep nginx from repeating a write or taking the site down. No other page has a
+// copy of it, which could drift.
+func TestManualHasOneNginxBlock(t *testing.T) {
+	block := strings.Join(strings.Fields(snippet(t, "nginx.md", "nginx", 0)), " ")
+	for setting, want := range map[string]bool{"'' '';": true, "proxy_next_upstream_timeout 50s;": true, "proxy_buffering": false} {
+		if got := strings.Contains(block, setting); got != want {
+			t.Errorf("nginx.md has %q: %t, want %t", setting, got, want)
+		}
+	}
+	for _, page := range []string{"address.md", "load-balancers.md"} {
+		if strings.Contains(snippet(t, page, "nginx", 0), "proxy_pass") {
+			t.Errorf("%s repeats the site's block", page)
 		}
 	}
 }
@@ -133,15 +148,21 @@ func checkTraffic(t *testing.T, address string, breakStream chan<- struct{}) (co
 	client := &http.Client{Transport: transport, Timeout: 25 * time.Second}
 	r, err := http.NewRequest("GET", url, nil)
 	testenv.Must(t, err)
-	r.Header = http.Header{"X-Forwarded-Host": {"other.example"}, "Forwarded": {"host=other.example"}}
+	r.Header = http.Header{"X-Forwarded-Host": {"other.example"}, "Forwarded": {"host=other.example"},
+		"X-Forwarded-For": {"192.0.2.1"}, "X-Real-Ip": {"192.0.2.1"}}
+	var visitor string
+	r = r.WithContext(httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) {
+		visitor, _, _ = net.SplitHostPort(c.Conn.LocalAddr().String())
+	}}))
 	var resp *http.Response
 	testenv.Succeeds(t, "the check passes", func() (err error) { // Caddy listens before it has loaded its certificate
 		resp, err = client.Do(r)
 		return err
 	})
 	defer resp.Body.Close()
-	if got, err := io.ReadAll(resp.Body); err != nil || string(got) != "["+site+"] []" {
-		t.Errorf("the application received X-Forwarded-Host and Forwarded as %s, %v", got, err)
+	want := fmt.Sprintf("[%s] []\n%s[%[2]s]", site, visitor)
+	if got, err := io.ReadAll(resp.Body); err != nil || string(got) != want {
+		t.Errorf("the application received X-Forwarded-Host, Forwarded, X-Forwarded-For and X-Real-IP as %q, %v; want %q", got, err, want)
 	}
 
 	stream, err := client.Get(url + "/events")

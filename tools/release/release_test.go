@@ -173,7 +173,7 @@ func TestAddress(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build what uses the browser: %v: %s", err, out)
 	}
-	for _, page := range []string{"address.md", "load-balancers.md"} {
+	for _, page := range []string{"address.md", "load-balancers.md", "nginx.md"} {
 		if err := copyFile(filepath.Join("..", "..", "docs", page), filepath.Join(next, page)); err != nil {
 			t.Fatal(err)
 		}

@@ -94,8 +94,11 @@ until_true curl -fsS --cacert /root/site.crt https://site.test/
 measure "a name with three addresses, HTTPS by Caddy" https://site.test/ used 0 25
 each 'systemctl --quiet disable --now caddy; live=/etc/letsencrypt/live/site.test; mkdir -p $live
 	cp /etc/caddy/site.crt $live/fullchain.pem; cp /etc/caddy/site.key $live/privkey.pem'
+# The lines for HTTPS replace the listen line of the site's block.
+snippet nginx >/root/https.conf
+page=$(cat /new/nginx.md)
 for host in $HOST1 $HOST2 $HOST3; do
-	snippet nginx | sed 's/app.example.com/site.test/' |
+	snippet nginx | sed -e '/listen 80;/{r /root/https.conf' -e 'd;}' | sed 's/app.example.com/site.test/' |
 		ssh root@$host 'cat >/etc/nginx/sites-available/default; systemctl --quiet unmask nginx; systemctl --quiet enable --now nginx'
 done
 until_true curl -fsS --cacert /root/site.crt https://site.test/
