@@ -53,6 +53,7 @@ func (w *world) separateUsers() {
 		recipe := w.snippet("recipes.md", "shell", 0)
 		recipe.replace("GROUP", commonGroup, 3)
 		recipe.replace("/srv/app", dir, 3)
+		recipe.replace(" --await", "", 1) // the other flags of setup go to the node itself
 		commands, flags, _ := strings.Cut(recipe.text, "lsnode setup")
 		w.runShell(commands)
 		n.Args = append(n.Args, strings.Fields(flags)...)
