@@ -86,4 +86,9 @@
 // Lease times are read from CLOCK_BOOTTIME, so a suspended host finds its lease expired when it resumes.
 //
 // The package does not store or send pages, and does not manage the database files.
+//
+// # Entry points
+//
+// Before using a new format, check what all members support with [Cluster.AllSupport]. To let a member leave, expire or
+// learn of a recovery, use [Config.Ephemeral], [Cluster.Depart] and secure.Notice.
 package cluster

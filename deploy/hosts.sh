@@ -17,6 +17,8 @@
 #   --writable DIR       another directory that the application may write to; repeatable
 #   --archive URL        back up continuously to this location; repeatable
 #   --env FILE           a .env file with variables for lsnode and the application
+#   --exec-health PATH   the page that shows whether the application has started
+#   --proxy-sync         make confirmed write requests survive a failover
 #   --token TOKEN        the token of a lost cluster, to recover it from --archive on empty hosts
 #   --adopt-archive      recover from --archive although the token is lost too
 #   --replace            rename a new host's file that is not a replica; applies to this run only
@@ -27,6 +29,20 @@
 # --exec, --exec-primary or --exec-dir restarts only the application, the primary's first, without
 # a failover. So does --env, unless it changes a variable that lsnode reads.
 # After an interruption, run the same command again.
+#
+# If nginx or Caddy uses port 80, pass --port 8080=8000 and let that web server forward to port 8080.
+# Variables from an earlier --env remain. --writable creates the directory, for logs, caches or
+# media. If the host has a sandbox, it also allows writes there under /home, /etc or /usr. A new
+# list of directories replaces the old one.
+#
+# Add web4, with an existing host's settings:
+#   sh hosts.sh web1 web2 web3 web4
+# Change a setting or a variable:
+#   sh hosts.sh --env changed.env web1 web2 web3
+# Upgrade to the packages next to this script:
+#   sh hosts.sh web1 web2 web3
+# Recover, with all of the lost cluster's flags:
+#   sh hosts.sh --token "$(cat cluster.token)" --archive URL ... web1 web2 web3
 #
 # The SSH variable overrides the command that connects to a host.
 set -eu

@@ -27,4 +27,6 @@
 //
 // By default only the common scenarios run. LSNODE_CI=1 adds the others, and LSNODE_LONG=1 more rounds. Set
 // LSNODE_BIN to test an existing binary instead of one built from this tree.
+//
+// To test slow links, and full or slow disks, use [Network.Throttle], [Traffic], [SmallDisk] and [SlowDisk].
 package testcluster

@@ -44,4 +44,7 @@
 //   - The target path holds either nothing, the previous file, or the complete and durable database.
 //
 // This package never writes to an archive.
+//
+// To find deleted and earlier databases of one name in an archive, use [Source.Incarnations] and [Target.Incarnation];
+// layout.Mark is the stored record.
 package restore

@@ -20,4 +20,10 @@
 //
 // Packages lease and pacing hold the rules for choosing a level. Safety does not depend on this package. At worst,
 // a node that misses a change grants or requests a lease of a different duration.
+//
+// # Slow disks
+//
+// lsnode extends the election timeout by four times the slowest voter's fsync time, but by at most 5 s. It uses the
+// median of the last five fsyncs, so a single freeze has no effect. A switchover needs about 20 fsyncs in a row, during
+// which writes pause.
 package adaptive

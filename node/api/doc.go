@@ -25,4 +25,7 @@
 //
 // A running node records its address in its data directory ([WriteEndpoint]), where the command line finds it
 // ([ReadEndpoint]).
+//
+// To read members' health, settings and retention, use [Status], with Problem, Settings and ArchiveRetention. [Undone]
+// has the tasks that a rollback has undone; in the cluster state, see state.TaskHistory, Rollback and Effect.
 package api

@@ -26,6 +26,13 @@
 //
 // SINCE is the start time of the committing statement, in nanoseconds of CLOCK_MONOTONIC. If the node has lost
 // and regained the primary role since then, the commit may be lost, and the request fails.
+//
+// # Promotions and forks
+//
+// For 0.1 s after a node becomes primary, a transaction that reads before it writes can still find the database
+// read-only. For such transactions, the extension rechecks the file only ten times a second.
+//
+// A child process opens its own connection to the node.
 package extension
 
 //go:generate go run ./generate

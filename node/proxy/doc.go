@@ -62,4 +62,21 @@
 // Servers such as Puma reserve a thread for each open connection, while requests on other connections wait. The proxy
 // therefore closes a connection to the application after 2 ms of idleness, and reuses none that is older than 100 ms.
 // These two rules close at most 200 connections per second, so under heavy load connections last longer.
+//
+// # Reads when a replica is missing or stuck
+//
+//   - A new database has appeared on the primary, and its replication has not started yet: The bookmark is *, which
+//     sends the client's next read to the primary.
+//   - A follower's replica of one database is missing or stuck for over a second: If a read's bookmark may include
+//     commits that this replica lacks, the follower forwards the read to the primary. With a bookmark for the whole
+//     cluster, it does so without waiting for --proxy-wait.
+//   - The primary cannot replicate one database: Followers keep serving reads. A bookmark for the whole cluster omits
+//     that database's new commits, so clients may read old data from it.
+//   - A read replica has only some of the databases (--take): The replica forwards all reads to the primary, unless
+//     --proxy-db lists only databases that the replica has.
+//
+// # Many databases
+//
+// To use the proxy with many databases, implement [ChangeTracker]. lsnode builds it on capture.Activity and
+// filewatch.Watcher.Drain.
 package proxy

@@ -18,4 +18,28 @@
 // The caller provides connections that are already authenticated, either through a [Dialer] or to
 // [Server.Serve]. The caller also decides whether a transaction may be applied, and writes the log and the
 // database.
+//
+// # Initial copies
+//
+// A new node that has its own --archive restores each database from there, if the archive has it and the store
+// responds. Otherwise, and normally also if it inherits the archive, it copies from the nearest node that has the
+// database, so the second replica in a region copies from the first. If that source is slow, the new node switches to
+// the next one, and keeps the pages that it has already received.
+//
+// A node serves at most four transfers to read replicas at a time, counting both initial copies and repairs. Further
+// replicas log "node is busy" and retry. Transfers to other nodes have a separate limit, so slow read replicas do not
+// block them.
+//
+// # Catching up
+//
+// A follower that has missed transactions fetches them from the primary's transaction log, using the bandwidth that new
+// commits leave free. If the log no longer has them, the follower compares its pages with the primary's and fetches
+// those that differ. Meanwhile, it queues up to about 64 MB of new transactions. While the cluster has a read replica,
+// and for up to five minutes afterwards, the primary also keeps 64 MB of deltas in memory.
+//
+// A read replica that falls behind can merge commits: it fetches only the newest version of each changed page, and
+// applies those pages as one transaction. lsnode_merges_total counts these merges. If the application overwrites pages
+// faster than the link can carry them, the replica thus advances in steps. Its lag is then a few times as long as one
+// transfer of the changed pages. The lag is longer if the writes are spread over many databases. No replica can keep up
+// if new data arrives faster than its link.
 package pull

@@ -32,4 +32,16 @@
 // Messages on an external server are sealed (encrypted and authenticated) with XChaCha20-Poly1305. Its 192-bit
 // nonces can be random for any practical number of messages, whereas a busy database would approach the safe
 // limit of AES-GCM's 96-bit nonces within days.
+//
+// To replicate over a slow link, use [Publisher.PublishDelta] and [Selection], with pull.Client.Backlog and Merge.
+//
+// # Whole pages instead of deltas
+//
+// Voters receive whole pages, so that a sync never waits for compression. Read replicas also receive whole pages in
+// these cases:
+//
+//   - A transaction has over 4 MiB of pages, or a delta over 512 KiB.
+//   - The replica is catching up, and the current primary does not have that commit's delta in memory.
+//   - A checkpoint has overwritten a page's previous contents before the primary could compute the delta. This happens
+//     mostly on an overloaded primary.
 package stream

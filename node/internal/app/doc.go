@@ -43,4 +43,11 @@
 // lsnode refuses to replicate some directories below --db-dir, such as symbolic links. A write to a database in such
 // a directory must not be confirmed, so the proxy searches the directory on every write request. It searches one
 // level at a time, and goes no deeper once it has seen 1,000 files without finding a database.
+//
+// # Host names in health checks
+//
+// Many applications reject unknown host names, or redirect to HTTPS. The check therefore tries the host names and
+// protocols of recent requests that the node has served or forwarded successfully. Whenever a check passes, the node
+// stores them for its next start. With --exec-health PATH, the check tries them only after a redirect or a 4xx status.
+// After a 4xx status, it also tries the names that other nodes have seen; the default check does that only in a deploy.
 package app

@@ -26,7 +26,9 @@
 //
 // # Write tests
 //
-// A follower that may become primary tests each destination.
+// A follower that may become primary tests each destination: it looks for the primary's last upload, and writes and
+// deletes a small object. A host runs one test per destination at a time. If a hung mount blocks that test, the host
+// fails until the mount responds or the node restarts.
 //
 //	Situation                                               The host tests
 //	The archive works.                                      When it starts, and every six hours. In between it
@@ -46,4 +48,75 @@
 // second. Once a check has found an earlier primary's upload at a destination, the databases that await their check
 // count as ok there, provided that the cluster has recorded their uploads. If any check fails, each database is
 // unknown until this primary has checked or uploaded it.
+//
+// # Two destinations
+//
+//   - status --json: archive.places lists the destinations, and archive.url is the first. archive.state is ok only if
+//     both are. For each database, the status describes the destination that has the newer commits.
+//   - Metrics: The metrics of a destination, such as lsnode_archive_place_state, have a place label. Gauges without
+//     that label have the same values as status --json. Counters are summed over both destinations.
+//   - sync --archived, snapshot: Return once one destination has the data. snapshot --json names it.
+//   - Stopping a primary without followers: Waits up to three seconds for the second destination. Exits with status 1
+//     only if neither has the last commits.
+//   - restore, archive list, archive check: If you pass a URL, they use that destination. If you pass a database name,
+//     they use the destination with the newest state. They report a destination that they cannot read. Once one
+//     destination has responded, they wait 10 seconds for the other, and then continue with a warning.
+//   - A download that stalls: Restarts from the other destination after 10 seconds. If the other destination has only
+//     an older state, lsnode waits 30 seconds instead.
+//   - restore --exact: Fails if one destination ends before --timestamp and the other is unreadable, because the
+//     unreadable one may have later commits.
+//   - rollback, joining nodes: Use the newest state and wait up to 10 seconds for a silent destination. rollback warns
+//     about a destination that is silent or fails. It also warns if the chosen destination lacks commits from before
+//     --timestamp that the transaction log has. With --exact, it fails instead of omitting those commits.
+//   - Disaster recovery: Uses the newest readable state. If a destination stalls any read, listing or write for 10
+//     seconds, the recovery continues without it. The recovery warns if the skipped destination may hold newer commits.
+//     If that turns out to be so, lsnode leaves the destination unchanged and reports it as failing. Restore those
+//     commits to a file, and replace the destination with a new one.
+//   - Bootstrapping a new cluster: Waits while a destination is unreadable, because that destination may hold databases
+//     to recover. It does not wait if the other destination is known to belong to this cluster.
+//   - token rotate: Waits for both destinations. Each stores a proof of ownership that is derived from the token, so
+//     one that missed the rotation would be unusable. If a destination is permanently lost, remove it first.
+//
+// # The schedule of the checks
+//
+// The full check, which proves that the newest state can be restored, lists the archive, and stores bill a listing like
+// an upload. It runs 15 seconds after a snapshot. After segments, it also waits until five minutes have passed since
+// the last full check. Meanwhile, the primary requests only the attributes of the snapshot and of epoch.json, 15
+// seconds after an upload. If either is missing or has changed, the full check runs immediately. Only a full check
+// advances PROVEN.
+//
+// When a cluster's only voter stops, it spends up to 2 seconds on the full checks that are still pending, if its
+// shutdown deadline allows. It repairs the damage that they find, or that is already known. If a database stays damaged
+// at every destination, the node exits with status 1. With several voters, the primary runs those checks before a
+// voter's stop ends the majority, and logs any damage that remains.
+//
+// Each follower also checks that the primary's uploads appear in the destination that the follower itself would use.
+// That takes one request a minute during writes, and about one an hour otherwise.
+//
+// # Recovery with an existing file
+//
+// If the file at a database's path has the checksum of the newest archived state, the node also compares its pages with
+// the archive's, because two changes can cancel out in that checksum. The comparison needs no disk space, but takes
+// about as long as a restore, plus two reads of the file.
+//
+//   - If the pages are equal, the node keeps the file.
+//   - If they differ, it logs a warning, renames the file, and downloads the database.
+//   - If an application has written to the file meanwhile, or the download fails, it fails, and leaves the file
+//     unchanged.
+//   - If the archived objects are damaged or in cold storage, or their key is missing, it logs a warning and keeps the
+//     file, which may be the only complete copy.
+//
+// # Recovery with an unreadable destination
+//
+// If a database's objects are damaged or in cold storage, a recovery can still succeed with an existing file or a
+// second destination. Commits that build on those objects could not be restored, so the first upload to that
+// destination is a snapshot. After a restart or failover, the next primary uploads it.
+//
+// Until that snapshot is complete, the destination receives no commits of the database, and does not count for "lsnode
+// sync --archived". A recovery does not download from a destination that it does not need, so damage there is left to
+// the regular checks.
+//
+// A cluster can archive to several destinations, and one of them may have been unavailable during several recoveries.
+// lsnode resumes writing to it as long as the other destinations still hold the epochs of those recoveries, because
+// they prove the descent. Once those epochs have expired, replace the outdated destination with an empty one.
 package archiving

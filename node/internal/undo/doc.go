@@ -35,4 +35,25 @@
 // deleted ID lies between it and the highest unchanged ID. A new row would have taken that deleted ID first. For the
 // same reason, an updated row above a deleted ID shows that the table was not emptied. These rules also apply to a
 // table without a primary key.
+//
+// If every deleted ID was reused, the table shows no deletion at all. undo then only prints a note, if an updated row
+// gets children back and no higher ID survived unchanged.
+//
+// # IDs that came back
+//
+// An ID that came back and was deleted again is a conflict even if the row had other values, because the application
+// may have edited a restored row. There are two exceptions, in which the old row returns:
+//
+//   - The restore point that deleted the row also inserted an equal row with another ID. undo takes that for a move. If
+//     the row was also edited in that restore point, the conflict remains, and you have to insert the listed values
+//     yourself. A reference may change only to follow a parent that moved in the same restore point. Within one table,
+//     undo follows eight generations, and no cycles. The exception extends only to the moved row's own descendants.
+//   - The row had other values, and its key is a rowid without AUTOINCREMENT. SQLite gives such IDs to new rows. This
+//     exception does not extend to the row's children: a child that came back and was deleted again is still a
+//     conflict.
+//
+// # Tables without a primary key
+//
+// If a deleted row's rowid is taken, the row gets a new one, provided that a unique index on plain columns would reject
+// its duplicate. An equal row then counts as already restored. Without such an index, the row is a conflict.
 package undo

@@ -6,6 +6,36 @@
 // primary also passes if the store is merely slow, or if the fault lies with one database.
 //
 // The package decides when to move, and to which host. Package archiving performs the tests.
+//
+// # Steps
+//
+//  1. An upload has been due for the duration of --archive-failover, and no destination has accepted anything
+//     meanwhile.
+//  2. The other hosts look for the primary's last upload at their own destinations, and write a test object there.
+//  3. If one succeeds, the primary tries to write a test object too.
+//  4. If that still fails, the primary switches over to the best host that succeeded. "lsnode history" shows the cause
+//     archive.
+//
+// A store that rejects the primary's key fails step 3 within seconds. An unreachable store adds about a minute, because
+// the primary waits that long for its test. --archive-failover 1m then takes about two minutes.
+//
+// # When the primary stays
+//
+// The primary stays in these situations:
+//
+//   - The store fails for all hosts, or the archive belongs to another cluster.
+//   - The store accepts the primary's test object. Uploads are then merely slow, or the fault lies with one database.
+//   - Failover is paused, or "lsnode once" is running a migration.
+//
+// The primary skips a host in these situations, and logs why:
+//
+//   - The host lacks the primary's --proxy, --exec, --exec-primary or --on-promote.
+//   - Its application is down, or its disk is full.
+//   - It is a failed standby, and its last failure was less than ten minutes ago.
+//   - It took part in an archive failover, or a switchover to it failed, in the last 5 minutes. That time doubles with
+//     each such attempt within a day, up to 2 hours. "lsnode switchover --to HOST" does not wait.
+//
+// While the primary stays, it repeats the tests at intervals that grow from 5 seconds to 5 minutes.
 package failover
 
 import (

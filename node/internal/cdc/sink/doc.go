@@ -21,4 +21,34 @@
 //
 // A receiver never silently misses events. If it falls behind the change log's retention, or its saved offset
 // is lost, it gets a "begin" event. That event tells it to discard its data, and all rows follow.
+//
+// # Tables that resemble an excluded one
+//
+// A new table that resembles a table with an exclusion pauses delivery, because a migration may copy rows into it. A
+// new table is examined if most of its columns are also in the original, or if it has all of the original's columns. It
+// then pauses delivery in these cases:
+//   - It has a temporary name that is derived from the original's, such as new_users.
+//   - With exclude-column: it has the excluded column too, and no exclusion covers it there. Or it differs from the
+//     original only in that column's name.
+//   - With exclude-table: the two tables share most columns, not counting keys and timestamps.
+//
+// A similar table does not pause delivery if it existed before the sink's first exclusion. If the original table is
+// empty, only a table with a temporary name pauses delivery.
+//
+// A sink that has missed changes may have missed a migration too. Before lsnode sends such a sink a snapshot, it
+// therefore checks whether any new table resembles one with an exclusion. If a table with an exclusion has vanished,
+// any new table pauses delivery. This check ignores *.COLUMN exclusions.
+//
+// To tell new tables from old ones in that check, lsnode remembers up to 40 table names per sink and database. It gives
+// priority to tables that have an exclusion or resemble one that does. If those alone exceed 40, it skips the check.
+//
+// # Backfill or snapshot
+//
+// If a sink has from=start, a backfill starts automatically when you add table= or column=, or remove an exclusion. The
+// sink gets a full snapshot instead if:
+//
+//   - you remove its last table= or column=, or an exclude-column=*.…;
+//   - you change its table or column options, and the old ones total over about 400 bytes, which is too long for lsnode
+//     to remember (each column= counts as 5 bytes); or
+//   - the backfill would exceed the limits on waiting tables.
 package sink

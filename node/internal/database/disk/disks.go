@@ -5,6 +5,38 @@
 //	Run ──▶ one probe per file system, which may hang ──▶ Err, Status: latest results
 //
 // The callers decide how to react, for example by giving up the primary role.
+//
+// # Hung disks
+//
+// Leases, Raft's heartbeats and the status need no disk, so a busy disk or a volume snapshot of a few seconds causes no
+// failover. Each node probes its file systems every 2 s. While a probe is unanswered, the disk counts as hung if:
+//
+//   - the device has completed no write for any process in 10 s, or
+//   - none of lsnode's own operations on that disk has completed in 60 s.
+//
+// On ZFS and overlay file systems, lsnode cannot see other processes' writes. There, the disk counts as hung if none of
+// lsnode's own operations has completed in 10 s. On Btrfs, writes to any Btrfs device of the host count as progress.
+//
+// A primary with a hung disk gives up its role if another voter can take over. It first blocks its writers, and waits
+// up to 2 s for that voter to receive the last commits. A commit that is itself stuck on the disk may complete later,
+// and is then quarantined.
+//
+// # Stalled and slow disks
+//
+// If the disk of the data directory stalls, a primary buffers up to 16 MiB of its transaction log in memory, and
+// continues to send commits to the followers. It stops sending if the buffer is full, or if the disk stalls while a new
+// log file is being created. A database on the same disk stalls too. A database on another file system could still
+// accept commits that cannot be sent:
+//
+//   - If the stalled disk completes no writes at all, lsnode blocks that database's writers within the duration of a
+//     lease. A single voter does not block them. If the primary fails over meanwhile, it reports a late fence, although
+//     no application could commit.
+//   - If the disk still completes writes for other processes, it is probably only busy, and blocking the writers would
+//     fail their commits needlessly. lsnode then blocks them only after it has sent nothing for 10 s. If the disk does
+//     not recover and the primary fails over, the commits of those 10 s are quarantined.
+//
+// While an fsync takes 50 ms or more, a node without other members syncs its log once a second instead of five times.
+// Row changes can then reach consumers up to a second later. Explicit syncs are not delayed.
 package disk
 
 import (

@@ -42,4 +42,29 @@
 //
 // The inputs are opened read-only, and the current database is first copied in one read transaction. The output
 // is built in memory and is limited per table. Omitted rows are counted.
+//
+// # Creation times
+//
+// Two versions with the same key and the same creation time count as one row. A copy of a row can keep that time, so
+// lsnode ignores it if both sides added the row, or if the earlier state is unknown and the row's references differ.
+// The time must be text with a fraction of a second, as Django and Rails write it. Its column must be named created,
+// created_at, created_on, inserted_at, date_created or date_joined; camel case works too.
+//
+// If both versions have the same constant there, lsnode ignores the column. A time counts as a constant if it is the
+// column's default, or if the table's last two rows share it in any compared state. So the time of a bulk insert or a
+// backfill counts as one until another row follows. lsnode recognizes no other constants.
+//
+// # Reused IDs
+//
+// Without AUTOINCREMENT, SQLite reuses the IDs of a table's newest rows after their deletion. That looks like an
+// update, so lsnode has to guess if no higher ID is unchanged. The first line that applies decides:
+//
+//   - If both versions have a creation time, and not the same constant, they count as different rows if the times
+//     differ.
+//   - If they have a unique key, they count as different rows if they agree in no unique key.
+//   - If they have neither, they count as different rows if they refer to different parents, or most of their values
+//     differ, and not just one number.
+//
+// If the cluster has changed a parent less than that, its children return. Without a creation time, a comment asks you
+// to check the parent.
 package sqldiff

@@ -6,6 +6,27 @@
 //
 // The package never adds a file to the cluster, and changes only a file that it quarantines. It leaves the names of
 // unregistered and deleted databases to package catalog.
+//
+// # Special cases
+//
+// A file is stranded if the cluster has no database of its name, and it appeared while this host was primary or within
+// an hour after that.
+//
+//   - After a primary's crash, that hour starts when lsnode starts again, because nothing has told the application of
+//     the failover.
+//   - On a new host, or with a new --db-dir, the node quarantines a conflicting file only if you pass --replace, so
+//     that a mistaken join moves nothing. This precaution ends once the node has found no conflicting file in the
+//     directory, or when the host is about to become primary.
+//   - After "lsnode accept NAME", a stranded file is only a notice until it changes. "lsnode accept" without a name
+//     does not do this, because the file may be a real tenant.
+//   - A host cannot become primary until it has moved a conflicting file. It cannot move the file during a write
+//     transaction or an exclusive lock, or without write access to the file's directory.
+//   - A follower does not move a file that it may not read and write. "lsnode status" shows how to fix the permissions.
+//   - On a primary, "lsnode leave" switches over before it checks the files. If it then refuses, the host stays a
+//     follower.
+//   - If a signup is repeated while the host with the first file is running, the primary compares the hosts' files, as
+//     for any new database. If both have rows and differ, "lsnode status" asks you to choose one.
+//   - A switchover continues if the directory cannot be read, so that the primary can leave a failing disk.
 package stray
 
 import "github.com/lsnode/lsnode/node/internal/database/dbfile"
