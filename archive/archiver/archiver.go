@@ -83,6 +83,10 @@ type Database struct {
 	// The result of the last successful restorability check. [Archiver.FlushVerified] builds on it instead of
 	// checking the whole archive again.
 	checked checked
+	// snapshotDamage is the damage that a check found in a snapshot which another program had overwritten, or nil.
+	snapshotDamage *restore.Hole
+
+	recent recentUploads
 
 	// Only this database's running upload job uses the next two fields, so they need no lock.
 	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
@@ -90,7 +94,7 @@ type Database struct {
 	// If the heal field is true, the archive is damaged. The next snapshot must then come from the live
 	// database, not from archived objects.
 	//
-	// This field and the next six need no lock, because a database runs only one maintenance job at a time.
+	// This field and the next eight need no lock, because a database runs only one maintenance job at a time.
 	heal bool
 	// The size, by key, of each object that passed the last periodic check of the archive. The next check skips
 	// reading an object whose size is unchanged. The map is cleared if a check or a test restore finds damage
@@ -102,6 +106,10 @@ type Database struct {
 	outline    *restore.Outline
 	fullListAt time.Time // when a periodic check last started to list all objects
 	anchors    anchors   // as of the last periodic check; nil if the next check must be a full one
+	// trustedSnapshot holds the attributes that the snapshot had when it last passed a check; zero if they are unknown.
+	trustedSnapshot store.Object
+	// recheckAnchors is true from a failed spot check until a check has compared the snapshot with trustedSnapshot.
+	recheckAnchors bool
 	// The encryption keys have changed, and a snapshot with the new keys has already been requested.
 	rekeyRequested bool
 	// renewed is the snapshot of this epoch that was last uploaded again, with the time of its first upload.

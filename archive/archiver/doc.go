@@ -7,7 +7,8 @@
 // The archiver verifies the archive in two ways. A restorability check plans a restore and inspects the header
 // and trailer of objects that it has not seen before. The code calls this "proving". A test restore reads every
 // byte that a restore needs. Between the restorability checks of a busy database, spot checks look only for its
-// snapshot and manifest, and start a restorability check if those have changed.
+// snapshot and manifest, and start a restorability check if those have changed. That check reads a changed snapshot
+// in full. If a listing lacks an object that was uploaded in the last minutes, the archiver requests it by name.
 //
 // A snapshot is read from the local database, and takes from the archive only the pages that have changed since the
 // archived position. Large snapshots, merged segments and transactions are streamed instead of being staged on disk.

@@ -57,7 +57,7 @@ func (a *Archiver) fromArchived(ctx context.Context, s store.Store, d *Database,
 }
 
 func (a *Archiver) planAt(ctx context.Context, s store.Store, d *Database, at walstream.Position) (*restore.Plan, error) {
-	return restore.NewSource(s, d.name).Plan(ctx, restore.Target{TXID: at.TXID})
+	return restore.NewSource(d.withRecentUploads(s), d.name).Plan(ctx, restore.Target{TXID: at.TXID})
 }
 
 // verifySteps reads archived objects in full. If one is missing or damaged, the error wraps a [restore.Hole].

@@ -65,6 +65,8 @@ func TestSpotCheckStartsTheRepair(t *testing.T) {
 	for name, damage := range map[string]func(*world){
 		"deleted snapshot": func(w *world) { w.store.Corrupt(snapshot(w), nil) },
 		"emptied snapshot": func(w *world) { w.store.Corrupt(snapshot(w), []byte{}) },
+		"zeroed snapshot":  func(w *world) { w.store.Corrupt(snapshot(w), make([]byte, w.stat(snapshot(w)).Size)) },
+		"altered page":     func(w *world) { w.corruptSnapshot() },
 		"deleted manifest": func(w *world) { w.store.Corrupt(manifest(w), nil) },
 		"zeroed manifest":  func(w *world) { w.store.Corrupt(manifest(w), make([]byte, w.stat(manifest(w)).Size)) },
 	} {
@@ -75,6 +77,46 @@ func TestSpotCheckStartsTheRepair(t *testing.T) {
 			w.wantRestored(restore.Target{}, w.pos.TXID)
 		})
 	}
+}
+
+func TestFullCheckReadsOverwrittenSnapshot(t *testing.T) {
+	t.Parallel()
+	afterFirstCheck(t, "without a spot check", func(w *world) {
+		time.Sleep(proveRest)
+		w.corruptSnapshot()
+		w.commit()
+		time.Sleep(checkDelay)
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+	})
+	afterFirstCheck(t, "after a failed read", func(w *world) {
+		w.store.Inject(store.Fault{Kind: store.KindGet, Key: w.corruptSnapshot(), Err: errTest, Times: 1})
+		w.commit()
+		time.Sleep(checkDelay + 5*time.Second)
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+	})
+	afterFirstCheck(t, "until the repair", func(w *world) {
+		w.corruptSnapshot()
+		w.store.Inject(store.Fault{Kind: store.KindPut, Key: "*/*/0009/*", Delay: time.Minute})
+		w.commit()
+		time.Sleep(checkDelay)
+		ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
+		defer cancel()
+		if err := w.archiver.Verify(ctx, testDB); !Unusable(err) {
+			w.t.Errorf("Verify returned %v during the repair, want the damage", err)
+		}
+		testenv.Must(w.t, w.archiver.Verify(w.t.Context(), testDB))
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+	})
+	afterFirstCheck(t, "with intact content", func(w *world) {
+		w.archiver.Database(testDB).trustedSnapshot.Version = "before a copy onto itself"
+		for range 2 {
+			time.Sleep(proveRest)
+			w.commit()
+			time.Sleep(checkDelay)
+			w.wantProven(true)
+		}
+		w.wantIntact(1)
+	})
 }
 
 func TestFullCheckFollowsSoon(t *testing.T) {

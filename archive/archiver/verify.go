@@ -110,14 +110,14 @@ func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID)
 	if err != nil {
 		return err
 	}
-	plan, outline, sizes, err := restore.NewSource(s, name).Prove(ctx, last.outline, last.sizes)
+	result, err := a.checkChain(ctx, s, d, last)
 	if err == nil {
-		err = a.checkEnd(ctx, s, d, plan, goal, last.sizes)
+		err = cmp.Or(a.checkEnd(ctx, s, d, result.plan, goal, last.sizes), a.knownSnapshotDamage(d, result.plan))
 	}
 	a.update(d, func(p *planner, now time.Time) {
 		switch {
 		case err == nil:
-			d.checked = checked{outline, sizes}
+			d.checked = result.checked
 		// The archive is damaged. Start a check that repairs it, unless a repair snapshot is already scheduled.
 		case Unusable(err) && p.healAt.IsZero():
 			p.proveBy(now)
