@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lsnode/lsnode/archive/internal/ltxstream"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
@@ -60,23 +62,31 @@ func (a *Archiver) planAt(ctx context.Context, s store.Store, d *Database, at wa
 	return restore.NewSource(d.withRecentUploads(s), d.name).Plan(ctx, restore.Target{TXID: at.TXID})
 }
 
+// verifyConcurrency is how many objects verifySteps downloads concurrently.
+const verifyConcurrency = 8
+
 // verifySteps reads archived objects in full. If one is missing or damaged, the error wraps a [restore.Hole].
 func verifySteps(ctx context.Context, s store.Store, steps []restore.Step) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(verifyConcurrency)
 	for _, step := range steps {
-		_, err := restore.ReadStep(ctx, s, step, func(r *ltxfile.Reader) (err error) {
-			for page := make([]byte, r.Header().PageSize); err == nil; {
-				_, err = r.Next(page)
-			}
-			if err == io.EOF {
-				return nil
-			}
+		group.Go(func() error {
+			_, err := restore.ReadStep(ctx, s, step, discardPages)
 			return err
 		})
-		if err != nil {
-			return err
-		}
 	}
-	return nil
+	return group.Wait()
+}
+
+// discardPages reads an object to its end, which verifies its checksums.
+func discardPages(r *ltxfile.Reader) (err error) {
+	for page := make([]byte, r.Header().PageSize); err == nil; {
+		_, err = r.Next(page)
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return err
 }
 
 // composeSnapshot builds the snapshot at goal, where the archived object last ends. local may be nil.

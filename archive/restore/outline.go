@@ -1,11 +1,14 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
@@ -129,13 +132,17 @@ func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, e
 	if len(epochs) == 0 || slices.Max(epochs) != before.folders[0].epoch {
 		return nil, ErrMissing
 	}
-	var chain Chain
-	for _, x := range before.folders {
-		f, err := s.readOutlined(ctx, x)
-		if err != nil {
-			return nil, err
-		}
-		chain = append(chain, f)
+	chain, errs := make(Chain, len(before.folders)), make([]error, len(before.folders))
+	var group errgroup.Group
+	group.SetLimit(maxReadAhead)
+	for i, x := range before.folders {
+		group.Go(func() error {
+			chain[i], errs[i] = s.readOutlined(ctx, x)
+			return errs[i]
+		})
+	}
+	if group.Wait() != nil {
+		return nil, cmp.Or(errs...) // the newest folder's error, because a restore may no longer need the older ones
 	}
 	if !chain.suffices(math.MaxUint64) {
 		return nil, ErrMissing

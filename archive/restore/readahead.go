@@ -15,23 +15,26 @@ const maxReadAhead = 16
 // readAhead reads the older folders of a chain before their children's manifests name them. A host without a persistent
 // disk recovers at every start, and each recovery adds a folder, which would cost two more round trips.
 //
-// A folder may turn out to be unnecessary, so only a run of recoveries is read ahead. Other archives see no extra request.
+// A folder may turn out to be unnecessary, so only a run of recoveries is read ahead, and the rest of a chain that already
+// has maxReadAhead folders. Other archives see no extra request.
 type readAhead struct {
 	source  *Source
 	epochs  []walstream.Epoch // that have a folder, ascending
 	reads   map[walstream.Epoch]func() (*Folder, error)
 	running sync.WaitGroup
+	calls   int // of folder
 }
 
 // folder is like [Source.Folder]. Finally, the caller must cancel ctx and wait for r.running.
 func (r *readAhead) folder(ctx context.Context, epoch walstream.Epoch) (*Folder, error) {
+	r.calls++
 	if read := r.reads[epoch]; read != nil {
 		return read()
 	}
 	r.reads = map[walstream.Epoch]func() (*Folder, error){}
 	for i := slices.Index(r.epochs, epoch); i > 0 && len(r.reads) < maxReadAhead; i-- {
 		older := r.epochs[i-1]
-		if series.Same(older, r.epochs[i]) {
+		if r.calls < maxReadAhead && series.Same(older, r.epochs[i]) {
 			break
 		}
 		r.reads[older] = r.start(ctx, older)

@@ -59,3 +59,29 @@ func TestPlanReadsAheadOnlyAcrossRecoveries(t *testing.T) {
 		})
 	}
 }
+
+// Each request takes a second. A walk with one request at a time needs 300 round trips for the first check, and 200 for the next.
+func TestProveReadsALongChainConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		st := store.NewMemory(nil)
+		script := "epoch 1\nsnapshot 1\n"
+		for i := 2; i <= 100; i++ {
+			script += fmt.Sprintf("epoch %d parent %d branch %d\nraw %d-%d\n", i, i-1, i-1, i, i)
+		}
+		archivetest.Build(t, st, "app", script)
+		st.Inject(store.Fault{Delay: time.Second})
+		var outline *restore.Outline
+		var seen map[string]int64
+		for _, roundTrips := range []int{50, 15} {
+			began := time.Now()
+			plan, nextOutline, good, err := restore.NewSource(st, "app").Prove(t.Context(), outline, seen)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := int(time.Since(began) / time.Second); got > roundTrips || len(plan.Steps) != 100 {
+				t.Errorf("%d round trips for %d steps, want at most %d for 100", got, len(plan.Steps), roundTrips)
+			}
+			outline, seen = nextOutline, good
+		}
+	})
+}

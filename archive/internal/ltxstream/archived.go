@@ -7,6 +7,8 @@ import (
 	"io"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
@@ -18,10 +20,12 @@ const (
 	// faster than more requests. It can reach maxWindow for the snapshot, and for all segments together.
 	nearBytes = 1 << 20
 	maxWindow = 8 << 20
+	// indexBatch is the number of segments whose indexes are downloaded concurrently.
+	indexBatch = 32
 )
 
-// Archived reads single pages of an archived state, in ascending order. It downloads an object's index only if no
-// later object has the page. It cannot verify an object, so the caller must check the database's checksum.
+// Archived reads single pages of an archived state, in ascending order. It downloads the indexes in batches, newest
+// first, until an object has the page. It cannot verify an object, so the caller must check the database's checksum.
 type Archived struct{ objects []*object }
 
 // object is the state of reading one archived object.
@@ -51,7 +55,12 @@ func NewArchived(s store.Store, steps []restore.Step) *Archived {
 
 // Read reads a page into dst.
 func (a *Archived) Read(ctx context.Context, no uint32, dst []byte) error {
-	for _, o := range slices.Backward(a.objects) {
+	for i, o := range slices.Backward(a.objects) {
+		if o.frames == nil {
+			if err := a.readIndexes(ctx, i); err != nil {
+				return fmt.Errorf("read page %d: %w", no, err)
+			}
+		}
 		if found, err := o.read(ctx, no, dst); err != nil {
 			return fmt.Errorf("read page %d from %s: %w", no, o.step.Key(), err)
 		} else if found {
@@ -61,12 +70,27 @@ func (a *Archived) Read(ctx context.Context, no uint32, dst []byte) error {
 	return fmt.Errorf("%w: no object has page %d", restore.ErrDamaged, no)
 }
 
-func (o *object) read(ctx context.Context, no uint32, dst []byte) (found bool, err error) {
-	if o.frames == nil {
-		if err := o.readIndex(ctx); err != nil {
-			return false, err
+// readIndexes downloads the index of the object at position last, and those of the segments just before it. The snapshot's
+// index is large, so it is downloaded only when it is needed.
+func (a *Archived) readIndexes(ctx context.Context, last int) error {
+	first := min(max(last+1-indexBatch, 1), last)
+	group, ctx := errgroup.WithContext(ctx)
+	for _, o := range a.objects[first : last+1] {
+		if o.frames != nil {
+			continue
 		}
+		group.Go(func() error {
+			if err := o.readIndex(ctx); err != nil {
+				return fmt.Errorf("read the index of %s: %w", o.step.Key(), err)
+			}
+			return nil
+		})
 	}
+	return group.Wait()
+}
+
+// read reads a page into dst if the object has it. The index must have been read.
+func (o *object) read(ctx context.Context, no uint32, dst []byte) (found bool, err error) {
 	for len(o.pages) > 0 && o.pages[0] < no {
 		o.pages = o.pages[1:]
 	}

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/layout"
@@ -139,7 +141,12 @@ func TestStreamedFileRepeatsItsBytesOrFails(t *testing.T) {
 func TestArchivedDownloadsLittleForFewPages(t *testing.T) {
 	rnd, folder := newRand(t), &restore.Folder{Folder: layout.EpochFolder("app", 1, false)}
 	var downloaded, requests int64
-	s := store.NewMemory(func(r store.Request) { downloaded, requests = downloaded+r.Received, requests+1 })
+	var mu sync.Mutex
+	s := store.NewMemory(func(r store.Request) {
+		mu.Lock()
+		defer mu.Unlock()
+		downloaded, requests = downloaded+r.Received, requests+1
+	})
 	var steps []restore.Step
 	want := map[uint32][]byte{}
 	for i, share := range []float64{1, 0.01, 0.002} {
@@ -169,4 +176,29 @@ func TestArchivedDownloadsLittleForFewPages(t *testing.T) {
 			t.Errorf("every %dth page: %d requests for %d of %d bytes", every, requests, downloaded, steps[0].Size)
 		}
 	}
+}
+
+// Each request takes a second, and only the snapshot has the page.
+func TestArchivedReadsIndexesConcurrently(t *testing.T) {
+	rnd, folder := newRand(t), &restore.Folder{Folder: layout.EpochFolder("app", 1, false)}
+	synctest.Test(t, func(t *testing.T) {
+		s := store.NewMemory(nil)
+		var steps []restore.Step
+		for txid := walstream.TXID(1); txid <= 100; txid++ {
+			pages := uint32(1)
+			if txid == 1 {
+				pages = 2
+			}
+			b := segment(t, rnd, txid, pages, 1)
+			step := restore.Step{Folder: folder, Object: restore.Object{Segment: layout.Segment{Min: txid, Max: txid}, Size: int64(len(b))}}
+			must(0, s.Put(t.Context(), step.Key(), store.Bytes(b), nil))
+			steps = append(steps, step)
+		}
+		s.Inject(store.Fault{Delay: time.Second})
+		began := time.Now()
+		must(0, NewArchived(s, steps).Read(t.Context(), 2, make([]byte, pageSize)))
+		if got := int(time.Since(began) / time.Second); got > 10 {
+			t.Errorf("%d round trips for %d objects, want at most 10", got, len(steps))
+		}
+	})
 }
