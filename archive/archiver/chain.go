@@ -46,3 +46,17 @@ func (a *Archiver) expectEarlierUpload(s store.Store, d *Database, plan *restore
 	last := layout.Segment{Level: layout.LevelRaw, Min: plan.TXID + 1, Max: recorded.txid}
 	return d.recent.add(layout.EpochFolder(d.name, recorded.epoch, s.Directory()).Key(last), began)
 }
+
+// causedByLateListing reports whether a restore has failed only because the store does not list a recent upload yet.
+func (a *Archiver) causedByLateListing(ctx context.Context, d *Database, restoreErr error) bool {
+	absent := errors.Is(restoreErr, restore.ErrMissing) || errors.Is(restoreErr, restore.ErrNoDatabase)
+	if !absent || len(d.recent.keys()) == 0 {
+		return false
+	}
+	s, err := a.cfg.Node.Store(ctx)
+	if err != nil {
+		return false
+	}
+	result, err := a.checkChain(ctx, s, d, checked{})
+	return err == nil && result.lagged
+}

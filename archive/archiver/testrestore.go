@@ -130,7 +130,7 @@ func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error
 		a.cfg.Logger.Error("a restore needs an object in cold storage", "database", d.name, "error", err)
 		return err
 	}
-	if !Unusable(err) {
+	if !Unusable(err) || a.causedByLateListing(ctx, d, err) {
 		err = fmt.Errorf("test restore of %s: %w", d.name, err)
 		a.update(d, func(p *planner, now time.Time) { p.tests.failed(now, false) })
 		a.cfg.Logger.Warn("test restore did not complete; retrying later", "database", d.name, "error", err)
