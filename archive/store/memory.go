@@ -32,6 +32,7 @@ type memoryObject struct {
 	content  []byte // Never modified in place, so readers can share it.
 	meta     Meta
 	modified time.Time
+	version  string // computed once, because an object can be large
 }
 
 // NewMemory returns an empty store; observer may be nil.
@@ -59,7 +60,7 @@ func (m *Memory) Corrupt(key string, content []byte) {
 		m.removeLocked(key)
 		return
 	}
-	o.content = bytes.Clone(content)
+	o.content, o.version = bytes.Clone(content), versionOf(content)
 	m.objects[key] = o
 }
 
@@ -82,7 +83,7 @@ func (m *Memory) Put(ctx context.Context, key string, body Body, meta Meta) (err
 	if _, ok := m.objects[key]; ok {
 		return fmt.Errorf("put %s: %w", key, ErrExists)
 	}
-	m.setLocked(key, memoryObject{content: content, meta: maps.Clone(meta), modified: time.Now()})
+	m.setLocked(key, memoryObject{content: content, meta: maps.Clone(meta), modified: time.Now(), version: versionOf(content)})
 	return fault.Lost
 }
 
@@ -99,15 +100,15 @@ func (m *Memory) Replace(ctx context.Context, key, version string, content []byt
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old, ok := m.objects[key]
-	if ok != (version != "") || ok && old.version() != version {
+	if ok != (version != "") || ok && old.version != version {
 		return "", fmt.Errorf("replace %s: %w", key, ErrChanged)
 	}
-	o := memoryObject{content: bytes.Clone(content), meta: maps.Clone(meta), modified: time.Now()}
+	o := memoryObject{content: bytes.Clone(content), meta: maps.Clone(meta), modified: time.Now(), version: versionOf(content)}
 	m.setLocked(key, o)
 	if fault.Lost != nil {
 		return "", fault.Lost
 	}
-	return o.version(), nil
+	return o.version, nil
 }
 
 // Get implements [Store].
@@ -272,14 +273,14 @@ func (m *Memory) find(key string) (memoryObject, error) {
 	return o, nil
 }
 
-func (o memoryObject) version() string {
-	sum := sha256.Sum256(o.content)
+func versionOf(content []byte) string {
+	sum := sha256.Sum256(content)
 	return hex.EncodeToString(sum[:])
 }
 
 func (o memoryObject) describe(key string) Object {
 	meta := maps.Clone(o.meta)
-	return Object{Key: key, Size: int64(len(o.content)), Modified: o.modified, Version: o.version(), Meta: meta}
+	return Object{Key: key, Size: int64(len(o.content)), Modified: o.modified, Version: o.version, Meta: meta}
 }
 
 // memoryReader reads one object and can fail partway to simulate a broken connection.
