@@ -31,6 +31,8 @@ type Archiver struct {
 	opening time.Duration
 	// maxStaged is the size above which a snapshot or a merged segment is streamed. Tests lower it.
 	maxStaged int64
+	// weights decide when a snapshot is worthwhile. Tests scale them down with the database.
+	weights weights
 	// sending is a semaphore that keeps the uploads within their lane's limit after they have lent their places.
 	sending chan struct{}
 
@@ -94,7 +96,7 @@ type Database struct {
 	// If the heal field is true, the archive is damaged. The next snapshot must then come from the live
 	// database, not from archived objects.
 	//
-	// This field and the next eight need no lock, because a database runs only one maintenance job at a time.
+	// This field and the next nine need no lock, because a database runs only one maintenance job at a time.
 	heal bool
 	// The size, by key, of each object that passed the last periodic check of the archive. The next check skips
 	// reading an object whose size is unchanged. The map is cleared if a check or a test restore finds damage
@@ -110,6 +112,7 @@ type Database struct {
 	trustedSnapshot store.Object
 	// recheckAnchors is true from a failed spot check until a check has compared the snapshot with trustedSnapshot.
 	recheckAnchors bool
+	snapshotSize   snapshotSize // of the snapshot that was last compared with the database
 	// The encryption keys have changed, and a snapshot with the new keys has already been requested.
 	rekeyRequested bool
 	// renewed is the snapshot of this epoch that was last uploaded again, with the time of its first upload.
@@ -144,7 +147,7 @@ func New(cfg Config) *Archiver {
 		cfg.DeleteStore = func(ctx context.Context) (store.Store, error) { return cfg.Node.Store(ctx) }
 	}
 	a := &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}, marks: map[string]*marked{},
-		maxStaged: ltxstream.MaxStaged, sending: make(chan struct{}, laneConcurrency[laneUpload])}
+		maxStaged: ltxstream.MaxStaged, weights: defaultWeights, sending: make(chan struct{}, laneConcurrency[laneUpload])}
 	if cfg.Registry != nil {
 		names, _ := cfg.Registry.Names()
 		a.opening = min(time.Duration(len(names))*openEach, maxOpening)

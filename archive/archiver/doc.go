@@ -16,6 +16,11 @@
 // Lost or damaged segments are rebuilt from the transaction log. If that is not possible, the archive continues
 // from a snapshot of the database.
 //
+// Unless the policy has a snapshot interval, the archive grows with the changes instead of the database's size. The daily
+// snapshot then waits until the later segments weigh half as much as the last snapshot, or the database has shrunk to half
+// its size. It waits at most half the retention period, or 30 days. Each restorability check weighs the segments of its
+// plan, so the rule needs no stored state.
+//
 // So that a store's lifecycle rules are safe, an idle database gets a new snapshot once per retention period. That
 // takes two uploads if the same primary wrote the previous one. Manifests, like the objects at the archive's root,
 // are rewritten at least every half period.

@@ -17,7 +17,7 @@ type Policy = policy.Policy
 // ErrLevels is returned for an attempt to change the number of compaction levels within a term.
 var ErrLevels = errors.New("the number of compaction levels cannot change while the node is primary")
 
-// SetPolicy switches to p, which must be valid and have its defaults applied, and reschedules pending jobs
+// SetPolicy switches to p, which must be valid as [Config.Policy], and reschedules pending jobs
 // accordingly. If p has a different number of compaction levels, nothing changes and the error wraps
 // [ErrLevels].
 func (a *Archiver) SetPolicy(p Policy) error {

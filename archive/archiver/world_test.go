@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,6 +72,7 @@ type world struct {
 	clockErr error // returned by the archiver's clock check (Config.Agree); non-nil suspends deletions
 
 	streams                  bool         // archivers that are started from now on stage no snapshot or merged segment
+	weights                  weights      // if not zero, replaces the defaults in those archivers
 	rotten                   bool         // ReadCurrent returns a damaged page
 	downloaded               atomic.Int64 // bytes
 	reading                  atomic.Int32 // number of open sources
@@ -256,6 +258,7 @@ func (w *world) start(p Policy) {
 	if w.streams {
 		a.maxStaged = 0
 	}
+	a.weights = cmp.Or(w.weights, a.weights)
 	if !w.log.Last(testDB).IsZero() {
 		a.Database(testDB)
 	}

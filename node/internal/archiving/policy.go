@@ -2,7 +2,7 @@ package archiving
 
 import "github.com/lsnode/lsnode/archive/archiver"
 
-// ConfiguredPolicy returns this node's archive policy. Retention and Detail are zero unless they are set.
+// ConfiguredPolicy returns this node's archive policy. Snapshot, Retention and Detail are zero unless they are set.
 func (a *Archives) ConfiguredPolicy() archiver.Policy {
 	if p := a.policy.Load(); p != nil {
 		return *p
@@ -11,8 +11,14 @@ func (a *Archives) ConfiguredPolicy() archiver.Policy {
 }
 
 // Policy returns this node's archive policy with its defaults. Its Retention and Detail need not be in force:
-// use [archiver.Archiver.Retention] to decide what has expired.
-func (a *Archives) Policy() archiver.Policy { return a.ConfiguredPolicy().WithDefaults() }
+// use [archiver.Archiver.Retention] to decide what has expired. Snapshot stays zero unless it is set, so that
+// the archiver schedules snapshots by the amount of change.
+func (a *Archives) Policy() archiver.Policy {
+	configured := a.ConfiguredPolicy()
+	p := configured.WithDefaults()
+	p.Snapshot = configured.Snapshot
+	return p
+}
 
 // SetPolicy changes this node's archive policy. If the node is primary, the change applies within
 // retentionInterval, unless the number of compaction levels differs. In that case the intervals apply from the next
