@@ -43,7 +43,8 @@
 //	start       startup time with a large and with a small database
 //	cold-start  repeated starts without a volume, against litestream restore and replicate
 //	idle        CPU, memory and file descriptors for many idle databases, against Litestream
-//	quiet       wakeups, CPU, disk writes and requests of one quiet host, against Litestream
+//	quiet       wakeups and CPU of one quiet host, against Litestream
+//	quiet-costs  its device writes, fsyncs and requests, against Litestream and SQLite alone (needs root)
 //	quiet-replica  traffic of an idle read replica (needs root)
 //	many        time until 100 and 1,000 databases are writable on a new primary
 //	databases, followers, sizes  lag and CPU as each of these grows

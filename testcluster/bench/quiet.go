@@ -14,16 +14,13 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// quiet measures what a small, mostly idle server costs: the wakeups, CPU time, disk writes and requests of one host
-// with an archive, beside Litestream.
+// quiet measures what a small, mostly idle server costs: the wakeups and CPU time of one host with an archive,
+// beside Litestream.
 func (b *bench) quiet(ctx context.Context) error {
 	if err := b.quietNode(ctx); err != nil {
 		return err
 	}
-	if err := b.quietLitestream(ctx); err != nil {
-		return err
-	}
-	return b.withArchivedDBs(ctx, b.quietCosts)
+	return b.quietLitestream(ctx)
 }
 
 func (b *bench) quietLitestream(ctx context.Context) error {

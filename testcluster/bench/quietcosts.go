@@ -3,21 +3,39 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"golang.org/x/sync/errgroup"
 )
 
-// quietCosts measures the fsyncs, disk writes and requests of lsnode and Litestream side by side. Both upload to S3, so
-// that the archive's own files do not count.
-func (b *bench) quietCosts(ctx context.Context, all [2]archivedDB) error {
+// quietCosts measures the fsyncs, disk writes and requests of lsnode and Litestream side by side, and the disk writes of
+// SQLite alone. Each has a block device of its own. Both archives are on S3, so that their files do not count.
+func (b *bench) quietCosts(ctx context.Context) error {
+	if why := testcluster.SlowDiskMissing(); why != "" {
+		return &skipError{why}
+	}
+	return b.withArchivedDBs(ctx, true, func(ctx context.Context, archived [2]archivedDB) (err error) {
+		alone := archivedDB{name: "SQLite alone"}
+		if alone.disk, err = b.mountDevice("alone"); err != nil {
+			return err
+		}
+		defer alone.disk.Close()
+		if alone.db, err = b.plain("alone"); err != nil {
+			return err
+		}
+		return b.compareCosts(ctx, append(archived[:], alone))
+	})
+}
+
+// compareCosts commits to all databases concurrently, at two rates. A database without a proxy is not archived.
+func (b *bench) compareCosts(ctx context.Context, all []archivedDB) error {
 	settle, _ := b.quietTimes()
 	pause(ctx, settle)
 	span := min(b.Span, 5*time.Minute) // one period of lsnode's full checks
 	for _, every := range []time.Duration{10 * time.Second, 50 * time.Millisecond} {
-		var costs [2]runningCost
+		costs := make([]runningCost, len(all))
 		var group errgroup.Group
 		for i, a := range all {
 			group.Go(func() (err error) {
@@ -30,49 +48,60 @@ func (b *bench) quietCosts(ctx context.Context, all [2]archivedDB) error {
 		}
 		for i, a := range all {
 			prefix := fmt.Sprintf("%s in %s with a commit every %s: ", a.name, span, every)
+			b.add(medianFigure(prefix+"written to the device", "MB", []float64{costs[i].written / mega}))
+			if a.proxy == nil {
+				continue
+			}
 			if err := costs[i].fsyncsErr; err != nil {
 				b.skip(prefix+"fsyncs", err.Error())
 			} else {
 				b.add(medianFigure(prefix+"fsyncs", "calls", []float64{costs[i].fsyncs}))
 			}
-			b.add(medianFigure(prefix+"written to disk", "MB", []float64{costs[i].written / mega}))
 			b.add(requestsFigure(prefix+"requests", a.proxy.Counts()))
 		}
 	}
 	return ctx.Err()
 }
 
-// runningCost is the disk work of the processes that archive a database.
+// runningCost is the disk work for one database.
 type runningCost struct {
-	written   float64 // bytes
-	fsyncs    float64
-	fsyncsErr error // why fsyncs is unknown
+	written   float64 // bytes that the device has received, including the application's
+	fsyncs    float64 // of the processes that archive the database
+	fsyncsErr error   // why fsyncs is unknown
 }
 
 // measureCost resets the proxy's counts, and then commits one row at the given interval until span has passed.
-func (a archivedDB) measureCost(ctx context.Context, every, span time.Duration) (runningCost, error) {
+func (a archivedDB) measureCost(ctx context.Context, every, span time.Duration) (cost runningCost, _ error) {
 	conn, err := app.Open(a.db, app.Settings{Busy: 5 * time.Second, Synchronous: "NORMAL"})
 	if err != nil {
-		return runningCost{}, err
+		return cost, err
 	}
 	defer conn.Close()
-	before := writtenBytes(a.pids)
-	used, countErr := measureCalls(a.pids, "syscalls:sys_enter_fsync,syscalls:sys_enter_fdatasync", func() {
-		a.proxy.Reset()
+	before, err := deviceWritten(a.disk)
+	if err != nil {
+		return cost, err
+	}
+	commit := func() {
 		began := time.Now()
 		for at := time.Duration(0); at < span && err == nil && ctx.Err() == nil; at += every {
 			err = conn.Exec("CREATE TABLE IF NOT EXISTS visits(v); INSERT INTO visits VALUES(randomblob(100))")
 			pause(ctx, min(at+every, span)-time.Since(began))
 		}
-	})
-	return runningCost{written: writtenBytes(a.pids) - before, fsyncs: used.calls, fsyncsErr: countErr}, err
-}
-
-// writtenBytes returns how many bytes the processes have caused to be written to disk, without the file system's journal.
-func writtenBytes(pids []int) (sum float64) {
-	for _, pid := range pids {
-		n, _ := strconv.ParseFloat(field(fmt.Sprintf("/proc/%d/io", pid), "write_bytes"), 64)
-		sum += n
 	}
-	return sum
+	if a.proxy == nil {
+		commit()
+	} else {
+		var used processWork
+		used, cost.fsyncsErr = measureCalls(a.pids, "syscalls:sys_enter_fsync,syscalls:sys_enter_fdatasync", func() {
+			a.proxy.Reset()
+			commit()
+		})
+		cost.fsyncs = used.calls
+	}
+	if err != nil {
+		return cost, err
+	}
+	after, err := deviceWritten(a.disk)
+	cost.written = after - before
+	return cost, err
 }

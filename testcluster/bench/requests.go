@@ -23,14 +23,19 @@ type archivedDB struct {
 	db    string
 	proxy *s3server.Proxy
 	pids  []int // the processes that archive it
+	// disk holds only the database and the files of those processes. It is nil unless ownDisks is set.
+	disk *testcluster.SlowDisk
 }
 
 // requests counts the S3 requests of lsnode and Litestream side by side: first while idle, and then for the
 // same time under the same commit load.
-func (b *bench) requests(ctx context.Context) error { return b.withArchivedDBs(ctx, b.countRequests) }
+func (b *bench) requests(ctx context.Context) error {
+	return b.withArchivedDBs(ctx, false, b.countRequests)
+}
 
-// withArchivedDBs starts lsnode and Litestream with a database each, and calls measure after their first uploads.
-func (b *bench) withArchivedDBs(ctx context.Context, measure func(context.Context, [2]archivedDB) error) error {
+// withArchivedDBs starts lsnode and Litestream with a database each, and calls measure after their first uploads. If
+// ownDisks is set, each of them gets a disk of its own.
+func (b *bench) withArchivedDBs(ctx context.Context, ownDisks bool, measure func(context.Context, [2]archivedDB) error) error {
 	if why := b.lacks("run", "--archive"); why != "" {
 		return &skipError{why}
 	}
@@ -47,14 +52,21 @@ func (b *bench) withArchivedDBs(ctx context.Context, measure func(context.Contex
 		}
 		defer all[i].proxy.Close()
 	}
-	c, err := b.cluster("cluster", testcluster.Options{Size: 1,
-		Args: []string{"--archive", s3server.URL(all[0].proxy.Endpoint(), "lsnode")}})
+	options := testcluster.Options{Size: 1, Args: []string{"--archive", s3server.URL(all[0].proxy.Endpoint(), "lsnode")}}
+	if ownDisks {
+		options.Slow = deviceSize
+		if all[1].disk, err = b.mountDevice("litestream-s3"); err != nil {
+			return err
+		}
+		defer all[1].disk.Close()
+	}
+	c, err := b.cluster("cluster", options)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	c.Nodes[0].Env = awsEnv
-	all[0].db = firstDB(c)
+	all[0].db, all[0].disk = firstDB(c), c.SlowDisk(c.Nodes[0])
 	if err := b.startFirst(ctx, c); err != nil {
 		return err
 	}
