@@ -211,7 +211,7 @@ func (n *fakeNode) enter(phase lifecycle.Phase) {
 
 func (n *fakeNode) Epoch() uint64 { return n.View().Writable }
 
-func (n *fakeNode) Sample(_ int, r *http.Request, _ time.Duration) {
+func (n *fakeNode) Sample(_ int, r *http.Request) {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	n.w.samples = append(n.w.samples, r.Header.Get("X-Forwarded-Proto")+"://"+r.Host)

@@ -16,5 +16,5 @@ func (p *Proxy) sample(resp *http.Response, sent time.Time) {
 		return
 	}
 	last.Store(sent.Unix())
-	p.cfg.Supervisor.Sample(p.cfg.Number, resp.Request, time.Since(sent))
+	p.cfg.Supervisor.Sample(p.cfg.Number, resp.Request)
 }

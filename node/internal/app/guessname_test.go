@@ -102,42 +102,37 @@ func TestSlowPageUnderAVisitorsNameReleasesRequests(t *testing.T) {
 	testenv.Eventually(t, "requests pass", func() bool { return s.phase() == lifecycle.Unknown })
 }
 
-func TestSilenceUnderAnUnchangedNameWithholdsRequests(t *testing.T) {
-	testenv.Extended(t, "outlasts unknownPatience")
+// The home page may be slow, or call its own site through the proxy, which holds that call until the check has passed.
+func TestOnlyADeployRequestsTheHomePageUnderAVisitorsName(t *testing.T) {
 	t.Parallel()
-	var loading atomic.Bool
-	s := newNamedSite(t, func(http.ResponseWriter, *http.Request) {
-		if loading.Swap(true) {
-			time.Sleep(unknownPatience + promptResponse/2)
+	var home, other atomic.Int32
+	s := newNamedSite(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/" {
+			home.Add(1)
+			return
 		}
+		other.Add(1)
+		http.NotFound(w, r)
 	})
-	until := new(time.Now().Add(time.Hour))
-	for range 2 {
-		s.intent.guessUntil.Store(until)
-		_, err := s.guess(t.Context(), s.healthCheckOf(s.next), child.State{Since: time.Now()})
+	start := func(when string) {
+		home.Store(0)
+		other.Store(0)
+		_, err := s.probe(t.Context(), s.healthCheckOf(s.next), child.State{Since: time.Now()})
 		testenv.Must(t, err)
+		if home.Load() != 0 || other.Load() != 1 {
+			t.Errorf("%s, the check requests the home page %d times and another page %d times, want 0 and 1",
+				when, home.Load(), other.Load())
+		}
 	}
-	if s.intent.guessUntil.Load() != until {
-		t.Error("requests were released while the application was loading")
-	}
-}
+	start("before a deploy")
 
-func TestCheckDoesNotRunAPageThatIsSlowForVisitors(t *testing.T) {
-	t.Parallel()
-	s := newNamedSite(t, func(http.ResponseWriter, *http.Request) { t.Error("the check occupies a worker with the slow page") })
-	r := &router{Proxies: &Proxies{origins: &s.origins}}
-	visit := func(path string, took time.Duration) {
-		r.Sample(0, httptest.NewRequest("GET", "http://shop.example"+path, nil), took)
+	s.recordBaseline(t.Context(), s.next)
+	check := s.healthCheckOf(s.next)
+	check.deploy = true
+	if status, err := s.probe(t.Context(), check, child.State{}); status != http.StatusOK {
+		t.Errorf("a deploy's check returns %d, %v; want the home page's status 200", status, err)
 	}
-	visit("/", 2*promptResponse)
-	visit("/logo.png", 0)
-	s.startAgain(t)
-	s.awaitChecks(t)
-
-	visit("/", 0)
-	if s.withVisitorsName(healthCheck{}).origin == (origin{}) {
-		t.Error("the check omits the name although the page is fast again")
-	}
+	start("after a deploy")
 }
 
 func TestApplicationThatLoadsUnderEveryNameGetsNoRequests(t *testing.T) {

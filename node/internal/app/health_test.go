@@ -102,9 +102,9 @@ func TestCheckAddressesTheApplicationAsClientsDo(t *testing.T) {
 	r := &router{Proxies: &Proxies{origins: &a.origins}}
 	visit := httptest.NewRequest("GET", "http://shop.example/", nil)
 	visit.Header = http.Header{"X-Forwarded-Proto": {"https"}, "Cookie": {"session=secret"}}
-	r.Sample(0, visit, 0)
-	r.Sample(0, httptest.NewRequest("GET", "http://balancer.example/up", nil), 0)
-	r.Sample(1, httptest.NewRequest("GET", "http://other.example/", nil), 0)
+	r.Sample(0, visit)
+	r.Sample(0, httptest.NewRequest("GET", "http://balancer.example/up", nil))
+	r.Sample(1, httptest.NewRequest("GET", "http://other.example/", nil))
 	for page, want := range map[string]int{"": 500, "/up": 500, server.URL: 400} {
 		cfg := config.Config{ExecHealth: page, Proxies: []proxy.Route{{Target: server.Listener.Addr().String()}}}
 		a.baseline.Store(&a.origins.list()[0])
