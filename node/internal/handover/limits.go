@@ -24,6 +24,8 @@ const (
 	maxHookTime    = 8 * time.Second  // for the user's hook commands
 	departTimeout  = 3 * time.Second  // for an ephemeral replica to leave the cluster
 	stepDownBudget = 8 * time.Second  // for finding a successor, if a quorum has all commits
+
+	earlyUploadInterval = time.Second // between the uploads while the application stops
 )
 
 // The time limits of one attempt to hand over. A shutdown repeats the attempt until its own deadline.

@@ -70,6 +70,7 @@ type testNode struct {
 	awaited atomic.Bool // the last announcement to the voters
 
 	// A test sets these fields before it calls the coordinator.
+	stopApp  func() error
 	onSync   func() error // called after the successor has received the log
 	stepDown func(context.Context) error
 	onCall   func(method string) error
@@ -94,12 +95,13 @@ func cases(t *testing.T, all map[string]func(*testing.T, *testNode)) {
 func newTestNode(t *testing.T) *testNode {
 	n := &testNode{t: t, token: secure.NewToken(), successorHas: map[string]walstream.Position{},
 		onSync: func() error { return nil }, onCall: func(string) error { return nil }, adopting: func() []string { return nil },
-		stepDown: func(context.Context) error { return cluster.ErrInvalid }}
+		stepDown: func(context.Context) error { return cluster.ErrInvalid }, stopApp: func() error { return nil }}
 	n.voters.Store(&[]string{"n1", "n2", "n3"})
 	n.state.Store(&state.State{ClusterID: "c", FirstEpoch: 1, Epoch: 1, Primary: state.Primary{Node: "n1", Epoch: 1},
 		History: []state.Term{{Epoch: 1, Node: "n1"}}})
 	logger := slog.New(slog.DiscardHandler)
 	cfg := &config.Config{Name: "n1", DataDir: virtualtest.TempDir(t), Archive: "s3://bucket/app", Logger: logger}
+	cfg.ArchivePolicy.Segment = time.Minute // so that only the shutdown uploads
 	log, err := txlog.Open(filepath.Join(cfg.DataDir, "log"), txlog.Options{Logger: logger})
 	testenv.Must(t, err)
 	registry, err := catalog.Open(*cfg, func(string) string { return "" })
@@ -177,7 +179,7 @@ func (n *testNode) stop() error {
 	signalled, signal := context.WithCancel(n.t.Context())
 	running, end := context.WithCancel(n.t.Context())
 	result := n.h.StopWhen(signalled, running, end,
-		Tasks{Failed: context.Background(), StopApp: func() error { return nil }, StopProxies: func() {}})
+		Tasks{Failed: context.Background(), StopApp: n.stopApp, StopProxies: func() {}})
 	signal()
 	<-running.Done()
 	n.endTerm()

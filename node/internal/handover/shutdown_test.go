@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -292,4 +293,29 @@ func TestOnlyCommitsOfThePredecessorNeedNoQuorum(t *testing.T) {
 			}
 		}
 	}})
+}
+
+// A container can be killed while its application is still stopping.
+func TestStopUploadsWhileTheApplicationExits(t *testing.T) {
+	cases(t, map[string]func(*testing.T, *testNode){
+		"on a sole voter": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			commit := func() {
+				n.wantWrite("app", accepted)
+				if _, err := n.Known("app").Flush(t.Context()); err != nil { // notifications of writes arrive in real time
+					t.Error(err)
+				}
+			}
+			commit()
+			n.stopApp = sync.OnceValue(func() error {
+				time.Sleep(earlyUploadInterval / 2)
+				n.wantArchived()
+				commit()
+				time.Sleep(earlyUploadInterval)
+				n.wantArchived()
+				return nil
+			})
+			testenv.Must(t, n.stop())
+		},
+	})
 }
