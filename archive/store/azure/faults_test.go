@@ -66,6 +66,10 @@ func TestErrorClasses(t *testing.T) {
 		says     string
 	}{
 		{500, "InternalError", nil, 3, "status 500 InternalError: what"},
+		{408, "RequestTimeout", nil, 3, "RequestTimeout"},
+		{520, "GatewayError", nil, 3, "GatewayError"},
+		{501, "NotImplemented", nil, 1, "NotImplemented"},
+		{507, "InsufficientStorage", nil, 1, "InsufficientStorage"},
 		{503, "ServerBusy", nil, 3, "ServerBusy"},
 		{429, "TooManyRequests", nil, 3, "TooManyRequests"},
 		{403, "AuthenticationFailed", store.ErrDenied, 1, "clock"},
