@@ -20,7 +20,14 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 }
 
 func (s *Store) head(ctx context.Context, key string) (store.Object, error) {
-	out, err := s.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: s.bucket(), Key: s.name(key)})
+	in, used := &s3.HeadObjectInput{Bucket: s.bucket(), Key: s.name(key)}, s.region.current()
+	out, err := s.client.HeadObject(ctx, in)
+	if s.region.guessed && mayMeanWrongRegion(err) {
+		// Some stores name the region only in a response's body, which a response to HEAD lacks.
+		if s.probeRegion(ctx, key); s.region.current() != used {
+			out, err = s.client.HeadObject(ctx, in)
+		}
+	}
 	if err = s.classify(err); errors.Is(err, store.ErrNotFound) {
 		// A 404 response to HEAD does not distinguish a missing object from a missing bucket.
 		if _, noBucket := s.client.HeadBucket(ctx,

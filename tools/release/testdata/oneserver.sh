@@ -10,7 +10,7 @@ s3=$!
 
 echo "== the service"
 prepare $HOST1
-printf 'AWS_ACCESS_KEY_ID=lsnodetest\nAWS_SECRET_ACCESS_KEY=lsnodetestsecret\nAWS_REGION=us-east-1\n' | on $HOST1 'cat >credentials'
+printf 'AWS_ACCESS_KEY_ID=lsnodetest\nAWS_SECRET_ACCESS_KEY=lsnodetestsecret\n' | on $HOST1 'cat >credentials'
 query $HOST1 'CREATE TABLE notes (n); INSERT INTO notes VALUES (1)'
 on $HOST1 "$setup"
 on $HOST1 "$health"
