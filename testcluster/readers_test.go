@@ -19,7 +19,8 @@ func TestReadersSeeWholeTransactions(t *testing.T) {
 	testenv.Tool(t, "sqlite3", "python3")
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{Nonvoters: true})
 	first, follower, other := w.Nodes[0], w.Nodes[1], w.Nodes[2]
-	w.commitAndWait(1)
+	const earlier = 1
+	w.commitAndWait(earlier)
 
 	readers := []*app.Child{
 		w.app(follower, "reader", "--client", "go"), w.app(follower, "reader", "--client", "shell"),
@@ -36,7 +37,7 @@ func TestReadersSeeWholeTransactions(t *testing.T) {
 	done, err := mixed.Wait()
 	testenv.Must(w.t, err)
 	for _, r := range readers {
-		w.waitReport(r, "the last commit", func(r app.Report) bool { return r.Seq >= done.Seq })
+		w.waitReport(r, "the last commit", func(r app.Report) bool { return r.Seq >= earlier+done.Seq })
 		w.waitMore(r, 10)
 	}
 	w.finish(readers...)
