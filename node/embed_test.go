@@ -25,13 +25,14 @@ func asRunning(n *testNode) *Running {
 }
 
 // connectAndRun runs statements on a connection that stays open in this process.
-func connectAndRun(t *testing.T, path, statements string) {
+func connectAndRun(t *testing.T, path, statements string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open("sqlite3", path)
 	testenv.Must(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	_, err = db.Exec(statements)
 	testenv.Must(t, err)
+	return db
 }
 
 func expiringIn(t *testing.T, timeout time.Duration) context.Context {
