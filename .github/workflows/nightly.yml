@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [long, lives, chaos, servers, flaky, flaky-loaded]
+        step: [long-data, long-node, long-processes, long-suites, long-modules, long-servers, lives, chaos, flaky, flaky-loaded]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     steps:

@@ -41,7 +41,10 @@ func TestMain(m *testing.M) {
 var shortRuns = []string{"bank/kill-host/three", "sync/cut-primary/three", "databases/stop-primary/three",
 	"checkpoints/full-follower/three", "register/several/three", "sql/terminate/three"}
 
-// TestChaos runs shortRuns if LSNODE_CI=1, or every combination if LSNODE_LONG=1.
+// longRuns is the size of the long tier's sample. The command in directory run executes every combination.
+const longRuns = 60
+
+// TestChaos runs shortRuns if LSNODE_CI=1, or a new sample of all combinations if LSNODE_LONG=1.
 func TestChaos(t *testing.T) {
 	testenv.Extended(t, "keeps clusters under load")
 	if why := testcluster.NetworkMissing(); why != "" {
@@ -66,9 +69,9 @@ func TestChaos(t *testing.T) {
 		plans = append(plans, one...)
 	}
 	o.RateDivisor = 5
-	if os.Getenv("LSNODE_LONG") == "1" {
+	if testenv.Long() {
 		o.RateDivisor = 1
-		if plans, err = Plans(seed, 0, ""); err != nil {
+		if plans, err = Plans(seed, longRuns, ""); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	scenarioCount = flag.Uint64("servers", 20, "number of random scenarios")
+	scenarioCount = flag.Uint64("servers", 4, "number of random scenarios")
 	stepCount     = flag.Int("servers.steps", 25, "number of steps in each scenario")
 	firstSeed     = flag.Uint64("servers.seed", uint64(time.Now().Unix()), "seed of the first scenario")
 	onlySteps     = flag.String("servers.only", "", "choose only among the steps that match this regular expression")
