@@ -68,6 +68,8 @@ var debianApps = []debianApp{
 //
 // No switchover fails a request. Under --exec, a reboot fails none that goes to another host. No fault ends a session
 // or loses a confirmed write.
+//
+// A new application needs a row in this file's table, a client and an installation script.
 func TestServersApplications(t *testing.T) {
 	var packages []string
 	for _, app := range debianApps {
