@@ -21,6 +21,7 @@
 //	changes     write overhead of the change log, and latency of change events
 //	proxy       requests per second through a follower's proxy, against Caddy
 //	proxy-latency latency of Puma, gunicorn and Node.js at 70% load behind the proxy, against plain nginx
+//	read-scaling  requests per second of a Django site on three hosts, against one host (needs root)
 //	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)
 //	tenant-archive  only the archive's share of "tenants": monthly requests and disaster recovery (-tenants)
 //	tenant-join   time for two nodes to join, and for the first host failure after that (-tenants)
@@ -56,6 +57,11 @@
 // access to -dir.
 //
 // The "rate" benchmark measures one sustained minute for every five rounds. A shorter -span shortens that minute.
+//
+// The "read-scaling" benchmark gives each host a cgroup with 0.4 cores, which its application shares with nginx or lsnode.
+// It needs nginx, gunicorn and Django, and takes about 11 minutes. The cluster is measured behind nginx as a load balancer,
+// with least connections and with round robin. A failed request, or a page that lacks its visitor's last write, fails the
+// benchmark.
 //
 // The -wan flag selects among the measurements of "wan": bytes, link, outage, fanout and lan.
 //

@@ -30,6 +30,8 @@ var parts = []part{
 		(*bench).changes},
 	{"proxy", "requests a second through a follower's proxy, beside Caddy", (*bench).proxy},
 	{"proxy-latency", "latency of busy application servers behind the proxy, beside plain nginx", (*bench).proxyLatency},
+	{"read-scaling", "requests a second of a Django site on three hosts, beside one host and three unreplicated copies",
+		(*bench).readScaling},
 	{"tenants", "the proxy's cost and guarantees with one database per tenant", (*bench).tenants},
 	{"tenant-archive", "a tenant's monthly archive requests, and disaster recovery of all tenants", (*bench).tenantArchive},
 	{"tenant-join", "two nodes joining a host with many tenants, and the first host failure", (*bench).tenantJoin},
