@@ -66,4 +66,9 @@
 // after VACUUM, it downloads the header of the last archived object to compare the sizes. If that download fails or
 // takes more than 5 seconds, it writes a snapshot too. A store that has just been slow to list the objects gets up to
 // a minute.
+//
+// # Deletions and a shared retention
+//
+// To run an archiver that follows deletions and shares a retention, set Registry, Hold and DeleteStore in [Config], and
+// see [Archiver.Retention].
 package archiver
