@@ -29,7 +29,7 @@ type testHost struct {
 	output strings.Builder // of the last setup
 }
 
-// newTestHost changes PATH, so the test cannot be parallel.
+// newTestHost changes PATH and the working directory, so the test cannot be parallel.
 func newTestHost(t *testing.T) *testHost {
 	self, err := user.Current()
 	testenv.Must(t, err)
@@ -37,6 +37,7 @@ func newTestHost(t *testing.T) *testHost {
 	h.write("/systemctl", "#!/bin/sh\ncase $* in *ActiveState*) echo active ;; show*) ;; *) echo $1 >>\"$0.log\" ;; esac\n", 0o755)
 	h.write(ConfigFile, "name: n1\n", 0o644)
 	t.Setenv("PATH", h.root+":"+os.Getenv("PATH"))
+	t.Chdir(h.root)
 	h.cli.Out = &h.output
 	h.cli.Messagef = func(format string, values ...any) { fmt.Fprintf(&h.output, format, values...) }
 	h.cli.Parse = parseLiterals

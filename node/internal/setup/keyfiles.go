@@ -3,9 +3,11 @@
 package setup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,10 +26,15 @@ var keyFileFlags = []string{
 	"http-client-ca", "nats-credentials", "nats-nkey", "nats-ca",
 }
 
-// keyFiles returns the files that the service reads once the request is applied.
+// keyFiles returns the files that the service reads once the request is applied, with absolute paths where the service's
+// working directory is known.
 func (s *Service) keyFiles(r Request) (files []keyFile) {
+	dir, known := s.dropIns().WorkingDirectory()
 	add := func(flag string, paths ...string) {
 		for _, path := range paths {
+			if path != "" && known && !filepath.IsAbs(path) {
+				path = filepath.Join(dir, path)
+			}
 			if f := (keyFile{flag, path}); filepath.IsAbs(path) && !slices.Contains(files, f) {
 				files = append(files, f)
 			}
@@ -37,20 +44,45 @@ func (s *Service) keyFiles(r Request) (files []keyFile) {
 		add(flag, s.requested(r, flag)...)
 	}
 	for _, text := range s.requested(r, "archive") {
-		if at, err := open.Parse(text); err == nil {
-			add("archive", at.Key, at.KnownHosts)
-		}
+		add("archive", archiveKeyFiles(text)...)
 	}
 	for _, sink := range s.requested(r, "changes-to") {
-		_, options, _ := strings.Cut(sink, "#")
-		for option := range strings.SplitSeq(options, "&") {
-			key, raw, _ := strings.Cut(option, "=")
-			if path, err := url.PathUnescape(raw); err == nil && slices.Contains([]string{"secret", "credentials", "nkey", "ca"}, key) {
-				add("changes-to", path)
-			}
-		}
+		add("changes-to", sinkKeyFiles(sink)...)
 	}
 	return files
+}
+
+// archiveKeyFiles returns the files that an archive's URL names, except those in the service user's home directory.
+func archiveKeyFiles(url string) []string {
+	at, _ := open.Parse(url) // the plan reports an invalid URL
+	return slices.DeleteFunc([]string{at.Key, at.KnownHosts}, func(path string) bool { return strings.HasPrefix(path, "~") })
+}
+
+// sinkKeyFiles returns the files that a value of --changes-to names.
+func sinkKeyFiles(sink string) (paths []string) {
+	_, options, _ := strings.Cut(sink, "#")
+	for option := range strings.SplitSeq(options, "&") {
+		key, raw, _ := strings.Cut(option, "=")
+		value, err := url.PathUnescape(raw)
+		// A secret can also be literal. Messages must not quote it as a path, even if it is malformed.
+		namesSecretFile := key == "secret" && !strings.HasPrefix(value, "whsec_") && (filepath.IsAbs(value) || pathExists(value))
+		if err == nil && (namesSecretFile || slices.Contains([]string{"credentials", "nkey", "ca"}, key)) {
+			paths = append(paths, value)
+		}
+	}
+	return paths
+}
+
+// usedKeyFiles returns the key files without those that the node ignores.
+func (s *Service) usedKeyFiles(r Request) []keyFile {
+	witness := isTrue(s.requested(r, "witness"))
+	hasProgram := cmp.Or(slices.Concat(s.requested(r, "exec"), s.requested(r, "exec-primary"))...) != ""
+	return slices.DeleteFunc(s.keyFiles(r), func(f keyFile) bool {
+		if f.flag == "exec-env-file" {
+			return !hasProgram
+		}
+		return witness && (strings.HasPrefix(f.flag, "archive") || strings.HasPrefix(f.flag, "nats"))
+	})
 }
 
 // ambientCredentials returns the existing files and directories from which the archive's clients take credentials,
@@ -71,13 +103,13 @@ func (s *Service) ambientCredentials(home string, urls []string) (paths []string
 	return slices.DeleteFunc(slices.Compact(paths), func(path string) bool { return !pathExists(path) })
 }
 
-// checkKeyFiles returns an error for each key file that the service could not read.
-func (s *Service) checkKeyFiles(r Request, chosen systemd.User) error {
+// checkKeyFiles returns an error for each key file that is missing, or that the service's user cannot read.
+func (s *Service) checkKeyFiles(files []keyFile, chosen systemd.User) error {
 	account, err := s.effectiveAccount(chosen)
-	_, moreGroups := s.dropIns().Custom("SupplementaryGroups")
-	accessKnown := err == nil && !moreGroups
+	account, groupsKnown := s.dropIns().Reader(account)
+	accessKnown := err == nil && groupsKnown
 	var errs []error
-	for _, f := range s.keyFiles(r) {
+	for _, f := range files {
 		switch {
 		case !pathExists(f.path):
 			errs = append(errs, fmt.Errorf("%s does not exist on this host; copy it there for user %s, or name another file with --%s",
@@ -88,4 +120,26 @@ func (s *Service) checkKeyFiles(r Request, chosen systemd.User) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// checkKeysVisible returns an error for each key file that the planned sandbox hides from the service.
+func (p servicePlan) checkKeysVisible() error {
+	var errs []error
+	for _, f := range p.keyFiles {
+		if directive := p.needs.Hides(f.path); directive != "" {
+			errs = append(errs, fmt.Errorf("the service cannot read %s, because its sandbox (%s) hides that directory; "+
+				"move the file to %s, and name it with --%s", f.path, directive, filepath.Dir(ConfigFile), f.flag))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// enterWorkingDirectory changes this process's directory to the service's, so that every check resolves a relative path in
+// the settings as the node does.
+func (s *Service) enterWorkingDirectory() error {
+	dir, known := s.dropIns().WorkingDirectory()
+	if !known || !pathExists(dir) {
+		return nil
+	}
+	return os.Chdir(dir)
 }

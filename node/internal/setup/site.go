@@ -89,14 +89,18 @@ func (s *Service) replaceSettings(r Request, shared sharedSettings) (err error) 
 	}
 	s.environment = systemd.Environment{}
 	shared.Environment = append(s.withoutSettings(variables, overridden), r.Environment...)
-	if err := s.useShared(shared); err != nil {
-		return err
+	return s.useShared(shared)
+}
+
+// withoutReplaced returns the databases of a site file without those that the --db flags name. A flag replaces only the
+// database of the same name, so that the others keep their paths.
+func (s *Service) withoutReplaced(databases, flags []string) []string {
+	if s.site == nil {
+		return databases
 	}
-	// A --db flag replaces only the database of the same name, so that the others keep their paths.
-	s.values["db"] = slices.DeleteFunc(s.values["db"], func(inherited string) bool {
-		return slices.ContainsFunc(r.values("db"), func(given string) bool { return databaseName(given) == databaseName(inherited) })
+	return slices.DeleteFunc(slices.Clone(databases), func(inherited string) bool {
+		return slices.ContainsFunc(flags, func(given string) bool { return databaseName(given) == databaseName(inherited) })
 	})
-	return nil
 }
 
 // databaseName returns the name in a value of --db.
@@ -141,7 +145,8 @@ func (s *Service) checkPurpose(r Request) error {
 	}
 	for _, role := range []string{"ephemeral", "nonvoter"} {
 		if isTrue(r.values(role)) {
-			flags := asFlags("user", cmp.Or(r.User, s.user, packageUser)) + asFlags("db", append(s.effective("db"), r.values("db")...)...) +
+			databases := append(s.withoutReplaced(s.effective("db"), r.values("db")), r.values("db")...)
+			flags := asFlags("user", cmp.Or(r.User, s.user, packageUser)) + asFlags("db", databases...) +
 				asFlags("db-dir", s.requested(r, "db-dir")...)
 			if isTrue(s.requested(r, "db-dir-nested")) {
 				flags += " --db-dir-nested"

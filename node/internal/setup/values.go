@@ -26,9 +26,10 @@ func (s *Service) effective(key string) []string {
 // effectiveValue is [Service.effective] for a setting with one value.
 func (s *Service) effectiveValue(key string) string { return strings.Join(s.effective(key), ",") }
 
-// requested returns the values that a setting has once the request is applied.
+// requested returns the values that a setting has once the request is applied. A variable overrides a flag, because setup
+// stores the flag in the configuration file.
 func (s *Service) requested(r Request, key string) []string {
-	if r.sets(key) {
+	if r.sets(key) && lastValue(s.environment.Variables(), s.cli.EnvName(key)) == "" {
 		return r.values(key)
 	}
 	return s.effective(key)
