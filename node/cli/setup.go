@@ -150,12 +150,7 @@ func (a *app) setupCLI(flags []string) setup.CLI {
 			}
 			return values, err
 		},
-		Split: func(flag, value string) []string {
-			if flag == "archive" {
-				return splitURLs(value)
-			}
-			return splitList(value)
-		},
+		ParseVariable: parseVariable,
 		Check: func(path string, environ []string) (node.Config, string, error) {
 			checked, err := a.checkFile(path, environ)
 			return checked.config, checked.command, err
@@ -251,6 +246,23 @@ func settingOf(flag *kong.Flag) systemd.Setting {
 		s.Values = append(s.Values, fmt.Sprint(value.Index(i).Interface()))
 	}
 	return s
+}
+
+// parseVariable implements [setup.CLI.ParseVariable] with the parser of the command line.
+func parseVariable(name, value string) []string {
+	a := &app{settings: &settings{environ: []string{envName(name) + "=" + value}}}
+	parser, err := a.parser(new(cli))
+	if err != nil {
+		return []string{value}
+	}
+	if k, err := parser.Parse([]string{"setup"}); err == nil {
+		for _, flag := range k.Flags() {
+			if flag.Name == name {
+				return settingOf(flag).Values
+			}
+		}
+	}
+	return []string{value}
 }
 
 // loadSecrets reads the cluster token into r.Token and adds the variables of the --env file to

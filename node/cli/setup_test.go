@@ -149,3 +149,22 @@ func TestAwaitConfiguresOnlyWithSettings(t *testing.T) {
 		}
 	}
 }
+
+// Setup compares a variable with a flag, so both must have one spelling.
+func TestVariableIsSpelledLikeItsFlag(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ name, variable, want string }{
+		{"archive-retention", "90d", "2160h0m0s"},
+		{"log-bytes", "1MB", "1048576"},
+		{"archive-votes", "1", "true"},
+		{"archive", "file:///a,b,s3://c", "file:///a,b s3://c"},
+		{"proxy", ":80=a:1, :81=b:2", ":80=a:1 :81=b:2"},
+		{"exec", "serve a,b", "serve a,b"},
+		{"log-bytes", "many", "many"},
+		{"timeout", "5s", "5s"}, // a flag of other commands
+	} {
+		if got := strings.Join(parseVariable(c.name, c.variable), " "); got != c.want {
+			t.Errorf("%s=%s: got %q, want %q", envName(c.name), c.variable, got, c.want)
+		}
+	}
+}

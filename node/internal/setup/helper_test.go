@@ -31,10 +31,10 @@ func TestMain(m *testing.M) {
 }
 
 var testCLI = CLI{
-	Flags:     []string{"log-level"},
-	EnvName:   func(flag string) string { return "LSNODE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_")) },
-	Split:     func(_, value string) []string { return strings.Split(value, ",") },
-	Printable: strings.TrimSpace,
+	Flags:         []string{"log-level"},
+	EnvName:       func(flag string) string { return "LSNODE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_")) },
+	ParseVariable: func(_, value string) []string { return strings.Split(value, ",") },
+	Printable:     strings.TrimSpace,
 }
 
 // startNode runs a node on loopback addresses until the test ends.

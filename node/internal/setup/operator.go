@@ -4,6 +4,7 @@ package setup
 
 import (
 	"path/filepath"
+	"slices"
 
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
@@ -60,6 +61,18 @@ func (s *Service) reportOverruled(p servicePlan, onlyChanges bool) {
 				remedy = "pass it as --user"
 			}
 			s.cli.Messagef("warning: setup's %s overrules %s; to keep your value, %s\n", c.Winner, c.Loser, remedy)
+		}
+	}
+}
+
+// reportOverriddenFlags warns of each flag that has no effect, because one of the service's variables gives the setting
+// another value. It prints neither value, because a value can contain a password.
+func (s *Service) reportOverriddenFlags(flags []systemd.Setting) {
+	for _, flag := range flags {
+		name := s.cli.EnvName(flag.Key)
+		if lastValue(s.environment.Variables(), name) != "" && !slices.Equal(s.effective(flag.Key), flag.Values) {
+			s.cli.Messagef("warning: --%s has no effect, because %s in %s overrides it with another value; "+
+				"remove that variable, and run \"systemctl restart lsnode\"\n", flag.Key, name, EnvironmentFile)
 		}
 	}
 }

@@ -24,8 +24,9 @@ type CLI struct {
 	EnvName func(flag string) string // the environment variable of a flag
 	// Parse returns the values of each key in the text of [ConfigFile].
 	Parse func(text string, environ []string) (map[string][]string, error)
-	// Split returns the values in the environment variable of a repeatable flag.
-	Split func(flag, value string) []string
+	// ParseVariable returns the values that a flag's environment variable gives it, spelled as in [Request.Settings].
+	// It returns an invalid value unchanged.
+	ParseVariable func(flag, value string) []string
 	// Check validates a configuration file. The command that the file is for is "run" or "join".
 	Check func(path string, environ []string) (cfg node.Config, command string, err error)
 

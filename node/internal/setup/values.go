@@ -13,14 +13,10 @@ import (
 
 // effective returns the values of a setting as the node sees them: a variable overrides the configuration file.
 func (s *Service) effective(key string) []string {
-	value := lastValue(s.environment.Variables(), s.cli.EnvName(key))
-	switch {
-	case value == "":
-		return slices.Clone(s.values[key])
-	case slices.Contains([]string{"archive", "archive-identity", "archive-recipient", "changes-to", "db"}, key):
-		return s.cli.Split(key, value)
+	if value := lastValue(s.environment.Variables(), s.cli.EnvName(key)); value != "" {
+		return s.cli.ParseVariable(key, value)
 	}
-	return []string{value}
+	return slices.Clone(s.values[key])
 }
 
 // effectiveValue is [Service.effective] for a setting with one value.

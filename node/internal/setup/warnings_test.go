@@ -148,3 +148,17 @@ func TestErrorBeginsWithTheStoresRegion(t *testing.T) {
 		}
 	}
 }
+
+func TestSetupNamesAVariableThatOverridesAFlag(t *testing.T) {
+	h := newTestHost(t)
+	h.configure(Request{User: h.user, Environment: []string{"LSNODE_NATS=nats://u:hunter2@old", "LSNODE_TIMING=wan", "LSNODE_NAME="}})
+	for range 2 { // the second run changes nothing, and the flag still has no effect
+		expectText(t, h.configure(Request{Settings: set("nats", "nats://new", "timing", "wan", "name", "n2")}),
+			"--nats has no effect, because LSNODE_NATS in "+EnvironmentFile, "!hunter2", "!LSNODE_TIMING", "!LSNODE_NAME")
+	}
+	h.expectFile(EnvironmentFile, 0o600, "LSNODE_NATS=")
+	if out := h.configure(Request{NodeOnly: true, Settings: set("nats", "nats://new")}); out != "unchanged\n" {
+		t.Errorf("a repeated setup for hosts.sh prints %q, want only \"unchanged\"", out)
+	}
+	expectText(t, h.configure(Request{Settings: set("nats", "nats://new"), Environment: []string{"LSNODE_NATS=nats://new"}}), "!warning")
+}
