@@ -84,6 +84,24 @@ func TestConfigCheckWarns(t *testing.T) {
 	}
 }
 
+func TestConfigCheckCallsNoNeededKeyUseless(t *testing.T) {
+	t.Parallel()
+	key := filepath.Join(t.TempDir(), "archive.key")
+	if got := call(t, nil, nil, "archive", "keygen", "-o", key); got.code != 0 {
+		t.Fatalf("archive keygen: %+v", got)
+	}
+	for _, file := range []string{
+		"peers: n2\narchive-failover: 1m\narchive-identity: " + key, // the host inherits its archive
+		"exec-primary: work\nexec-stop-timeout: 1m",
+		"changes-keep: 1h", // a variable enables the feature
+	} {
+		got := call(t, []string{"LSNODE_CHANGES=app"}, nil, "config", "check", writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), file))
+		if got.code != 0 || strings.Contains(got.err, "no effect") {
+			t.Errorf("%q: %+v, want no warning", file, got)
+		}
+	}
+}
+
 // Without a URL, "archive list" and "restore" read the installed node's archive. Its URL may refer to the
 // systemd service's environment variables.
 func TestCommandsFindInstalledArchive(t *testing.T) {
