@@ -102,6 +102,13 @@ func TestConfig(t *testing.T) {
 			c.ProxyRules.Trusted = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("::1/128")}
 			c.ProxyDatabases = []string{"app"}
 		}},
+		{"paths in the file", "run --name n1 --data-dir d --proxy :8080=127.0.0.1:3000", nil,
+			"proxy-always-primary: /a/*,/b/* ,  /\nproxy-replica-paths: /map/1,2,*\nproxy-passthrough: ['/c,/d']\n", func(c *node.Config) {
+				c.Proxies = []proxy.Route{{Listen: ":8080", Target: "127.0.0.1:3000"}}
+				c.ProxyRules.AlwaysPrimary = []string{"/a/*", "/b/*", "/"}
+				c.ProxyRules.ReplicaPaths = []string{"/map/1,2,*"}
+				c.ProxyRules.Passthrough = []string{"/c,/d"}
+			}},
 		{"empty file", "run --name n1 --data-dir d", nil, "\n", func(*node.Config) {}},
 		{"only comments", "run --name n1 --data-dir d", nil, "# nothing\n---\n# here\n", func(*node.Config) {}},
 	}
