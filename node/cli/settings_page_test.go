@@ -23,7 +23,7 @@ const regenerate = "go test ./node/cli -run 'Page$' -update"
 // settingsHead is the introduction of docs/reference/settings.md.
 const settingsHead = `# Settings
 
-Each setting is a flag of ` + "`lsnode run` and `lsnode join`" + `, a configuration file key, and an environment variable:
+Each setting is a flag of ` + "`lsnode setup`, `lsnode run` and `lsnode join`" + `, a configuration file key, and an environment variable:
 ` + "`--data-dir DIR`, `data-dir: DIR`, `LSNODE_DATA_DIR=DIR`" + `. See [configuration.md](configuration.md) for precedence and reloading.
 
 Durations take units, such as ` + "`30d` or `5min`. Sizes take `KB`, `MB` or `GB`" + `, in powers of 1024.
@@ -107,8 +107,8 @@ func commandNamed(t *testing.T, model *kong.Application, name string) *kong.Node
 	return nil
 }
 
-// settingsRow returns the manual's table row for a flag. A non-empty second argument adds a note such as
-// "lsnode join only".
+// settingsRow returns the manual's table row for a flag. If only "run" or "join" has the flag, the second argument names
+// that command. Setup has the flags of both.
 func settingsRow(f *kong.Flag, only string) string {
 	form := "--" + f.Name
 	standard, help := "", f.Help
@@ -129,7 +129,7 @@ func settingsRow(f *kong.Flag, only string) string {
 		standard = "`" + f.Default + "`"
 	}
 	if only != "" {
-		help = fmt.Sprintf("`lsnode %s` only. %s", only, help)
+		help = fmt.Sprintf("`lsnode setup` and `lsnode %s` only. %s", only, help)
 	}
 	return fmt.Sprintf("| `%s` | %s | %s |\n", form, standard, asCode(help))
 }

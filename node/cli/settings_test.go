@@ -82,6 +82,13 @@ func TestConfig(t *testing.T) {
 		{"a new cluster from an archive", "run --name n1 --data-dir d --archive file:///a --adopt-archive --replace", nil, "", func(c *node.Config) {
 			c.Archive, c.Adopt, c.Replace = "file:///a", true, true
 		}},
+		{"a recovery by several hosts", "join --name n1 --data-dir d --peers n2 --bootstrap-expect 2 --token lsn1-t --archive file:///a --skip-database logs", nil, "", func(c *node.Config) {
+			c.Peers, c.Expect, c.Token = []string{"n2:7400"}, 2, "lsn1-t"
+			c.Archive, c.SkipDatabases = "file:///a", []string{"logs"}
+		}},
+		{"a join restores nothing", "join --name n1 --data-dir d --peers n2", nil, "skip-database: logs\n", func(c *node.Config) {
+			c.Peers = []string{"n2:7400"}
+		}},
 		{"two places of the archive", "run --name n1 --data-dir d --archive file:///a --archive s3://b/c", nil, "", func(c *node.Config) {
 			c.Archive, c.ArchiveAlso = "file:///a", []string{"s3://b/c"}
 		}},

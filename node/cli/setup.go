@@ -20,14 +20,19 @@ import (
 )
 
 type setupCmd struct {
-	joinCmd  `embed:""`
-	OrJoin   bool     `help:"Without --peers, join the archive's cluster if it is running. One command then suits every host, even one that lost its disk." group:"Backup:"`
+	peerFlags
+	nodeFlags
+	AdoptArchive bool     `help:"Recover from the archive of a lost cluster, even without its token. A member ignores this flag, and --await removes it." group:"Backup:"`
+	SkipDatabase []string `help:"In a disaster recovery, do not restore this database, for example because its archive is damaged. It then counts as unregistered. Repeatable; --await removes it." placeholder:"NAME" group:"Backup:"`
+	Replace      bool     `help:"Move aside an existing file where a database is to be replicated or restored. --await removes this flag." group:"Databases:"`
+	OrJoin       bool     `help:"Without --peers, join the archive's cluster if it is running. One command then suits every host, even one that lost its disk." group:"Backup:"`
+
 	User     string   `help:"Run the node as this user, which must be the application's. Default: unchanged, or lsnode." placeholder:"USER"`
 	Port     []string `help:"Proxy PORT (default 80) to the application on local port APP. Short for --proxy; repeatable." placeholder:"[PORT=]APP" sep:"none"`
 	Env      string   `help:"Add the variables in this .env file, such as archive credentials, to the service's environment. LSNODE_TOKEN in the file sets the cluster token. Use - for standard input." placeholder:"FILE"`
 	Writable []string `help:"Create this directory for the application, and allow writes to it even under /home, /root, /etc or /usr. Repeatable; replaces the previous list. Database directories are always allowed." placeholder:"DIR" sep:"none"`
 	Check    bool     `help:"Check the settings, the peers and the archive credentials, and change nothing."`
-	Await    bool     `help:"Apply any other flags, and wait until the node, the archive and the application are ready. Then remove the settings replace and adopt-archive, which are meant for one start."`
+	Await    bool     `help:"Apply any other flags, and wait until the node, the archive and the application are ready. Then remove the settings replace, adopt-archive and skip-database, which are meant for one start."`
 	Export   bool     `help:"With -o, write the file from which --inherit adds, replaces or recovers a host. It has the settings, the token and the credentials."`
 	Output   string   `short:"o" help:"File for --export, readable only by its owner." placeholder:"FILE"`
 	Inherit  string   `help:"Set up this host from a file of --export. Add --peers to join the cluster, or --archive to recover it after the loss of all hosts. Other flags override the file." placeholder:"FILE"`
@@ -105,7 +110,7 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 func (c *setupCmd) onlyWaits(passed []string, joined bool) bool {
 	notSettings := []string{"await", "check", "config", "node-only"}
 	if joined { // deploy/hosts.sh names these in its last wait, so that older versions remove them
-		notSettings = append(notSettings, "replace", "adopt-archive")
+		notSettings = append(notSettings, "replace", "adopt-archive", "skip-database")
 	}
 	configures := !c.NodeOnly && hasOtherThan(passed, notSettings...)
 	return c.Await && !configures

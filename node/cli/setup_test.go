@@ -168,3 +168,17 @@ func TestVariableIsSpelledLikeItsFlag(t *testing.T) {
 		}
 	}
 }
+
+// Setup can follow any advice of a node, and the settings page can say that it takes every setting.
+func TestSetupHasEveryFlagOfANode(t *testing.T) {
+	t.Parallel()
+	model := parserOf(t).Model
+	setupFlags := ownFlags(commandNamed(t, model, "setup"))
+	for _, command := range []string{"run", "join"} {
+		for _, name := range ownFlags(commandNamed(t, model, command)) {
+			if !slices.Contains(setupFlags, name) {
+				t.Errorf("setup lacks --%s of lsnode %s", name, command)
+			}
+		}
+	}
+}

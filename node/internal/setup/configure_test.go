@@ -3,6 +3,7 @@
 package setup
 
 import (
+	"context"
 	"errors"
 	"os"
 	"strings"
@@ -189,4 +190,19 @@ func TestHostsScriptGetsOnlyNewWarnings(t *testing.T) {
 	if out := h.configure(Request{NodeOnly: true}); out != "unchanged\n" {
 		t.Errorf("the second run prints %q, want only its summary", out)
 	}
+}
+
+func TestSkippedDatabaseIsMeantForOneStart(t *testing.T) {
+	h := newTestHost(t)
+	h.configure(Request{User: h.user, Settings: set("data-dir", serveStatuses(t, api.Status{Settings: &api.Settings{}}), "skip-database", "logs")})
+	expectText(t, h.read(ConfigFile), "skip-database: logs")
+	testenv.Must(t, h.open().Export())
+	expectText(t, &h.output, "!skip-database")
+	h.cli.Ready = func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }
+	testenv.Must(t, h.open().Await(t.Context(), false))
+	expectText(t, h.read(ConfigFile), "!skip-database")
+
+	member := newMember(t, "timing: lan\n")
+	member.configure(Request{Settings: set("skip-database", "logs")})
+	expectText(t, member.read(ConfigFile), "!skip-database")
 }

@@ -30,7 +30,7 @@ type sharedSettings struct {
 // new host. They describe a single host, or request a one-time action.
 var unsharedKeys = []string{
 	"name", "advertise", "data-dir", "peers", "bootstrap-expect", "token", "token-file", "witness", "nonvoter",
-	"ephemeral", "no-promote", "priority", "take", "replace", "archive-votes", "adopt-archive",
+	"ephemeral", "no-promote", "priority", "take", "replace", "archive-votes", "adopt-archive", "skip-database",
 }
 
 // shared returns the settings that other hosts can copy from this one.
