@@ -73,7 +73,7 @@ func (s *Service) deploy(p servicePlan, name string) (restarted bool, err error)
 			"Check \"lsnode status\" on this host, then deploy again", failure, err)
 	}
 	return false, errors.Join(fmt.Errorf("%s\nRestored the previous application on this host. The database was not rolled back",
-		retryAdvice.ReplaceAllString(failure.Error(), "")), s.finishDeploy())
+		retryAdvice.ReplaceAllString(failure.Error(), "")), s.finishDeploy(), s.removeWayBack())
 }
 
 // retryAdvice matches the "lsnode keeps retrying" part of a restart error. deploy removes that part, because

@@ -162,3 +162,28 @@ func TestSetupNamesAVariableThatOverridesAFlag(t *testing.T) {
 	}
 	expectText(t, h.configure(Request{Settings: set("nats", "nats://new"), Environment: []string{"LSNODE_NATS=nats://new"}}), "!warning")
 }
+
+func TestFailedDeployAdvisesLeavingExecOnlyIfNoCommandHasWorked(t *testing.T) {
+	for name, c := range map[string]struct {
+		state    api.ApplicationState
+		restored bool
+		want     string
+	}{
+		"restored":           {api.ApplicationStarting, true, "!go back"},
+		"ran before":         {api.ApplicationRunning, false, "!go back"},
+		"a second bad start": {api.ApplicationFailing, false, "go back"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newTestHost(t)
+			dataDir := serveStatuses(t, api.Status{Node: "n1", Primary: "n1", Application: &api.Application{State: c.state}})
+			h.configure(Request{User: h.user, Settings: set("data-dir", dataDir, "exec", "v1")}) // without a wait
+			h.cli.RestartApp = func(string, api.RestartApp) (bool, error) {
+				if c.restored && strings.Contains(h.read(ConfigFile), "exec: v1") {
+					return true, nil
+				}
+				return false, errApplicationFailing
+			}
+			expectText(t, h.open().Configure(t.Context(), Request{Settings: set("exec", "v2")}), "keeps failing", c.want)
+		})
+	}
+}

@@ -3,6 +3,7 @@
 package setup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,21 +13,24 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// serviceBeforeExec holds the configuration from before the host's first --exec, until a wait or a deploy succeeds. Setup
+// serviceBeforeExec holds the configuration from before the host's first --exec, until setup sees the application work. Setup
 // never restores it automatically: a slow migration looks like a failure, and only the operator can start the old service.
 const serviceBeforeExec = ConfigFile + ".before-exec"
 
 // saveWayBack writes serviceBeforeExec if the plan adds --exec, and removes it if the plan has none. It also removes a copy
 // that would revert a later change of the databases, the archive or another unrelated setting.
-func (s *Service) saveWayBack(p servicePlan) error {
+func (s *Service) saveWayBack(ctx context.Context, p servicePlan) error {
 	joinsWithExec := s.fresh && !s.member && len(p.config.Peers) > 0
 	switch {
 	case p.config.Exec == "", s.inherited, joinsWithExec:
 		return s.removeWayBack()
 	case s.value("exec") != "" && slices.ContainsFunc(slices.Concat(p.changed, p.stored), outdatesWayBack):
+		return s.removeWayBack()
+	case s.value("exec") != "" && pathExists(s.path(serviceBeforeExec)) && applicationWorks(ctx, s.dataDir()):
 		return s.removeWayBack()
 	case s.value("exec") != "":
 		return nil
@@ -43,6 +47,12 @@ func (s *Service) saveWayBack(p servicePlan) error {
 		}
 	}
 	return systemd.File{Path: s.path(serviceBeforeExec), Text: earlier, Mode: 0o600}.Write()
+}
+
+// applicationWorks reports whether the node in dataDir runs a healthy application.
+func applicationWorks(ctx context.Context, dataDir string) bool {
+	st, err := localStatus(ctx, dataDir)
+	return err == nil && st.Application != nil && st.Application.State == api.ApplicationRunning && st.Application.Failures == 0
 }
 
 func concernsApplication(key string) bool {
