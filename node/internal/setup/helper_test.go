@@ -10,14 +10,15 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/node"
 )
 
 func TestMain(m *testing.M) {
 	node.Guard()
-	if len(os.Args) == 3 && os.Args[1] == "setup" { // the child process of probeAs
-		found, err := ProbeArchive(context.Background(), strings.TrimPrefix(os.Args[2], "--probe-archive="), "")
+	if len(os.Args) >= 3 && os.Args[1] == "setup" {
+		found, err := runChild(os.Args[2])
 		if err == nil {
 			err = json.NewEncoder(os.Stdout).Encode(found)
 		}
@@ -28,6 +29,19 @@ func TestMain(m *testing.M) {
 		return
 	}
 	os.Exit(m.Run())
+}
+
+// runChild does the work of a child process of runAs.
+func runChild(arg string) (result any, err error) {
+	ctx := context.Background()
+	switch flag, url, _ := strings.Cut(arg, "="); flag {
+	case "--last-commits":
+		return LastCommits(ctx, url, nil)
+	case "--survey-archive":
+		return SurveyArchive(ctx, url, os.Getenv("LSNODE_TOKEN"), nil, time.Second)
+	default:
+		return ProbeArchive(ctx, url, "")
+	}
 }
 
 var testCLI = CLI{

@@ -46,7 +46,8 @@ func newTestHost(t *testing.T) *testHost {
 		testenv.Must(t, err)
 		values, err := parseLiterals(string(text), nil)
 		return node.Config{Name: "n1", DataDir: values["data-dir"][0], Exec: strings.Join(values["exec"], ""),
-			ExecDir: strings.Join(values["exec-dir"], ""), ExecPrimary: strings.Join(values["exec-primary"], "")}, "run", err
+			ExecDir: strings.Join(values["exec-dir"], ""), ExecPrimary: strings.Join(values["exec-primary"], ""),
+			Archive: strings.Join(values["archive"], ""), Adopt: isTrue(values["adopt-archive"])}, "run", err
 	}
 	return h
 }
