@@ -90,4 +90,25 @@
 //
 // The package does not open or close the database, decide how to handle such differences, make the database
 // read-only, or know about other nodes.
+//
+// # Pauses
+//
+// These are the only cases in which capture pauses transactions:
+//
+//   - The WAL keeps growing beyond 48 MiB, or beyond 12 MiB during the first backup: Transactions wait for one
+//     checkpoint, at most 1 s.
+//   - lsnode truncates a WAL of over 8 MiB to free disk space: Transactions wait for the truncation, at most 7 s. If
+//     the WAL exceeds 96 MiB, they also wait for a checkpoint.
+//   - A commit lacks its WAL checksums, because of a rare bug in SQLite before 3.50: Transactions wait until lsnode has
+//     added the checksums.
+//
+// 48 MiB is not a hard limit. A long read or a large transaction grows the WAL further, and fast writers can add
+// another 96 MiB before checkpoints catch up.
+//
+// If a single voter and its guard are both killed before they have added those checksums, the affected commits can be
+// lost. lsnode then usually reports a replaced file.
+//
+// The primary sometimes holds the write lock briefly, for example during a checkpoint. If a user pressed Ctrl-Z at that
+// moment, the application would hang. A timer therefore sends lsnode the signal to continue. The timer cannot overcome
+// a debugger or a frozen cgroup.
 package capture

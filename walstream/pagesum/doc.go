@@ -23,7 +23,8 @@
 //
 // The checksum of a database is the XOR of its page checksums, as in the LTX file format. It only guards
 // against accidents, because identical changes to two pages cancel out. To compare two databases, package pull
-// uses SHA-256 hashes of the page checksums instead.
+// uses SHA-256 hashes of the page checksums instead. lsnode relies on the database's checksum alone if the page checksums
+// were lost, and when it compares the hosts' existing files.
 //
 // This package does not read databases, and a table is not shared between processes.
 package pagesum

@@ -5,6 +5,15 @@
 //
 // The package is pure. It does not choose the successor, and each caller has its own cooldown, so that a handover for
 // one cause never delays a handover for another.
+//
+// # Causes
+//
+//   - If --on-promote fails with --hook-failure stepdown, or the application keeps failing with --exec-supervise, the
+//     only voter stays primary. Any other primary hands over, even while "lsnode once" runs a command.
+//   - If the archive settings that it inherits change, the only voter starts a new term itself. Any other primary hands
+//     over, even while "lsnode once" runs a command.
+//   - If uploads fail with --archive-failover, the only voter hands over to the second of two hosts. Every primary
+//     waits while "lsnode once" runs a command.
 package gate
 
 import (
