@@ -34,8 +34,8 @@
 //	Was slow, or returned 502, 503 or 504                                0.25 s
 //	Unknown, as at the first start                                       2 s
 //
-// Until a deploy has selected a name, the default check uses a recent visitor's, unless "/" took over a second for the
-// last visitor. After a change of name, the previous response counts as unknown. On status 503 or 504, a second request
+// The default check uses the name that a deploy has selected, or else a recent visitor's. With a name, it requests an
+// unused path instead of "/", and a silence withholds requests for only 2 s. On status 503 or 504, a second request
 // without the name decides, so that a maintenance page is not mistaken for a loading application.
 //
 // # Directories that are not replicated
