@@ -155,3 +155,38 @@ func TestSoleVoterRescuesRemovedWALThatIsLongerThanItsLog(t *testing.T) {
 		})
 	}
 }
+
+// Syncs of the new file would confirm the commits that an open connection makes to the old one.
+func TestSoleVoterStopsWritesToReplacedFile(t *testing.T) {
+	t.Parallel()
+	for name, removeFirst := range map[string]bool{"moved over": false, "removed, and replaced later": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, app, _ := soleWithWAL(t)
+			s.watchStaleIndexes()
+			if removeFirst {
+				s.spoil(`rm $1`)
+				s.until("the file is closed", func() bool { return s.status().State == api.StateRefused && !s.d.IsOpen() })
+				app.Insert(4) // as with plain SQLite
+			}
+			s.spoil(`sqlite3 $2 'INSERT INTO t VALUES(77)'; mv $2 $1`)
+			s.reach(5)
+			if output := app.Run("INSERT INTO t VALUES(5);"); output == "" {
+				t.Error("the open connection can still commit to the old file")
+			}
+			dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(78)")
+			s.reach(6)
+			dbtest.WantRows(t, s.path, "77 78")
+			s.wantQuarantined("")
+		})
+	}
+}
+
+func TestSoleVoterLeavesRenamedFileWritable(t *testing.T) {
+	t.Parallel()
+	s, app, _ := soleWithWAL(t)
+	app.Quit()
+	s.spoil(`mv $1 $1.old`)
+	s.until("the file is closed", func() bool { return s.status().State == api.StateRefused && !s.d.IsOpen() })
+	dbtest.WantOutput(t, dbtest.TrySQLite(s.path+".old", "INSERT INTO t VALUES(4)"), "")
+}

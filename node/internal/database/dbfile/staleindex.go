@@ -2,11 +2,14 @@ package dbfile
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/internal/retained"
 	"github.com/lsnode/lsnode/internal/symlink"
@@ -110,6 +113,52 @@ func (w watchedIndex) release() {
 		return
 	}
 	_ = w.shm.Close() // nothing was written
+}
+
+// revoke makes the wal-index unusable if it has been unlinked. One that was only renamed may belong to a database that
+// is in use under another name. revoke waits for an open write transaction until ctx is done.
+func (w watchedIndex) revoke(ctx context.Context) (err error) {
+	var st unix.Stat_t
+	if err := unix.Fstat(int(w.shm.Fd()), &st); err != nil || st.Nlink > 0 {
+		return err
+	}
+	index, err := sqlitefile.MapIndex(w.shm)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, index.Close()) }()
+	if index.Revoked() {
+		return nil
+	}
+	if err := sqlitefile.Lock(ctx, w.shm, sqlitefile.LockWrite, 1, true); err != nil {
+		return err
+	}
+	return errors.Join(sqlitefile.RevokeIndex(w.shm, index), sqlitefile.Unlock(w.shm, sqlitefile.LockWrite, 1))
+}
+
+// LockOutFormerFiles stops the connections that still use a removed file of this database. A single voter calls it before
+// it serves the file that is now at the path, whose syncs would otherwise confirm their commits. It fails while such a
+// connection has a write transaction open.
+func (d *Database) LockOutFormerFiles(ctx context.Context) error {
+	s := d.StaleIndexes
+	if s == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
+	defer cancel()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.watched {
+		if w.database != d {
+			continue
+		}
+		if err := w.revoke(ctx); err != nil && ctx.Err() != nil {
+			return fmt.Errorf("an application is writing to the file that %s has replaced; restart that application: %w", d.Path, err)
+		} else if err != nil {
+			d.Logger.Warn("an application may still be writing to the replaced file; restart it", "database", d.Name, "error", err)
+		}
+	}
+	return nil
 }
 
 // indexPath returns the path of the -shm file that a new connection uses.
