@@ -72,3 +72,22 @@ func TestBootstrapWarnsOfLitestream03BesideItsArchive(t *testing.T) {
 		}
 	})
 }
+
+func TestBootstrapRefusesLitestream05ReplicaWithoutDatabaseFile(t *testing.T) {
+	t.Parallel()
+	for name, level := range map[string]string{"object store": "0009", "directory": "ltx/9"} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			k := newTestArchive(t)
+			testenv.Must(t, k.store.Put(t.Context(), level+"/0000000000000001-0000000000000001.ltx", store.Bytes([]byte("x")), nil))
+			cfg := k.config()
+			if err := tryBootstrap(t, cfg); err == nil || !strings.Contains(err.Error(), "Litestream 0.5") {
+				t.Fatalf("bootstrap: %v, want an error that names Litestream 0.5", err)
+			}
+			if _, err := owner.Read(t.Context(), k.store); !errors.Is(err, owner.ErrNone) {
+				t.Errorf("owner.Read() = %v, want %v", err, owner.ErrNone)
+			}
+			dbtest.CreateTable(t, cfg.Databases[0].Path)
+			testenv.Must(t, tryBootstrap(t, cfg))
+		})
+	}
+}

@@ -89,7 +89,7 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 			return err
 		}
 		for _, at := range sources {
-			if err := r.checkLitestream03(ctx, at); err != nil {
+			if err := r.checkLitestream(ctx, at); err != nil {
 				return err
 			}
 		}
