@@ -30,9 +30,14 @@ func (d *Database) ReserveForRestore() {
 	}
 }
 
-// AwaitsRestore reports whether the primary has yet to open a database after [Database.ReserveForRestore], or if
-// its volume is absent.
-func (d *Database) AwaitsRestore() bool { return d.awaitsRestore.Load() || d.CheckVolume() != nil }
+// ReserveForMove keeps the application waiting until the next [Primary] has moved and opened the database.
+func (d *Database) ReserveForMove() { d.awaitsRestore.Store(true) }
+
+// AwaitsRestore reports whether the primary has yet to open a database after [Database.ReserveForRestore] or
+// [Database.ReserveForMove], or if its volume is absent.
+func (d *Database) AwaitsRestore() bool {
+	return d.awaitsRestore.Load() || d.MovingFrom() != "" || d.CheckVolume() != nil
+}
 
 // RestoreFailed reports whether an attempt to restore the missing file has failed, or its volume is absent.
 func (d *Database) RestoreFailed() bool { return d.restoreFailed.Load() || d.CheckVolume() != nil }
@@ -51,12 +56,16 @@ func (r *Primary) checkVolume() error {
 }
 
 // restoreReserved restores a database after [Database.ReserveForRestore], unless the operator has supplied a file since.
-// It first checks the volume of any database, because without that no file is known to be missing or current.
+// It first checks the volume of any database, because without that no file is known to be missing or current, and
+// completes a pending move.
 func (r *Primary) restoreReserved(ctx context.Context) error {
 	if err := r.checkVolume(); err != nil {
 		return err
 	}
 	d := r.Database
+	if err := d.CompleteMove(ctx); err != nil {
+		return err
+	}
 	if !d.AwaitsRestore() || !d.Missing() {
 		return nil
 	}

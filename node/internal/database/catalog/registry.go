@@ -48,9 +48,12 @@ type Registry struct {
 	// the same path again. Configured, registered and discovered paths take precedence. It is persisted, and
 	// guarded by mu.
 	remembered map[string]string
-	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
-	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
-	purged     map[string]Purged // The last deletion of each name that this node has carried out. Persisted. Guarded by mu.
+	// former holds the remembered paths in the data directory of the databases that the configuration has placed elsewhere
+	// since. Guarded by mu.
+	former   map[string]string
+	added    map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
+	detached map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
+	purged   map[string]Purged // The last deletion of each name that this node has carried out. Persisted. Guarded by mu.
 	// Paths by database name, from the watched directory. An entry stays after its file has disappeared. Guarded
 	// by mu.
 	found map[string]string
@@ -117,6 +120,7 @@ func Open(cfg config.Config, file func(name string) string) (*Registry, error) {
 	for _, name := range stored.Unregistered {
 		r.detached[name] = true
 	}
+	r.former = formerPaths(cfg, stored)
 	var err error
 	r.Volumes, err = volume.Open(filepath.Join(cfg.DataDir, "volumes"), r.log)
 	return r, err

@@ -157,6 +157,8 @@ type Database struct {
 	captureEnd   chan struct{}
 	heldBack     atomic.Bool // see HoldBack
 	missedVolume atomic.Bool // see MissedVolume
+	// movingFrom is the result of [Database.MovingFrom], or nil.
+	movingFrom atomic.Pointer[string]
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
 	longReads longread.Group

@@ -1,0 +1,137 @@
+package node
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// recoverIntoDataDir recovers a database with row 1 without its --db, and adds row 2. It returns the configuration with
+// that flag, and the file's path in the data directory.
+func (k *testArchive) recoverIntoDataDir() (cfg Config, former string) {
+	k.t.Helper()
+	k.claim()
+	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1)")
+	cfg = k.config()
+	former = filepath.Join(cfg.DataDir, "db", "app.sqlite3")
+	unnamed, named := cfg, cfg
+	unnamed.Databases, named.Databases = nil, []Database{{Name: "app", Path: former}}
+	n := start(k.t, unnamed)
+	k.archiveRow(n, named, 2)
+	n.stop()
+	return cfg, former
+}
+
+func (r *testNode) awaitRefusal() {
+	r.t.Helper()
+	r.waitFor("a refusal", func() bool {
+		db := r.database("app")
+		return db.State == api.StateRefused && db.ErrorCode == api.CodeNeedsOperator && strings.Contains(db.Error, "--replace")
+	})
+	if r.node.Load().Ready() == nil {
+		r.t.Error("the node is ready")
+	}
+}
+
+func TestNamingThePathMovesTheDatabase(t *testing.T) {
+	t.Parallel()
+	// $1 is the new path, and $2 the former one.
+	for name, c := range map[string]struct {
+		script, rows string
+		replace      bool
+	}{
+		"no file":           {script: `true`, rows: "1 2"},
+		"empty file":        {script: `: >$1`, rows: "1 2"},
+		"no rows":           {script: `sqlite3 $1 'CREATE TABLE t(a)'`, rows: "1 2"},
+		"another page size": {script: `sqlite3 $1 'PRAGMA page_size=1024; CREATE TABLE t(a)'`, rows: "1 2"},
+		"copy":              {script: `cp $2 $1`, rows: "1 2"},
+		"moved by hand":     {script: `mv $2 $1`, rows: "1 2"},
+		"rows":              {script: `sqlite3 $1 'CREATE TABLE t(a); INSERT INTO t VALUES(77)'`, rows: "1 2", replace: true},
+		"unlogged commit":   {script: `sqlite3 $2 'INSERT INTO t VALUES(3)'; sqlite3 $1 'CREATE TABLE t(a)'`, rows: "1 2 3"},
+	} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			k := newTestArchive(t)
+			cfg, former := k.recoverIntoDataDir()
+			path := cfg.Databases[0].Path
+			dbtest.Run(t, "sh", "-ec", c.script, "sh", path, former)
+			cfg.Replace = c.replace
+			n := k.wantPrimary(cfg, "app", path, c.rows)
+			k.archiveRow(n, cfg, 4)
+			if warning := n.database("app").Warning; warning != "" && c.rows == "1 2" {
+				t.Errorf("warning = %q", warning)
+			}
+			if _, err := os.Stat(former); !errors.Is(err, fs.ErrNotExist) {
+				t.Errorf("the former file remains: %v", err)
+			}
+			n.stop()
+			k.wantPrimary(cfg, "app", path, c.rows+" 4")
+		})
+	}
+}
+
+func TestNamingThePathRefusesAFileWithRows(t *testing.T) {
+	t.Parallel()
+	for _, choice := range []string{"keep the database", "keep the file", "remove the flag"} {
+		virtualtest.RunSub(t, choice, func(t *testing.T) {
+			k := newTestArchive(t)
+			cfg, former := k.recoverIntoDataDir()
+			path := cfg.Databases[0].Path
+			dbtest.SQLite(t, path, "CREATE TABLE t(a); INSERT INTO t VALUES(77)")
+			before := dbtest.Run(t, "cksum", path)
+			n := start(t, cfg)
+			n.awaitRefusal()
+			n.stopMayFail = true // it cannot tell whether the archive has all commits
+			n.stop()
+			dbtest.WantOutput(t, dbtest.Run(t, "cksum", path), before)
+
+			rows, unwanted := "1 2", path
+			switch choice {
+			case "remove the flag":
+				cfg.Databases = nil
+				k.wantPrimary(cfg, "app", former, rows)
+				return
+			case "keep the file":
+				rows, unwanted = "77", former
+			}
+			n = start(t, cfg)
+			n.awaitRefusal()
+			testenv.Must(t, os.Rename(unwanted, unwanted+".saved"))
+			k.archiveRow(n, cfg, 99)
+			dbtest.WantRows(t, path, rows+" 99")
+		})
+	}
+}
+
+func TestNamingThePathFillsAnOpenFileOnAFollower(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		dir := t.TempDir()
+		n1, original := startPrimary(t, dir)
+		dbtest.SQLite(t, original, "INSERT INTO t VALUES(1)")
+		n2 := startNonvoter(t, dir, n1)
+		n2.waitFor("the replica", func() bool {
+			return dbtest.TrySQLite(filepath.Join(dir, "n2", "db", "app.db"), "SELECT a FROM t") == "1"
+		})
+		n2.stop()
+
+		path := filepath.Join(t.TempDir(), "app.db")
+		application := dbtest.NewApplication(t, path)
+		application.Run("CREATE TABLE t(a); INSERT INTO t VALUES(77);")
+		n2 = start(t, Config{Name: "n2", DataDir: filepath.Join(dir, "n2"), Nonvoter: true, Databases: []Database{{Name: "app", Path: path}}})
+		n2.awaitRefusal()
+		dbtest.WantOutput(t, application.Run("DELETE FROM t;"), "")
+		dbtest.SQLite(t, original, "INSERT INTO t VALUES(2)")
+		n2.waitFor("replication", func() bool { return n2.database("app").State == api.StateStreaming })
+		n2.waitFor("the rows", func() bool { return application.Run("SELECT group_concat(a) FROM t;") == "1,2" })
+		if db := n2.database("app"); db.Quarantined != 0 {
+			t.Errorf("%d commits are in quarantine", db.Quarantined)
+		}
+	})
+}
