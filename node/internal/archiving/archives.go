@@ -45,6 +45,7 @@ type Archives struct {
 	// verdictCache is used while this node is primary. It caches the archive health report that followers poll
 	// for.
 	verdictCache verdictCache
+	replacement  replacementWatch
 }
 
 // NewArchives returns an Archives for the configured destinations. It does not contact them.

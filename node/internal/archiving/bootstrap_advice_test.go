@@ -14,3 +14,13 @@ func TestRefusalAdvisesNoJoinWithoutPrimary(t *testing.T) {
 		}
 	}
 }
+
+// A copy of the archive lists production's hosts, so a rehearsal gets this refusal too.
+func TestRefusalNamesThePageOnRehearsals(t *testing.T) {
+	for _, alone := range []bool{false, true} {
+		err := &ClusterAliveError{Members: []string{"n1:7400"}, alone: alone}
+		if !strings.Contains(err.Error(), `"Rehearse a recovery" in docs/reference/recovery.md`) {
+			t.Errorf("the refusal does not name the page: %v", err)
+		}
+	}
+}

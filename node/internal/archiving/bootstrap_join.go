@@ -44,9 +44,13 @@ func (e *ClusterAliveError) Error() string {
 			"only if that node keeps running, add this one with lsnode join --peers %s and the same flags, "+
 			"because writes then end whenever that node stops", e.Members[0])
 	}
-	return fmt.Sprintf("archive %s belongs to running cluster %s, so this node would become a second primary; %s",
-		e.Archive, e.Cluster, remedy)
+	return fmt.Sprintf("archive %s belongs to running cluster %s, so this node would become a second primary; %s; %s",
+		e.Archive, e.Cluster, remedy, health.RehearsalAdvice)
 }
+
+// stillRunningRemedy is the advice for a recovery from an archive that still receives uploads.
+const stillRunningRemedy = "to rehearse a recovery, use a copy of the archive (see docs/reference/recovery.md); " +
+	"to replace that cluster, stop it first"
 
 // memberProbeTimeout limits the check that a cluster is down before it is restored from its archive. It is how
 // long the cluster's former members have to respond.
@@ -81,8 +85,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 			}
 			if errors.Is(err, errUploading) {
 				return fmt.Errorf("archive %s belongs to running cluster %s: its members (%s) do not respond, but %w; "+
-					"to rehearse a recovery, use a copy of the archive; to replace that cluster, stop it first",
-					at.URL, ownership.Cluster, owners[at.URL].Places(), err)
+					stillRunningRemedy, at.URL, ownership.Cluster, owners[at.URL].Places(), err)
 			} else if err != nil && len(sources) == 1 { // one of several destinations may be broken
 				return fmt.Errorf("check archive %s for new uploads: %w", at.URL, err)
 			}

@@ -29,6 +29,8 @@ type Situation struct {
 	ElectionError string
 	// MissedRecovery means that a host that is down has recovered the cluster without this node.
 	MissedRecovery bool
+	// Replaced is set if this node knows that a disaster recovery has replaced its cluster.
+	Replaced *Replacement
 
 	Witness bool // this node has no databases
 	// Informed is a live voter, if this node has no vote. Only voters take part in elections and use the archive's vote.
@@ -92,6 +94,8 @@ func (s Situation) Remedy(hosts ...string) string {
 		where = "a node that has the databases"
 	}
 	switch {
+	case s.Replaced != nil && (s.MissedRecovery || !s.Primary): // "lsnode recover" would revive a cluster whose commits reach no backup
+		return "a recovery has replaced this cluster; " + s.Replaced.MemberRemedy()
 	case s.MissedRecovery:
 		return "start that host or repair the network, and this node joins it. If that host is permanently lost, stop all nodes, and " +
 			"either start from the archive or run lsnode recover on one, which discards the commits since the recovery"

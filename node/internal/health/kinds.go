@@ -27,4 +27,5 @@ const (
 	CodeDatabaseName = "database-name" // a --db flag has the wrong name; transient while that is undecided
 	CodeInDataDir    = "in-data-dir"   // a database has no --db flag, so the application may not find its replica
 	CodeNoRestart    = "no-restart"    // nothing restarts the application after an archive failover
+	CodeReplaced     = "replaced"      // a disaster recovery has replaced this node's cluster
 )

@@ -17,6 +17,8 @@ const (
 	CauseSeparator = ": "
 	// UnreachableRemedy is the advice for such a node, unless the node has advice for the whole cluster.
 	UnreachableRemedy = "check its network and its log, and see docs/troubleshooting.md"
+	// ArchiveRecovered appears in the archive's problem if a disaster recovery has replaced the node's cluster.
+	ArchiveRecovered = "it was bootstrapped from the archive at epoch"
 	// RenamedAside starts the stored warning about a file that was in a replica's way.
 	RenamedAside = "another file was in the replica's way and could not be quarantined"
 )

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // Each letter of hosts is a member, of which the first reports: v is a voter, p the primary, w a witness, x a dead voter,
@@ -66,6 +67,23 @@ func TestAdvice(t *testing.T) {
 		if advised != (tt.command != "") || !strings.HasPrefix(command, tt.command) || !strings.Contains(note, tt.text) ||
 			(note == "") != (tt.command+tt.text == "") {
 			t.Errorf("%s: %q", name, note)
+		}
+	}
+}
+
+func TestReplacedClusterIsNotAdvisedToRecover(t *testing.T) {
+	for _, missed := range []bool{false, true} {
+		st := api.Status{Node: "n1", MissedRecovery: missed,
+			Nodes: []api.Node{{Name: "n1", Voter: true, Alive: true}, {Name: "n2", Voter: true}, {Name: "n3", Voter: true}}}
+		st = Assess(st, Facts{NoPrimary: time.Hour, Replaced: &health.Replacement{Archive: "s3://b/p", Peers: []string{"new:7400"}}})
+		advice := st.Voters.Note + fmt.Sprint(st.Problems)
+		if strings.Contains(advice, "lsnode recover") {
+			t.Errorf("the status advises lsnode recover: %s", advice)
+		}
+		for _, want := range []string{"--peers new:7400", "Take an archive back", health.CodeReplaced} {
+			if !strings.Contains(advice, want) {
+				t.Errorf("the status lacks %q: %s", want, advice)
+			}
 		}
 	}
 }
