@@ -37,6 +37,11 @@ func (n archivedName) unregistered(newest walstream.Position) bool {
 		newest.Compare(n.mark.At) <= 0
 }
 
+// endsWithDeletion reports whether the database was deleted last, and no later epoch has a folder under its name.
+func (n archivedName) endsWithDeletion() bool {
+	return n.mark.Kind == layout.Deleted && n.epoch <= n.deleted.Epoch
+}
+
 // lookUp reads a name's epochs and marks from all destinations. It fails only if no destination is readable.
 func (r *bootstrapRestore) lookUp(ctx context.Context, name string) (n archivedName, err error) {
 	var errs []error

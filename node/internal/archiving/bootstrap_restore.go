@@ -130,15 +130,7 @@ func (r *bootstrapRestore) fileName(ctx context.Context, name string, epoch wals
 // finished. The result is false if a destination cannot be read.
 func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string) bool {
 	for _, p := range r.sources {
-		st, err := p.Open(ctx)
-		if err != nil {
-			return false
-		}
-		l, err := restore.NewSource(st, name).List(ctx)
-		if errors.Is(err, restore.ErrNoDatabase) {
-			continue
-		}
-		if err != nil || l.Objects > 0 || slices.ContainsFunc(l.Epochs, func(e restore.ListedEpoch) bool { return e.Parent != 0 }) {
+		if st, err := p.Open(ctx); err != nil || !lacksContent(ctx, st, name) {
 			return false
 		}
 	}
@@ -174,7 +166,7 @@ func (r *bootstrapRestore) findPoint(ctx context.Context, name string, in archiv
 		r.unregistered = append(r.unregistered, name)
 	case err == nil:
 		return p, nil
-	case in.mark.Kind == layout.Deleted && in.epoch <= in.deleted.Epoch:
+	case in.endsWithDeletion():
 		log.Info("not restoring a database that was deleted")
 	case !in.deleted.IsZero() && onlyAbsent(err):
 		log.Warn("the name of a deleted database was used again, but the new database is not in the archive")
@@ -291,7 +283,7 @@ func (r *bootstrapRestore) checkUnchanged(ctx context.Context) error {
 		added, err := folder.List(listing, p.Store, layout.LevelRaw, p.Plan.TXID)
 		if len(added) > 0 {
 			return fmt.Errorf("archive %s received commits of %s during the recovery, so its cluster is still running; "+
-				"to rehearse a recovery, use a copy of the archive; to replace that cluster, stop it first", p.Store.URL(), p.Plan.Database)
+				stillRunningRemedy, p.Store.URL(), p.Plan.Database)
 		} else if len(r.sources) > 1 {
 			return nil
 		}
