@@ -9,5 +9,8 @@
 //	}))
 //	db, err := sql.Open("lsnode", "/srv/app/app.db")
 //
-// It can wrap any SQLite driver that implements the context-aware interfaces of database/sql/driver.
+// A connection that has read on a follower stays read-only. The pool replaces it when it next hands it out after a
+// promotion. A [database/sql.Conn] from before the promotion can still read, but must be acquired again for writes.
+//
+// The package can wrap any SQLite driver that implements the context-aware interfaces of database/sql/driver.
 package sqldriver

@@ -180,8 +180,8 @@ func (failedRows) Close() error                { return nil }
 func (r failedRows) Next([]driver.Value) error { return r.err }
 
 // Some SQLite drivers run INSERT … RETURNING only when the caller reads the result, so a read-only error
-// appears late. The wrapper must still discard the connection. It must not wait for replication, because
-// nothing was committed.
+// appears late. The wrapper must still discard the connection, and retry outside a transaction. It must not wait for
+// replication after the rejected attempt, because nothing was committed.
 func TestReadOnlyErrorFromRows(t *testing.T) {
 	const query = "INSERT INTO t VALUES(1) RETURNING x"
 	for _, inTx := range []bool{false, true} {
@@ -203,7 +203,9 @@ func TestReadOnlyErrorFromRows(t *testing.T) {
 			return errors.Join(tx.QueryRow(query).Scan(new(int)), tx.Rollback())
 		}
 		waits = 0
-		if err := insert(); err == nil || !strings.Contains(err.Error(), "readonly database") || waits != 0 {
+		err := insert()
+		rejected, retried := isReadOnlyError(err) && waits == 0, err == nil && waits == 1
+		if rejected != inTx || retried == inTx {
 			t.Errorf("in a transaction %t: %v, %d waits", inTx, err, waits)
 		}
 		if err := insert(); err != nil {

@@ -63,3 +63,21 @@ func TestOnlyWritesNeedConfirmation(t *testing.T) {
 		}
 	}
 }
+
+func TestVacuumIntoNeedsNoConfirmation(t *testing.T) {
+	d := Wrap(&sqlite3.SQLiteDriver{}, func(context.Context) error { return errors.New("not the primary") })
+	db := sql.OpenDB(connector{d, filepath.Join(t.TempDir(), "app.db?_sync=0")})
+	defer db.Close()
+	for query, writes := range map[string]bool{
+		"VACUUM INTO ?":             false,
+		`vacuum "main" /**/ into ?`: false,
+		"VACUUM":                    true,
+		"VACUUM main":               true,
+		"VACUUM INTO ?; VACUUM":     true,
+	} {
+		_, err := db.Exec(query, filepath.Join(t.TempDir(), "copy.db"))
+		if _, unconfirmed := errors.AsType[*Unconfirmed](err); unconfirmed != writes || err != nil && !unconfirmed {
+			t.Errorf("%s: %v", query, err)
+		}
+	}
+}

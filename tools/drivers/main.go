@@ -20,7 +20,7 @@ import (
 	"time"
 
 	ncruces "github.com/ncruces/go-sqlite3/driver"
-	"modernc.org/sqlite"
+	_ "modernc.org/sqlite"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/sqldriver"
@@ -46,7 +46,13 @@ func run(name, database, dataDir string) error {
 		_, err := syncer.Sync(ctx)
 		return err
 	}
-	sql.Register("modernc", sqldriver.Wrap(&sqlite.Driver{}, sync))
+	// Only the registered driver has the functions and hooks that a program gives to package sqlite.
+	plain, err := sql.Open("sqlite", "")
+	if err != nil {
+		return err
+	}
+	defer plain.Close()
+	sql.Register("modernc", sqldriver.Wrap(plain.Driver(), sync))
 	sql.Register("ncruces", sqldriver.Wrap(&ncruces.SQLite{}, sync))
 	db, err := sql.Open(name, "file:"+database+"?_pragma=busy_timeout(5000)")
 	if err != nil {
