@@ -91,7 +91,7 @@ func TestSyncerConnectsAnew(t *testing.T) {
 		if _, err := s.Sync(t.Context()); err != nil || conns.Load() != want+1 {
 			t.Fatalf("%v, connections: %d, want %d", err, conns.Load(), want+1)
 		}
-		_ = s.conn.rwc.Close()
+		_ = s.link.conn.Close()
 	}
 	srv.Close()
 	if got, err := s.Sync(t.Context()); err == nil {

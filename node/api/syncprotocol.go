@@ -1,13 +1,13 @@
 package api
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -17,7 +17,29 @@ import (
 // syncProtocol names the protocol to which a connection is upgraded for repeated syncs. Each line from the
 // client requests one sync. The node responds with a line that holds the status code and JSON body of the
 // equivalent HTTP response. This takes a fraction of the CPU time of an HTTP request.
+//
+// A line may hold a [fileQuery], which older nodes ignore.
 const syncProtocol = "lsnode-sync"
+
+// maxPathHint limits the part of a path that a request carries. It exceeds the part that can form a database's name.
+const maxPathHint = 256
+
+// fileQuery returns the parameters that redirect a sync to the database that has the given file, if there is one.
+func fileQuery(f confirm.File) url.Values {
+	if f.ID == "" {
+		return nil
+	}
+	return url.Values{"file": {f.ID}, "path": {f.Path[max(len(f.Path)-maxPathHint, 0):]}}
+}
+
+// withFile passes the file of a [fileQuery] on to the backend. It ignores any other text.
+func withFile(ctx context.Context, query string) context.Context {
+	values, _ := url.ParseQuery(query)
+	if !values.Has("file") {
+		return ctx
+	}
+	return confirm.WithFile(ctx, confirm.File{ID: values.Get("file"), Path: values.Get("path")})
+}
 
 func (s *Server) sync(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
@@ -36,14 +58,17 @@ func (s *Server) sync(w http.ResponseWriter, r *http.Request) {
 		s.serveSyncProtocol(w, r, name, timeout, archived)
 		return
 	}
-	code, resp := s.syncOnce(r.Context(), name, timeout, archived)
+	code, resp := s.syncOnce(r.Context(), name, r.URL.RawQuery, timeout, archived)
 	if code == http.StatusOK || !rejectRevoked(w, r) {
 		writeJSON(w, code, resp)
 	}
 }
 
-func (s *Server) syncOnce(ctx context.Context, name string, timeout time.Duration,
+func (s *Server) syncOnce(ctx context.Context, name, query string, timeout time.Duration,
 	archived bool) (code int, resp any) {
+	if !archived { // The wait for the archive covers only the named database.
+		ctx = withFile(ctx, query)
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	synced, err := s.cfg.Backend.Sync(ctx, name)
@@ -87,8 +112,12 @@ func (s *Server) serveSyncProtocol(w http.ResponseWriter, r *http.Request, name 
 		return
 	}
 	line := []byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + syncProtocol + "\r\n\r\n")
-	for sendLine(conn, line) == nil && skipLine(rw.Reader) == nil {
-		code, resp := s.syncOnce(r.Context(), name, timeout, archived)
+	for sendLine(conn, line) == nil {
+		query, err := rw.ReadSlice('\n') // A line longer than the reader's buffer is an error.
+		if err != nil {
+			return
+		}
+		code, resp := s.syncOnce(r.Context(), name, strings.TrimSpace(string(query)), timeout, archived)
 		if revoked(r.Context()) {
 			// The client's token was revoked, for example by a rotation. An error response would make the
 			// client give up. Close the connection instead, so that the client reconnects with its current
@@ -108,11 +137,5 @@ func sendLine(conn net.Conn, line []byte) error {
 		return err
 	}
 	_, err := conn.Write(line)
-	return err
-}
-
-// skipLine reads and discards one line. A line longer than the reader's buffer is an error.
-func skipLine(r *bufio.Reader) error {
-	_, err := r.ReadSlice('\n')
 	return err
 }
