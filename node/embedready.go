@@ -17,20 +17,31 @@ import (
 //
 // Ready returns [ErrStopped] if the node stops. If ctx is done first, the error says what is missing.
 func (r *Running) Ready(ctx context.Context) error {
+	if err := r.await(ctx, func(n *Node) (missing, fatal error) { return n.checkOpenable(), nil }); err != nil {
+		return fmt.Errorf("wait for the databases: %w", err)
+	}
+	return nil
+}
+
+// await polls the serving node until check reports that nothing is missing, or returns a fatal error.
+func (r *Running) await(ctx context.Context, check func(*Node) (missing, fatal error)) error {
 	poll := backoff.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
 	for {
 		missing := errors.New("the node is not serving")
 		if n := r.node.Load(); n != nil {
-			missing = n.checkOpenable()
+			var fatal error
+			if missing, fatal = check(n); fatal != nil {
+				return fatal
+			}
 		}
 		if missing == nil {
 			return nil
 		}
 		select {
 		case <-r.done:
-			return fmt.Errorf("wait for the databases: %w", errors.Join(ErrStopped, r.err))
+			return errors.Join(ErrStopped, r.err)
 		case <-ctx.Done():
-			return fmt.Errorf("wait for the databases: %v: %w", missing, ctx.Err())
+			return fmt.Errorf("%v: %w", missing, ctx.Err())
 		case <-time.After(poll.Next()):
 		}
 	}

@@ -1,0 +1,221 @@
+package node
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mattn/go-sqlite3"
+
+	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/confirm"
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/sqldriver"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+func openPool(n *testNode, name string, options ...string) *sql.DB {
+	n.t.Helper()
+	db, err := asRunning(n).Open(expiringIn(n.t, time.Minute), name, options...)
+	testenv.Must(n.t, err)
+	n.t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+func wrappedPool(t *testing.T, path string, wait func(context.Context) error) *sql.DB {
+	db := sql.OpenDB(connector{sqldriver.Wrap(&sqlite3.SQLiteDriver{}, wait), path + "?_journal_mode=WAL"})
+	t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+func execInPool(db *sql.DB, statements string) error {
+	_, err := db.Exec(statements)
+	return err
+}
+
+// insertInTransaction reads before it writes, as most transactions do.
+func insertInTransaction(db *sql.DB) error {
+	tx, err := db.Begin()
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	if _, err := tx.Exec("SELECT * FROM t; INSERT INTO t VALUES(1)"); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+func TestOpenCreatesOnThePrimaryAndWaitsOnAFollower(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		first := emptyHost(t, "n1", secure.NewToken().Reveal())
+		first.Databases = []Database{{Name: "app", Path: filepath.Join(t.TempDir(), "a?b#c %41.db")}}
+		n1 := start(t, first)
+		testenv.Must(t, asRunning(n1).Ready(expiringIn(t, time.Minute)))
+		second := emptyHost(t, "n2", first.Token, n1.peer())
+		n2 := start(t, second)
+		for _, name := range []string{"app", "tenant"} {
+			_, err := asRunning(n2).Open(expiringIn(t, 3*time.Second), name)
+			if !errors.Is(err, context.DeadlineExceeded) {
+				t.Fatalf("Open(%s) = %v on a follower without a replica, want a timeout", name, err)
+			}
+			db := openPool(n1, name, "_foreign_keys=on&_auto_vacuum=full", "_busy_timeout=700")
+			testenv.Must(t, execInPool(db, "CREATE TABLE t(x)"))
+			const settings = `SELECT concat_ws(' ', journal_mode, timeout, foreign_keys, auto_vacuum)
+				FROM pragma_journal_mode, pragma_busy_timeout, pragma_foreign_keys, pragma_auto_vacuum`
+			replica := openPool(n2, name)
+			n2.waitFor("the table", func() bool { return execInPool(replica, "SELECT * FROM t") == nil })
+			for pool, want := range map[*sql.DB]string{db: "wal 700 1 1", replica: "wal 5000 0 1"} {
+				var got string
+				if err := pool.QueryRow(settings).Scan(&got); err != nil || got != want {
+					t.Errorf("%s has the settings %q (%v), want %q", name, got, err, want)
+				}
+			}
+		}
+	})
+}
+
+func TestOpenRejectsUnknownNamesAndHarmfulOptions(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		cfg := emptyHost(t, "n1", "")
+		tenants := asRunning(start(t, cfg))
+		plain := emptyHost(t, "n1", "")
+		plain.DBDir = ""
+		for r, names := range map[*Running][]string{tenants: {"", "../x", ".hidden", "a b"}, asRunning(start(t, plain)): {"shop"}} {
+			for _, name := range names {
+				if _, err := r.Open(expiringIn(t, time.Minute), name); !errors.Is(err, api.ErrUnknownDatabase) {
+					t.Errorf("Open(%q) = %v, want %v", name, err, api.ErrUnknownDatabase)
+				}
+			}
+		}
+		for _, option := range []string{"_journal=DELETE", "_journal_mode=", "mode=memory", "cache=shared", "_fk=maybe", "%"} {
+			for _, name := range []string{"app", "absent"} {
+				if _, err := tenants.Open(expiringIn(t, time.Minute), name, option); err == nil || errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("Open(%s, %q) = %v, want a rejection", name, option, err)
+				}
+			}
+		}
+		if files, err := os.ReadDir(cfg.DBDir); err != nil || len(files) > 0 {
+			t.Errorf("the rejected calls have left %v (%v)", files, err)
+		}
+	})
+}
+
+func TestOnlyOpenRecreatesADeletedTenant(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		cfg := emptyHost(t, "n1", "")
+		cfg.Databases = nil
+		n := start(t, cfg)
+		old := openPool(n, "shop")
+		old.SetMaxIdleConns(0)
+		testenv.Must(t, execInPool(old, "CREATE TABLE t(x)"))
+		_, err := n.node.Load().Delete(t.Context(), "shop")
+		testenv.Must(t, err)
+		n.waitFor("the removal", func() bool { return confirm.FileID(filepath.Join(cfg.DBDir, "shop.db")) == "" })
+		if err := old.Ping(); err == nil {
+			t.Error("the deleted database's pool has connected")
+		}
+		testenv.Must(t, execInPool(openPool(n, "shop"), "CREATE TABLE t(x)"))
+	})
+}
+
+func TestPoolsWriteAfterEachPromotion(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newTrio(t)
+		pools := map[*trioNode][]*sql.DB{}
+		for _, n := range w.nodes {
+			pools[n] = []*sql.DB{openPool(n.testNode, "app"), openPool(n.testNode, "app", "_txlock=immediate"), wrappedPool(t, n.path, nil)}
+		}
+		for round := 1; round <= 4; round++ {
+			next := w.nodes[round%3]
+			for _, db := range pools[next] {
+				if err := insertInTransaction(db); err == nil || !strings.Contains(err.Error(), "readonly database") {
+					t.Fatalf("a transaction on a follower returned %v, want the read-only error", err)
+				}
+				_, err := db.Exec("VACUUM INTO ?", filepath.Join(t.TempDir(), "copy.db"))
+				testenv.Must(t, err)
+			}
+			testenv.Succeeds(t, "a switchover", func() error { return w.primary().node.Load().Switchover(t.Context(), next.cfg.Name) })
+			next.waitFor("its term", func() bool { return w.primary() == next })
+			for _, db := range pools[next] {
+				testenv.Must(t, insertInTransaction(db))
+			}
+			w.waitStable()
+		}
+	})
+}
+
+func TestPoolReportsACommitWithoutAQuorum(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newTrio(t)
+		n := w.primary()
+		n.stopMayFail = true
+		tx, err := openPool(n.testNode, "app").Begin()
+		testenv.Must(t, err)
+		_, err = tx.Exec("INSERT INTO t VALUES(1)")
+		testenv.Must(t, err)
+		for _, other := range w.others(n) {
+			other.stop()
+		}
+		err = tx.Commit()
+		if _, unconfirmed := errors.AsType[*sqldriver.Unconfirmed](err); !unconfirmed {
+			t.Errorf("Commit() = %v, want Unconfirmed", err)
+		}
+	})
+}
+
+// The callback syncs only the database app.
+func TestCommitToAnotherDatabaseIsSynced(t *testing.T) {
+	for name, callback := range map[string]func(*testNode) func(context.Context) error{
+		"HTTP": func(n *testNode) func(context.Context) error {
+			syncer := (&api.Client{Address: strings.TrimPrefix(n.url, "http://"), HTTP: n.http}).Syncer("app", time.Minute)
+			n.t.Cleanup(func() { _ = syncer.Close() })
+			return func(ctx context.Context) error { _, err := syncer.Sync(ctx); return err }
+		},
+		"embedded": func(n *testNode) func(context.Context) error {
+			return func(ctx context.Context) error { _, err := asRunning(n).Sync(ctx, "app"); return err }
+		},
+	} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			cfg := emptyHost(t, "n1", "")
+			jobs := filepath.Join(t.TempDir(), "queue.sqlite")
+			cfg.Databases, cfg.DBDirNested = append(cfg.Databases, Database{Name: "jobs", Path: jobs}), true
+			testenv.Must(t, os.Mkdir(filepath.Join(cfg.DBDir, "acme"), 0o755))
+			n := start(t, cfg)
+			openPool(n, "app")
+			wait := callback(n)
+			for name, path := range map[string]string{
+				"jobs":      jobs,
+				"shop":      filepath.Join(cfg.DBDir, "shop.db"),
+				"acme--app": filepath.Join(cfg.DBDir, "acme", "app.db"),
+			} {
+				db := wrappedPool(t, path, wait)
+				for _, statement := range []string{"CREATE TABLE t(x)", "INSERT INTO t VALUES(1)"} {
+					testenv.Must(t, execInPool(db, statement))
+					d := n.node.Load().databases.Known(name)
+					if d == nil {
+						t.Fatalf("%s is unknown after its commit", name)
+					}
+					last, err := d.Flush(t.Context())
+					testenv.Must(t, err)
+					if synced := d.LastSync.Load(); synced == nil || *synced != last {
+						t.Errorf("%s is synced up to %v, want %v", name, synced, last)
+					}
+				}
+			}
+			// A local file is not the database of the same name.
+			shop := n.node.Load().databases.Known("shop")
+			shop.LastSync.Store(nil)
+			testenv.Must(t, execInPool(wrappedPool(t, filepath.Join(t.TempDir(), "shop.db"), wait), "CREATE TABLE t(x)"))
+			if shop.LastSync.Load() != nil {
+				t.Error("a commit to a local file has synced a tenant")
+			}
+		})
+	}
+}
