@@ -86,4 +86,10 @@ func TestDriversInGo(t *testing.T) {
 		programs = append(programs, w.startProgram(name, path, name, n.DB(testcluster.DatabaseName), n.DataDir))
 	}
 	w.checkSurvivesFailover(old, n, programs)
+	for _, first := range []string{"transaction " + insert, "query " + insert + " RETURNING n"} {
+		w.makePrimary(w.Nodes[2])
+		expectReplies(programs, "ok", "SELECT count(*) FROM item")
+		w.makePrimary(n)
+		expectReplies(programs, "ok", first)
+	}
 }

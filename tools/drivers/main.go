@@ -5,7 +5,8 @@
 //	drivers modernc|ncruces DATABASE DATADIR
 //
 // The command executes each line of stdin as SQL and prints the outcome. If a line starts with the word
-// "transaction", the rest of the line runs in an explicit transaction.
+// "transaction", the rest of the line runs in an explicit transaction. After the word "query", it runs through
+// QueryRow.
 package main
 
 import (
@@ -68,6 +69,8 @@ func run(name, database, dataDir string) error {
 		switch word {
 		case "transaction":
 			err = transaction(db, rest)
+		case "query":
+			err = db.QueryRow(rest).Scan(new(int))
 		case "SELECT":
 			err = db.QueryRow(in.Text()).Scan(new(any))
 		default:
