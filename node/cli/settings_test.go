@@ -25,11 +25,13 @@ func comparableConfig(cfg node.Config) node.Config {
 func defaultConfig() node.Config {
 	return node.Config{Name: "n1", DataDir: "d", Listen: "0.0.0.0:7400", HTTP: "127.0.0.1:7480", Timing: "auto", ExecOn: "always", ExecStopTimeout: 5 * time.Second, Hooks: node.Hooks{Timeout: 30 * time.Second, Failure: "report"}, LogBytes: 1 << 30, ChangesKeep: 168 * time.Hour, ChangesBytes: 1 << 30, SQLIdle: 2 * time.Second, SQLTime: 10 * time.Second, SQLMemory: 256 << 20, AuditInterval: 24 * time.Hour, ProxyRules: proxy.Rules{Wait: 250 * time.Millisecond},
 		ArchivePolicy: node.ArchivePolicy{
-			Segment: time.Second, Compaction: []time.Duration{30 * time.Second, 5 * time.Minute, time.Hour}, Snapshot: 24 * time.Hour,
+			Segment: time.Second, Compaction: []time.Duration{30 * time.Second, 5 * time.Minute, time.Hour},
 			Grace: 10 * time.Minute,
 			Test:  168 * time.Hour, TestRate: 10_000_000,
 		}}
 }
+
+func withoutExpiry(c *node.Config) { c.ArchivePolicy.Retention = 36500 * 24 * time.Hour }
 
 func TestConfig(t *testing.T) {
 	t.Parallel()
@@ -99,6 +101,12 @@ func TestConfig(t *testing.T) {
 			c.Archive, c.ArchiveAlso = "file:///a,b", []string{"s3://c/d?endpoint=https://e"}
 		}},
 		{"no archive", "run --name n1 --data-dir d --archive=", nil, "", func(c *node.Config) { c.NoArchive = true }},
+		{"an exact snapshot interval", "run --name n1 --data-dir d --archive-snapshot-interval 24h --archive-retention 2d", nil, "", func(c *node.Config) {
+			c.ArchivePolicy.Snapshot, c.ArchivePolicy.Retention = 24*time.Hour, 48*time.Hour
+		}},
+		{"no expiry", "run --name n1 --data-dir d --archive-retention 0", nil, "", withoutExpiry},
+		{"no expiry in the environment", "run --name n1 --data-dir d", []string{"LSNODE_ARCHIVE_RETENTION=0s"}, "", withoutExpiry},
+		{"no expiry in the file", "run --name n1 --data-dir d", nil, "archive-retention: 0\n", withoutExpiry},
 		{"lists of durations", "run", []string{"LSNODE_ARCHIVE_DETAIL=2h,48h"}, "name: n1\ndata-dir: d\narchive-compaction: [1m, 1h]\n", func(c *node.Config) {
 			c.ArchivePolicy.Compaction, c.ArchivePolicy.Detail = []time.Duration{time.Minute, time.Hour}, []time.Duration{2 * time.Hour, 48 * time.Hour}
 		}},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/units"
 )
 
 // writeRetention writes how long an archive destination retains history, and why that may be longer than set.
@@ -14,7 +15,9 @@ func writeRetention(b *strings.Builder, p palette, r *api.ArchiveRetention) {
 	if r == nil {
 		return
 	}
-	if r.Seconds > 0 {
+	if r.Seconds >= units.Forever.Seconds() {
+		b.WriteString("history does not expire\n")
+	} else if r.Seconds > 0 {
 		fmt.Fprintf(b, "history expires after %s\n", formatPeriod(r.Seconds))
 	}
 	for line := range strings.Lines(r.Note) {
