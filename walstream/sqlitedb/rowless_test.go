@@ -14,6 +14,9 @@ import (
 func TestRowless(t *testing.T) {
 	t.Parallel()
 	testenv.Tool(t, "sqlite3")
+	// Only the shell has the collations uint and decimal.
+	const collated = "CREATE TABLE a(k TEXT PRIMARY KEY COLLATE uint) WITHOUT ROWID; " +
+		"CREATE TABLE b(k TEXT PRIMARY KEY COLLATE decimal) WITHOUT ROWID; CREATE TABLE c(k TEXT UNIQUE COLLATE uint); "
 	for _, tt := range []struct {
 		sql  string
 		want bool
@@ -24,6 +27,10 @@ func TestRowless(t *testing.T) {
 		{"CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES('word')", false},
 		{"CREATE VIRTUAL TABLE r USING rtree(id, x0, x1)", true},
 		{"CREATE VIRTUAL TABLE r USING rtree(id, x0, x1); INSERT INTO r VALUES(1, 2, 3)", false},
+		{collated, true},
+		{collated + "INSERT INTO a VALUES('1')", false},
+		{collated + "INSERT INTO b VALUES('1')", false},
+		{collated + "INSERT INTO c VALUES('1')", false},
 	} {
 		path := filepath.Join(t.TempDir(), "app.db")
 		if out, err := exec.Command("sqlite3", path, tt.sql).CombinedOutput(); err != nil {

@@ -29,6 +29,7 @@ static int register_lenient(void) { return sqlite3_auto_extension((void (*)(void
 import "C"
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -95,10 +96,11 @@ func (db *DB) dialFirst() (*Conn, error) {
 // isUnparsable reports whether SQLite has rejected the text of a statement in the schema. It returns false for the
 // inconsistencies that no SQLite writes.
 func isUnparsable(err error) bool {
-	if sqliteCode(err) != sqlite3.ErrCorrupt || !strings.HasPrefix(err.Error(), "malformed database schema (") {
+	e, _ := errors.AsType[sqlite3.Error](err)
+	if e.Code != sqlite3.ErrCorrupt || !strings.HasPrefix(e.Error(), "malformed database schema (") {
 		return false
 	}
-	_, cause, _ := strings.Cut(err.Error(), ") - ")
+	_, cause, _ := strings.Cut(e.Error(), ") - ")
 	damaged := cause == "" || cause == "invalid rootpage" || cause == "orphan index" || strings.HasSuffix(cause, " already exists")
 	return !damaged
 }

@@ -1,0 +1,110 @@
+package sqlitedb_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+)
+
+const (
+	fillTable = "insert into t select value, randomblob(100) from generate_series(1, 500)"
+	// retireTable leaves more unused pages than SQLite reports.
+	retireTable = "create table retired as select randomblob(600000); pragma writable_schema=on; " +
+		"delete from sqlite_schema where name = 'retired'"
+)
+
+// healthySchemas lists what a plain PRAGMA quick_check rejects or cannot check in a database with intact b-trees. Only the
+// shell has the collation uint, the function sha3 and the module zipfile.
+var healthySchemas = map[string]string{
+	"plain":                        "select 1",
+	"unused pages":                 retireTable,
+	"unused root with auto_vacuum": "pragma auto_vacuum=full; vacuum; " + retireTable,
+	"collated key": "create table c(k text primary key collate uint, v) without rowid; " +
+		"insert into c select 'x' || value, 0 from generate_series(1, 500)",
+	"descending collated key": "create table c(k text collate uint, primary key(k desc)) without rowid; " +
+		"insert into c select 'x' || value from generate_series(1, 500)",
+	"collated index":      "create table c(k text collate uint unique); insert into c values('x2'), ('x10')",
+	"CHECK function":      "create table c(v check(length(sha3(v)) > 0)); insert into c values(1)",
+	"index on a function": "create table c(v); create index i on c(sha3(v)); insert into c values(1)",
+	"violated constraints": "create table c(v check(v > 0), w); pragma ignore_check_constraints=on; insert into c values(0, null); " +
+		"pragma writable_schema=on; update sqlite_schema set sql = replace(sql, ', w', ', w not null')",
+	"FTS4": "create virtual table f using fts4(v); insert into f values('some words')",
+	"FTS4 with stale external content": "create table c(v); insert into c values('some words'); " +
+		"create virtual table f using fts4(v, content=c)",
+	"FTS4 with an unknown tokenizer": "create virtual table f using fts4(v, tokenize=porter); insert into f values('words'); " +
+		"pragma writable_schema=on; update sqlite_schema set sql = replace(sql, 'porter', 'own')",
+	"FTS5": "create virtual table f using fts5(v); insert into f values('some words')",
+	"FTS5 of a later version": "create virtual table f using fts5(v); insert into f values('some words'); " +
+		"update f_config set v = 99 where k = 'version'",
+	"R*Tree":         "create virtual table r using rtree(id, x0, x1); insert into r select value, value, value + 1 from generate_series(1, 500)",
+	"unknown module": "create virtual table z using zipfile('none.zip')",
+}
+
+// zeroLeaf overwrites one leaf page of table t.
+func zeroLeaf(t *testing.T, path string) {
+	t.Helper()
+	no, err := strconv.ParseInt(shell(t, path, "select max(pageno) from dbstat where name = 't' and pagetype = 'leaf'"), 10, 64)
+	testenv.Must(t, err)
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	testenv.Must(t, err)
+	_, err = f.WriteAt(make([]byte, 4096), (no-1)*4096)
+	testenv.Must(t, errors.Join(err, f.Close()))
+}
+
+func TestOnlyDamagedTreesAreMalformed(t *testing.T) {
+	t.Parallel()
+	for name, schema := range healthySchemas {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			path := newDatabase(t, fillTable, schema)
+			db := open(t, path)
+			testenv.Must(t, db.CheckStructure(t.Context(), nil))
+			testenv.Must(t, db.QuickCheck(t.Context()))
+			testenv.Must(t, db.Close())
+
+			zeroLeaf(t, path)
+			db = open(t, path)
+			for _, err := range []error{db.CheckStructure(t.Context(), nil), db.QuickCheck(t.Context())} {
+				if !errors.Is(err, sqlitedb.ErrMalformed) || !strings.Contains(err.Error(), "btreeInitPage") {
+					t.Errorf("the check of a damaged file returned %v, want the damaged page", err)
+				}
+			}
+		})
+	}
+}
+
+func TestImpossibleCheckIsNeitherPassedNorMalformed(t *testing.T) {
+	t.Parallel()
+	for reason, schema := range map[string]string{
+		"unknown function":     "create table c(v, hash text as (hex(sha3(v))))",
+		"unknown table option": "create table c(v); pragma writable_schema=on; update sqlite_schema set sql = sql || ' future' where name = 'c'",
+	} {
+		err := open(t, newDatabase(t, schema)).CheckStructure(t.Context(), nil)
+		if err == nil || errors.Is(err, sqlitedb.ErrMalformed) || !strings.Contains(err.Error(), reason) {
+			t.Errorf("CheckStructure() = %v, want %q and no damage", err, reason)
+		}
+	}
+}
+
+// A failed read looks like damage to SQLite, which also follows a chain of overflow pages despite an interrupt.
+func TestCanceledCheckStopsReadingAndFindsNoDamage(t *testing.T) {
+	t.Parallel()
+	db := open(t, newDatabase(t, "insert into t values(1, zeroblob(1000000))"))
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	reason, reads := errors.New("a switchover"), 0
+	err := db.CheckStructure(ctx, func(int64, int) {
+		if reads++; reads == 20 {
+			cancel(reason)
+		}
+	})
+	if !errors.Is(err, reason) || errors.Is(err, sqlitedb.ErrMalformed) || reads > 25 {
+		t.Errorf("CheckStructure() = %v after %d reads, want %q after about 20", err, reads, reason)
+	}
+}
