@@ -8,9 +8,10 @@
 //
 // # Reads that a node does not pace
 //
-// A follower always reads at full speed. So does a primary during an election, a switchover or a stop, and while
-// --exec or --proxy waits for the databases. A database's first scan, its first snapshot and a copy to another host
-// also run at full speed if:
+// The structure check, which uses a [Reader], is paced on every node. Otherwise, a follower always reads at full speed.
+// So does a primary during an election, a switchover or a stop, and while --exec or --proxy waits for the databases. A
+// database's first scan, its first snapshot, a copy to another host and the verification of its checksums also run at
+// full speed if:
 //
 //   - no application has committed for 15 s,
 //   - a sync has waited for 2 s, or has failed because of the scan,

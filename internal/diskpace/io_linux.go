@@ -2,6 +2,8 @@ package diskpace
 
 import (
 	"os"
+	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -10,6 +12,18 @@ func stat(f *os.File) (device uint64, size int64, ok bool) {
 	var st unix.Stat_t
 	err := unix.Fstat(int(f.Fd()), &st)
 	return uint64(st.Dev), st.Size, err == nil
+}
+
+// memoryLimit returns the host's memory in bytes, or the limit of this process's container if that is lower.
+func memoryLimit() int64 {
+	var info unix.Sysinfo_t
+	_ = unix.Sysinfo(&info) // after an error, nothing fits
+	total := int64(info.Totalram) * int64(info.Unit)
+	text, _ := os.ReadFile("/sys/fs/cgroup/memory.max")
+	if limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
+		return min(total, limit)
+	}
+	return total
 }
 
 // load reads a range into the page cache without any readahead, and waits for its last byte.
