@@ -17,6 +17,10 @@ import (
 // because an open read transaction prevents the WAL from restarting.
 const ExamineBytes = 4 << 20
 
+// maxExamineYield limits the time for which [Database.Examine] yields a slow disk to applications, so that the
+// verification of a large database still ends within its time limit.
+const maxExamineYield = 10 * time.Minute
+
 // SettleWait limits how long Examine waits while the replica is being reconciled with the log or repaired.
 const SettleWait = 30 * time.Second
 
@@ -26,9 +30,12 @@ const SettleWait = 30 * time.Second
 func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.Duration)) (*Report, error) {
 	e := &Report{}
 	waited := time.Now()
+	var yielded time.Duration
 	for next := uint32(1); next == 1 || next <= e.Total; {
 		started := time.Now()
-		after, err := d.examinePart(ctx, next, e)
+		loaded := yielded < maxExamineYield && d.rereadGently(ctx, next)
+		yielded, started = yielded+time.Since(started), time.Now()
+		after, err := d.examinePart(ctx, next, loaded, e)
 		if errors.Is(err, ErrUnsettled) && ctx.Err() == nil && time.Since(waited) < SettleWait {
 			backoff.Sleep(ctx, backoff.MinDelay)
 			continue
@@ -71,8 +78,25 @@ func (d *Database) Recheck(ctx context.Context, found *Report) (left *Report, er
 	return left, nil
 }
 
-// examinePart verifies one chunk, starting at page first, and returns the number of the next page.
-func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (next uint32, err error) {
+// rereadGently replaces [Database.prefetch] for the chunk at page first while applications commit on this node, because
+// its readahead would stall them on a slow disk. It reports whether it has done so.
+func (d *Database) rereadGently(ctx context.Context, first uint32) bool {
+	file, ok := d.borrow()
+	if !ok {
+		return false
+	}
+	defer d.borrowers.Done()
+	offset := int64(first-1) * int64(file.PageSize())
+	if d.Pacer.observe(CopyRead).urgent() || unix.Fadvise(int(file.Main().Fd()), offset, ExamineBytes, unix.FADV_DONTNEED) != nil {
+		return false
+	}
+	d.Pacer.load(ctx, CopyRead, first)
+	return true
+}
+
+// examinePart verifies one chunk, starting at page first, and returns the number of the next page. loaded is the result of
+// [Database.rereadGently].
+func (d *Database) examinePart(ctx context.Context, first uint32, loaded bool, e *Report) (next uint32, err error) {
 	fenced := d.mustBeFenced()
 	s, err := d.Snapshot(ctx)
 	if err != nil {
@@ -83,8 +107,10 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 	sums := make([]walstream.Checksum, max(ExamineBytes/size, 1))
 	sums = sums[:s.Sums.Entries(first, sums)]
 	e.Position, e.Total = s.Position, s.Sums.PageCount()
-	if err := d.prefetch(first, size, e); err != nil {
-		return first, err
+	if !loaded {
+		if err := d.prefetch(first, size, e); err != nil {
+			return first, err
+		}
 	}
 	buf, ahead := make([]byte, size), pull.NewReadAhead(s)
 	for i, want := range sums {
