@@ -34,6 +34,14 @@ func (n *Node) accept(name string) (api.Accepted, error) {
 			n.log.Info("an operator has accepted the database's content", "database", d.Name)
 			result.Databases = append(result.Databases, d.Name)
 		}
+		malformed, err := d.Structure.Accept()
+		if err != nil {
+			return result, fmt.Errorf("accept that %s is malformed: %w", d.Name, err)
+		}
+		if malformed {
+			n.log.Info("an operator has accepted that the database is malformed", "database", d.Name)
+			result.Malformed = append(result.Malformed, d.Name)
+		}
 	}
 	if name == "" && n.app.ClearFailedHook() {
 		n.log.Info("an operator has cleared the failure of the promote hook")

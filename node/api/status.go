@@ -187,6 +187,8 @@ type Database struct {
 	Quarantined int `json:"quarantined"`
 	// DamagedPages is the number of local pages that were found corrupted and are not yet repaired.
 	DamagedPages int `json:"damaged_pages,omitempty"`
+	// Structure is the result of this node's checks of the database's b-trees. It is omitted before the first check.
+	Structure *Structure `json:"structure,omitempty"`
 	// Progress shows how much of the replica's initial copy (seeding) or repair is done. It is omitted if
 	// neither is running or the progress is not yet known.
 	Progress *Progress `json:"progress,omitempty"`

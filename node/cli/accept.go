@@ -30,6 +30,9 @@ func (c *acceptCmd) Run(a *app) error {
 	if len(done.Databases) > 0 {
 		accepted = append(accepted, "the current content of "+printable(strings.Join(done.Databases, ", ")))
 	}
+	if len(done.Malformed) > 0 {
+		accepted = append(accepted, "the malformed structure of "+printable(strings.Join(done.Malformed, ", "))+" on this node")
+	}
 	if done.Local {
 		accepted = append(accepted, "that "+printable(c.DB)+" is only on this host, until its file changes")
 	}

@@ -17,6 +17,7 @@ func (s *Set) Status(now time.Time) (all []api.Database) {
 	for _, d := range s.All() {
 		one := d.Progress.Status(d.Name, d.Path, now)
 		one.Error = advisor.ExplainDatabase(one.Error, d.Path, d.Dir)
+		one.Structure = d.Structure.Get().Status()
 		if h, ok := s.Shared.TXLog.LastHeader(d.Name); ok {
 			one.SizeBytes = int64(h.PageCount) * int64(h.PageSize)
 		}

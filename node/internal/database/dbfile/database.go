@@ -132,6 +132,7 @@ type Database struct {
 	Disk       DiskCheck
 	SoleWAL    SoleWAL
 	Schema     SchemaWatch
+	Structure  StructureCheck
 	unsealed   unsealedMarker
 	comparison comparisonFile
 	legacy     doubtFile
@@ -219,6 +220,7 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.legacy = doubtFile(filepath.Join(dir, "doubt"))
 	d.SoleWAL = SoleWAL{d: d, stamps: stopStamps(dir), rescuing: txidMarker{dir, "rescuing-wal-"}}
 	d.Schema.d = d
+	d.Structure.init(d)
 	d.Disk.marker = filepath.Join(dir, "unchecked")
 	d.Progress.OnStateChange = d.emitStateChange
 	d.Progress.OnAdvance = moved

@@ -51,7 +51,7 @@ func (d *Database) observeUnproven(ctx context.Context, s *observation, record a
 	if err != nil || !s.HadFullLog || !s.CountersPlausible {
 		return err
 	}
-	err = d.File.QuickCheck(ctx)
+	err = d.Structure.CheckChanged(ctx)
 	if errors.Is(err, sqlitedb.ErrMalformed) {
 		s.CountersPlausible, err = false, nil
 	}
