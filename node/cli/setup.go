@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 	"github.com/lsnode/lsnode/node/internal/setup"
+	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 type setupCmd struct {
@@ -43,12 +44,6 @@ type setupCmd struct {
 	ProbeArchive  string `hidden:"" help:"Test access to this archive with the caller's credentials, and print its databases." placeholder:"URL"`
 	SurveyArchive string `hidden:"" help:"Print whether this archive's cluster is running." placeholder:"URL"`
 	LastCommits   string `hidden:"" help:"Print the time of each database's last commit in this archive." placeholder:"URL"`
-}
-
-// setupFlags lists the flags that setup handles itself instead of copying them to the configuration file.
-var setupFlags = []string{
-	"help", "user", "port", "env", "writable", "check", "await", "node-only", "export", "inherit", "probe-archive", "token",
-	"token-file", "last-commits", "survey-archive", "output",
 }
 
 // Run implements "lsnode setup".
@@ -108,9 +103,9 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 
 // onlyWaits reports whether the command must leave the service as it is. Even a setup without settings can restart the node.
 func (c *setupCmd) onlyWaits(passed []string, joined bool) bool {
-	notSettings := []string{"await", "check", "config", "node-only"}
+	notSettings := traits.With(traits.Mode)
 	if joined { // deploy/hosts.sh names these in its last wait, so that older versions remove them
-		notSettings = append(notSettings, "replace", "adopt-archive", "skip-database")
+		notSettings = append(notSettings, traits.With(traits.OneStart)...)
 	}
 	configures := !c.NodeOnly && hasOtherThan(passed, notSettings...)
 	return c.Await && !configures
@@ -208,7 +203,7 @@ func (c *setupCmd) explicitSettings(k *kong.Context) (all []systemd.Setting, err
 			}
 			return nil, usagef("setup does not read --config; pass the settings as flags, or edit %s", setup.ConfigFile)
 		}
-		if p.Flag != nil && !p.Resolved && !slices.Contains(setupFlags, p.Flag.Name) && !has(p.Flag.Name) {
+		if p.Flag != nil && !p.Resolved && !traits.Has(p.Flag.Name, traits.NotStored) && !has(p.Flag.Name) {
 			all = append(all, settingOf(p.Flag))
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/traits"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -65,10 +66,9 @@ func TestSetupDropsNoFlag(t *testing.T) {
 		k, _ := parser.Parse(append([]string{"setup"}, args...))
 		return c, k
 	}
-	handled := append([]string{"version"}, setupFlags...)
 	_, k := parse()
 	for _, flag := range k.Flags() {
-		if slices.Contains(handled, flag.Name) {
+		if traits.Has(flag.Name, traits.NotStored) {
 			continue
 		}
 		arg := "--" + flag.Name
@@ -99,7 +99,7 @@ func TestSetupSwitchesInScript(t *testing.T) {
 	t.Parallel()
 	var switches []string
 	for _, flag := range commandNamed(t, parserOf(t).Model, "setup").Flags {
-		if flag.IsBool() && !slices.Contains(setupFlags, flag.Name) {
+		if flag.IsBool() && !traits.Has(flag.Name, traits.NotStored) {
 			switches = append(switches, flag.Name)
 		}
 	}

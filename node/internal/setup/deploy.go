@@ -38,7 +38,7 @@ func (s *Service) runningNode(ctx context.Context, dataDir string) string {
 }
 
 // deploy installs the planned configuration and environment, and restarts the application on the local node. The
-// plan must change only [config.ApplicationSettings] and the application's variables. If the application does not
+// plan must change only the application's settings and variables. If the application does not
 // become healthy, deploy restores the old files and restarts the application again.
 //
 // Backups of the old files stay on disk until the application is healthy. If the deploy is interrupted, they tell

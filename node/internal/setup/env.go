@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 	"github.com/lsnode/lsnode/node/internal/settings"
 	"github.com/lsnode/lsnode/node/internal/stores"
+	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // runtimeVariable matches the variables that systemd's command line, the Go runtime or its libraries read.
@@ -24,7 +25,7 @@ func (s *Service) nodeReads(name string, keys []string, text string) bool {
 		stores.ReadsVariable(name) && slices.Contains(keys, "archive") ||
 		strings.Contains(text, "${"+name+"}") ||
 		slices.ContainsFunc(s.cli.Flags, func(flag string) bool { return s.cli.EnvName(flag) == name }) ||
-		slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, "on-") }) // hooks inherit every variable
+		slices.ContainsFunc(keys, func(key string) bool { return traits.Has(key, traits.Hook) })
 }
 
 // onlyApplicationVariables reports whether restarting the application is enough to apply s.environment together

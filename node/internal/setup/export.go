@@ -22,6 +22,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 	declared "github.com/lsnode/lsnode/node/internal/settings"
+	"github.com/lsnode/lsnode/node/internal/traits"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -57,7 +58,7 @@ func (s *Service) checkSource() error {
 		return err
 	}
 	enabled := func(key string) bool { return isTrue(s.effective(key)) }
-	if witness || slices.ContainsFunc([]string{"witness", "nonvoter", "ephemeral", "no-promote"}, enabled) {
+	if witness || slices.ContainsFunc(traits.With(traits.NeverPrimary), enabled) {
 		return errors.New("this host never becomes primary, so its settings may be incomplete; export on a host that can become primary")
 	}
 	if _, err := secure.ParseToken(s.token); err != nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // sharedSettings holds the settings that a new host copies from a cluster member. The script deploy/hosts.sh
@@ -28,15 +29,12 @@ type sharedSettings struct {
 
 // unsharedKeys lists the settings that are left out when "lsnode setup" copies one host's configuration to a
 // new host. They describe a single host, or request a one-time action.
-var unsharedKeys = []string{
-	"name", "advertise", "data-dir", "peers", "bootstrap-expect", "token", "token-file", "witness", "nonvoter",
-	"ephemeral", "no-promote", "priority", "take", "replace", "archive-votes", "adopt-archive", "skip-database",
-}
+var unsharedKeys = traits.With(traits.OneHost | traits.OneStart | traits.Bootstrap)
 
 // shared returns the settings that other hosts can copy from this one.
 func (s *Service) shared() (shared sharedSettings, err error) {
 	keys := slices.Clone(unsharedKeys)
-	for _, key := range []string{"listen", "http"} {
+	for _, key := range traits.With(traits.Address) {
 		if isHostSpecific(s.value(key)) {
 			keys = append(keys, key)
 		}

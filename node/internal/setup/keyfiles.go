@@ -14,17 +14,12 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // keyFile is a file with keys or other secrets that a flag names. A site file has only its path, so that one stolen file
 // does not give both the archive and the key that decrypts it.
 type keyFile struct{ flag, path string }
-
-// keyFileFlags lists the flags whose values are such files.
-var keyFileFlags = []string{
-	"archive-identity", "exec-env-file", "http-admin-token-file", "http-read-token-file", "http-sql-token-file", "http-cert", "http-key",
-	"http-client-ca", "nats-credentials", "nats-nkey", "nats-ca",
-}
 
 // keyFiles returns the files that the service reads once the request is applied, with absolute paths where the service's
 // working directory is known.
@@ -40,7 +35,7 @@ func (s *Service) keyFiles(r Request) (files []keyFile) {
 			}
 		}
 	}
-	for _, flag := range keyFileFlags {
+	for _, flag := range traits.With(traits.KeyFile) {
 		add(flag, s.requested(r, flag)...)
 	}
 	for _, text := range s.requested(r, "archive") {
@@ -76,12 +71,12 @@ func sinkKeyFiles(sink string) (paths []string) {
 // usedKeyFiles returns the key files without those that the node ignores.
 func (s *Service) usedKeyFiles(r Request) []keyFile {
 	witness := isTrue(s.requested(r, "witness"))
-	hasProgram := cmp.Or(slices.Concat(s.requested(r, "exec"), s.requested(r, "exec-primary"))...) != ""
+	hasProgram := slices.ContainsFunc(traits.With(traits.Program), func(key string) bool { return cmp.Or(s.requested(r, key)...) != "" })
 	return slices.DeleteFunc(s.keyFiles(r), func(f keyFile) bool {
-		if f.flag == "exec-env-file" {
+		if traits.Has(f.flag, traits.Application) {
 			return !hasProgram
 		}
-		return witness && (strings.HasPrefix(f.flag, "archive") || strings.HasPrefix(f.flag, "nats"))
+		return witness && traits.Has(f.flag, traits.WitnessIgnores)
 	})
 }
 

@@ -4,9 +4,9 @@ package setup
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // installedChoice returns the operator's choice, given the record of the last setup. Creating the drop-in lifts the sandbox,
@@ -37,11 +37,7 @@ func nextChoice(installed systemd.Choice, hadProgram, hasProgram bool) systemd.C
 
 // hasProgram reports whether the configuration file or the environment names an application or a job worker.
 func (s *Service) hasProgram() bool {
-	return s.commands().HasApplication() || slices.ContainsFunc(s.environment.Variables(), func(variable string) bool {
-		name, value, _ := strings.Cut(variable, "=")
-		isCommand := name == s.cli.EnvName("exec") || name == s.cli.EnvName("exec-primary")
-		return isCommand && value != ""
-	})
+	return slices.ContainsFunc(traits.With(traits.Program), func(key string) bool { return s.effectiveValue(key) != "" })
 }
 
 func (s *Service) dropIns() systemd.DropIns { return systemd.ReadDropIns(s.path(serviceDropIns)) }

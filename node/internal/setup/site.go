@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // inheritSite replaces the settings of a host that has not joined by those of a site file. It returns the request with the
@@ -143,7 +144,7 @@ func (s *Service) checkPurpose(r Request) error {
 	if isTrue(r.values("witness")) {
 		return UsageError{fmt.Errorf(ownCommand, "a witness", "--witness"+join)}
 	}
-	for _, role := range []string{"ephemeral", "nonvoter"} {
+	for _, role := range traits.With(traits.ReadReplica) {
 		if isTrue(r.values(role)) {
 			databases := append(s.withoutReplaced(s.effective("db"), r.values("db")), r.values("db")...)
 			flags := asFlags("user", cmp.Or(r.User, s.user, packageUser)) + asFlags("db", databases...) +

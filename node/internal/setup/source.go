@@ -10,13 +10,15 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // describeSource returns the facts with which a new host can tell how it differs from this one.
 func (s *Service) describeSource() siteSource {
 	source := siteSource{Addresses: interfaceAddresses()}
 	source.Host, _ = os.Hostname() // only for messages
-	for _, key := range []string{"advertise", "listen", "http"} {
+	for _, key := range traits.With(traits.Address) {
 		address := s.effectiveValue(key)
 		if host, _, _ := net.SplitHostPort(address); isHostSpecific(address) && !slices.Contains(source.Addresses, host) {
 			source.Addresses = append(source.Addresses, host)

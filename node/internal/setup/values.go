@@ -9,6 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/shellword"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // effective returns the values of a setting as the node sees them: a variable overrides the configuration file.
@@ -90,9 +91,9 @@ func isHostSpecific(address string) bool {
 
 // identityKeys returns the settings that identify this host and locate its data.
 func (s *Service) identityKeys() []string {
-	keys := []string{"name", "advertise", "data-dir"}
-	for _, key := range []string{"listen", "http"} {
-		if isHostSpecific(s.effectiveValue(key)) {
+	keys := traits.With(traits.Identity)
+	for _, key := range traits.With(traits.Address) {
+		if !traits.Has(key, traits.Identity) && isHostSpecific(s.effectiveValue(key)) {
 			keys = append(keys, key)
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // serviceBeforeExec holds the configuration from before the host's first --exec, until setup sees the application work. Setup
@@ -41,7 +41,7 @@ func (s *Service) saveWayBack(ctx context.Context, p servicePlan) error {
 		if err != nil {
 			return err
 		}
-		keys := slices.DeleteFunc(slices.Collect(maps.Keys(values)), func(key string) bool { return !concernsApplication(key) })
+		keys := slices.DeleteFunc(slices.Collect(maps.Keys(values)), func(key string) bool { return !traits.Has(key, traits.Serving) })
 		if earlier, err = systemd.Edit(p.configFile.Text, removals(keys)); err != nil {
 			return err
 		}
@@ -55,14 +55,10 @@ func applicationWorks(ctx context.Context, dataDir string) bool {
 	return err == nil && st.Application != nil && st.Application.State == api.ApplicationRunning && st.Application.Failures == 0
 }
 
-func concernsApplication(key string) bool {
-	return strings.HasPrefix(key, "exec") || strings.HasPrefix(key, "proxy")
-}
-
 // outdatesWayBack reports whether one of a plan's changes is a setting that the way back must not revert.
 func outdatesWayBack(change string) bool {
 	inOtherFile := slices.Contains([]string{"environment", "sandbox", "token", "user"}, change)
-	return !inOtherFile && !concernsApplication(change)
+	return !inOtherFile && !traits.Has(change, traits.Serving)
 }
 
 func (s *Service) removeWayBack() error {
