@@ -76,13 +76,13 @@ func (p servicePlan) identityFlags() (args []string) {
 
 // backupAges returns lines with the age of the backups that a recovery restores. Without them, a recovery from an
 // archive that the cluster stopped using long ago looks complete.
-func (s *Service) backupAges(ctx context.Context, p servicePlan) (text string) {
+func (v view) backupAges(ctx context.Context, p servicePlan) (text string) {
 	newest := map[string]time.Time{}
 	for _, url := range p.config.Archives() {
 		args := append(p.identityFlags(), "--last-commits="+url)
 		var times map[string]time.Time
-		if err := s.runAs(ctx, p.account, "", args, &times); err != nil {
-			text += fmt.Sprintf("warning: the age of the backups in %s is unknown: %v\n", url, s.Redact(err))
+		if err := v.runAs(ctx, p.account, "", args, &times); err != nil {
+			text += fmt.Sprintf("warning: the age of the backups in %s is unknown: %v\n", url, redact(err, v.secrets))
 		}
 		for name, at := range times {
 			if !at.Before(newest[name]) {

@@ -64,7 +64,7 @@ func TestSetupAcceptsArchiveThatRootCannotRead(t *testing.T) {
 	t.Parallel()
 	const variable, nobody = "LSNODE_TEST_ARCHIVE", 65534
 	if dir := os.Getenv(variable); dir != "" {
-		s := &Service{cli: testCLI}
+		s := resolved(t, "", "", Request{})
 		if _, err := s.probeAs(t.Context(), systemd.FutureUser("app"), "file://"+dir, ""); err != nil {
 			t.Fatal(err)
 		}
@@ -93,8 +93,8 @@ func TestDeployDoesNotTestInheritedArchive(t *testing.T) {
 	t.Parallel()
 	const installed = "AWS_ACCESS_KEY_ID=old\n"
 	for variable, want := range map[string]bool{"AWS_ACCESS_KEY_ID=new": true, "RELEASE=2": false} {
-		s := &Service{member: true, installedEnv: installed, environment: systemd.ReadEnvironment(installed)}
-		s.environment.Set(variable)
+		s := resolved(t, "", installed, Request{Environment: []string{variable}})
+		s.installed.member = true
 		if got := s.affectsArchive(servicePlan{changed: []string{"exec-dir", "environment"}}); got != want {
 			t.Errorf("%s: got %t", variable, got)
 		}

@@ -37,7 +37,7 @@ func serveStatuses(t *testing.T, all ...api.Status) string {
 
 // Either the code or the wording must suffice, because released versions send and read only the wording.
 func TestFinalRefusalsEndTheWait(t *testing.T) {
-	s := &Service{cli: CLI{Printable: strings.TrimSpace}}
+	s := host{cli: CLI{Printable: strings.TrimSpace}}
 	for cause, want := range map[error]bool{
 		dbfile.ErrUnrecognised: true,
 		&dbfile.Undecided{Reason: initial.Conflict, Conflict: true}: true,
@@ -63,7 +63,7 @@ func TestFinalRefusalsEndTheWait(t *testing.T) {
 }
 
 func TestAwaitSaysThatAStandbyHasNotTriedTheCommand(t *testing.T) {
-	s := &Service{cli: CLI{Ready: func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }}}
+	s := host{cli: CLI{Ready: func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }}}
 	for role, want := range map[api.Role]string{api.RolePrimary: "ready", api.RoleFollower: "ready" + notTried} {
 		cfg := node.Config{DataDir: serveStatuses(t, api.Status{Role: role}), Exec: "server", ExecOn: node.ExecPrimary}
 		if got, err := s.checkService(t.Context(), cfg); got != want {
@@ -75,7 +75,7 @@ func TestAwaitSaysThatAStandbyHasNotTriedTheCommand(t *testing.T) {
 func TestAwaitWarnsOfDatabasesInTheDataDirectory(t *testing.T) {
 	dir := serveStatuses(t, api.Status{Settings: &api.Settings{}, Notices: []api.Finding{
 		{Message: "failover is paused"}, {Code: health.CodeInDataDir, Message: "n3 stores queue", Remedy: "add --db"}}})
-	s := &Service{cli: CLI{Printable: strings.TrimSpace}}
+	s := host{cli: CLI{Printable: strings.TrimSpace}}
 	const want = "\nwarning: n3 stores queue; add --db"
 	if got := s.flagWarnings(t.Context(), dir); got != want {
 		t.Errorf("warnings = %q, want %q", got, want)
@@ -86,7 +86,7 @@ func TestAwaitWarnsOfMissingFlagsOnceTheyAreCompared(t *testing.T) {
 	t.Parallel()
 	dir := serveStatuses(t, api.Status{Node: "n3", Settings: &api.Settings{Unreported: []string{"n3"}}},
 		api.Status{Node: "n3", Settings: &api.Settings{Missing: []api.MissingFlag{{Setting: "proxy", Node: "n3", Others: []string{"n1"}}}}})
-	s := &Service{cli: CLI{Printable: strings.TrimSpace}}
+	s := host{cli: CLI{Printable: strings.TrimSpace}}
 	const want = "warning: SETTINGS: n3 lacks the --proxy of n1"
 	if got := s.flagWarnings(t.Context(), dir); !strings.Contains(got, want) {
 		t.Errorf("warnings = %q, want %q", got, want)

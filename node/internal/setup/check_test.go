@@ -10,14 +10,13 @@ import (
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
-	"github.com/lsnode/lsnode/node/internal/host/systemd"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // The check of setup predicts whether a joining node refuses a file, and the wait ends when the node does.
 func TestSetupFindsRefusedFile(t *testing.T) {
 	t.Parallel()
-	s := &Service{cli: testCLI, token: node.NewToken()}
+	s := resolved(t, "", "", Request{Token: node.NewToken()})
 	dir := t.TempDir()
 	original, firstData := filepath.Join(dir, "app.db"), filepath.Join(dir, "first")
 	dbtest.SQLite(t, original, "PRAGMA journal_mode=wal; CREATE TABLE t(x); INSERT INTO t VALUES('original')")
@@ -63,8 +62,8 @@ func TestSetupFindsRefusedFile(t *testing.T) {
 
 	// Only the node that refuses a file restarts for --replace.
 	for dataDir, want := range map[string]int{firstData: 0, cfg.DataDir: 1} {
-		s.values = map[string][]string{"data-dir": {dataDir}}
-		if got, err := s.changedSettings(t.Context(), []systemd.Setting{{Key: "replace", Values: []string{"true"}}}); len(got) != want || err != nil {
+		v := resolved(t, "token-file: "+serviceToken+"\ndata-dir: "+dataDir, "", Request{Settings: set("replace", "true")})
+		if got, err := v.changedSettings(t.Context()); len(got) != want || err != nil {
 			t.Errorf("--replace changes %v in %s: %v", got, dataDir, err)
 		}
 	}

@@ -14,14 +14,14 @@ import (
 var errDatabaseName = errors.New("wrong database name")
 
 // checkNames returns an error if the node reports a misnamed database, or has yet to compare the names.
-func (s *Service) checkNames(st api.Status) error {
+func (h host) checkNames(st api.Status) error {
 	for _, p := range st.Problems {
 		switch {
 		case p.Code != health.CodeDatabaseName:
 		case p.Transient:
-			return errors.New(s.cli.Printable(p.Message))
+			return errors.New(h.cli.Printable(p.Message))
 		default:
-			return fmt.Errorf("%w: %s", errDatabaseName, s.cli.Printable(p.Message+"; "+p.Remedy))
+			return fmt.Errorf("%w: %s", errDatabaseName, h.cli.Printable(p.Message+"; "+p.Remedy))
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 
 func TestServiceCheckFailsForMisnamedDatabase(t *testing.T) {
 	ready := func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }
-	s := &Service{cli: CLI{Printable: strings.TrimSpace, Ready: ready}}
+	s := host{cli: CLI{Printable: strings.TrimSpace, Ready: ready}}
 	check := func(p api.Finding) error {
 		_, err := s.checkService(t.Context(), node.Config{DataDir: serveStatuses(t, api.Status{Problems: []api.Finding{p}})})
 		return err

@@ -21,13 +21,13 @@ import (
 // Before the first "lsnode setup", the file may still list an example database, so databases that this node has
 // never replicated are left out. Nothing is left out with --inherit, which copies a real list from another
 // member.
-func (s *Service) replicatedDatabases() []string {
-	return slices.DeleteFunc(slices.Clone(s.values["db"]), func(text string) bool {
+func (v view) replicatedDatabases() []string {
+	return slices.DeleteFunc(v.settings.stored("db"), func(text string) bool {
 		db, err := node.ParseDatabase(text)
-		if err != nil || !s.fresh || s.inherited {
+		if err != nil || !v.installed.fresh || v.inherited {
 			return false
 		}
-		_, err = os.Stat(node.Config{DataDir: s.dataDir()}.StateDir(db.Name))
+		_, err = os.Stat(node.Config{DataDir: v.dataDir()}.StateDir(db.Name))
 		return err != nil
 	})
 }
@@ -85,10 +85,10 @@ var (
 )
 
 // checkNeverRegistered returns an error unless the running node shows that the cluster never had the named database.
-func (s *Service) checkNeverRegistered(ctx context.Context, name string) error {
+func (v view) checkNeverRegistered(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, peerProbeTimeout)
 	defer cancel()
-	client, err := api.LocalClient(s.dataDir())
+	client, err := api.LocalClient(v.dataDir())
 	if err != nil {
 		return errNameUnchecked
 	}

@@ -69,7 +69,7 @@ func TestOnlyANameThatWasNeverRegisteredIsUnused(t *testing.T) {
 			{Name: "app", Path: filepath.Join(t.TempDir(), "db.sqlite3")},
 			{Path: filepath.Join(t.TempDir(), "former.sqlite3")},
 		}}
-	s := &Service{values: map[string][]string{"data-dir": {second.DataDir}}}
+	s := resolved(t, "data-dir: "+second.DataDir, "", Request{})
 	expect := func(situation, name string, want error) {
 		t.Helper()
 		var got error

@@ -24,7 +24,7 @@ const notTried = "; the command was not tried here, because lsnode is not runnin
 
 // runningNode returns the name of the local node if that node can restart its application: it responds, knows
 // a primary and runs an application. Otherwise it returns "".
-func (s *Service) runningNode(ctx context.Context, dataDir string) string {
+func (h host) runningNode(ctx context.Context, dataDir string) string {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	client, err := api.LocalClient(dataDir)
@@ -45,35 +45,35 @@ func (s *Service) runningNode(ctx context.Context, dataDir string) string {
 // the next "lsnode setup" to deploy again, even though the files look up to date.
 //
 // If no application runs on the node, as on a standby, deploy only installs the files, and restarted is false.
-func (s *Service) deploy(p servicePlan, name string) (restarted bool, err error) {
+func (v view) deploy(p servicePlan, name string) (restarted bool, err error) {
 	restart := func(config, environment string) (bool, error) {
 		files := []systemd.File{p.configFile.WithText(config)}
-		if s.previous != "" || s.environment.Text() != s.installedEnv {
-			files = append(files, systemd.File{Path: s.path(EnvironmentFile), Text: environment, Mode: 0o600})
-			if _, err := os.Stat(s.path(RuntimeDir)); err == nil {
-				files = append(files, systemd.File{Path: s.path(EnvironmentUpdate), Text: environment, Mode: 0o600, Owner: p.account})
+		if v.installed.previous != "" || p.environment != v.installed.environmentFile {
+			files = append(files, systemd.File{Path: v.path(EnvironmentFile), Text: environment, Mode: 0o600})
+			if _, err := os.Stat(v.path(RuntimeDir)); err == nil {
+				files = append(files, systemd.File{Path: v.path(EnvironmentUpdate), Text: environment, Mode: 0o600, Owner: p.account})
 			}
 		}
 		if err := writeFiles(files...); err != nil {
 			return false, err
 		}
-		return s.cli.RestartApp(p.config.DataDir, api.RestartApp{Node: name, Timeout: deployTimeout})
+		return v.cli.RestartApp(p.config.DataDir, api.RestartApp{Node: name, Timeout: deployTimeout})
 	}
-	previous := p.configFile.WithText(cmp.Or(s.previous, s.text))
-	previous.Path = s.path(servicePrevious)
-	if err := writeFiles(systemd.File{Path: s.path(servicePreviousEnv), Text: s.previousEnv, Mode: 0o600}, previous); err != nil {
+	previous := p.configFile.WithText(cmp.Or(v.installed.previous, v.settings.text))
+	previous.Path = v.path(servicePrevious)
+	if err := writeFiles(systemd.File{Path: v.path(servicePreviousEnv), Text: v.installed.previousEnv, Mode: 0o600}, previous); err != nil {
 		return false, err
 	}
-	restarted, failure := restart(p.configFile.Text, s.environment.Text())
+	restarted, failure := restart(p.configFile.Text, p.environment)
 	if failure == nil {
-		return restarted, s.finishDeploy()
+		return restarted, v.finishDeploy()
 	}
-	if _, err := restart(previous.Text, s.previousEnv); err != nil {
+	if _, err := restart(previous.Text, v.installed.previousEnv); err != nil {
 		return false, fmt.Errorf("%w\nRestoring the previous application failed too: %w\n"+
 			"Check \"lsnode status\" on this host, then deploy again", failure, err)
 	}
 	return false, errors.Join(fmt.Errorf("%s\nRestored the previous application on this host. The database was not rolled back",
-		retryAdvice.ReplaceAllString(failure.Error(), "")), s.finishDeploy(), s.removeWayBack())
+		retryAdvice.ReplaceAllString(failure.Error(), "")), v.finishDeploy(), v.removeWayBack())
 }
 
 // retryAdvice matches the "lsnode keeps retrying" part of a restart error. deploy removes that part, because
@@ -91,9 +91,9 @@ func writeFiles(files ...systemd.File) error {
 }
 
 // finishDeploy marks a deploy as complete by removing the backups of the previous files.
-func (s *Service) finishDeploy() error {
+func (h host) finishDeploy() error {
 	for _, path := range []string{servicePrevious, servicePreviousEnv} {
-		if err := os.Remove(s.path(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Remove(h.path(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

@@ -3,13 +3,11 @@
 package setup
 
 import (
-	"os"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/lsnode/lsnode/node/internal/host/systemd"
-	"github.com/lsnode/lsnode/node/internal/settings"
 	"github.com/lsnode/lsnode/node/internal/stores"
 	"github.com/lsnode/lsnode/node/internal/traits"
 )
@@ -20,51 +18,37 @@ var runtimeVariable = regexp.MustCompile(`^(COMMAND|GO(DEBUG|GC|MAXPROCS|MEMLIMI
 
 // nodeReads reports whether the node itself may depend on an environment variable. keys are the settings in use,
 // and text is the configuration.
-func (s *Service) nodeReads(name string, keys []string, text string) bool {
+func (h host) nodeReads(name string, keys []string, text string) bool {
 	return runtimeVariable.MatchString(name) ||
 		stores.ReadsVariable(name) && slices.Contains(keys, "archive") ||
 		strings.Contains(text, "${"+name+"}") ||
-		slices.ContainsFunc(s.cli.Flags, func(flag string) bool { return s.cli.EnvName(flag) == name }) ||
+		slices.ContainsFunc(h.cli.Flags, func(flag string) bool { return h.cli.EnvName(flag) == name }) ||
 		slices.ContainsFunc(keys, func(key string) bool { return traits.Has(key, traits.Hook) })
 }
 
-// onlyApplicationVariables reports whether restarting the application is enough to apply s.environment together
-// with the given settings.
-func (s *Service) onlyApplicationVariables(given []systemd.Setting) bool {
-	installed := systemd.ReadEnvironment(s.installedEnv)
+// onlyApplicationVariables reports whether restarting the application is enough to apply the view's variables together
+// with the given flags.
+func (v view) onlyApplicationVariables(in inputs, given flags) bool {
+	installed := v.installed.settings
 	// The service's environment lacks the "export" lines of a file that setup has not rewritten yet.
-	if _, err := os.Stat(s.path(RuntimeDir)); err != nil || !s.commands().HasApplication() || installed.Text() != s.installedEnv {
+	if !in.hasRuntimeDir || !v.settings.storedCommands().HasApplication() || installed.environment != v.installed.environmentFile {
 		return false
 	}
-	var keys []string
-	text := s.text
-	for key := range s.values {
-		keys = append(keys, key)
-	}
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(v.settings.file)), maps.Keys(installed.overrides))
+	text := v.settings.text
 	for _, one := range given {
 		keys, text = append(keys, one.Key), text+"\n"+strings.Join(one.Values, "\n")
 	}
-	if archive, _ := settings.StoredArchive(s.dataDir()); len(archive.URLs) > 0 && s.value("nonvoter") != "true" {
+	if in.inheritsArchive && v.settings.storedValue("nonvoter") != "true" {
 		keys = append(keys, "archive")
 	}
-	before := map[string]string{}
-	for _, variable := range installed.Variables() {
-		name, value, _ := strings.Cut(variable, "=")
-		before[name] = value
-	}
-	for _, flag := range s.cli.Flags { // The environment can hold settings too.
-		if before[s.cli.EnvName(flag)] != "" {
-			keys = append(keys, flag)
-		}
-	}
-	return !s.changesVariable(func(name string) bool { return s.nodeReads(name, keys, text) })
+	return !v.changesVariable(func(name string) bool { return v.nodeReads(name, keys, text) })
 }
 
-// changesVariable reports whether s.environment adds or changes a variable whose name matches.
-func (s *Service) changesVariable(matches func(name string) bool) bool {
-	installed := systemd.ReadEnvironment(s.installedEnv)
-	return slices.ContainsFunc(s.environment.Variables(), func(variable string) bool {
+// changesVariable reports whether the view adds or changes a variable whose name matches.
+func (v view) changesVariable(matches func(name string) bool) bool {
+	return slices.ContainsFunc(v.settings.variables, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		return !slices.Contains(installed.Variables(), variable) && matches(name)
+		return !slices.Contains(v.installed.settings.variables, variable) && matches(name)
 	})
 }

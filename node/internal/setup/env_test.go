@@ -27,7 +27,7 @@ func TestNodeReadsVariable(t *testing.T) {
 		{"BUCKET_NAME", "exec", false},
 		{"SECRET_KEY", "exec on-promote", true},
 	} {
-		if got := (&Service{cli: testCLI}).nodeReads(c.name, strings.Fields(c.keys), "name: ${BUCKET}"); got != c.want {
+		if got := (host{cli: testCLI}).nodeReads(c.name, strings.Fields(c.keys), "name: ${BUCKET}"); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
 	}

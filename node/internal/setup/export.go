@@ -32,7 +32,11 @@ func (s *Service) ExportTo(ctx context.Context, path string) error {
 	if info, err := os.Lstat(path); path == "-" || (err == nil && !info.Mode().IsRegular()) {
 		return fmt.Errorf("export to %s: not a regular file; pass a file's name, as in -o site.json", path)
 	}
-	site, err := s.describeSite(ctx)
+	source, err := s.exportSource()
+	if err != nil {
+		return fmt.Errorf("export the settings: %w", err)
+	}
+	site, err := source.describeSite(ctx)
 	if err != nil {
 		return fmt.Errorf("export the settings: %w", err)
 	}
@@ -44,54 +48,54 @@ func (s *Service) ExportTo(ctx context.Context, path string) error {
 		return fmt.Errorf("export to %s: %w", path, err)
 	}
 	_, err = fmt.Fprintf(s.cli.Out, "exported the settings of cluster %s to %s\n", site.Cluster, path)
-	s.cli.Messagef("%s", s.exportNotice(site))
+	s.cli.Messagef("%s", source.exportNotice(site))
 	return err
 }
 
 // checkSource returns an error unless this host has all the settings that a primary needs.
 func (s *Service) checkSource() error {
-	if !s.member {
+	if !s.installed.member {
 		return errors.New(`this host has not joined a cluster; wait with "lsnode setup --await", or export on a member`)
 	}
 	witness, err := identity.IsWitness(s.dataDir())
 	if err != nil {
 		return err
 	}
-	enabled := func(key string) bool { return isTrue(s.effective(key)) }
-	if witness || slices.ContainsFunc(traits.With(traits.NeverPrimary), enabled) {
+	if witness || slices.ContainsFunc(traits.With(traits.NeverPrimary), s.installed.settings.enabled) {
 		return errors.New("this host never becomes primary, so its settings may be incomplete; export on a host that can become primary")
 	}
-	if _, err := secure.ParseToken(s.token); err != nil {
+	if _, err := secure.ParseToken(s.installed.token); err != nil {
 		return fmt.Errorf("read the token in %s: %w; export on another member", s.dataDir(), err)
 	}
 	return nil
 }
 
+// exportSource returns the service that a site file describes. During a deploy, that is the service from before the deploy.
+func (s *Service) exportSource() (_ *Service, err error) {
+	if err := s.checkSource(); err != nil || s.installed.previous == "" {
+		return s, err
+	}
+	s.cli.Messagef("warning: a deploy is unfinished, so the file has the previous command and variables; export again after the deploy\n")
+	before := *s
+	before.installed.settings, err = s.cli.parseSettings(s.installed.previous, s.installed.previousEnv)
+	return &before, err
+}
+
 // describeSite builds the site file, and warns of each part that is unknown.
 func (s *Service) describeSite(ctx context.Context) (site siteFile, err error) {
-	if err := s.checkSource(); err != nil {
-		return site, err
-	}
-	if s.previous != "" {
-		s.cli.Messagef("warning: a deploy is unfinished, so the file has the previous command and variables; export again after the deploy\n")
-		s.text = s.previous
-		s.environment = systemd.ReadEnvironment(s.previousEnv)
-		if err := s.parseConfig(); err != nil {
-			return site, err
-		}
-	}
 	if pathExists(s.path(serviceBeforeExec)) {
 		s.cli.Messagef("warning: setup has not seen the application's command work yet; check it with \"lsnode setup --await\"\n")
 	}
-	site = siteFile{Format: siteFormat, Cluster: s.cluster, Exported: time.Now().UTC().Truncate(time.Second), Token: s.token,
-		Archive: s.exportedArchive(ctx), Source: s.describeSource()}
+	site = siteFile{Format: siteFormat, Cluster: s.installed.cluster, Exported: time.Now().UTC().Truncate(time.Second),
+		Token: s.installed.token, Archive: s.exportedArchive(ctx), Source: s.describeSource()}
 	if site.Settings, err = s.shared(); err != nil {
 		return site, err
 	}
-	omitted := slices.Concat(siteOmittedKeys, s.identityKeys())
+	own := s.installed.settings
+	omitted := slices.Concat(siteOmittedKeys, own.identityKeys())
 	// The new host's setup checks these two lists, and it sees only those of the configuration file.
-	edits := append(removals(omitted), listSetting("db", s.exportedDatabases()), listSetting("archive-identity", s.effective("archive-identity")))
-	site.Settings.Environment = s.withoutSettings(site.Settings.Environment, append(omitted, "db", "archive-identity"))
+	edits := append(removals(omitted), listSetting("db", s.exportedDatabases()), listSetting("archive-identity", own.get("archive-identity")))
+	site.Settings.Environment = s.cli.withoutSettings(site.Settings.Environment, append(omitted, "db", "archive-identity"))
 	site.Settings.Config, err = systemd.Edit(site.Settings.Config, edits)
 	return site, err
 }
@@ -107,7 +111,7 @@ func (s *Service) exportedArchive(ctx context.Context) siteArchive {
 	if err != nil {
 		s.cli.Messagef("warning: the cluster's archive and its recipients are unknown: %v; export on another member\n", err)
 	}
-	a := siteArchive{URLs: destinations(s.effective("archive")), Recipients: s.effective("archive-recipient")}
+	a := siteArchive{URLs: destinations(s.installed.settings.get("archive")), Recipients: s.installed.settings.get("archive-recipient")}
 	if len(a.URLs) == 0 {
 		a.URLs = stored.URLs
 	}
@@ -119,7 +123,7 @@ func (s *Service) exportedArchive(ctx context.Context) siteArchive {
 		return a
 	}
 	st, err := localStatus(ctx, s.dataDir())
-	switch own := s.effective("archive-votes"); {
+	switch own := s.installed.settings.get("archive-votes"); {
 	case err == nil && st.Primary != "" && st.Archive.State != api.ArchiveOff: // a node that is starting may not know the vote yet
 		a.Votes = new(st.Archive.Vote != nil && st.Archive.Vote.State != api.VotePossible)
 	case len(own) > 0:
@@ -149,7 +153,7 @@ func localStatus(ctx context.Context, dataDir string) (api.Status, error) {
 // exportedDatabases returns the configured databases, followed by those of "lsnode register". Without a path, a new host
 // would store the latter in its data directory, and the application would start with an empty file.
 func (s *Service) exportedDatabases() []string {
-	all := s.effective("db")
+	all := s.installed.settings.get("db")
 	paths, err := catalog.StoredPaths(s.dataDir())
 	if err != nil {
 		s.cli.Messagef("warning: the paths of registered databases are unknown: %v; export on another member\n", err)
@@ -162,7 +166,7 @@ func (s *Service) exportedDatabases() []string {
 	var unplaced []string
 	for _, name := range slices.Sorted(maps.Keys(paths)) {
 		switch path := paths[name]; {
-		case isInside(path, s.effectiveValue("db-dir")):
+		case isInside(path, s.installed.settings.value("db-dir")):
 		case isInside(path, s.dataDir()):
 			unplaced = append(unplaced, name)
 		default:
@@ -187,23 +191,23 @@ func (s *Service) exportNotice(site siteFile) string {
 	text := "The file is secret: it has the cluster's token and the service's credentials. Store a copy away from the hosts.\n" +
 		"It is not for staging, because a host with these settings acts as production.\n"
 	own := ""
-	for _, key := range append(s.identityKeys(), "priority") {
-		if value := s.effectiveValue(key); value != "" && value != s.path(DataDir) {
+	for _, key := range append(s.installed.settings.identityKeys(), "priority") {
+		if value := s.installed.settings.value(key); value != "" && value != s.path(DataDir) {
 			own += asFlags(key, value)
 		}
 	}
 	if own != "" {
 		text += "It omits this host's own settings:" + own + "\n"
 	}
-	user := cmp.Or(s.user, packageUser)
+	user := cmp.Or(s.installed.user, packageUser)
 	text += "Copy or install these separately on each new host:\n"
-	for _, f := range s.keyFiles(Request{Settings: []systemd.Setting{listSetting("archive", site.Archive.URLs)}}) {
+	for _, f := range s.keyFiles(s.installed.settings, site.Archive.URLs) {
 		text += fmt.Sprintf("  %s (--%s)\n", f.path, f.flag)
 	}
 	for _, path := range s.ambientCredentials(systemd.User{Name: user}.Home(), site.Archive.URLs) {
 		text += "  " + path + " (access to the archive)\n"
 	}
-	if dir := s.effectiveValue("db-dir"); dir != "" {
+	if dir := s.installed.settings.value("db-dir"); dir != "" {
 		text += "  " + dir + " (--db-dir), as an empty directory\n"
 	}
 	for _, name := range site.Source.DropIns {

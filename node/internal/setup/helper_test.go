@@ -48,6 +48,7 @@ var testCLI = CLI{
 	Flags:         []string{"log-level"},
 	EnvName:       func(flag string) string { return "LSNODE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_")) },
 	ParseVariable: func(_, value string) []string { return strings.Split(value, ",") },
+	Parse:         parseLiterals,
 	Printable:     strings.TrimSpace,
 }
 

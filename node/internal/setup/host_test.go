@@ -40,7 +40,6 @@ func newTestHost(t *testing.T) *testHost {
 	t.Chdir(h.root)
 	h.cli.Out = &h.output
 	h.cli.Messagef = func(format string, values ...any) { fmt.Fprintf(&h.output, format, values...) }
-	h.cli.Parse = parseLiterals
 	h.cli.Check = func(path string, _ []string) (node.Config, string, error) {
 		text, err := os.ReadFile(path)
 		testenv.Must(t, err)
@@ -54,6 +53,9 @@ func newTestHost(t *testing.T) *testHost {
 
 // parseLiterals is a [CLI.Parse] for files without variables.
 func parseLiterals(text string, _ []string) (map[string][]string, error) {
+	if !systemd.HasSettings(text) {
+		return nil, nil
+	}
 	var scalars map[string]any
 	err := yaml.Load([]byte(text), &scalars)
 	values := map[string][]string{}
@@ -75,6 +77,16 @@ func set(pairs ...string) (all []systemd.Setting) {
 		all = append(all, systemd.Setting{Key: pairs[i], Values: []string{pairs[i+1]}})
 	}
 	return all
+}
+
+// resolved returns the view of a request on a host that has only the given files.
+func resolved(t *testing.T, config, environment string, r Request) view {
+	t.Helper()
+	files, err := testCLI.parseSettings(config, environment)
+	testenv.Must(t, err)
+	v, err := host{root: "/", cli: testCLI}.resolve(inputs{installed: installation{settings: files, environmentFile: environment}, request: r})
+	testenv.Must(t, err)
+	return v
 }
 
 // open starts a run of setup.

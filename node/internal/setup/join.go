@@ -13,26 +13,23 @@ import (
 	declared "github.com/lsnode/lsnode/node/internal/settings"
 )
 
-// prepareJoin checks that the site file's cluster is running and accepts the token. The node then inherits the archive
-// from that cluster.
-func (s *Service) prepareJoin(ctx context.Context, r Request) (Request, error) {
-	clusters, otherToken := replication.PeerClusters(ctx, r.Token, r.Peers)
-	if err := s.site.checkPeers(r.Peers, clusters, otherToken); err != nil {
-		return r, err
+// checkJoin checks that the site file's cluster is running and accepts the token. It returns that cluster's archive, which
+// the node inherits.
+func (v view) checkJoin(ctx context.Context) (declared.Archive, error) {
+	clusters, otherToken := replication.PeerClusters(ctx, v.token, v.request.Peers)
+	if err := v.site.checkPeers(v.request.Peers, clusters, otherToken); err != nil {
+		return declared.Archive{}, err
 	}
-	live, known := declared.QueryArchive(ctx, r.Token, slices.Collect(maps.Keys(clusters)))
-	same := slices.Equal(live.URLs, s.site.Archive.URLs) && slices.Equal(live.Recipients, s.site.Archive.Recipients)
+	live, known := declared.QueryArchive(ctx, v.token, slices.Collect(maps.Keys(clusters)))
+	same := slices.Equal(live.URLs, v.site.Archive.URLs) && slices.Equal(live.Recipients, v.site.Archive.Recipients)
 	if known && !same {
-		s.notef("warning: the cluster's archive or its recipients differ from the file's, and the cluster's apply; "+
+		v.notef("warning: the cluster's archive or its recipients differ from the file's, and the cluster's apply; "+
 			"for a later recovery, renew the file with %s", exportCommand)
 	}
-	if own := destinations(r.values("archive")); len(own) > 0 {
-		s.reportOmitted(live.URLs, own)
-		if !r.sets("archive-recipient") { // a node with its own URL rejects a key without recipients
-			r.Settings = append(r.Settings, listSetting("archive-recipient", live.Recipients))
-		}
+	if own := destinations(v.passed.values("archive")); len(own) > 0 {
+		v.reportOmitted(live.URLs, own)
 	}
-	return r, nil
+	return live, nil
 }
 
 // checkPeers judges the result of [replication.PeerClusters]. One member is enough, because the list may include the host

@@ -3,7 +3,6 @@
 package setup
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -21,10 +20,10 @@ import (
 // does not give both the archive and the key that decrypts it.
 type keyFile struct{ flag, path string }
 
-// keyFiles returns the files that the service reads once the request is applied, with absolute paths where the service's
-// working directory is known.
-func (s *Service) keyFiles(r Request) (files []keyFile) {
-	dir, known := s.dropIns().WorkingDirectory()
+// keyFiles returns the key files that the settings and the archives' URLs name. It omits a relative path if the service's
+// working directory is unknown.
+func (h host) keyFiles(in settings, archives []string) (files []keyFile) {
+	dir, known := h.dropIns().WorkingDirectory()
 	add := func(flag string, paths ...string) {
 		for _, path := range paths {
 			if path != "" && known && !filepath.IsAbs(path) {
@@ -36,12 +35,12 @@ func (s *Service) keyFiles(r Request) (files []keyFile) {
 		}
 	}
 	for _, flag := range traits.With(traits.KeyFile) {
-		add(flag, s.requested(r, flag)...)
+		add(flag, in.get(flag)...)
 	}
-	for _, text := range s.requested(r, "archive") {
+	for _, text := range archives {
 		add("archive", archiveKeyFiles(text)...)
 	}
-	for _, sink := range s.requested(r, "changes-to") {
+	for _, sink := range in.get("changes-to") {
 		add("changes-to", sinkKeyFiles(sink)...)
 	}
 	return files
@@ -69,14 +68,12 @@ func sinkKeyFiles(sink string) (paths []string) {
 }
 
 // usedKeyFiles returns the key files without those that the node ignores.
-func (s *Service) usedKeyFiles(r Request) []keyFile {
-	witness := isTrue(s.requested(r, "witness"))
-	hasProgram := slices.ContainsFunc(traits.With(traits.Program), func(key string) bool { return cmp.Or(s.requested(r, key)...) != "" })
-	return slices.DeleteFunc(s.keyFiles(r), func(f keyFile) bool {
+func (v view) usedKeyFiles() []keyFile {
+	return slices.DeleteFunc(v.keyFiles(v.settings, v.settings.get("archive")), func(f keyFile) bool {
 		if traits.Has(f.flag, traits.Application) {
-			return !hasProgram
+			return !v.settings.hasProgram()
 		}
-		return witness && traits.Has(f.flag, traits.WitnessIgnores)
+		return v.settings.enabled("witness") && traits.Has(f.flag, traits.WitnessIgnores)
 	})
 }
 
@@ -92,16 +89,16 @@ func (s *Service) ambientCredentials(home string, urls []string) (paths []string
 		}
 	}
 	for _, name := range []string{"AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AWS_CA_BUNDLE", "SSL_CERT_FILE"} {
-		paths = append(paths, lastValue(s.environment.Variables(), name))
+		paths = append(paths, lastValue(s.installed.settings.variables, name))
 	}
 	slices.Sort(paths)
 	return slices.DeleteFunc(slices.Compact(paths), func(path string) bool { return !pathExists(path) })
 }
 
 // checkKeyFiles returns an error for each key file that is missing, or that the service's user cannot read.
-func (s *Service) checkKeyFiles(files []keyFile, chosen systemd.User) error {
-	account, err := s.effectiveAccount(chosen)
-	account, groupsKnown := s.dropIns().Reader(account)
+func (h host) checkKeyFiles(files []keyFile, chosen systemd.User) error {
+	account, err := h.effectiveAccount(chosen)
+	account, groupsKnown := h.dropIns().Reader(account)
 	accessKnown := err == nil && groupsKnown
 	var errs []error
 	for _, f := range files {
@@ -118,9 +115,9 @@ func (s *Service) checkKeyFiles(files []keyFile, chosen systemd.User) error {
 }
 
 // checkKeysVisible returns an error for each key file that the planned sandbox hides from the service.
-func (p servicePlan) checkKeysVisible() error {
+func (p servicePlan) checkKeysVisible(files []keyFile) error {
 	var errs []error
-	for _, f := range p.keyFiles {
+	for _, f := range files {
 		if directive := p.needs.Hides(f.path); directive != "" {
 			errs = append(errs, fmt.Errorf("the service cannot read %s, because its sandbox (%s) hides that directory; "+
 				"move the file to %s, and name it with --%s", f.path, directive, filepath.Dir(ConfigFile), f.flag))
@@ -131,8 +128,8 @@ func (p servicePlan) checkKeysVisible() error {
 
 // enterWorkingDirectory changes this process's directory to the service's, so that every check resolves a relative path in
 // the settings as the node does.
-func (s *Service) enterWorkingDirectory() error {
-	dir, known := s.dropIns().WorkingDirectory()
+func (h host) enterWorkingDirectory() error {
+	dir, known := h.dropIns().WorkingDirectory()
 	if !known || !pathExists(dir) {
 		return nil
 	}

@@ -33,7 +33,6 @@ func TestUnreadableKeyFileChangesNothing(t *testing.T) {
 	for name, r := range map[string]Request{
 		"flag":     {Settings: set("http-key", key)},
 		"variable": {Environment: []string{"LSNODE_ARCHIVE_IDENTITY=" + key}},
-		"archive":  {Settings: set("archive", "sftp://store/a?key="+key)},
 		"sink":     {Settings: set("changes-to", "a=https://h/#secret="+key)},
 		"program":  {Settings: set("exec", "serve", "exec-env-file", key)},
 	} {
@@ -78,10 +77,15 @@ func TestKeyFileThatTheNodeIgnoresIsNotChecked(t *testing.T) {
 	h.shareTmp()
 	for _, pairs := range []string{
 		"exec-env-file /no/file", "witness true archive-identity /no/key nats-ca /no/ca", "http-key /no/overridden",
-		"changes-to a=https://h/#secret=whsec_x", "changes-to a=https://h/#secret=malformed", "archive sftp://store/a?key=~/key",
+		"changes-to a=https://h/#secret=whsec_x", "changes-to a=https://h/#secret=malformed",
 	} {
 		if err := h.check(Request{User: h.user, Settings: set(strings.Fields(pairs)...)}); err != nil {
 			t.Errorf("%s: %v", pairs, err)
 		}
 	}
+}
+
+func TestArchiveURLNamesKeyFilesOutsideTheHomeDirectory(t *testing.T) {
+	t.Parallel()
+	expectText(t, archiveKeyFiles("sftp://store/a?key=/k/ssh&known-hosts=~/hosts"), "[/k/ssh]")
 }

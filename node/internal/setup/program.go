@@ -23,20 +23,20 @@ var literalProgram = regexp.MustCompile(`^\s*(?:exec\s+)?([\w./][\w./+@-]*)(?:\s
 
 // reportMissingPrograms warns of each command whose program the service would not find. That is no error, because a
 // deploy may install the program later.
-func (s *Service) reportMissingPrograms(ctx context.Context, p servicePlan) {
-	account, err := s.effectiveAccount(p.account)
+func (v view) reportMissingPrograms(ctx context.Context, p servicePlan) {
+	account, err := v.effectiveAccount(p.account)
 	if err != nil {
 		return
 	}
 	for _, c := range []struct{ flag, command string }{{"--exec", p.config.Exec}, {"--exec-primary", p.config.ExecPrimary}} {
-		if m := literalProgram.FindStringSubmatch(c.command); m != nil && s.lacksProgram(ctx, p, account, m[1]) {
-			s.notef("warning: %s starts %s, which user %s cannot find or run; install it, or give its full path", c.flag, m[1], account.Name)
+		if m := literalProgram.FindStringSubmatch(c.command); m != nil && v.lacksProgram(ctx, p, account, m[1]) {
+			v.notef("warning: %s starts %s, which user %s cannot find or run; install it, or give its full path", c.flag, m[1], account.Name)
 		}
 	}
 }
 
 // lacksProgram reports whether the service certainly cannot run a program.
-func (s *Service) lacksProgram(ctx context.Context, p servicePlan, account systemd.User, program string) bool {
+func (v view) lacksProgram(ctx context.Context, p servicePlan, account systemd.User, program string) bool {
 	changesSearch := func(d systemd.Directive) bool {
 		return slices.Contains([]string{"EnvironmentFile", "WorkingDirectory", "ExecSearchPath"}, d.Key) || strings.Contains(d.Value, "PATH=")
 	}
@@ -50,7 +50,7 @@ func (s *Service) lacksProgram(ctx context.Context, p servicePlan, account syste
 	own, _ := p.config.PrepareExec() // the plan has checked it
 	cmd := account.Command(ctx, "sh", "-c", script, program)
 	cmd.Dir = cmp.Or(p.config.ExecDir, "/")
-	cmd.Env = []string{"PATH=" + cmp.Or(lastValue(append(s.environment.Variables(), own...), "PATH"), servicePath)}
+	cmd.Env = []string{"PATH=" + cmp.Or(lastValue(slices.Concat(v.settings.variables, own), "PATH"), servicePath)}
 	_, err := account.Output(cmd)
 	return errors.As(err, new(*exec.ExitError))
 }

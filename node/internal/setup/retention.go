@@ -14,18 +14,18 @@ import (
 )
 
 // reportRetention spells out a new retention that may delete history, because "6m" is easily meant as months.
-func (s *Service) reportRetention(ctx context.Context, p servicePlan) {
-	if p.config.ArchivePolicy.Retention > 0 && (!s.member || slices.Contains(p.changed, "archive-retention")) {
-		s.cli.Messagef("%s", describeRetention(s.retentionInForce(ctx), p.config.ArchivePolicy.WithDefaults()))
+func (v view) reportRetention(ctx context.Context, p servicePlan) {
+	if p.config.ArchivePolicy.Retention > 0 && (!v.installed.member || slices.Contains(p.changed, "archive-retention")) {
+		v.cli.Messagef("%s", describeRetention(v.retentionInForce(ctx), p.config.ArchivePolicy.WithDefaults()))
 	}
 }
 
 // retentionInForce returns the archive's retention according to the running node, or 0 if it is unknown. The
 // configuration file is no evidence, because the archive records a retention that any member may have set.
-func (s *Service) retentionInForce(ctx context.Context) time.Duration {
+func (v view) retentionInForce(ctx context.Context) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, peerProbeTimeout)
 	defer cancel()
-	client, err := api.LocalClient(s.dataDir())
+	client, err := api.LocalClient(v.dataDir())
 	if err != nil {
 		return 0
 	}

@@ -3,10 +3,7 @@
 package setup
 
 import (
-	"slices"
-
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
-	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // installedChoice returns the operator's choice, given the record of the last setup. Creating the drop-in lifts the sandbox,
@@ -35,36 +32,31 @@ func nextChoice(installed systemd.Choice, hadProgram, hasProgram bool) systemd.C
 	return systemd.SandboxKept
 }
 
-// hasProgram reports whether the configuration file or the environment names an application or a job worker.
-func (s *Service) hasProgram() bool {
-	return slices.ContainsFunc(traits.With(traits.Program), func(key string) bool { return s.effectiveValue(key) != "" })
-}
+func (h host) dropIns() systemd.DropIns { return systemd.ReadDropIns(h.path(serviceDropIns)) }
 
-func (s *Service) dropIns() systemd.DropIns { return systemd.ReadDropIns(s.path(serviceDropIns)) }
-
-func (s *Service) sandboxFile(needs systemd.Needs) systemd.File {
-	return systemd.File{Path: s.path(servicePaths), Text: systemd.Sandbox(needs), Mode: 0o644}
+func (h host) sandboxFile(needs systemd.Needs) systemd.File {
+	return systemd.File{Path: h.path(servicePaths), Text: systemd.Sandbox(needs), Mode: 0o644}
 }
 
 // plainFile returns the drop-in that lifts the sandbox, or its absence.
-func (s *Service) plainFile(p servicePlan) systemd.File {
+func (h host) plainFile(p servicePlan) systemd.File {
 	if p.needs.Choice != systemd.SandboxLifted {
-		return systemd.File{Path: s.path(servicePlain), Absent: true}
+		return systemd.File{Path: h.path(servicePlain), Absent: true}
 	}
-	account, err := s.effectiveAccount(p.account)
+	account, err := h.effectiveAccount(p.account)
 	mayBeRoot := err != nil || account.IsRoot()
-	return systemd.File{Path: s.path(servicePlain), Text: systemd.PlainService(mayBeRoot), Mode: 0o644}
+	return systemd.File{Path: h.path(servicePlain), Text: systemd.PlainService(mayBeRoot), Mode: 0o644}
 }
 
 // sandboxNotice describes how a plan that is not applied yet changes the conditions of the programs, if it does.
-func (s *Service) sandboxNotice(p servicePlan) (text string) {
-	plain := s.plainFile(p)
+func (h host) sandboxNotice(p servicePlan) (text string) {
+	plain := h.plainFile(p)
 	if plain.Absent || !plain.Differs() {
 		return ""
 	}
 	text = "lsnode and its programs run as a plain systemd service, without lsnode's sandbox; to restore the sandbox, delete " +
 		servicePlain + " and run \"lsnode setup\"\n"
-	for _, d := range s.dropIns().NarrowedBy(plain.Text) {
+	for _, d := range h.dropIns().NarrowedBy(plain.Text) {
 		text += "warning: without the sandbox, " + d.String() + " allows only what it lists; remove it if it was meant as an exception\n"
 	}
 	return text

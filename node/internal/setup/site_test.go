@@ -49,18 +49,22 @@ func (h *testHost) export() *siteFile {
 	return site
 }
 
-// inherit applies the source's site file to a request for a recovery, without checking the archive.
-func (h *testHost) inherit(source *testHost, r Request) (*Service, Request) {
+// inherit returns the view of a recovery from the source's site file, and describes that file without checking the archive.
+func (h *testHost) inherit(source *testHost, r Request) view {
 	h.t.Helper()
 	source.export()
 	r.Inherit = source.sitePath()
-	if !r.sets("archive") {
+	if !flags(r.Settings).has("archive") {
 		r.Settings = append(r.Settings, set("archive", "file:///a")...)
 	}
 	s := h.open()
-	r, err := s.inheritFrom(h.t.Context(), r)
+	in, err := s.gather(r)
 	testenv.Must(h.t, err)
-	return s, r
+	v, err := s.resolve(in)
+	testenv.Must(h.t, err)
+	_, err = v.checkSite(h.t.Context())
+	testenv.Must(h.t, err)
+	return v
 }
 
 func TestStoppedMemberExportsItsInheritedArchiveAndRegisteredDatabases(t *testing.T) {
@@ -194,19 +198,19 @@ func TestRerunReplacesSettingsAndFlagsWin(t *testing.T) {
 	source.write(EnvironmentFile, "LSNODE_EXEC=old\nA=file\nB=file\n", 0o600)
 	h := newTestHost(t)
 	h.configure(Request{User: h.user, Settings: set("peers", "p", "replace", "true", "archive-retention", "1h"), Environment: []string{"STALE=1"}})
-	s, r := h.inherit(source, Request{Environment: []string{"B=flag"},
+	v := h.inherit(source, Request{Environment: []string{"B=flag"},
 		Settings: set("exec", "new", "db", "app=/new/app.db", "archive-recipient", "age1new", "archive-votes", "false")})
-	expectText(t, s.text, "name: n1", h.root+DataDir, "!peers", "!replace:", "!retention")
-	expectText(t, s.environment.Text(), "A=file", "B=flag", "!STALE", "!LSNODE_EXEC")
-	changed, err := s.changedSettings(t.Context(), r.Settings)
+	expectText(t, v.settings.text, "name: n1", h.root+DataDir, "!peers", "!replace:", "!retention")
+	expectText(t, v.settings.environment, "A=file", "B=flag", "!STALE", "!LSNODE_EXEC")
+	changed, err := v.changedSettings(t.Context())
 	testenv.Must(t, err)
-	expectText(t, changed, "[queue=/srv/q.db app=/new/app.db]", "age1new", "!age1old", "![true]")
+	expectText(t, changed, "[queue=/srv/q.db app=/new/app.db]", "age1new", "!age1old", "!archive-votes [true]")
 }
 
 func TestRecoveryRestoresTheVoteWhereTheStoreCanVote(t *testing.T) {
 	source, h := newMember(t, "archive: file:///a\narchive-votes: true\n"), newTestHost(t)
 	for url, want := range map[string]bool{"file:///a": true, "sftp://store/a": false} {
-		if _, r := h.inherit(source, Request{Settings: set("archive", url)}); r.sets("archive-votes") != want {
+		if v := h.inherit(source, Request{Settings: set("archive", url)}); v.settings.enabled("archive-votes") != want {
 			t.Errorf("%s votes: %t, want %t", url, !want, want)
 		}
 	}
@@ -215,12 +219,12 @@ func TestRecoveryRestoresTheVoteWhereTheStoreCanVote(t *testing.T) {
 func TestAdoptionCreatesOneNewToken(t *testing.T) {
 	source, h := newMember(t, "timing: lan\n"), newTestHost(t)
 	adopt := Request{User: h.user, Settings: slices.Clip(set("adopt-archive", "true"))}
-	s, first := h.inherit(source, adopt)
-	if first.Token == s.site.Token {
+	first := h.inherit(source, adopt)
+	if first.token == first.site.Token {
 		t.Error("an adoption uses the file's token")
 	}
-	h.configure(Request{User: h.user, Token: first.Token, Settings: adopt.Settings})
-	if _, second := h.inherit(source, adopt); second.Token != first.Token {
+	h.configure(Request{User: h.user, Token: first.token, Settings: adopt.Settings})
+	if second := h.inherit(source, adopt); second.token != first.token {
 		t.Error("a repeated adoption replaces the token that may have claimed the archive")
 	}
 }

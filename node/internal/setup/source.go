@@ -19,7 +19,7 @@ func (s *Service) describeSource() siteSource {
 	source := siteSource{Addresses: interfaceAddresses()}
 	source.Host, _ = os.Hostname() // only for messages
 	for _, key := range traits.With(traits.Address) {
-		address := s.effectiveValue(key)
+		address := s.installed.settings.value(key)
 		if host, _, _ := net.SplitHostPort(address); isHostSpecific(address) && !slices.Contains(source.Addresses, host) {
 			source.Addresses = append(source.Addresses, host)
 		}
@@ -45,10 +45,11 @@ func interfaceAddresses() (all []string) {
 }
 
 // reportSource warns of the source's drop-ins that this host lacks, and of inherited values with the source's address.
-func (s *Service) reportSource(r Request, source siteSource) {
+func (v view) reportSource() {
+	source := v.site.Source
 	for _, name := range source.DropIns {
-		if path := filepath.Join(serviceDropIns, name); !pathExists(s.path(path)) {
-			s.notef("warning: this host lacks %s, which %s has; copy it, and run \"systemctl daemon-reload\" and \"systemctl restart lsnode\"",
+		if path := filepath.Join(serviceDropIns, name); !pathExists(v.path(path)) {
+			v.notef("warning: this host lacks %s, which %s has; copy it, and run \"systemctl daemon-reload\" and \"systemctl restart lsnode\"",
 				path, source.Host)
 		}
 	}
@@ -57,14 +58,14 @@ func (s *Service) reportSource(r Request, source siteSource) {
 		if slices.Contains(own, address) {
 			continue
 		}
-		for _, key := range slices.Sorted(maps.Keys(s.values)) {
-			if !r.sets(key) && mentions(s.value(key), address) {
-				s.notef("warning: the setting %s has %s, an address of %s; if this host needs its own there, pass --%[1]s", key, address, source.Host)
+		for _, key := range slices.Sorted(maps.Keys(v.settings.file)) {
+			if !v.passed.has(key) && mentions(v.settings.storedValue(key), address) {
+				v.notef("warning: the setting %s has %s, an address of %s; if this host needs its own there, pass --%[1]s", key, address, source.Host)
 			}
 		}
-		for _, variable := range s.environment.Variables() {
-			if name, value, _ := strings.Cut(variable, "="); !slices.Contains(r.Environment, variable) && mentions(value, address) {
-				s.notef("warning: the variable %s has %s, an address of %s; if this host needs its own there, pass --env", name, address, source.Host)
+		for _, variable := range v.settings.variables {
+			if name, value, _ := strings.Cut(variable, "="); !slices.Contains(v.request.Environment, variable) && mentions(value, address) {
+				v.notef("warning: the variable %s has %s, an address of %s; if this host needs its own there, pass --env", name, address, source.Host)
 			}
 		}
 	}

@@ -9,43 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/shellword"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
-	"github.com/lsnode/lsnode/node/internal/traits"
 )
-
-// effective returns the values of a setting as the node sees them: a variable overrides the configuration file.
-func (s *Service) effective(key string) []string {
-	if value := lastValue(s.environment.Variables(), s.cli.EnvName(key)); value != "" {
-		return s.cli.ParseVariable(key, value)
-	}
-	return slices.Clone(s.values[key])
-}
-
-// effectiveValue is [Service.effective] for a setting with one value.
-func (s *Service) effectiveValue(key string) string { return strings.Join(s.effective(key), ",") }
-
-// requested returns the values that a setting has once the request is applied. A variable overrides a flag, because setup
-// stores the flag in the configuration file.
-func (s *Service) requested(r Request, key string) []string {
-	if r.sets(key) && lastValue(s.environment.Variables(), s.cli.EnvName(key)) == "" {
-		return r.values(key)
-	}
-	return s.effective(key)
-}
-
-// sets reports whether the request has a flag for the setting.
-func (r Request) sets(key string) bool {
-	return slices.ContainsFunc(r.Settings, func(one systemd.Setting) bool { return one.Key == key })
-}
-
-// values returns the nonempty values of the request's flag for a setting.
-func (r Request) values(key string) (all []string) {
-	for _, one := range r.Settings {
-		if one.Key == key {
-			all = append(all, one.Values...)
-		}
-	}
-	return slices.DeleteFunc(all, func(value string) bool { return value == "" })
-}
 
 // isTrue reports whether the values enable a boolean setting.
 func isTrue(values []string) bool {
@@ -68,9 +32,9 @@ func lastValue(variables []string, name string) string {
 }
 
 // withoutSettings returns the variables except those that set one of the keys.
-func (s *Service) withoutSettings(variables, keys []string) []string {
+func (c CLI) withoutSettings(variables, keys []string) []string {
 	return slices.DeleteFunc(slices.Clone(variables), func(variable string) bool {
-		return slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(variable, s.cli.EnvName(key)+"=") })
+		return slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(variable, c.EnvName(key)+"=") })
 	})
 }
 
@@ -87,17 +51,6 @@ func isHostSpecific(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return host != "" && host != "localhost" && !ip.IsUnspecified() && !ip.IsLoopback()
-}
-
-// identityKeys returns the settings that identify this host and locate its data.
-func (s *Service) identityKeys() []string {
-	keys := traits.With(traits.Identity)
-	for _, key := range traits.With(traits.Address) {
-		if !traits.Has(key, traits.Identity) && isHostSpecific(s.effectiveValue(key)) {
-			keys = append(keys, key)
-		}
-	}
-	return keys
 }
 
 // asFlags formats a flag for each value, each with a leading space.

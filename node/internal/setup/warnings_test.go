@@ -90,9 +90,9 @@ func TestWayBackNeverRevertsALaterSetting(t *testing.T) {
 	h := newTestHost(t)
 	h.configure(Request{User: h.user, Settings: set("exec", "serve")})
 	h.configure(Request{Environment: []string{"A=b"}})
-	expectText(t, h.open().withWayBack(errApplicationFailing), "go back")
+	expectText(t, h.open().withWayBack(errApplicationFailing, settings{}), "go back")
 	h.configure(Request{Settings: set("archive-retention", "90d")})
-	expectText(t, h.open().withWayBack(errApplicationFailing), "!go back")
+	expectText(t, h.open().withWayBack(errApplicationFailing, settings{}), "!go back")
 }
 
 func TestSetupRefusesOnlyAListWithoutInternetFamilies(t *testing.T) {

@@ -23,21 +23,21 @@ const serviceBeforeExec = ConfigFile + ".before-exec"
 
 // saveWayBack writes serviceBeforeExec if the plan adds --exec, and removes it if the plan has none. It also removes a copy
 // that would revert a later change of the databases, the archive or another unrelated setting.
-func (s *Service) saveWayBack(ctx context.Context, p servicePlan) error {
-	joinsWithExec := s.fresh && !s.member && len(p.config.Peers) > 0
+func (v view) saveWayBack(ctx context.Context, p servicePlan) error {
+	joinsWithExec := v.installed.fresh && !v.installed.member && len(p.config.Peers) > 0
 	switch {
-	case p.config.Exec == "", s.inherited, joinsWithExec:
-		return s.removeWayBack()
-	case s.value("exec") != "" && slices.ContainsFunc(slices.Concat(p.changed, p.stored), outdatesWayBack):
-		return s.removeWayBack()
-	case s.value("exec") != "" && pathExists(s.path(serviceBeforeExec)) && applicationWorks(ctx, s.dataDir()):
-		return s.removeWayBack()
-	case s.value("exec") != "":
+	case p.config.Exec == "", v.inherited, joinsWithExec:
+		return v.removeWayBack()
+	case v.settings.storedValue("exec") != "" && slices.ContainsFunc(slices.Concat(p.changed, p.stored), outdatesWayBack):
+		return v.removeWayBack()
+	case v.settings.storedValue("exec") != "" && pathExists(v.path(serviceBeforeExec)) && applicationWorks(ctx, v.dataDir()):
+		return v.removeWayBack()
+	case v.settings.storedValue("exec") != "":
 		return nil
 	}
-	earlier := s.text
-	if s.fresh && !s.member { // The earlier file is the package's example, so keep the new databases and backups instead.
-		values, err := s.cli.Parse(p.configFile.Text, s.environment.Variables())
+	earlier := v.settings.text
+	if v.installed.fresh && !v.installed.member { // The earlier file is the package's example, so keep the new databases and backups instead.
+		values, err := v.cli.Parse(p.configFile.Text, v.settings.variables)
 		if err != nil {
 			return err
 		}
@@ -46,7 +46,7 @@ func (s *Service) saveWayBack(ctx context.Context, p servicePlan) error {
 			return err
 		}
 	}
-	return systemd.File{Path: s.path(serviceBeforeExec), Text: earlier, Mode: 0o600}.Write()
+	return systemd.File{Path: v.path(serviceBeforeExec), Text: earlier, Mode: 0o600}.Write()
 }
 
 // applicationWorks reports whether the node in dataDir runs a healthy application.
@@ -61,24 +61,24 @@ func outdatesWayBack(change string) bool {
 	return !inOtherFile && !traits.Has(change, traits.Serving)
 }
 
-func (s *Service) removeWayBack() error {
-	if err := os.Remove(s.path(serviceBeforeExec)); !errors.Is(err, fs.ErrNotExist) {
+func (h host) removeWayBack() error {
+	if err := os.Remove(h.path(serviceBeforeExec)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
 // withWayBack appends the commands that undo a first --exec to err, if that change has yet to succeed.
-func (s *Service) withWayBack(err error) error {
-	saved, statErr := os.Stat(s.path(serviceBeforeExec))
+func (h host) withWayBack(err error, current settings) error {
+	saved, statErr := os.Stat(h.path(serviceBeforeExec))
 	if err == nil || statErr != nil {
 		return err
 	}
 	restart := ""
-	if s.value("exec-primary") != "" { // if the job worker stays, the sandbox does too, and setup sees no reason to restart
+	if current.storedValue("exec-primary") != "" { // if the job worker stays, the sandbox does too, and setup sees no reason to restart
 		restart = " && systemctl restart lsnode"
 	}
-	return fmt.Errorf("%w\n\nCorrect the mistake and repeat the setup, or go back to the settings without --exec, saved at %s.\n"+
+	return fmt.Errorf("%w\n\nCorrect the mistake and repeat the setup, or go back to the settings without --exec, saved at %h.\n"+
 		"To go back, remove any lines that you added with \"systemctl edit lsnode\", and run:\n  cp %s %s && lsnode setup%s\n"+
 		"Then enable and start the application's own service",
 		err, describeTime(saved.ModTime(), time.Now()), serviceBeforeExec, ConfigFile, restart)
