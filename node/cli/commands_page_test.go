@@ -47,9 +47,13 @@ func commandsPage(t *testing.T) string {
 	})
 	output := slices.DeleteFunc(slices.Clone(commandNamed(t, model, "health").Flags), func(f *kong.Flag) bool { return f.Name != "json" })
 	const settingsNote = "It accepts the [settings](settings.md) as flags."
+	run, join := commandNamed(t, model, "run").Flags, commandNamed(t, model, "join").Flags
+	// The section of setup lists only its own flags, and the settings for which it has its own help.
+	setup := slices.DeleteFunc(slices.Clone(commandNamed(t, model, "setup").Flags), func(f *kong.Flag) bool { return !hasFlag(join, f) })
 	shared := []flagSet{
-		{commandNamed(t, model, "run").Flags, settingsNote},
-		{commandNamed(t, model, "join").Flags, settingsNote},
+		{run, settingsNote},
+		{join, settingsNote},
+		{setup, settingsNote},
 		{connection, "It accepts the [connection flags](#connection-flags)."},
 		{output, ""},
 	}
@@ -79,13 +83,16 @@ func commandsPage(t *testing.T) string {
 		flagTableHead + flagRows(connection) + sections
 }
 
+// hasFlag reports whether one of the flags has the name and the help of f.
+func hasFlag(flags []*kong.Flag, f *kong.Flag) bool {
+	return slices.ContainsFunc(flags, func(g *kong.Flag) bool { return f.Name == g.Name && f.Help == g.Help })
+}
+
 // commandSection returns a command's description, arguments, flags and examples.
 func commandSection(n *kong.Node, shared []flagSet) string {
 	flags, text := slices.Clone(n.Flags), asCode(n.Help)
 	for _, set := range shared {
-		rest := slices.DeleteFunc(slices.Clone(flags), func(f *kong.Flag) bool {
-			return slices.ContainsFunc(set.flags, func(g *kong.Flag) bool { return f.Name == g.Name && f.Help == g.Help })
-		})
+		rest := slices.DeleteFunc(slices.Clone(flags), func(f *kong.Flag) bool { return hasFlag(set.flags, f) })
 		if len(flags)-len(rest) == len(set.flags) {
 			flags, text = rest, strings.TrimSpace(text+" "+set.note)
 		}
