@@ -62,12 +62,19 @@ func TestFinalRefusalsEndTheWait(t *testing.T) {
 	}
 }
 
-func TestAwaitSaysThatAStandbyHasNotTriedTheCommand(t *testing.T) {
-	s := host{cli: CLI{Ready: func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }}}
-	for role, want := range map[api.Role]string{api.RolePrimary: "ready", api.RoleFollower: "ready" + notTried} {
-		cfg := node.Config{DataDir: serveStatuses(t, api.Status{Role: role}), Exec: "server", ExecOn: node.ExecPrimary}
-		if got, err := s.checkService(t.Context(), cfg); got != want {
-			t.Errorf("%s: checkService() = %q, %v, want %q", role, got, err, want)
+const drillAdvice = `; to test the application on this standby, run "lsnode drill --switchover --to n2"`
+
+func TestAwaitAdvisesADrillOnAStandby(t *testing.T) {
+	ready := func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }
+	s := host{cli: CLI{Printable: strings.TrimSpace, Ready: ready}}
+	for _, c := range []struct {
+		role      api.Role
+		noPromote bool
+		want      string
+	}{{api.RolePrimary, false, "ready"}, {api.RoleFollower, false, "ready" + drillAdvice}, {api.RoleFollower, true, "ready"}} {
+		cfg := node.Config{DataDir: serveStatuses(t, api.Status{Node: "n2", Role: c.role}), Exec: "server", ExecOn: node.ExecPrimary, NoPromote: c.noPromote}
+		if got, err := s.checkService(t.Context(), cfg); got != c.want {
+			t.Errorf("%+v: checkService() = %q, %v", c, got, err)
 		}
 	}
 }

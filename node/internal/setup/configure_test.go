@@ -29,13 +29,14 @@ func TestFirstSetupHidesSecretsFromOtherUsers(t *testing.T) {
 func TestSetupRestartsTheNodeOnlyForAChange(t *testing.T) {
 	const keeps, restarts = "daemon-reload\nenable\n", "stop\ndaemon-reload\nenable\n"
 	const onlyDatabases = "lsnode copies and backs up only databases, not the application's uploads, keys or configuration"
+	const wait = `to wait until the service is ready, run "lsnode setup --await"`
 	h := newTestHost(t)
 	for _, step := range []struct {
 		request            Request
 		summary, systemctl string
 	}{
 		{Request{User: h.user, Check: true}, "checks passed", ""},
-		{Request{User: h.user}, "configured\n" + onlyDatabases, restarts},
+		{Request{User: h.user}, "configured\n" + onlyDatabases + "\n" + wait, restarts},
 		{Request{}, "unchanged", keeps},
 		{Request{Settings: set("log-bytes", "256MB")}, "changed log-bytes", restarts},
 		{Request{Environment: []string{"A=b"}}, "changed environment", restarts},
@@ -143,7 +144,7 @@ func TestFailedDeployRestoresTheFilesAndExposesNoSecret(t *testing.T) {
 }
 
 func TestSetupClaimsARestartOnlyIfTheApplicationRan(t *testing.T) {
-	for restarted, want := range map[bool]string{true: "; restarted the application", false: notTried} {
+	for restarted, want := range map[bool]string{true: "; restarted the application", false: drillAdvice} {
 		h := newTestHost(t)
 		dataDir := serveStatuses(t, api.Status{Node: "n2", Primary: "n1", Application: &api.Application{}})
 		h.configure(Request{User: h.user, Settings: set("data-dir", dataDir, "exec", "v1")})

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
@@ -19,8 +20,14 @@ import (
 // deployTimeout is how long a restarted application may take to become healthy, including its migrations.
 const deployTimeout = 15 * time.Minute
 
-// notTried ends the summary on a host where setup has no evidence that the application's command works.
-const notTried = "; the command was not tried here, because lsnode is not running it on this host"
+// standbyAdvice ends the summary on a host that has not run the application's command, and so has no evidence that it
+// works. It is empty for a host that never becomes primary.
+func (h host) standbyAdvice(cfg node.Config, name string) string {
+	if cfg.NoPromote || cfg.Nonvoter || cfg.Ephemeral {
+		return ""
+	}
+	return fmt.Sprintf(`; to test the application on this standby, run "lsnode drill --switchover%s"`, asFlags("to", h.cli.Printable(name)))
+}
 
 // runningNode returns the name of the local node if that node can restart its application: it responds, knows
 // a primary and runs an application. Otherwise it returns "".

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -16,18 +18,58 @@ func journal(flags ...string) string {
 	return strings.TrimSpace(string(log))
 }
 
+// maxJournalLines is the number of lines of the service's log that an error quotes.
+const maxJournalLines = 20
+
 // withJournal appends the end of the service's log to err.
 func withJournal(err error) error {
-	return fmt.Errorf("%w\nLast lines of \"journalctl -u lsnode\":\n%s", err, journal("--lines=20"))
+	return withLog(err, strings.Split(journal(fmt.Sprint("--lines=", maxJournalLines)), "\n"))
 }
 
-// keepsExiting returns the error for a node that has exited repeatedly since the given time. It ends with the node's own error.
-func keepsExiting(since time.Time) error {
-	err := withJournal(errors.New("the node keeps exiting"))
-	if cause := exitError(journal(fmt.Sprint("--since=@", since.Unix()))); cause != "" {
-		return fmt.Errorf("%w\n\nThe node's error: %s", err, cause)
+// recordTime matches the part of a log record that differs between repetitions.
+var recordTime = regexp.MustCompile(`^\{"time":"[^"]*"`)
+
+// withLog appends the last lines of a log to err. A process that keeps failing repeats itself, so withLog quotes only the
+// last occurrence of each line.
+func withLog(err error, lines []string) error {
+	var quoted []string
+	seen := map[string]bool{"": true}
+	for _, line := range slices.Backward(lines) {
+		if key := recordTime.ReplaceAllString(line, ""); !seen[key] && len(quoted) < maxJournalLines {
+			seen[key] = true
+			quoted = append(quoted, line)
+		}
 	}
-	return err
+	if len(quoted) == 0 {
+		return err
+	}
+	slices.Reverse(quoted)
+	return fmt.Errorf("%w\nLast lines of \"journalctl -u lsnode\":\n%s", err, strings.Join(quoted, "\n"))
+}
+
+// keepsExiting returns the error for a node that has exited repeatedly since the given time.
+func keepsExiting(since time.Time) error {
+	if err := explainExits(journal(fmt.Sprint("--since=@", since.Unix()))); err != nil {
+		return err
+	}
+	return withJournal(errors.New("the node keeps exiting"))
+}
+
+// routineLine matches the node's log records, its hint about usage, and systemd's reports about the service.
+var routineLine = regexp.MustCompile(`^(\{"|Run "lsnode|lsnode\.service: |(Start|Stopp)(ed|ing) .*lsnode)`)
+
+// explainExits returns an error that ends with the node's own error, or nil if the log has none. Of the remaining log, it
+// quotes only what may explain that error, such as the application's output or a stack trace.
+func explainExits(log string) error {
+	cause := exitError(log)
+	if cause == "" {
+		return nil
+	}
+	causeLines := strings.Split(cause, "\n")
+	rest := slices.DeleteFunc(strings.Split(log, "\n"), func(line string) bool {
+		return routineLine.MatchString(line) || slices.Contains(causeLines, strings.TrimPrefix(line, "lsnode: "))
+	})
+	return fmt.Errorf("%w\nThe node's error: %s", withLog(errors.New(`the node keeps exiting; see "journalctl -u lsnode"`), rest), cause)
 }
 
 // exitError returns the error with which the node last exited according to the service's log, or "" if it printed none.

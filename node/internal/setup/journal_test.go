@@ -2,7 +2,12 @@
 
 package setup
 
-import "testing"
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+)
 
 func TestExitErrorIsTheLastMessageOfTheLastFinishedRun(t *testing.T) {
 	const (
@@ -23,4 +28,28 @@ func TestExitErrorIsTheLastMessageOfTheLastFinishedRun(t *testing.T) {
 			t.Errorf("%s: exitError() = %q, want %q", name, got, c.want)
 		}
 	}
+}
+
+func TestRepeatedExitPrintsItsErrorOnce(t *testing.T) {
+	const (
+		before = "Started lsnode.service - Replicated SQLite databases (lsnode).\n" + `{"time":"1","level":"ERROR","error":"damaged"}` + "\n"
+		after  = "lsnode.service: Main process exited, code=exited, status=1/FAILURE\nStopped Replicated SQLite databases (lsnode).\n"
+		head   = `the node keeps exiting; see "journalctl -u lsnode"` + "\n"
+	)
+	for run, want := range map[string]string{
+		"lsnode: app is damaged\nlogs is damaged\n": head + "The node's error: app is damaged\nlogs is damaged",
+		"Traceback\nKeyError\nlsnode: exit 1\n":     head + "Last lines of \"journalctl -u lsnode\":\nTraceback\nKeyError\nThe node's error: exit 1",
+		"":                                          "<nil>",
+	} {
+		if got := fmt.Sprint(explainExits(strings.Repeat(before+run+after, 3))); got != want {
+			t.Errorf("got:\n%s\nwant:\n%s", got, want)
+		}
+	}
+}
+
+func TestQuotedLogHasTheLastOfEachRepeatedLine(t *testing.T) {
+	failure := errors.New("failure")
+	lines := []string{"KeyError", `{"time":"1","msg":"exited"}`, "Traceback", "KeyError", `{"time":"2","msg":"exited"}`}
+	expectText(t, withLog(failure, lines), ":\nTraceback\nKeyError\n"+lines[4], `!"1"`)
+	expectText(t, withLog(failure, []string{""}), "!Last lines")
 }

@@ -49,14 +49,16 @@ func (h host) plainFile(p servicePlan) systemd.File {
 }
 
 // sandboxNotice describes how a plan that is not applied yet changes the conditions of the programs, if it does.
-func (h host) sandboxNotice(p servicePlan) (text string) {
-	plain := h.plainFile(p)
+func (v view) sandboxNotice(p servicePlan) (text string) {
+	plain := v.plainFile(p)
 	if plain.Absent || !plain.Differs() {
 		return ""
 	}
-	text = "lsnode and its programs run as a plain systemd service, without lsnode's sandbox; to restore the sandbox, delete " +
-		servicePlain + " and run \"lsnode setup\"\n"
-	for _, d := range h.dropIns().NarrowedBy(plain.Text) {
+	if copiesChoice := v.inherited && v.sandbox == systemd.SandboxLifted; !copiesChoice {
+		text = "lsnode and its programs run as a plain systemd service, without lsnode's sandbox; to restore the sandbox, delete " +
+			servicePlain + " and run \"lsnode setup\"\n"
+	}
+	for _, d := range v.dropIns().NarrowedBy(plain.Text) {
 		text += "warning: without the sandbox, " + d.String() + " allows only what it lists; remove it if it was meant as an exception\n"
 	}
 	return text

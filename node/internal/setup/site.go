@@ -30,22 +30,23 @@ func (v view) checkSite(ctx context.Context) (live declared.Archive, _ error) {
 	return live, nil
 }
 
-// introduceSite prints the facts by which an operator recognizes an outdated file.
+// introduceSite prints the facts by which an operator recognizes an outdated file. A join omits the file's archive, because
+// the running cluster's applies.
 func (v view) introduceSite() {
 	site := v.site
 	v.notef("%s was exported on %s at %s", v.request.Inherit, site.Source.Host, describeTime(site.Exported, time.Now()))
 	show := func(label string, values []string) {
-		v.notef("%s: %s", label, cmp.Or(strings.Join(values, ", "), "none"))
+		if text := strings.Join(values, ", "); text != "" {
+			v.notef("%s: %s", label, text)
+		}
 	}
-	show("archive", site.Archive.URLs)
-	show("recipients", site.Archive.Recipients)
+	if !v.passed.joins() {
+		show("archive", site.Archive.URLs)
+		show("recipients", site.Archive.Recipients)
+	}
 	show("command", v.settings.get("exec"))
-	if worker := v.settings.get("exec-primary"); len(worker) > 0 {
-		show("job worker", worker)
-	}
-	if dir := v.settings.get("exec-dir"); len(dir) > 0 {
-		show("directory", dir)
-	}
+	show("job worker", v.settings.get("exec-primary"))
+	show("directory", v.settings.get("exec-dir"))
 	if !v.installed.fresh {
 		v.notef("these settings replace those of this host's earlier setup")
 	}

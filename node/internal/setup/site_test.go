@@ -139,7 +139,7 @@ func TestInheritRejectsUnusableFiles(t *testing.T) {
 		expectText(t, h.open().Configure(t.Context(), Request{Inherit: h.sitePath()}), want, "!hunter2")
 	}
 	h.write("/site.json", "", 0o600)
-	expectText(t, h.configure(Request{User: h.user, Inherit: h.sitePath(), Settings: set("bootstrap-expect", "3")}), "configured", "!warning")
+	expectText(t, h.configure(Request{User: h.user, Inherit: h.sitePath(), Settings: set("bootstrap-expect", "3")}), "configured", "!warning", "!--await")
 }
 
 func TestSiteFileSurvivesAWindowsEditor(t *testing.T) {
@@ -164,7 +164,12 @@ func TestSiteFileIsIntroducedBeforeARefusal(t *testing.T) {
 		"archive file:///a":          "/no/key does not exist on this host; copy it there for user " + h.user + ", or name another file with --archive-identity",
 	} {
 		expectText(t, h.open().Configure(t.Context(), Request{Inherit: source.sitePath(), Settings: set(strings.Fields(flags)...)}), want)
-		expectText(t, &h.output, date, "archive: file:///a", "recipients: age1x", "command: serve", "!hunter22")
+		expectText(t, &h.output, date, "command: serve", "!hunter22")
+		if strings.HasPrefix(flags, "peers") {
+			expectText(t, &h.output, "!archive:", "!recipients:")
+		} else {
+			expectText(t, &h.output, "archive: file:///a", "recipients: age1x")
+		}
 		expectText(t, h.read(ConfigFile)+h.read(systemctlLog), "!exec", "!enable")
 	}
 }
