@@ -51,7 +51,7 @@ func colorOf(word string) string {
 		return green
 	case "candidate", "catching-up", "seeding", "repairing", "lagging", "unknown", "damaged, repaired", notCreatedLabel:
 		return yellow
-	case "fenced", "refused", "failing", "absent", "DAMAGED", "DIFFERS":
+	case "fenced", "refused", "failing", "absent", "DAMAGED", "DIFFERS", "MALFORMED":
 		return red
 	}
 	return ""

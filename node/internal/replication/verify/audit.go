@@ -21,7 +21,7 @@ const (
 )
 
 // Audit repeatedly checks all databases on disk and repairs any damage, until ctx is done. One round takes
-// about the configured audit interval.
+// about the configured audit interval, and includes the structure checks that are due.
 func (v *Verifier) Audit(ctx context.Context) error {
 	scheduleAudits(ctx, filepath.Join(v.Config.DataDir, "audited"), v.Config.AuditInterval, v.auditPass)
 	return nil
@@ -73,7 +73,10 @@ func (v *Verifier) auditPass(ctx context.Context, overdue bool) {
 		}
 	}
 	for _, d := range all {
-		_, _, err := v.Check(ctx, d, throttle)
+		found, _, err := v.Check(ctx, d, throttle)
+		if err == nil && found.Count() == 0 {
+			err = v.auditStructure(ctx, d)
+		}
 		if err != nil && ctx.Err() == nil && !errors.Is(err, dbfile.ErrAbsent) {
 			v.Shared.Logger.Debug("audit", "database", d.Name, "error", err)
 		}

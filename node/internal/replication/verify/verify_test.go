@@ -17,11 +17,12 @@ import (
 // Concurrent verifications of one database get separate scans for damaged pages. Polling again returns the same
 // scan instead of starting another.
 func TestConcurrentDeepChecks(t *testing.T) {
-	v := New(new(role.Roles), nil)
+	v := New(new(role.Roles), nil, Node{})
 	defer v.Close()
 	d := &database.Database{Database: &dbfile.Database{Name: "app", Progress: dbfile.NewProgress(), Shared: &dbfile.Shared{}}}
-	a, b := v.startDeepCheck(d, "a"), v.startDeepCheck(d, "b")
-	if a == b || v.startDeepCheck(d, "a") != a || v.startDeepCheck(d, "b") != b {
+	start := func(run string) *deepCheck { return v.startDeepCheck(d, verifyRequest{Run: run}) }
+	a, b := start("a"), start("b")
+	if a == b || start("a") != a || start("b") != b {
 		t.Error("a poll did not find the scan of its verification")
 	}
 }

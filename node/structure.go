@@ -1,0 +1,24 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// otherDestinationsWait is how long findRestorePoint waits for further destinations once one has a restore point.
+const otherDestinationsWait = time.Second
+
+// findRestorePoint implements [verify.Node].FindRestorePoint.
+func (n *Node) findRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
+	archives := n.archives()
+	sources := archives.RestoreSources()
+	if len(sources) == 0 {
+		return restore.ErrNoDatabase
+	}
+	target := restore.Target{TXID: txid, Before: true, After: n.cluster.State().Deleted[name]}
+	_, err := archives.FindIn(ctx, sources, name, target, otherDestinationsWait)
+	return err
+}
