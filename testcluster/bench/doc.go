@@ -50,6 +50,7 @@
 //	many        time until 100 and 1,000 databases are writable on a new primary
 //	databases, followers, sizes  lag and CPU as each of these grows
 //	slow-disk   commit times on a cheap disk during scans, snapshots and seeding; device flushes (needs root)
+//	structure   time and memory of the structure check at -mb and a tenth of it; commit times during it on that disk
 //	slow-tenants  disk operations, commit times and backup delay with 200 tenants on that disk (needs root)
 //	wan         bytes per commit and read replica, the rate on a slow link, and the effect on voters (needs root)
 //

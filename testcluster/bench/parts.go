@@ -69,6 +69,7 @@ var parts = []part{
 	{"followers", "lag and CPU with a growing number of followers", (*bench).growFollowers},
 	{"sizes", "lag and CPU with a growing database", (*bench).growSize},
 	{"slow-disk", "commits on a cheap disk during background reads, and the device's flushes, beside bare SQLite", (*bench).slowDisk},
+	{"structure", "time and memory of the structure check, and commits on a cheap disk during it", (*bench).structure},
 	{"slow-tenants", "commits and backups of 200 idle and active tenants on a cheap disk", (*bench).slowTenants},
 	{"wan", "bytes and CPU that read replicas cost, the commit rate on a slow link, and the effect on voters", (*bench).wan},
 }
