@@ -54,6 +54,8 @@ func (o *operator) procedures() []procedure {
 		{"slip: no polkit rule", 1, n > 1, (*operator).forgetPolkitRule},
 		{"slip: user root", 1, true, (*operator).setUpAsRoot},
 		{"slip: wrong archive", 1, true, (*operator).mistypeArchive},
+		{"slip: outdated file", 1, true, (*operator).useOutdatedFile},
+		{"slip: old hosts return", 1, room, (*operator).returnOldHosts},
 	}
 }
 
