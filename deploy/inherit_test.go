@@ -64,6 +64,19 @@ func TestSiteFileRecoversAServer(t *testing.T) {
 		expect 0 ignoring inherit $archive; printed unchanged`)
 }
 
+func TestSiteFileRecoversWithoutADamagedDatabase(t *testing.T) {
+	runSetupScript(t, servicePrelude+`
+		touch /opt/app/logs.db
+		expect 0 ready setup $archive --db /opt/app/logs.db --await
+		fill app; fill logs; save; wipe
+		find /opt/archive/logs -name '*.ltx' -exec truncate -s 10 {} +
+		touch /run/restarting; expect 1 '--skip-database logs' inherit $archive; rm /run/restarting
+		[ "$(echo "$out" | grep -c 'without this database')" = 1 ] || fail "the error is not printed once: $out"
+		expect 0 ready inherit $archive --skip-database logs
+		restored app
+		expect 1 '' grep skip-database /etc/lsnode/lsnode.yml`)
+}
+
 func TestSiteFileJoinsOnlyItsRunningCluster(t *testing.T) {
 	runSetupScript(t, servicePrelude+`
 		mkdir /opt/archive; touch /tmp/n2.db; rm /opt/app/app.db
