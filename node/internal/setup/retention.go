@@ -41,6 +41,10 @@ func describeRetention(inForce time.Duration, next policy.Policy) string {
 	effect := fmt.Sprintf("Any older restore points are deleted %s after every host that can become primary has this setting; "+
 		"to keep them, set a longer --archive-retention within that time\n", units.InWords(next.Grace))
 	switch {
+	case next.Retention >= units.Forever:
+		return ""
+	case inForce >= units.Forever:
+		return fmt.Sprintf("warning: this lets the archive's history expire after %s. %s", units.InWords(next.Retention), effect)
 	case inForce == 0:
 		return fmt.Sprintf("the archive's retention is set to %s. %s", units.InWords(next.Retention), effect)
 	case next.Retention < inForce:
