@@ -170,6 +170,32 @@ func TestPoolReportsACommitWithoutAQuorum(t *testing.T) {
 	})
 }
 
+func TestPoolFollowsAReplacedFile(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		cfg := emptyHost(t, "n1", "")
+		path := cfg.Databases[0].Path
+		n := start(t, cfg)
+		db := openPool(n, "app")
+		testenv.Must(t, execInPool(db, "CREATE TABLE t(x)"))
+		pinned, err := db.Conn(t.Context())
+		testenv.Must(t, err)
+		defer pinned.Close()
+		_, err = db.Exec("VACUUM INTO ?", path+".compact")
+		testenv.Must(t, errors.Join(err, os.Rename(path+".compact", path)))
+		time.Sleep(5 * time.Second) // The node notices the new file.
+		testenv.Succeeds(t, "a sync", func() error { _, err := asRunning(n).Sync(t.Context(), "app"); return err })
+
+		if _, err := pinned.ExecContext(t.Context(), "INSERT INTO t VALUES('old file')"); err == nil {
+			t.Error("a commit to the old file was confirmed")
+		}
+		testenv.Must(t, execInPool(db, "INSERT INTO t VALUES('new file')"))
+		var rows string
+		if err := wrappedPool(t, path, nil).QueryRow("SELECT group_concat(x) FROM t").Scan(&rows); err != nil || rows != "new file" {
+			t.Errorf("the database has %q (%v), want only the confirmed row", rows, err)
+		}
+	})
+}
+
 // The callback syncs only the database app.
 func TestCommitToAnotherDatabaseIsSynced(t *testing.T) {
 	for name, callback := range map[string]func(*testNode) func(context.Context) error{
