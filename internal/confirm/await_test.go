@@ -72,6 +72,19 @@ func TestNoShiftOrDelayConfirmsACommitOutsideThePeriod(t *testing.T) {
 	}
 }
 
+func TestOneFastResponseAmongManySlowOnesConfirms(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		syncs := 0
+		_, err := Await(t.Context(), at(25*ms), func() Response {
+			if syncs++; syncs < 4*maxImprecise {
+				return Response{Sent: at(100 * ms), Received: at(110 * ms), OpenMS: 80}
+			}
+			return Response{Sent: at(100 * ms), Received: at(101 * ms), OpenMS: 80}
+		})
+		testenv.Must(t, err)
+	})
+}
+
 func TestLastingDoubtIsUnconfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for want, r := range map[error]Response{
