@@ -135,3 +135,17 @@ func TestNamingThePathFillsAnOpenFileOnAFollower(t *testing.T) {
 		}
 	})
 }
+
+func TestRepeatedRecoveryIgnoresItsDownloadInTheDataDirectory(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		k := newTestArchive(t)
+		k.claim()
+		k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1)")
+		cfg := k.config()
+		unnamed := cfg
+		unnamed.Databases = nil
+		testenv.Must(t, tryBootstrap(t, unnamed)) // as if the first start crashed
+		k.addSnapshot("app", 8, 10, "INSERT INTO t VALUES(1),(2)")
+		k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
+	})
+}
