@@ -54,7 +54,7 @@ func TestSiteFileRecoversAServer(t *testing.T) {
 		expect 0 'checks passed' inherit $archive --check
 		expect 0 configured setup --peers 10.0.0.9 # a mistaken first attempt
 		echo text >/opt/app/queue.db
-		touch /run/restarting; expect 1 'keeps trying' inherit $archive; printed queue.db
+		touch /run/restarting; expect 1 'has disabled the service' inherit $archive; printed queue.db
 		rm /run/restarting
 		expect 0 'restoring the backups' inherit $archive --replace
 		restored app; restored queue; [ -s /opt/app/queue.db ] || fail 'the registered database has another path'

@@ -49,18 +49,18 @@ type setupCmd struct {
 // Run implements "lsnode setup".
 func (c *setupCmd) Run(a *app, k *kong.Context) error {
 	if c.ProbeArchive != "" {
-		names, err := setup.ProbeArchive(a.ctx, c.ProbeArchive, c.Token)
+		found, err := setup.ProbeArchive(a.ctx, c.ProbeArchive, c.Token)
 		if err != nil {
 			return err
 		}
-		return a.printJSON(names)
+		return a.printJSON(found)
 	}
 	if c.LastCommits != "" {
-		times, err := setup.LastCommits(a.ctx, c.LastCommits, c.ArchiveIdentity)
+		backups, err := setup.LastCommits(a.ctx, c.LastCommits, c.ArchiveIdentity)
 		if err != nil {
 			return err
 		}
-		return a.printJSON(times)
+		return a.printJSON(backups)
 	}
 	if c.SurveyArchive != "" {
 		survey, err := setup.SurveyArchive(a.ctx, c.SurveyArchive, c.Token, c.ArchiveIdentity, c.ArchiveInterval)

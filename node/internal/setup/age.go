@@ -12,10 +12,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/archive/store/sealed"
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/units"
 )
 
@@ -24,9 +25,9 @@ const (
 	ageReaders    = 8 // databases that are read concurrently
 )
 
-// LastCommits returns the time of each database's last archived commit, using this process's credentials. The time is
-// zero if it cannot be read within archiveProbeTimeout. Deleted databases are omitted.
-func LastCommits(ctx context.Context, url string, identities []string) (map[string]time.Time, error) {
+// LastCommits returns the backup under each name in an archive, using this process's credentials. A backup that cannot be
+// read within archiveProbeTimeout counts as unreadable.
+func LastCommits(ctx context.Context, url string, identities []string) (map[string]archiving.Backup, error) {
 	ctx, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
 	defer cancel()
 	st, err := openWithKeys(ctx, url, identities)
@@ -41,20 +42,18 @@ func LastCommits(ctx context.Context, url string, identities []string) (map[stri
 		mu      sync.Mutex
 		readers errgroup.Group
 	)
-	times := map[string]time.Time{}
+	backups := map[string]archiving.Backup{}
 	readers.SetLimit(ageReaders)
 	for _, name := range names {
 		readers.Go(func() error {
-			head, _ := restore.NewTrail(restore.NewSource(st, name)).Head(ctx) // the node reports an unreadable backup
+			backup := archiving.ReadBackup(ctx, st, name)
 			mu.Lock()
 			defer mu.Unlock()
-			if head.Incarnation.Deleted.IsZero() {
-				times[name] = head.Time
-			}
+			backups[name] = backup
 			return nil
 		})
 	}
-	return times, readers.Wait()
+	return backups, readers.Wait()
 }
 
 // openWithKeys opens an archive that may be encrypted, for reading.
@@ -74,23 +73,42 @@ func (p servicePlan) identityFlags() (args []string) {
 	return args
 }
 
-// backupAges returns lines with the age of the backups that a recovery restores. Without them, a recovery from an
-// archive that the cluster stopped using long ago looks complete.
-func (v view) backupAges(ctx context.Context, p servicePlan) (text string) {
-	newest := map[string]time.Time{}
+// readBackups returns the sorted names of the databases that a recovery restores, and lines with their ages and paths.
+// Without those lines, a recovery from an archive that the cluster stopped using long ago looks complete. archived lists all
+// names in the archive, any of which may be restored if a destination cannot be read.
+func (v view) readBackups(ctx context.Context, p servicePlan, archived []string) (restored []string, text string) {
+	byName := map[string][]archiving.Backup{}
 	for _, url := range p.config.Archives() {
 		args := append(p.identityFlags(), "--last-commits="+url)
-		var times map[string]time.Time
-		if err := v.runAs(ctx, p.account, "", args, &times); err != nil {
+		var backups map[string]archiving.Backup
+		if err := v.runAs(ctx, p.account, "", args, &backups); err != nil {
 			text += fmt.Sprintf("warning: the age of the backups in %s is unknown: %v\n", url, redact(err, v.secrets))
-		}
-		for name, at := range times {
-			if !at.Before(newest[name]) {
-				newest[name] = at
+			for _, name := range archived {
+				byName[name] = append(byName[name], archiving.Backup{Unreadable: true})
 			}
 		}
+		for name, backup := range backups {
+			byName[name] = append(byName[name], backup)
+		}
 	}
-	return text + describeAges(newest, time.Now())
+	times := map[string]time.Time{}
+	for name, backups := range byName {
+		if last, restores := archiving.Restored(backups); restores && !slices.Contains(p.config.SkipDatabases, name) {
+			times[name] = last
+		}
+	}
+	return slices.Sorted(maps.Keys(times)), text + describeAges(times, p.config, time.Now())
+}
+
+// restoreTarget says where a node with cfg restores a database.
+func restoreTarget(cfg node.Config, name string) string {
+	if i := slices.IndexFunc(cfg.Databases, func(db node.Database) bool { return db.Name == name }); i >= 0 {
+		return cfg.Databases[i].Path
+	}
+	if cfg.DBDir != "" {
+		return cfg.DBDir
+	}
+	return "the data directory"
 }
 
 // describeTime formats a past time with its age.
@@ -102,8 +120,8 @@ func describeTime(at, now time.Time) string {
 	return fmt.Sprintf("%s, %s ago", at.UTC().Format(time.RFC3339), units.InWords(age))
 }
 
-// describeAges formats the result of [LastCommits], the newest backup first.
-func describeAges(times map[string]time.Time, now time.Time) (text string) {
+// describeAges formats the time of each database's last archived commit, the newest first. A zero time is unknown.
+func describeAges(times map[string]time.Time, cfg node.Config, now time.Time) (text string) {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(times)), func(name string) bool { return times[name].IsZero() })
 	slices.SortStableFunc(names, func(a, b string) int { return times[b].Compare(times[a]) })
 	for i, name := range names {
@@ -111,7 +129,8 @@ func describeAges(times map[string]time.Time, now time.Time) (text string) {
 			text += fmt.Sprintf("and %d more, none of them newer\n", len(names)-i)
 			break
 		}
-		text += fmt.Sprintf("the last archived commit of %s is from %s\n", name, describeTime(times[name], now))
+		text += fmt.Sprintf("the last archived commit of %s is from %s; it goes to %s\n", name, describeTime(times[name], now),
+			restoreTarget(cfg, name))
 	}
 	if unknown := len(times) - len(names); unknown > 0 {
 		text += fmt.Sprintf("warning: the age is unknown for %d of %d backups; see \"lsnode archive list\"\n", unknown, len(times))

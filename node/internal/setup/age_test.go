@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/node"
 )
 
 func TestAgesListNewestBackupsAndCountUnknownOnes(t *testing.T) {
@@ -15,11 +17,11 @@ func TestAgesListNewestBackupsAndCountUnknownOnes(t *testing.T) {
 	for i := range 6 {
 		times[fmt.Sprint("idle", i)] = now.AddDate(-1, 0, 0)
 	}
-	got := describeAges(times, now)
-	if want := "the last archived commit of shop is from 2026-02-26T22:59:59Z, 2 days 1 hour ago\n"; !strings.HasPrefix(got, want) {
+	got := describeAges(times, node.Config{Databases: []node.Database{{Name: "shop", Path: "/srv/shop.db"}}}, now)
+	if want := "the last archived commit of shop is from 2026-02-26T22:59:59Z, 2 days 1 hour ago; it goes to /srv/shop.db\n"; !strings.HasPrefix(got, want) {
 		t.Errorf("got %q, want it to start with %q", got, want)
 	}
-	for _, want := range []string{"and 2 more", "unknown for 1 of 8"} {
+	for _, want := range []string{"it goes to the data directory", "and 2 more", "unknown for 1 of 8"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got %q, want it to contain %q", got, want)
 		}

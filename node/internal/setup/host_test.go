@@ -44,7 +44,15 @@ func newTestHost(t *testing.T) *testHost {
 		text, err := os.ReadFile(path)
 		testenv.Must(t, err)
 		values, err := parseLiterals(string(text), nil)
-		return node.Config{Name: "n1", DataDir: values["data-dir"][0], Exec: strings.Join(values["exec"], ""),
+		var databases []node.Database
+		for _, text := range values["db"] {
+			db, err := node.ParseDatabase(text)
+			testenv.Must(t, err)
+			databases = append(databases, db)
+		}
+		return node.Config{Name: "n1", Databases: databases, DBDir: strings.Join(values["db-dir"], ""), Peers: values["peers"],
+			SkipDatabases: values["skip-database"], OrJoin: isTrue(values["or-join"]),
+			DataDir: values["data-dir"][0], Exec: strings.Join(values["exec"], ""),
 			ExecDir: strings.Join(values["exec-dir"], ""), ExecPrimary: strings.Join(values["exec-primary"], ""),
 			Archive: strings.Join(values["archive"], ""), Adopt: isTrue(values["adopt-archive"])}, "run", err
 	}

@@ -13,14 +13,24 @@ import (
 	declared "github.com/lsnode/lsnode/node/internal/settings"
 )
 
-// checkJoin checks that the site file's cluster is running and accepts the token. It returns that cluster's archive, which
-// the node inherits.
-func (v view) checkJoin(ctx context.Context) (declared.Archive, error) {
+// liveCluster is what a joining host takes from the running cluster instead of the site file.
+type liveCluster struct {
+	archive   declared.Archive
+	databases []string // those that the file and the flags lack, as NAME=PATH
+}
+
+// checkJoin checks that the site file's cluster is running, accepts the token, and has not been replaced.
+func (v view) checkJoin(ctx context.Context) (liveCluster, error) {
 	clusters, otherToken := replication.PeerClusters(ctx, v.token, v.request.Peers)
 	if err := v.site.checkPeers(v.request.Peers, clusters, otherToken); err != nil {
-		return declared.Archive{}, err
+		return liveCluster{}, err
 	}
-	live, known := declared.QueryArchive(ctx, v.token, slices.Collect(maps.Keys(clusters)))
+	responding := slices.Sorted(maps.Keys(clusters))
+	members := replication.Introduce(ctx, v.token, responding)
+	if err := replication.CheckPeers(members); err != nil {
+		return liveCluster{}, err
+	}
+	live, known := declared.QueryArchive(ctx, v.token, responding)
 	same := slices.Equal(live.URLs, v.site.Archive.URLs) && slices.Equal(live.Recipients, v.site.Archive.Recipients)
 	if known && !same {
 		v.notef("warning: the cluster's archive or its recipients differ from the file's, and the cluster's apply; "+
@@ -29,7 +39,7 @@ func (v view) checkJoin(ctx context.Context) (declared.Archive, error) {
 	if own := destinations(v.passed.values("archive")); len(own) > 0 {
 		v.reportOmitted(live.URLs, own)
 	}
-	return live, nil
+	return liveCluster{archive: live, databases: v.followPrimary(ctx, members)}, nil
 }
 
 // checkPeers judges the result of [replication.PeerClusters]. One member is enough, because the list may include the host

@@ -24,3 +24,14 @@ func TestSetupRejectsLitestream03Replica(t *testing.T) {
 		t.Errorf("ProbeArchive() = %v, want an error that names Litestream 0.3", err)
 	}
 }
+
+func TestSetupRejectsLitestream05ReplicaWithoutDatabaseFile(t *testing.T) {
+	h := newTestHost(t)
+	h.write("/replica/ltx/9/0000000000000001-0000000000000001.ltx", "x", 0o644)
+	r := Request{User: h.user, Settings: set("archive", "file://"+h.root+"/replica", "db", "app="+h.root+"/app.db")}
+	expectText(t, h.open().Configure(t.Context(), r), "Litestream 0.5", "lsnode restore")
+	expectText(t, h.read(systemctlLog), "!enable")
+
+	h.write("/app.db", "restored", 0o644)
+	expectText(t, h.configure(r), "starting a new cluster")
+}

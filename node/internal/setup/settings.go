@@ -106,5 +106,14 @@ func (f flags) values(key string) (all []string) {
 	return slices.DeleteFunc(all, func(value string) bool { return value == "" })
 }
 
+// withMore returns f with further values for a repeatable flag.
+func (f flags) withMore(key string, values []string) flags {
+	if len(values) == 0 {
+		return f
+	}
+	others := slices.DeleteFunc(slices.Clone(f), func(one systemd.Setting) bool { return one.Key == key })
+	return append(others, listSetting(key, append(f.values(key), values...)))
+}
+
 // joins reports whether the flags name peers.
 func (f flags) joins() bool { return len(f.values("peers")) > 0 }

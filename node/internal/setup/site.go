@@ -10,13 +10,13 @@ import (
 	"strings"
 	"time"
 
-	declared "github.com/lsnode/lsnode/node/internal/settings"
+	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
 // checkSite describes the site file, and checks that the request is a join or a recovery. For a join, it also checks the
-// peers, and returns the archive that they report.
-func (v view) checkSite(ctx context.Context) (live declared.Archive, _ error) {
+// peers, and returns what they report.
+func (v view) checkSite(ctx context.Context) (live liveCluster, _ error) {
 	v.introduceSite()
 	if err := v.checkPurpose(); err != nil {
 		return live, err
@@ -77,7 +77,7 @@ func (v view) checkPurpose() error {
 	}
 	if !v.passed.joins() && len(destinations(v.passed.values("archive"))) == 0 {
 		return UsageError{fmt.Errorf("--inherit needs --peers or --archive; to add this host to the running cluster, pass --peers HOST; "+
-			"only if all hosts are lost, pass%s", v.site.archiveFlags())}
+			"only if all hosts are lost, pass%s; %s", v.site.archiveFlags(), health.RehearsalAdvice)}
 	}
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
-	declared "github.com/lsnode/lsnode/node/internal/settings"
 	"github.com/lsnode/lsnode/node/internal/traits"
 )
 
@@ -23,8 +22,8 @@ type inputs struct {
 	shared *sharedSettings
 	// dataDirCluster is the cluster of the data directory that a host would use with a site file, or "" if there is none.
 	dataDirCluster string
-	// liveArchive is the archive that the site file's running cluster reports to a joining host.
-	liveArchive declared.Archive
+	// live is what the site file's running cluster reports to a joining host.
+	live liveCluster
 
 	newToken        string // a random token, in case the request needs one
 	hasRuntimeDir   bool   // the running service can receive new variables
@@ -88,7 +87,7 @@ func (h host) resolve(in inputs) (v view, err error) {
 	}
 	v.token, v.tokenNew = v.chooseToken(in.newToken)
 
-	given := slices.Concat(v.passed, v.siteFlags(in.liveArchive))
+	given := slices.Concat(v.passed.withMore("db", in.live.databases), v.siteFlags(in.live.archive))
 	if v.settings, err = h.cli.parseSettings(v.settings.text, v.settings.environment, r.Environment...); err != nil {
 		return view{}, err
 	}

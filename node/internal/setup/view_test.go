@@ -28,7 +28,7 @@ func siteInputs(t *testing.T, r Request) inputs {
 	testenv.Must(t, err)
 	var live declared.Archive
 	live.Recipients = []string{"age1live"}
-	return inputs{installed: installation{settings: files, fresh: true}, request: r, newToken: node.NewToken(), liveArchive: live,
+	return inputs{installed: installation{settings: files, fresh: true}, request: r, newToken: node.NewToken(), live: liveCluster{archive: live},
 		site: &siteFile{Cluster: testCluster, Token: node.NewToken(), Archive: siteArchive{Recipients: []string{"age1file"}, Votes: new(true)},
 			Settings: sharedSettings{Config: "exec: old\n", Environment: []string{"LSNODE_EXEC=older", "A=b"}}}}
 }
