@@ -192,12 +192,18 @@ func TestImpossibleCheckIsShownAndFailsNothing(t *testing.T) {
 	})
 }
 
-// The disk may damage a page between the audit's checksums and its structure check.
+// The disk may damage a page between the audit's checksums and its structure check. Depending on the file's timestamps,
+// the node can also notice the test's write and repair the page first.
 func TestFindingFromTheLocalDiskIsRepairedAndCleared(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		w := newTrio(t)
 		n := w.others(w.primary())[0]
 		d := n.node.Load().databases.Known("app")
+		n.waitFor("a checkpoint, before which the WAL would hide the damage", func() bool {
+			header, ok := d.File.Index().Header()
+			return ok && d.File.Index().Backfill() == header.MaxFrame
+		})
+		repairs := d.Counts.Repairs.Value()
 		const secondPage = 4096
 		_, err := d.File.Main().WriteAt(make([]byte, 4096), secondPage)
 		testenv.Must(t, err)
@@ -205,7 +211,7 @@ func TestFindingFromTheLocalDiskIsRepairedAndCleared(t *testing.T) {
 			return structure.Record{Finding: "an earlier finding, which makes a check due"}
 		}))
 		n.waitFor("a repair and a passing check", func() bool {
-			return d.Counts.DamagedPages.Value() > 0 && n.database("app").Structure.State == api.StructureOK
+			return d.Counts.Repairs.Value() > repairs && n.database("app").Structure.State == api.StructureOK
 		})
 	})
 }
