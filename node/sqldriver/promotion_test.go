@@ -8,7 +8,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -314,29 +313,16 @@ func TestAttachedDatabaseRecoversFromAPromotion(t *testing.T) {
 	})
 }
 
-// A waiting writer receives connections that were in use during the promotion.
-func TestFullPoolRecoversFromAPromotion(t *testing.T) {
+// A full pool would hand such a connection to a waiting writer, even for its last attempt.
+func TestConnectionsInUseDuringAPromotionAreClosedOnTheirReturn(t *testing.T) {
 	withReplica(t, "", func(t *testing.T, r *replica) {
-		const size = 8
-		r.db.SetMaxOpenConns(size)
-		r.fill(size)
-		var readers []*sql.Conn
-		for range size {
-			readers = append(readers, r.pin())
-		}
+		r.fill(3)
+		first, second := r.pin(), r.pin()
 		r.promote()
-		r.db.SetMaxOpenConns(size / 2) // The pool stays full when the writer discards a connection.
-		var writer sync.WaitGroup
-		writer.Go(func() {
-			if err := transact(r.db, insertRow); err != nil {
-				t.Error(err)
-			}
-		})
-		for _, c := range readers {
-			synctest.Wait()
-			testenv.Must(t, c.Close())
+		testenv.Must(t, transact(r.db, insertRow))
+		testenv.Must(t, errors.Join(first.Close(), second.Close()))
+		if got := r.db.Stats().OpenConnections; got != 1 {
+			t.Errorf("the pool has %d connections, want only the new one", got)
 		}
-		writer.Wait()
-		r.wantRows(1)
 	})
 }
