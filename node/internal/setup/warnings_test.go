@@ -90,7 +90,7 @@ func TestWayBackNeverRevertsALaterSetting(t *testing.T) {
 	h := newTestHost(t)
 	h.configure(Request{User: h.user, Settings: set("exec", "serve")})
 	h.configure(Request{Environment: []string{"A=b"}})
-	expectText(t, h.open().withWayBack(errApplicationFailing, settings{}), "go back")
+	expectText(t, h.open().withWayBack(errApplicationFailing, settings{}), "go back", "cp "+serviceBeforeExec+" "+ConfigFile+" ")
 	h.configure(Request{Settings: set("archive-retention", "90d")})
 	expectText(t, h.open().withWayBack(errApplicationFailing, settings{}), "!go back")
 }

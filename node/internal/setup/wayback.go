@@ -78,7 +78,7 @@ func (h host) withWayBack(err error, current settings) error {
 	if current.storedValue("exec-primary") != "" { // if the job worker stays, the sandbox does too, and setup sees no reason to restart
 		restart = " && systemctl restart lsnode"
 	}
-	return fmt.Errorf("%w\n\nCorrect the mistake and repeat the setup, or go back to the settings without --exec, saved at %h.\n"+
+	return fmt.Errorf("%w\n\nCorrect the mistake and repeat the setup, or go back to the settings without --exec, saved at %s.\n"+
 		"To go back, remove any lines that you added with \"systemctl edit lsnode\", and run:\n  cp %s %s && lsnode setup%s\n"+
 		"Then enable and start the application's own service",
 		err, describeTime(saved.ModTime(), time.Now()), serviceBeforeExec, ConfigFile, restart)
