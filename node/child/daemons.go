@@ -1,7 +1,6 @@
 package child
 
 import (
-	"context"
 	"maps"
 	"syscall"
 	"time"
@@ -10,8 +9,7 @@ import (
 )
 
 // StopWithDaemons stops the application, and then the daemons that any of its runs has started. Both share one grace
-// period, of which the daemons get at most exitGrace once [Child.Run] is ending. It does not block, but [Child.Halt] and
-// the application's next start wait for the daemons.
+// period. It does not block, but [Child.Halt] and the application's next start wait for the daemons.
 func (c *Child) StopWithDaemons() {
 	c.set(func() {
 		c.wanted = Life{}
@@ -20,10 +18,6 @@ func (c *Child) StopWithDaemons() {
 		}
 	})
 }
-
-// exitGrace limits the wait for daemons when the node exits. The last upload and the handover follow that wait, and must
-// end before the container is killed. Without lsnode, the daemons would get no time at all.
-const exitGrace = 2 * time.Second
 
 // daemonState holds the information that is needed to stop an application's daemons.
 type daemonState struct {
@@ -59,19 +53,18 @@ func (c *Child) pruneOrigins() {
 }
 
 // settleDaemons stops the daemons if that is due, and forgets them in any case. No run may be in progress.
-func (c *Child) settleDaemons(ctx context.Context) {
+func (c *Child) settleDaemons() {
 	c.mu.Lock()
 	state := c.daemons
 	c.mu.Unlock()
 	if state.due() {
-		c.stopDaemons(ctx, state)
+		c.stopDaemons(state)
 	}
 	c.set(func() { c.daemons = daemonState{} })
 }
 
-// stopDaemons waits for the daemons to exit, and signals them by the rules of [Child.awaitExit]. It kills them
-// at the state's deadline, or exitGrace after ctx is done if that is earlier.
-func (c *Child) stopDaemons(ctx context.Context, state daemonState) {
+// stopDaemons waits for the daemons to exit, and signals them by the rules of [Child.awaitExit].
+func (c *Child) stopDaemons(state daemonState) {
 	seen, terminated := proctree.Table{}, map[int]bool{}
 	defer reap(seen)
 	var refused proctree.Table
@@ -79,9 +72,6 @@ func (c *Child) stopDaemons(ctx context.Context, state daemonState) {
 	for ; ; time.Sleep(exitPollInterval) {
 		daemons := proctree.List().Daemons(state.origins, seen)
 		maps.Copy(seen, daemons)
-		if ctx.Err() != nil && time.Until(state.deadline) > exitGrace {
-			state.deadline = time.Now().Add(exitGrace)
-		}
 		late := time.Since(state.deadline)
 		gaveUp := killed != 0 && late > killTimeout
 		if len(daemons) == 0 || gaveUp {
@@ -103,11 +93,8 @@ func (c *Child) stopDaemons(ctx context.Context, state daemonState) {
 	if len(refused) > 0 {
 		c.noteRefusal(refused, syscall.SIGKILL)
 	} else if killed != 0 {
-		message := "killed a daemon of the " + c.config.Name + ", because it did not exit in time"
-		if ctx.Err() == nil {
-			message += "; see --exec-stop-timeout"
-		}
-		c.config.Logger.Warn(message, "pid", killed, "name", seen[killed].Name)
+		c.config.Logger.Warn("killed a daemon of the "+c.config.Name+", because it did not exit in time; see --exec-stop-timeout",
+			"pid", killed, "name", seen[killed].Name)
 	}
 }
 

@@ -45,12 +45,7 @@ func TestStopWithDaemons(t *testing.T) {
 		"many runs":       {"", time.Hour, afterManyRuns, false},
 		"immediate start": {"", time.Hour, func(b *fixture) { b.c.StopWithDaemons(); nextRun(b) }, false},
 		"shutdown":        {"", time.Hour, func(b *fixture) { b.c.StopWithDaemons(); b.stop(); _ = b.wait() }, false},
-		// The fixture's wait fails long before the grace period ends.
-		"shutdown with ignored SIGTERM": {"trap '' TERM;", time.Hour, func(b *fixture) { b.c.StopWithDaemons(); b.stop(); _ = b.wait() }, false},
 	} {
-		if testing.Short() && name == "shutdown with ignored SIGTERM" {
-			continue // it waits for exitGrace
-		}
 		t.Run(name, func(t *testing.T) {
 			b := newFixture(t, c.grace, "[ -s $notes ] || ("+c.prefix+` setsid -f sh -c "echo \$\$ >> $notes; exec sleep 100" >/dev/null 2>&1)
 				until [ -s $notes ]; do sleep 0.01; done; `+loop)
