@@ -25,8 +25,29 @@ const statConcurrency = 16
 // recentUploads holds the keys of a database's objects that the store may not list yet. The zero value is empty. It is
 // safe for concurrent use.
 type recentUploads struct {
-	mu sync.Mutex
-	at map[string]time.Time // upload time by key; guarded by mu
+	mu     sync.Mutex
+	byKey  map[string]recentUpload // guarded by mu
+	lagged atomic.Bool             // a listing in this term has lacked an object that exists
+}
+
+// recentUpload is what is known about one object of [recentUploads].
+type recentUpload struct {
+	at     time.Time
+	listed bool // the store's own listing has shown the object
+}
+
+// Unlisted returns the upload times, by key, of the objects from the last minutes that the archiver has not seen in a
+// listing. A restore may not find them yet. Some may have been deleted since. lagged reports whether the store has
+// listed any object late during this term.
+func (a *Archiver) Unlisted() (uploads map[string]time.Time, lagged bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	uploads = map[string]time.Time{}
+	for _, d := range a.databases {
+		d.recent.copyUnlisted(uploads)
+		lagged = lagged || d.recent.lagged.Load()
+	}
+	return uploads, lagged
 }
 
 // add records an upload at the given time. It reports whether the key is new, and recent enough to be unlisted.
@@ -34,14 +55,43 @@ func (r *recentUploads) add(key string, at time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pruneLocked()
-	if _, known := r.at[key]; known || time.Since(at) >= listingLag {
+	if _, known := r.byKey[key]; known || time.Since(at) >= listingLag {
 		return false
 	}
-	if r.at == nil {
-		r.at = map[string]time.Time{}
+	if r.byKey == nil {
+		r.byKey = map[string]recentUpload{}
 	}
-	r.at[key] = at
+	r.byKey[key] = recentUpload{at: at}
 	return true
+}
+
+// created records that an object was just created. It may replace a deleted object that the store had listed.
+func (r *recentUploads) created(key string) {
+	r.mu.Lock()
+	delete(r.byKey, key)
+	r.mu.Unlock()
+	r.add(key, time.Now())
+}
+
+// markListed records that the store lists an object. It ignores other keys.
+func (r *recentUploads) markListed(key string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if upload, known := r.byKey[key]; known {
+		r.byKey[key] = recentUpload{at: upload.at, listed: true}
+	}
+}
+
+// copyUnlisted adds the upload times of the objects that no listing has shown to dst.
+func (r *recentUploads) copyUnlisted(dst map[string]time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.pruneLocked()
+	for key, upload := range r.byKey {
+		if !upload.listed {
+			dst[key] = upload.at
+		}
+	}
 }
 
 // keys returns the keys in ascending order.
@@ -49,13 +99,13 @@ func (r *recentUploads) keys() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pruneLocked()
-	return slices.Sorted(maps.Keys(r.at))
+	return slices.Sorted(maps.Keys(r.byKey))
 }
 
 func (r *recentUploads) pruneLocked() {
-	maps.DeleteFunc(r.at, func(_ string, at time.Time) bool { return time.Since(at) >= listingLag })
-	if len(r.at) == 0 {
-		r.at = nil // a map never shrinks, and most of many databases are idle
+	maps.DeleteFunc(r.byKey, func(_ string, upload recentUpload) bool { return time.Since(upload.at) >= listingLag })
+	if len(r.byKey) == 0 {
+		r.byKey = nil // a map never shrinks, and most of many databases are idle
 	}
 }
 
@@ -108,6 +158,9 @@ func (s *completedStore) List(ctx context.Context, prefix, after string, delimit
 			skipped, listed := slices.BinarySearchFunc(expected, o.Key, func(e expectedEntry, name string) int {
 				return strings.Compare(e.name, name)
 			})
+			if listed {
+				s.recent.markListed(o.Key)
+			}
 			if !s.yieldExisting(ctx, expected[:skipped], yield) || !yield(o, nil) {
 				return
 			}
@@ -146,6 +199,7 @@ func (s *completedStore) yieldExisting(ctx context.Context, unlisted []expectedE
 			continue
 		}
 		s.lagged.Store(true)
+		s.recent.lagged.Store(true)
 		if !yield(o, nil) {
 			return false
 		}

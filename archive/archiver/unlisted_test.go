@@ -142,3 +142,27 @@ func TestDeletedRecentSegmentIsDamage(t *testing.T) {
 		}
 	})
 }
+
+func TestUnlistedHoldsUploadsUntilACheckSeesThem(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		lag := time.Minute
+		w.hideFromListings(func(o store.Object) bool { return strings.Contains(o.Key, "/0000/") && time.Since(o.Modified) < lag })
+		w.newTerm(Policy{Compaction: []time.Duration{}, Test: -1}.WithDefaults())
+		time.Sleep(time.Minute)
+		want := func(count int, wantLagged bool) {
+			w.t.Helper()
+			if uploads, lagged := w.archiver.Unlisted(); len(uploads) != count || lagged != wantLagged {
+				w.t.Errorf("Unlisted() = %v, %t; want %d uploads, %t", uploads, lagged, count, wantLagged)
+			}
+		}
+		want(0, false)
+		w.archiveCommit()
+		want(1, false)
+		w.wantVerified()
+		want(1, true)
+		time.Sleep(lag)
+		w.wantVerified()
+		want(0, true)
+	})
+}

@@ -111,6 +111,11 @@ func (a *Archives) FlushOnShutdown(r *role.Session, left time.Duration) error {
 		damage = a.CheckBeforeStop(ctx, r)
 		err = a.Flush(ctx, r) // applications can commit during the check
 	}
+	// Other voters wait after their term, when that delays no writer. A sole voter must wait before it records its stop,
+	// which invites the next host to recover from the archive.
+	if err == nil && a.Cluster.SoleVoter() {
+		err = a.AwaitListings(ctx, a.Unlisted(r))
+	}
 	if err = cmp.Or(a.checkNotTaken(ctx, r), err); err != nil { // after a takeover, a restart archives nothing
 		return err
 	}

@@ -69,6 +69,8 @@ type testNode struct {
 	opening atomic.Bool // not all databases are writable yet
 	awaited atomic.Bool // the last announcement to the voters
 
+	listingLag atomic.Int64 // the time.Duration after which the bucket lists a new object
+
 	// A test sets these fields before it calls the coordinator.
 	stopApp  func() error
 	onSync   func() error // called after the successor has received the log
@@ -117,7 +119,7 @@ func newTestNode(t *testing.T) *testNode {
 		Moved: func(*database.Database) {}, OnReplica: func(string, walstream.Position, walstream.Position) {}})
 	n.bucket = store.NewMemory(nil)
 	archives := archiving.NewArchives(archiving.Node{Config: cfg, Cluster: n, Role: n, Databases: n, TXLog: log, Clock: shared.Clock,
-		Settings: noSettings{}, Metrics: n.Set.Metrics, Logger: logger, Stores: func(string) (store.Store, error) { return n.bucket, nil }}, cfg, nil)
+		Settings: noSettings{}, Metrics: n.Set.Metrics, Logger: logger, Stores: func(string) (store.Store, error) { return lateBucket{n.bucket, &n.listingLag}, nil }}, cfg, nil)
 	roles := &role.Roles{Config: cfg, Shared: shared, Cluster: new(cluster.Cluster)}
 	supervisor := app.NewSupervisor(roles, nil, nil)
 	n.h = &Coordinator{Node: Node{Config: cfg, Logger: logger, TXLog: log, Cluster: n, Role: n, Databases: n, Strays: n, Peers: n,

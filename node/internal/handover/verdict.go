@@ -1,6 +1,7 @@
 package handover
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
@@ -20,6 +22,7 @@ type backlog struct {
 	epoch        uint64
 	unreplicated map[string]walstream.Position // the log's end, by database
 	unarchived   []string
+	unlisted     []archiving.UnlistedUploads
 	undrained    []string // the databases that may have a commit which is not even logged
 	stopping     bool     // the term ended during the shutdown
 }
@@ -33,7 +36,7 @@ func (h *Coordinator) backlogOf(r *role.Session) *backlog {
 	if h.Cluster.SoleVoter() { // its files stay writable, so only the commits before its final upload count
 		return b
 	}
-	b.unarchived = h.Archives().Unarchived(r)
+	b.unarchived, b.unlisted = h.Archives().Unarchived(r), h.Archives().Unlisted(r)
 	for name := range r.Undrained.Range {
 		b.undrained = append(b.undrained, name.(string))
 	}
@@ -118,6 +121,18 @@ func (h *Coordinator) checkDelivered() error {
 		return errors.New(last.Error)
 	}
 	return durable.Remove(path)
+}
+
+// awaitListings waits until restores can find the uploads of this node's last term as primary. A successor does not
+// relieve this node of that: it does not know the uploads, and may be stopping too.
+func (h *Coordinator) awaitListings() error {
+	b := h.backlog.Load()
+	if b == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), h.deadline.transferLeft())
+	defer cancel()
+	return h.Archives().AwaitListings(ctx, b.unlisted)
 }
 
 // checkFenced returns an error that names each database that could not be made read-only before this node
