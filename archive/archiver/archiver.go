@@ -96,7 +96,7 @@ type Database struct {
 	// If the heal field is true, the archive is damaged. The next snapshot must then come from the live
 	// database, not from archived objects.
 	//
-	// This field and the next nine need no lock, because a database runs only one maintenance job at a time.
+	// This field and the next eight need no lock, because a database runs only one maintenance job at a time.
 	heal bool
 	// The size, by key, of each object that passed the last periodic check of the archive. The next check skips
 	// reading an object whose size is unchanged. The map is cleared if a check or a test restore finds damage
@@ -108,9 +108,7 @@ type Database struct {
 	outline    *restore.Outline
 	fullListAt time.Time // when a periodic check last started to list all objects
 	anchors    anchors   // as of the last periodic check; nil if the next check must be a full one
-	// trustedSnapshot holds the attributes that the snapshot had when it last passed a check; zero if they are unknown.
-	trustedSnapshot store.Object
-	// recheckAnchors is true from a failed spot check until a check has compared the snapshot with trustedSnapshot.
+	// recheckAnchors is true from a failed spot check until a check has compared the snapshot with its tag.
 	recheckAnchors bool
 	snapshotSize   snapshotSize // of the snapshot that was last compared with the database
 	// The encryption keys have changed, and a snapshot with the new keys has already been requested.

@@ -22,6 +22,9 @@ type Report struct {
 	Time     time.Time          `json:"time"`     // commit time of TXID
 	// when the newest snapshot was created; zero if that is unknown
 	Snapshot time.Time `json:"snapshot,omitzero"`
+	// SnapshotTag identifies the version of the snapshot that last passed a check, so that the next primary notices an
+	// overwritten one. It is opaque, and empty if the version is unknown. A new tag alone causes no Raft write.
+	SnapshotTag string `json:"snapshot_tag,omitempty"`
 	// The Keep field is the TXID of a requested restore point that is not archived yet, or 0. A segment must
 	// end at this transaction, because a restore cannot stop in the middle of a segment.
 	Keep    walstream.TXID `json:"keep,omitzero"`

@@ -82,7 +82,7 @@ func (d *Database) resetLocked(now time.Time) {
 	d.plan.requestFlush(now)
 	d.testErr, d.uploadedSizes, d.checked, d.retryEnd, d.pageSize = nil, nil, checked{}, 0, 0
 	d.heal, d.proven, d.outline, d.rekeyRequested, d.renewed = false, nil, nil, false, layout.Listed{}
-	d.trustedSnapshot, d.recheckAnchors, d.snapshotDamage = store.Object{}, false, nil
+	d.recheckAnchors, d.snapshotDamage = false, nil
 	d.snapshotSize = snapshotSize{}
 	d.testWaiters.notify(errReset)
 

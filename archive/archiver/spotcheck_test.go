@@ -88,6 +88,17 @@ func TestFullCheckReadsOverwrittenSnapshot(t *testing.T) {
 		time.Sleep(checkDelay)
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 	})
+	afterFirstCheck(t, "after restarts", func(w *world) {
+		time.Sleep(time.Minute)
+		w.corruptSnapshot()
+		for range 2 { // the first term stays idle, and must pass the tag on
+			w.newTerm(Policy{Compaction: []time.Duration{}, Test: -1}.WithDefaults())
+			time.Sleep(2 * time.Hour)
+		}
+		w.commit()
+		time.Sleep(checkDelay)
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+	})
 	afterFirstCheck(t, "after a failed read", func(w *world) {
 		w.store.Inject(store.Fault{Kind: store.KindGet, Key: w.corruptSnapshot(), Err: errTest, Times: 1})
 		w.commit()
@@ -108,7 +119,9 @@ func TestFullCheckReadsOverwrittenSnapshot(t *testing.T) {
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 	})
 	afterFirstCheck(t, "with intact content", func(w *world) {
-		w.archiver.Database(testDB).trustedSnapshot.Version = "before a copy onto itself"
+		w.archiver.update(w.archiver.Database(testDB), func(p *planner, _ time.Time) {
+			p.snapshotTag += " before a copy onto itself"
+		})
 		for range 2 {
 			time.Sleep(proveRest)
 			w.commit()
@@ -116,6 +129,20 @@ func TestFullCheckReadsOverwrittenSnapshot(t *testing.T) {
 			w.wantProven(true)
 		}
 		w.wantIntact(1)
+	})
+}
+
+func TestRestartDoesNotReadAnUnchangedSnapshot(t *testing.T) {
+	t.Parallel()
+	afterFirstCheck(t, "one commit", func(w *world) {
+		snapshot := w.archiver.Newest()
+		time.Sleep(time.Minute)
+		w.newTerm(Policy{Compaction: []time.Duration{}, Test: -1}.WithDefaults())
+		time.Sleep(time.Minute) // the first check opens every object
+		w.store.Inject(store.Fault{Kind: store.KindGet, Key: snapshot, Err: errTest})
+		w.commit()
+		time.Sleep(checkDelay)
+		w.wantProven(true)
 	})
 }
 
