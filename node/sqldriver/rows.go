@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"database/sql/driver"
+	"errors"
+	"fmt"
 	"io"
 	"reflect"
 )
@@ -16,12 +18,20 @@ import (
 // outcome. That also reveals the errors of drivers that run a statement only when its first row is read.
 func (c *conn) finishQuery(ctx context.Context, e effects, r driver.Rows, err error) (driver.Rows, error) {
 	if e == (effects{}) {
-		return r, c.checkReadOnly(ctx, err)
+		return r, c.checkReadOnly(ctx, e, err)
 	}
+	mayHaveCommitted := false
 	if err == nil {
 		r, err = buffer(r)
+		// The statement makes its changes before its first row, and closing the remaining rows commits them.
+		canceled := err != nil && errors.Is(err, ctx.Err())
+		mayHaveCommitted = canceled && e.writes && !c.inTx && c.d.wait != nil
 	}
-	if err := c.afterCommit(ctx, e, err); err != nil {
+	err = c.afterCommit(ctx, e, err)
+	switch {
+	case mayHaveCommitted:
+		return nil, &Unconfirmed{Err: fmt.Errorf("the query was interrupted, possibly before its commit: %w", err)}
+	case err != nil:
 		return nil, err
 	}
 	return r, nil
