@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -94,7 +95,8 @@ func TestOpenRejectsUnknownNamesAndHarmfulOptions(t *testing.T) {
 				}
 			}
 		}
-		for _, option := range []string{"_journal=DELETE", "_journal_mode=", "mode=memory", "cache=shared", "_fk=maybe", "%"} {
+		for _, option := range []string{"_journal=DELETE", "_journal_mode=", "mode=memory", "cache=shared", "_fk=maybe", "%",
+			"foreign_keys=on", "_pragma=foreign_keys(1)"} {
 			for _, name := range []string{"app", "absent"} {
 				if _, err := tenants.Open(expiringIn(t, time.Minute), name, option); err == nil || errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("Open(%s, %q) = %v, want a rejection", name, option, err)
@@ -103,6 +105,26 @@ func TestOpenRejectsUnknownNamesAndHarmfulOptions(t *testing.T) {
 		}
 		if files, err := os.ReadDir(cfg.DBDir); err != nil || len(files) > 0 {
 			t.Errorf("the rejected calls have left %v (%v)", files, err)
+		}
+	})
+}
+
+func TestOpenCreatesNoTenantDuringASwitchover(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newTrio(t, func(c *Config) { c.DBDir = virtualtest.TempDir(t) })
+		old := w.primary()
+		n, target := old.node.Load(), w.others(old)[0].node.Load()
+		running := asRunning(old.testNode)
+		var attempts atomic.Int32
+		target.onLastWord(func(context.Context) {
+			attempts.Add(1)
+			if _, err := running.Open(expiringIn(t, 10*time.Millisecond), "late"); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("Open() = %v, want a timeout", err)
+			}
+		})
+		testenv.Must(t, n.Switchover(t.Context(), target.cfg.Name))
+		if files, err := os.ReadDir(old.cfg.DBDir); err != nil || len(files) > 0 || attempts.Load() == 0 {
+			t.Errorf("after %d attempts, the former primary has the files %v (%v), want none", attempts.Load(), files, err)
 		}
 	})
 }
