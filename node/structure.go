@@ -12,13 +12,16 @@ import (
 const otherDestinationsWait = time.Second
 
 // findRestorePoint implements [verify.Node].FindRestorePoint.
-func (n *Node) findRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
+func (n *Node) findRestorePoint(ctx context.Context, name string, txid walstream.TXID) (walstream.Position, error) {
 	archives := n.archives()
 	sources := archives.RestoreSources()
 	if len(sources) == 0 {
-		return restore.ErrNoDatabase
+		return walstream.Position{}, restore.ErrNoDatabase
 	}
 	target := restore.Target{TXID: txid, Before: true, After: n.cluster.State().Deleted[name]}
-	_, err := archives.FindIn(ctx, sources, name, target, otherDestinationsWait)
-	return err
+	point, err := archives.FindIn(ctx, sources, name, target, otherDestinationsWait)
+	if err != nil {
+		return walstream.Position{}, err
+	}
+	return point.Position, nil
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/structure"
 	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // malformedProblem returns the node's problem about a malformed database, or the zero value.
@@ -34,6 +36,9 @@ func wantDeep(t *testing.T, c *api.Client, equal bool, state api.StructureState)
 	for _, n := range v.Nodes {
 		if n.Equal != equal || n.Structure == nil || n.Structure.State != state {
 			t.Fatalf("%s has equal = %t and the structure %+v, want %t and %s; error: %s", n.Node, n.Equal, n.Structure, equal, state, n.Error)
+		}
+		if n.Structure.Failing() != strings.Contains(n.Error, "is malformed") { // earlier commands print only the error
+			t.Fatalf("%s has the structure %+v and the error %q", n.Node, n.Structure, n.Error)
 		}
 	}
 }
@@ -75,7 +80,7 @@ func TestAuditFindsMalformedDatabaseAndRollbackClearsIt(t *testing.T) {
 		wantDeep(t, client, false, api.StructureMalformed)
 		for _, n := range w.nodes {
 			p := n.malformedProblem()
-			advice := fmt.Sprintf("lsnode restore app --txid %d --or-before", uint64(intact.TXID))
+			advice := fmt.Sprintf("lsnode restore app --txid %d -o", uint64(intact.TXID))
 			if p.Kind != health.KindDamage || p.Transient || !strings.Contains(p.Remedy, advice) {
 				t.Errorf("%s reports %+v, want the advice %q", n.cfg.Name, p, advice)
 			}
@@ -179,6 +184,81 @@ func TestRestoreIsAdvisedOnlyWhileTheArchiveHasThePoint(t *testing.T) {
 		s.cfg.Archive = "file://" + t.TempDir() // starts with the malformed state
 		s.start(t)
 		s.waitFor("the advice to run .recover", func() bool { return strings.Contains(s.malformedProblem().Remedy, ".recover") })
+	})
+}
+
+// position returns the position of the server's last commit.
+func (s *structureServer) position() walstream.Position {
+	at, err := s.node.Load().databases.Known("app").Flush(s.t.Context())
+	testenv.Must(s.t, err)
+	return at
+}
+
+// commit runs statements, and archives them. It returns the new restore point.
+func (s *structureServer) commit(t *testing.T, sql string) walstream.TXID {
+	dbtest.SQLite(t, s.path, sql)
+	_, err := s.client().SyncArchived(t.Context(), "app", dbtest.Soon)
+	testenv.Must(t, err)
+	return s.position().TXID
+}
+
+// Each last pass lies inside a segment, so the advice must choose among the earlier restore points.
+func TestAdviceNamesOnlyIntactRestorePoints(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newStructureServer(t, "SELECT 1", 24*time.Hour)
+		s.stop()
+		s.cfg.ArchivePolicy.Segment = time.Hour
+		s.start(t)
+		passThenDamage := func(sql string, want walstream.TXID) {
+			t.Helper()
+			dbtest.SQLite(t, s.path, sql)
+			wantDeep(t, s.client(), true, api.StructureOK)
+			s.commit(t, dbtest.ShareRootPage("a"))
+			wantDeep(t, s.client(), false, api.StructureMalformed)
+			if got := s.database("app").Structure.RestoreTXID; got != want.String() {
+				t.Errorf("after %q, the advice is to restore %q, want %s", sql, got, want)
+			}
+		}
+		s.waitFor("the first schema cookie", func() bool {
+			return !s.node.Load().databases.Known("app").Structure.Get().CookieSince.IsZero()
+		})
+		intact := s.commit(t, "INSERT INTO t VALUES(1)")
+		passThenDamage("INSERT INTO t VALUES(2)", intact)
+		// The last restore point before this pass is the malformed state.
+		passThenDamage("PRAGMA writable_schema=ON; DELETE FROM sqlite_schema WHERE name IN ('a', 'a2'); "+
+			"PRAGMA writable_schema=RESET; CREATE TABLE repaired(v)", intact)
+	})
+}
+
+func TestRollbackToMalformedStateIsFound(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newStructureServer(t, "SELECT 1", -1)
+		rollBack := func(to walstream.TXID, want api.StructureState) {
+			_, err := s.client().Rollback(t.Context(), "app", api.Point{TXID: to}, false, dbtest.Soon)
+			testenv.Must(t, err)
+			s.stop() // the check is still due after a restart
+			s.start(t)
+			s.waitFor("the check after a rollback", func() bool { got := s.database("app").Structure; return got != nil && got.State == want })
+		}
+		intact := s.position().TXID
+		malformed := s.commit(t, dbtest.ShareRootPage("a"))
+		rollBack(intact, api.StructureOK)
+		rollBack(malformed, api.StructureMalformed)
+	})
+}
+
+func TestFindingFailsTheVerificationOfAnEarlierPrimary(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newStructureServer(t, dbtest.ShareRootPage("a"), -1)
+		wantDeep(t, s.client(), false, api.StructureMalformed)
+		request := fmt.Appendf(nil, `{"database": "app", "position": %q, "deep": true, "run": "earlier"}`, s.position().String())
+		response, err := s.node.Load().verifier.HandleVerify(t.Context(), "", request)
+		testenv.Must(t, err)
+		// Such a primary ignores the error if the position is right.
+		encoded, err := json.Marshal(response)
+		if got := string(encoded); err != nil || !strings.Contains(got, "is malformed") || !strings.Contains(got, `"position":""`) {
+			t.Errorf("the response is %s (%v), want the finding and no position", got, err)
+		}
 	})
 }
 

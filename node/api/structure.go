@@ -25,8 +25,8 @@ type Structure struct {
 	Accepted bool `json:"accepted,omitempty"`
 	// PassedTXID is the transaction at which a check last passed on this node.
 	PassedTXID string `json:"passed_txid,omitempty"`
-	// RestoreTXID is the last transaction that passed on any node before the finding. It is omitted if there is none, or
-	// if the archive can restore neither it nor an earlier one.
+	// RestoreTXID is the newest restore point that the passing checks of any node show to be intact. It is omitted if
+	// there is none, or no finding.
 	RestoreTXID string `json:"restore_txid,omitempty"`
 }
 

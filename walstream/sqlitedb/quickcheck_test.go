@@ -3,18 +3,20 @@ package sqlitedb_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/quickcheck"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
 const (
 	fillTable = "insert into t select value, randomblob(100) from generate_series(1, 500)"
-	// retireTable leaves more unused pages than SQLite reports.
+	// retireTable leaves about 150 unused pages.
 	retireTable = "create table retired as select randomblob(600000); pragma writable_schema=on; " +
 		"delete from sqlite_schema where name = 'retired'"
 )
@@ -76,6 +78,28 @@ func TestOnlyDamagedTreesAreMalformed(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestFindingsSayWhetherTheyAreTruncated(t *testing.T) {
+	t.Parallel()
+	for rows, want := range map[int]bool{500: false, 11000: true} {
+		// With these pages, each row has its own leaf.
+		path := newDatabase(t, "pragma journal_mode=delete; pragma page_size=512; vacuum; pragma journal_mode=wal",
+			fmt.Sprintf("insert into t select value, zeroblob(400) from generate_series(1, %d)", rows))
+		content, err := os.ReadFile(path)
+		testenv.Must(t, err)
+		const tableLeaf = 13
+		for offset := 512; offset < len(content); offset += 512 {
+			if content[offset] == tableLeaf {
+				content[offset] = 0
+			}
+		}
+		testenv.Must(t, os.WriteFile(path, content, 0o600))
+		found, _ := errors.AsType[quickcheck.Findings](open(t, path).CheckStructure(t.Context(), nil))
+		if len(found) < 500 || found.Truncated() != want {
+			t.Errorf("%d damaged pages yield %d findings, with Truncated() = %t", rows, len(found), found.Truncated())
+		}
 	}
 }
 

@@ -47,6 +47,7 @@ func (d *Database) RollBack(ctx context.Context, to Content, onLocked func(walst
 	if err := onLocked(c.Position()); err != nil {
 		return 0, err
 	}
+	d.Structure.beforeRollback(c.Position().TXID + 1)
 	w := sqlitefile.NewWriter(d.File.Files())
 	if err := w.Acquire(ctx); err != nil {
 		return 0, err

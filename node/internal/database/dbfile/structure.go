@@ -4,6 +4,7 @@ package dbfile
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/internal/vtime"
 	"github.com/lsnode/lsnode/node/internal/database/structure"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -44,10 +46,21 @@ func (c *StructureCheck) versionOf(file *sqlitedb.DB) fileVersion {
 	return fileVersion{file, c.d.Counts.Repairs.Value(), header.SchemaCookie}
 }
 
-// RepeatDue reports whether there is a finding that should be checked again now.
+// beforeRollback makes a check due once the given transaction has committed. The note precedes the commit, so that no
+// crash separates the two.
+func (c *StructureCheck) beforeRollback(txid walstream.TXID) {
+	if err := c.Update(func(r structure.Record) structure.Record { return r.BeforeRollback(txid) }); err != nil {
+		c.d.Logger.Warn("cannot store that a structure check is due", "database", c.d.Name, "error", err)
+	}
+}
+
+// RepeatDue reports whether a finding or a rollback calls for another check now.
 func (c *StructureCheck) RepeatDue() bool {
 	record := c.Get()
-	if record.Finding == "" || !c.d.Progress.State().Served() || !c.running.TryLock() {
+	if record.Finding == "" && record.Rollback == 0 {
+		return false
+	}
+	if !c.d.Progress.State().Served() || !c.running.TryLock() {
 		return false
 	}
 	defer c.running.Unlock()
@@ -59,7 +72,45 @@ func (c *StructureCheck) RepeatDue() bool {
 		return false
 	}
 	defer c.d.borrowers.Done()
-	return record.RepeatDue(time.Now()) || c.versionOf(file) != c.checked
+	at, _ := c.d.Progress.Position()
+	mayBeRepaired := record.Finding != "" && c.versionOf(file) != c.checked
+	return mayBeRepaired || record.RepeatDue(at.TXID, time.Now())
+}
+
+// checkedState is a position, and the schema cookie at exactly that position.
+type checkedState struct {
+	walstream.Position
+	cookie uint32
+}
+
+// stateOf reads the state of a snapshot.
+func stateOf(s *pull.Snapshot) (checkedState, error) {
+	if s.PageCount == 0 {
+		return checkedState{Position: s.Position}, nil
+	}
+	page1 := make([]byte, s.PageSize)
+	if err := s.ReadPages(1, page1); err != nil {
+		return checkedState{}, fmt.Errorf("read the schema cookie: %w", err)
+	}
+	return checkedState{s.Position, binary.BigEndian.Uint32(page1[schemaCookieOffset:])}, nil
+}
+
+// ObserveSchema notes the current schema cookie, so that a later pass also vouches for the states from now on; see
+// [structure.Span]. It does nothing during a check, which notes the cookie itself.
+func (c *StructureCheck) ObserveSchema(ctx context.Context) error {
+	if !c.running.TryLock() {
+		return nil
+	}
+	defer c.running.Unlock()
+	s, err := c.d.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	at, err := stateOf(s)
+	if err := errors.Join(err, s.Close()); err != nil {
+		return err
+	}
+	return c.Update(func(r structure.Record) structure.Record { return r.Observe(at.Position, at.cookie) })
 }
 
 // Run checks the database, and records the result. It returns an error and records nothing if the check cannot start, for
@@ -72,14 +123,14 @@ func (c *StructureCheck) Run(ctx context.Context, interrupt func() string) error
 	defer c.running.Unlock()
 	began := time.Now()
 	// On a slow disk, most of the time goes to reading the file, which needs no transaction.
-	err := c.phase(ctx, interrupt, func(w *checkWatch, _ walstream.Position) error {
+	err := c.phase(ctx, interrupt, func(w *checkWatch, at checkedState) error {
 		err := w.during(ctx, func(ctx context.Context) error {
 			diskpace.NewReader(w.file.Main()).Preload(ctx)
 			return ctx.Err()
 		})
 		if err != nil {
 			c.checked = c.versionOf(w.file)
-			c.record(began, walstream.Position{}, err)
+			c.record(began, w.file, at, err)
 		}
 		return err
 	})
@@ -88,11 +139,11 @@ func (c *StructureCheck) Run(ctx context.Context, interrupt func() string) error
 	} else if err != nil {
 		return err
 	}
-	return c.phase(ctx, interrupt, func(w *checkWatch, at walstream.Position) error {
+	return c.phase(ctx, interrupt, func(w *checkWatch, at checkedState) error {
 		reader := diskpace.NewReader(w.file.Main())
 		c.checked = c.versionOf(w.file)
 		w.beginTransaction()
-		c.record(began, at, w.during(ctx, func(ctx context.Context) error {
+		c.record(began, w.file, at, w.during(ctx, func(ctx context.Context) error {
 			return w.file.CheckStructure(ctx, func(offset int64, length int) { reader.Before(ctx, offset, length) })
 		}))
 		return nil
@@ -101,7 +152,7 @@ func (c *StructureCheck) Run(ctx context.Context, interrupt func() string) error
 
 // phase keeps the database open while it runs one part of a check, unless there is already a reason to give way. Commits
 // may follow the position that it passes.
-func (c *StructureCheck) phase(ctx context.Context, interrupt func() string, run func(*checkWatch, walstream.Position) error) error {
+func (c *StructureCheck) phase(ctx context.Context, interrupt func() string, run func(*checkWatch, checkedState) error) error {
 	d := c.d
 	s, err := d.Snapshot(ctx)
 	if err != nil {
@@ -109,24 +160,30 @@ func (c *StructureCheck) phase(ctx context.Context, interrupt func() string, run
 	}
 	d.borrowers.Add(1) // the snapshot has kept the database open so far
 	defer d.borrowers.Done()
-	if err := s.Close(); err != nil {
+	at, err := stateOf(s)
+	if err := errors.Join(err, s.Close()); err != nil {
 		return err
 	}
 	w := &checkWatch{d: d, file: d.File, interrupt: interrupt, repairs: d.Counts.Repairs.Value()}
 	if reason := w.reason(); reason != "" {
 		return fmt.Errorf("the check cannot start during %s", reason)
 	}
-	return run(w, s.Position)
+	return run(w, at)
 }
 
 // record stores and logs the result of a check.
-func (c *StructureCheck) record(began time.Time, at walstream.Position, result error) {
+func (c *StructureCheck) record(began time.Time, file *sqlitedb.DB, at checkedState, result error) {
+	// The check may have read a later state than at, so a pass says nothing about at if a repair came between.
+	intact := result == nil && c.versionOf(file).cookie == at.cookie
 	took := time.Since(began)
 	c.rested = time.Now().Add(repeatRest * took)
 	log := c.d.Logger.With("database", c.d.Name)
 	var before, now structure.Record
 	if err := c.Update(func(r structure.Record) structure.Record {
-		before, now = r, r.After(at, result, time.Now())
+		before, now = r, r.Observe(at.Position, at.cookie).After(at.Position, result, time.Now())
+		if intact {
+			now = now.MarkIntact(at.Position)
+		}
 		now.DurationMS = took.Milliseconds()
 		return now
 	}); err != nil {

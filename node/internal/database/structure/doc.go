@@ -9,5 +9,6 @@
 //	    └───────── a check passes ──────────┘   └── other damage ──┘    │
 //	    └───────── a check passes ──────────────────────────────────────┘
 //
-// A check that does not complete changes neither the finding nor the last passing transaction.
+// A check that does not complete changes neither the finding nor the last passing transaction. The passing checks also show
+// which earlier states are intact; see [Span].
 package structure

@@ -1,14 +1,11 @@
 package structure
 
 import (
-	"cmp"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/quickcheck"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -45,27 +42,44 @@ type Record struct {
 	Replicated bool `json:"replicated,omitempty"`
 	// Restore is the transaction that an operator should restore because of the finding, or 0 if the archive has none.
 	Restore walstream.TXID `json:"restore,omitempty"`
+	// Rollback is the transaction of a rollback that no check has covered yet, or 0.
+	Rollback walstream.TXID `json:"rollback,omitempty"`
+
+	// Cookie is the schema cookie that the node has last seen. CookieSince is where the span of the next pass starts.
+	Cookie      uint32             `json:"cookie,omitempty"`
+	CookieSince walstream.Position `json:"cookie_since,omitzero"`
+	// Intact lists the states that are known to be intact, oldest first.
+	Intact []Span `json:"intact,omitempty"`
 }
 
 // After returns the record after a check of the content at a position. err is the result of [sqlitedb.DB.CheckStructure].
 func (r Record) After(at walstream.Position, err error, now time.Time) Record {
-	switch {
-	case err == nil:
-		return Record{At: now, Checksum: at.Checksum, Passed: at.TXID}
-	case !errors.Is(err, sqlitedb.ErrMalformed):
-		r.At, r.NotChecked, r.Interrupted = now, err.Error(), errors.Is(err, ErrInterrupted)
+	interrupted := errors.Is(err, ErrInterrupted)
+	if !interrupted && at.TXID >= r.Rollback {
+		r.Rollback = 0
+	}
+	if err != nil && !errors.Is(err, sqlitedb.ErrMalformed) {
+		r.At, r.NotChecked, r.Interrupted = now, err.Error(), interrupted
 		return r
 	}
-	next := Record{At: now, Checksum: at.Checksum, Sites: sitesOf(err),
-		Finding: strings.TrimPrefix(err.Error(), sqlitedb.ErrMalformed.Error()+": ")}
+	next := Record{At: now, Checksum: at.Checksum, Rollback: r.Rollback,
+		Cookie: r.Cookie, CookieSince: r.CookieSince, Intact: r.Intact}
+	if err == nil {
+		next.Passed = at.TXID
+		if r.Finding != "" {
+			next.CookieSince = at // the repair may have left the schema alone
+		}
+		return next
+	}
+	next.Sites, next.Finding = sitesOf(err), strings.TrimPrefix(err.Error(), sqlitedb.ErrMalformed.Error()+": ")
 	if r.Explains(err) {
-		next.Accepted, next.Replicated = r.Accepted, r.Replicated
+		next.Replicated = r.Replicated
+		// A partial list can hide new damage, unless the content is the same.
+		sameDamage := listsAll(err) || at.Checksum == r.Checksum
+		next.Accepted = r.Accepted && sameDamage
 	}
 	if r.Passed <= at.TXID { // a failover may have lost the passing transaction
 		next.Passed, next.Restore = r.Passed, r.Restore
-	}
-	if r.Finding == "" {
-		next.Restore = next.Passed // until the archive has been searched
 	}
 	return next
 }
@@ -86,27 +100,6 @@ func (r Record) Confirm(sites []string) Record {
 	return r
 }
 
-// Explains reports whether the finding covers all damage in err, which wraps [sqlitedb.ErrMalformed].
-func (r Record) Explains(err error) bool {
-	return !slices.ContainsFunc(sitesOf(err), func(s string) bool { return !slices.Contains(r.Sites, s) })
-}
-
-// site matches the start of a finding, without the numbers of cells and free pages, which ordinary writes change.
-var site = regexp.MustCompile(`^(Tree \d+ page \d+|Freelist: size)`)
-
-// sitesOf returns where the damage in err is. A finding that does not start with a page is its own site.
-func sitesOf(err error) (sites []string) {
-	findings, ok := errors.AsType[quickcheck.Findings](err)
-	if !ok {
-		findings = []string{err.Error()}
-	}
-	for _, finding := range findings {
-		sites = append(sites, cmp.Or(site.FindString(finding), finding))
-	}
-	slices.Sort(sites)
-	return slices.Compact(sites)
-}
-
 // Failing reports whether there is a finding that no operator has accepted.
 func (r Record) Failing() bool { return r.Finding != "" && !r.Accepted }
 
@@ -125,18 +118,29 @@ func (r Record) AuditDue(content walstream.Checksum, now time.Time) bool {
 // incomplete check.
 func (r Record) Spared() Record {
 	if r.NotChecked != "" && r.Finding == "" {
-		return Record{Version: r.Version, Passed: r.Passed}
+		r.At, r.DurationMS, r.NotChecked, r.Interrupted, r.Checksum = time.Time{}, 0, "", false, 0
 	}
 	return r
 }
 
-// RepeatDue reports whether a finding is due for its daily check. An interrupted check is repeated sooner, because it may
-// have followed a rollback.
-func (r Record) RepeatDue(now time.Time) bool {
-	if r.Interrupted {
-		return r.Failing() && r.olderThan(time.Hour, now)
+// RepeatDue reports whether a database at the given transaction is due for a check outside the audit: after a rollback, and
+// daily for a finding. An interrupted check is repeated after an hour.
+func (r Record) RepeatDue(at walstream.TXID, now time.Time) bool {
+	rolledBack := r.Rollback != 0 && at >= r.Rollback
+	switch {
+	case r.Interrupted:
+		return (rolledBack || r.Failing()) && r.olderThan(time.Hour, now)
+	case rolledBack:
+		return true
 	}
 	return r.Failing() && r.olderThan(day, now)
+}
+
+// BeforeRollback returns the record for a rollback that is about to commit as the given transaction. The state that
+// returns may be malformed, so a check becomes due, even right after an interrupted one.
+func (r Record) BeforeRollback(txid walstream.TXID) Record {
+	r.Rollback, r.Interrupted = txid, false
+	return r
 }
 
 // olderThan also holds if the clock has since been set back by more than age.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -55,9 +56,17 @@ func TestSchedule(t *testing.T) {
 		{"interrupted repeat", found.After(at(3), errInterrupted, start), 3, time.Hour, false, true},
 		{"accepted yesterday", accepted, 3, day, false, false},
 		{"accepted last week", accepted, 3, week, true, false},
+		{"rollback not committed", passed.BeforeRollback(3), 2, 0, false, false},
+		{"rolled back", passed.BeforeRollback(3), 3, 0, false, true},
+		{"rolled back during a check", passed.BeforeRollback(3).After(at(2), nil, start), 3, 0, false, true},
+		{"rolled back after an interruption", passed.After(at(2), errInterrupted, start).BeforeRollback(3), 3, 0, false, true},
+		{"rollback checked", passed.BeforeRollback(3).After(at(3), nil, start), 4, day, false, false},
+		{"rollback uncheckable", passed.BeforeRollback(3).After(at(3), errUnsupported, start), 4, day, false, false},
+		{"rollback's check just interrupted", passed.BeforeRollback(3).After(at(3), errInterrupted, start), 3, 0, false, false},
+		{"rollback's check interrupted", passed.BeforeRollback(3).After(at(3), errInterrupted, start), 3, time.Hour, false, true},
 	} {
 		now := start.Add(tt.age)
-		audit, repeat := tt.record.AuditDue(at(tt.content).Checksum, now), tt.record.RepeatDue(now)
+		audit, repeat := tt.record.AuditDue(at(tt.content).Checksum, now), tt.record.RepeatDue(tt.content, now)
 		if audit != tt.audit || repeat != tt.repeat {
 			t.Errorf("%s: audit due = %t and repeat due = %t, want %t and %t", tt.name, audit, repeat, tt.audit, tt.repeat)
 		}
@@ -97,6 +106,58 @@ func TestFindingLastsUntilAPassOrAccept(t *testing.T) {
 		if got.State != step.state || got.Failing() != step.failing || got.PassedTXID != step.passed.String() {
 			t.Errorf("step %d: the status is %+v, want %+v", txid, got, step)
 		}
+	}
+}
+
+func TestAcceptCoversOnlyTheAcceptedDamage(t *testing.T) {
+	const child10, child11 = "Tree 2 page 2 cell 6: 2nd reference to page 10", "Tree 2 page 2 cell 7: 2nd reference to page 11"
+	const cell = "Tree 2 page 7 cell 3: Extends off end of page"
+	truncated := malformed(slices.Repeat([]string{cell}, 10000)...)
+	undecodable := fmt.Errorf("%w: database disk image is malformed", sqlitedb.ErrMalformed)
+	for _, tt := range []struct {
+		name            string
+		accepted, later error
+		content         walstream.TXID
+		silent          bool
+	}{
+		{"moved cell", malformed(child10), malformed("Tree 2 page 2 right child: 2nd reference to page 10"), 2, true},
+		{"less damage", malformed(child10, child11), malformed(child11), 2, true},
+		{"further child", malformed(child10), malformed(child10, child11), 2, false},
+		{"other child", malformed(child10), malformed(child11), 2, false},
+		{"further cell", malformed(cell), malformed(cell, "Tree 2 page 7 cell 4: Extends off end of page"), 2, false},
+		{"worse free list", malformed("Freelist: size is 3 but should be 4"), malformed("Freelist: size is 3 but should be 9"), 2, false},
+		{"truncated, same content", truncated, truncated, 1, true},
+		{"truncated, other content", truncated, truncated, 2, false},
+		{"undecodable, other content", undecodable, undecodable, 2, false},
+	} {
+		r := Record{}.After(at(1), tt.accepted, start)
+		r.Accepted = true
+		if silent := !r.After(at(tt.content), tt.later, start).Failing(); silent != tt.silent {
+			t.Errorf("%s: silent = %t, want %t", tt.name, silent, tt.silent)
+		}
+	}
+}
+
+func TestSpansDoNotReachPastARepair(t *testing.T) {
+	var r Record
+	pass := func(txid walstream.TXID, cookie uint32) {
+		r = r.Observe(at(txid), cookie).After(at(txid), nil, start).MarkIntact(at(txid))
+	}
+	pass(1, 7)
+	pass(5, 7)
+	r = r.Observe(at(8), 8) // the schema has changed at 6, 7 or 8
+	pass(10, 8)
+	r = r.Observe(at(12), 8).After(at(12), errPage7, start)
+	pass(15, 8) // repaired without a change of the schema
+	pass(20, 9)
+	if want := []Span{{at(1), at(5)}, {at(8), at(10)}, {at(15), at(15)}, {at(20), at(20)}}; !slices.Equal(r.Intact, want) {
+		t.Errorf("the spans are %v, want %v", r.Intact, want)
+	}
+	for i := range uint32(2 * maxSpans) {
+		pass(walstream.TXID(30+i), 30+i)
+	}
+	if len(r.Intact) != maxSpans || r.Intact[maxSpans-1].To.TXID != r.Passed {
+		t.Errorf("the spans are %v, want the newest %d", r.Intact, maxSpans)
 	}
 }
 

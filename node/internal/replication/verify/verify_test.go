@@ -30,7 +30,7 @@ func TestConcurrentDeepChecks(t *testing.T) {
 func TestEphemeralReplicasWithoutResultAreSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := []state.Node{{ID: "down", Name: "down"}, {ID: "n1", Name: "n1"}}
-		for _, id := range []string{"damaged", "dead", "equal", "hanging"} {
+		for _, id := range []string{"damaged", "dead", "equal", "hanging", "malformed"} {
 			members = append(members, state.Node{ID: id, Name: id, Ephemeral: true})
 		}
 		nodes, skipped := verifyMembers(t.Context(), members, func(id string) bool { return id != "dead" },
@@ -40,6 +40,8 @@ func TestEphemeralReplicasWithoutResultAreSkipped(t *testing.T) {
 					return api.VerifiedNode{Error: "unreachable"}, true
 				case "damaged":
 					return api.VerifiedNode{Damaged: 1, Error: "cannot repair"}, true
+				case "malformed":
+					return api.VerifiedNode{Structure: &api.Structure{State: api.StructureMalformed}, Error: "malformed"}, true
 				}
 				select {
 				case <-time.After(map[string]time.Duration{"n1": time.Minute, "equal": 90 * time.Second, "hanging": time.Hour}[id]):
@@ -52,7 +54,7 @@ func TestEphemeralReplicasWithoutResultAreSkipped(t *testing.T) {
 		for _, n := range nodes {
 			names = append(names, n.Node)
 		}
-		if !slices.Equal(names, []string{"damaged", "down", "equal", "n1"}) || !slices.Equal(skipped, []string{"dead", "hanging"}) {
+		if !slices.Equal(names, []string{"damaged", "down", "equal", "malformed", "n1"}) || !slices.Equal(skipped, []string{"dead", "hanging"}) {
 			t.Errorf("verified %v and skipped %v", names, skipped)
 		}
 	})
