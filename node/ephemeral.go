@@ -14,5 +14,7 @@ func (n *Node) logRemoval() {
 		return
 	}
 	n.log.Info("this node is no longer a member and is stopping; " +
-		"its replicas stay read-only until you run lsnode release PATH; to rejoin, start with an empty data directory")
+		"its replicas stay read-only until you run lsnode release PATH; " +
+		"to rejoin, first save its data directory and database files, which may have commits that neither the cluster nor " +
+		"the archive has, and then start with an empty data directory")
 }

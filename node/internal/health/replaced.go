@@ -29,6 +29,11 @@ func (r Replacement) Effect() string {
 		at, strings.TrimSpace("the archive "+r.Archive))
 }
 
+// Problem describes the replacement as a problem of the named node of the older cluster.
+func (r Replacement) Problem(node string) string {
+	return fmt.Sprintf("a recovery has replaced the cluster of %s: %s", node, r.Effect())
+}
+
 // MemberRemedy is the advice for a host of the older cluster.
 func (r Replacement) MemberRemedy() string {
 	return "to join the newer cluster, stop lsnode and the application, move the host's data directory and database files to a " +
