@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"os/exec"
 	"testing"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -72,9 +73,77 @@ func TestSiteFileRecoversWithoutADamagedDatabase(t *testing.T) {
 		find /opt/archive/logs -name '*.ltx' -exec truncate -s 10 {} +
 		touch /run/restarting; expect 1 '--skip-database logs' inherit $archive; rm /run/restarting
 		[ "$(echo "$out" | grep -c 'without this database')" = 1 ] || fail "the error is not printed once: $out"
-		expect 0 ready inherit $archive --skip-database logs
+		printed 'does not take the archive later'
+		expect 0 ready inherit $archive --skip-database logs; printed 'database logs is unregistered'
 		restored app
 		expect 1 '' grep skip-database /etc/lsnode/lsnode.yml`)
+}
+
+func TestSkippedDatabaseReturnsAsSetupAdvises(t *testing.T) {
+	runSetupScript(t, servicePrelude+`
+		touch /opt/app/logs.db
+		expect 0 ready setup $archive --db /opt/app/logs.db --await
+		fill app; fill logs; save; wipe
+		cp -a /opt/archive/logs /opt/intact; find /opt/archive/logs -name '*.ltx' -exec truncate -s 10 {} +
+		touch /run/restarting; expect 1 'may already have taken the archive' inherit $archive --adopt-archive; rm /run/restarting
+		printed 'has disabled the service, so that it does not try again'
+		expect 0 ready inherit $archive --adopt-archive --skip-database logs
+		$lsnode restore app -o /opt/app/logs.db # stands for a file that the application creates
+		expect 0 'lsnode register logs=/opt/app/logs.db' $lsnode setup --await; printed 'lsnode restore logs -o FILE'
+
+		cp -a /opt/intact/. /opt/archive/logs
+		expect 0 '' $lsnode restore logs -o /opt/logs.restored
+		systemctl stop; rm /opt/app/logs.db*; cp /opt/logs.restored /opt/app/logs.db
+		expect 0 ready setup --await
+		expect 0 logs $lsnode register logs=/opt/app/logs.db
+		expect 0 ready $lsnode setup --await
+		case $out in *warning*) fail "setup still warns: $out" ;; esac
+		restored logs
+		expect 0 '' $lsnode restore logs -o /opt/newest.db; grep -q kept /opt/newest.db || fail 'the newest backup lacks the rows'`)
+}
+
+// replacedPrelude leaves the host as the stopped only member of a cluster that n2 has recovered.
+const replacedPrelude = servicePrelude + `
+expect 0 ready setup $archive --await
+fill app; save; systemctl stop
+other 2 run $archive --token-file /var/lib/lsnode/cluster.token
+settings() { find /etc/lsnode /etc/systemd/system/lsnode.service.d -type f -printf '%p %m %u ' -exec cksum {} \; | sort; }
+`
+
+func TestRefusedJoinOfAStoppedMemberChangesNothing(t *testing.T) {
+	runSetupScript(t, replacedPrelude+`
+		before=$(settings)
+		for flags in '' '--await --priority 7 --writable /opt/uploads'; do
+			expect 1 'a recovery has replaced' $lsnode setup --inherit /opt/site.json --peers 10.0.0.2 $flags
+			[ "$(settings)" = "$before" ] || fail "a refused join has changed the settings: $before; now $(settings)"
+			flock -n /run/node.lock true || fail 'a refused join has left the node running'
+		done
+		systemctl enable; retry $lsnode health; restored app`)
+}
+
+func TestStoppedMemberStoresNewPeers(t *testing.T) {
+	runSetupScript(t, servicePrelude+`
+		expect 0 ready setup --await; systemctl stop
+		expect 0 'changed priority, peers' $lsnode setup --peers 10.0.0.2 --priority 7 --await
+		expect 0 10.0.0.2 cat /etc/lsnode/lsnode.yml; printed 'priority: 7'
+		expect 0 COMMAND=join cat /etc/lsnode/environment
+		expect 0 unchanged $lsnode setup --peers 10.0.0.2 --priority 7`)
+}
+
+func TestAwaitWarnsOfAReplacementRightAfterAStart(t *testing.T) {
+	runSetupScript(t, servicePrelude+`
+		mkdir /opt/archive; touch /tmp/n2.db; rm /opt/app/app.db
+		other 2 run $archive; old=$!
+		token='--token-file /tmp/n2/cluster.token'
+		expect 0 ready setup --peers 10.0.0.2 $token --no-promote --await
+		retry $lsnode sql app 'CREATE TABLE IF NOT EXISTS t (v)'; retry $lsnode sync --data-dir /tmp/n2 app --archived
+		systemctl stop; kill $old; wait $old || true
+		other 3 run $archive $token
+		$lsnode run $archive $(flags 2) >/tmp/n2.log 2>&1 & pids="$pids $!"
+		for _ in 1 2 3; do
+			expect 0 'warning: a recovery has replaced the cluster of n1' setup --await; printed '--peers 10.0.0.3:7400'
+			systemctl stop
+		done`)
 }
 
 func TestSiteFileJoinsOnlyItsRunningCluster(t *testing.T) {
@@ -136,4 +205,18 @@ func TestWayBackFromAFailedFirstExec(t *testing.T) {
 		expect 0 changed sh -c "$(echo "$out" | grep '^  cp ')"
 		expect 0 ready $lsnode setup --await; fill app
 		expect 1 '' grep -r no-such-server /etc/lsnode`)
+}
+
+func TestAwaitWarnsOfAProcessThatUsesAReplacedFile(t *testing.T) {
+	if _, err := exec.LookPath("sqlite3"); err != nil {
+		t.Skip("needs sqlite3")
+	}
+	runSetupScript(t, servicePrelude+`
+		expect 0 ready setup $archive --await; fill app
+		$lsnode restore app -o /opt/app/copy.db
+		mkfifo /tmp/sql; sqlite3 /opt/app/app.db </tmp/sql >/tmp/application.log 2>&1 & pids=$!
+		exec 8>/tmp/sql; echo 'SELECT v FROM t;' >&8; retry grep kept /tmp/application.log
+		mv /opt/app/copy.db /opt/app/app.db
+		retry sh -c "$lsnode status | grep 'has locked out'"
+		expect 0 "warning: app on n1 has locked out a process (PID $pids)" $lsnode setup --await; printed 'lsnode restart-app'`)
 }

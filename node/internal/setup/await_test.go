@@ -84,7 +84,7 @@ func TestAwaitWarnsOfDatabasesInTheDataDirectory(t *testing.T) {
 		{Message: "failover is paused"}, {Code: health.CodeInDataDir, Message: "n3 stores queue", Remedy: "add --db"}}})
 	s := host{cli: CLI{Printable: strings.TrimSpace}}
 	const want = "\nwarning: n3 stores queue; add --db"
-	if got := s.flagWarnings(t.Context(), dir); got != want {
+	if got := s.statusWarnings(t.Context(), dir, ""); got != want {
 		t.Errorf("warnings = %q, want %q", got, want)
 	}
 }
@@ -95,7 +95,33 @@ func TestAwaitWarnsOfMissingFlagsOnceTheyAreCompared(t *testing.T) {
 		api.Status{Node: "n3", Settings: &api.Settings{Missing: []api.MissingFlag{{Setting: "proxy", Node: "n3", Others: []string{"n1"}}}}})
 	s := host{cli: CLI{Printable: strings.TrimSpace}}
 	const want = "warning: SETTINGS: n3 lacks the --proxy of n1"
-	if got := s.flagWarnings(t.Context(), dir); !strings.Contains(got, want) {
+	if got := s.statusWarnings(t.Context(), dir, ""); !strings.Contains(got, want) {
 		t.Errorf("warnings = %q, want %q", got, want)
 	}
+}
+
+func TestAwaitWarnsOfProblemsOfTheLocalApplication(t *testing.T) {
+	dir := serveStatuses(t, api.Status{Node: "n1", Settings: &api.Settings{}, Problems: []api.Finding{
+		{Kind: health.KindApplication, Node: "n1", Transient: true, Message: "app on n1 has locked out a process", Remedy: "restart it"},
+		{Kind: health.KindApplication, Node: "n1", Code: api.CodeMissingFlag, Message: "n1 lacks --proxy"},
+		{Kind: health.KindApplication, Node: "n2", Message: "the standby n2 has failed"},
+		{Kind: health.KindNode, Node: "n1", Message: "n3 is down"}}})
+	s := host{cli: CLI{Printable: strings.TrimSpace}}
+	const want = "\nwarning: app on n1 has locked out a process; restart it"
+	if got := s.statusWarnings(t.Context(), dir, ""); got != want {
+		t.Errorf("warnings = %q, want %q", got, want)
+	}
+}
+
+func TestAwaitWarnsOfConfiguredDatabasesThatAreUnregistered(t *testing.T) {
+	h := newTestHost(t)
+	cfg := node.Config{SkipDatabases: []string{"skipped"}}
+	for _, name := range []string{"app", "orders", "skipped", "deleted"} {
+		cfg.Databases = append(cfg.Databases, node.Database{Name: name, Path: h.root + "/" + name + ".db"})
+	}
+	h.write("/app.db", "", 0o600)
+	h.write("/orders.db", "", 0o600)
+	h.open().reportUnreplicated(api.Status{Databases: []api.Database{{Name: "app"}}}, cfg)
+	expectText(t, &h.output, "lsnode register orders="+h.root+"/orders.db", "becomes the newest backup", "lsnode restore orders -o",
+		"database skipped is", "!database app is", "!database deleted is")
 }

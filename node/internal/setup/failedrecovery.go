@@ -14,14 +14,17 @@ import (
 // exitingError is the error of a wait that has ended because the node keeps exiting.
 type exitingError struct{ error }
 
+// adoptionNotice follows the error of a recovery with --adopt-archive.
+const adoptionNotice = `Because of --adopt-archive, this host may already have taken the archive. The previous cluster then cannot ` +
+	`write to it; if it still runs, see "Take an archive back" in docs/reference/recovery.md.`
+
 // endFailedRecovery is called after a failed wait, and returns that wait's error with what it has done.
 //
 // systemd restarts a node whose recovery has failed, for example because another host has just recovered the cluster. That
 // node would take the archive when the other host next restarts, so endFailedRecovery disables the service. With or-join,
 // the operator has asked for such a takeover. In all doubtful cases, it only warns.
-func (s *Service) endFailedRecovery(ctx context.Context, failure error) error {
-	cfg, _, err := s.cli.Check(s.path(ConfigFile), s.installed.settings.variables)
-	if err != nil || !mayRecover(cfg) || !systemd.Active() || isMember(cfg) {
+func (s *Service) endFailedRecovery(ctx context.Context, cfg node.Config, failure error) (err error) {
+	if !mayRecover(cfg) || !systemd.Active() || isMember(cfg) {
 		return failure
 	}
 	_, exiting := errors.AsType[exitingError](failure)
@@ -29,10 +32,15 @@ func (s *Service) endFailedRecovery(ctx context.Context, failure error) error {
 	if isMember(cfg) { // the last attempt has succeeded meanwhile
 		return failure
 	}
+	consequence := "take the archive later"
+	if cfg.Adopt { // an adoption takes the archive before it restores the first database
+		consequence = "try again"
+		failure = fmt.Errorf("%w\n%s", failure, adoptionNotice)
+	}
 	if disable {
 		if err = systemd.Disable(); err == nil {
-			return fmt.Errorf("%w\nSetup has disabled the service, so that it does not take the archive later. "+
-				"Repeating the setup with its flags enables it again", failure)
+			return fmt.Errorf("%w\nSetup has disabled the service, so that it does not %s. "+
+				"Repeating the setup with its flags enables it again", failure, consequence)
 		}
 	}
 	if len(cfg.Peers) == 0 || disable {

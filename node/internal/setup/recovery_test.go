@@ -91,6 +91,7 @@ func TestOnlyAFailedRecoveryDisablesTheService(t *testing.T) {
 		member, disable bool
 	}{
 		"failed recovery": {config: "archive: " + backups, failure: exiting, disable: true},
+		"failed adoption": {config: "adopt-archive: true\narchive: " + backups, failure: exiting, disable: true},
 		"slow recovery":   {config: "archive: " + backups, failure: errors.New("the node is not ready")},
 		"new cluster":     {config: "archive: file://" + t.TempDir(), failure: exiting},
 		"or-join":         {config: "or-join: true\narchive: " + backups, failure: exiting},
@@ -103,7 +104,14 @@ func TestOnlyAFailedRecoveryDisablesTheService(t *testing.T) {
 			if !c.member {
 				testenv.Must(t, os.RemoveAll(h.root+DataDir))
 			}
-			err := h.open().endFailedRecovery(t.Context(), c.failure)
+			cfg, _, err := h.cli.Check(h.root+ConfigFile, nil)
+			testenv.Must(t, err)
+			err = h.open().endFailedRecovery(t.Context(), cfg, c.failure)
+			if cfg.Adopt {
+				expectText(t, err, "may already have taken the archive", "!take the archive later")
+			} else {
+				expectText(t, err, "!--adopt-archive")
+			}
 			if !errors.Is(err, c.failure) {
 				t.Errorf("the error %v lacks the wait's error", err)
 			}
