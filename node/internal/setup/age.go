@@ -3,6 +3,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -105,11 +106,11 @@ func restoreTarget(cfg node.Config, name string) string {
 	if i := slices.IndexFunc(cfg.Databases, func(db node.Database) bool { return db.Name == name }); i >= 0 {
 		return cfg.Databases[i].Path
 	}
-	if cfg.DBDir != "" {
-		return cfg.DBDir
-	}
-	return "the data directory"
+	return defaultTarget(cfg)
 }
+
+// defaultTarget says where a node with cfg restores a database that no --db names.
+func defaultTarget(cfg node.Config) string { return cmp.Or(cfg.DBDir, "the data directory") }
 
 // describeTime formats a past time with its age.
 func describeTime(at, now time.Time) string {
@@ -134,6 +135,12 @@ func describeAges(times map[string]time.Time, cfg node.Config, now time.Time) (t
 	}
 	if unknown := len(times) - len(names); unknown > 0 {
 		text += fmt.Sprintf("warning: the age is unknown for %d of %d backups; see \"lsnode archive list\"\n", unknown, len(times))
+	}
+	listed := names[:min(len(names), maxListedAges)]
+	for name := range times {
+		if target := restoreTarget(cfg, name); !slices.Contains(listed, name) && target == defaultTarget(cfg) {
+			return text + fmt.Sprintf("each database without a --db goes to %s\n", target)
+		}
 	}
 	return text
 }
