@@ -110,6 +110,77 @@ func TestNamingThePathRefusesAFileWithRows(t *testing.T) {
 	}
 }
 
+// The node chooses the first path. The application then creates its own file at the path that the changed flags select.
+func TestChangedFlagsDoNotReplaceAPlacedDatabase(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ dirBefore, dirAfter, named bool }{
+		"from --db-dir to --db":               {dirBefore: true, dirAfter: true, named: true},
+		"--db instead of --db-dir":            {dirBefore: true, named: true},
+		"from the data directory to --db-dir": {dirAfter: true},
+	} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			k := newTestArchive(t)
+			k.claim()
+			k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1)")
+			before, tenants := k.config(), t.TempDir()
+			after := before
+			former, path := filepath.Join(before.DataDir, "db", "app.sqlite3"), before.Databases[0].Path
+			if before.Databases = nil; c.dirBefore {
+				before.DBDir, former = tenants, filepath.Join(tenants, "app.sqlite3")
+			}
+			if c.dirAfter {
+				after.DBDir = tenants
+			}
+			if !c.named {
+				after.Databases, path = nil, filepath.Join(tenants, "app.sqlite3")
+			}
+			k.wantPrimary(before, "app", former, "1").stop()
+			dbtest.SQLite(t, path, "CREATE TABLE t(a); INSERT INTO t VALUES(77)")
+
+			var n *testNode
+			for range 2 { // the refusal outlasts a restart
+				n = start(t, after)
+				n.awaitRefusal()
+				if refusals := n.node.Load().registry.Refusals(); len(refusals) > 0 {
+					t.Errorf("the status advises renaming a file: %v", refusals)
+				}
+				n.stopMayFail = true // it cannot tell whether the archive has all commits
+				n.stop()
+			}
+			dbtest.SQLite(t, path, "DELETE FROM t")
+			n = k.wantPrimary(after, "app", path, "1")
+			k.archiveRow(n, Config{Databases: []Database{{Name: "app", Path: path}}}, 2)
+			if _, err := os.Stat(former); !errors.Is(err, fs.ErrNotExist) {
+				t.Errorf("the former file remains: %v", err)
+			}
+			n.stop()
+			k.wantPrimary(after, "app", path, "1 2")
+		})
+	}
+}
+
+func TestNamingThePathAcceptsATenantsOwnFile(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"mv", "cp"} {
+		virtualtest.RunSub(t, command, func(t *testing.T) {
+			k := newTestArchive(t)
+			named := k.config()
+			named.DBDir = t.TempDir()
+			unnamed, own, path := named, filepath.Join(named.DBDir, "app.sqlite3"), named.Databases[0].Path
+			unnamed.Databases = nil
+			dbtest.SQLite(t, own, "CREATE TABLE t(a); INSERT INTO t VALUES(1)")
+			k.wantPrimary(unnamed, "app", own, "1").stop()
+			dbtest.SQLite(t, own, "PRAGMA wal_checkpoint(TRUNCATE)")
+			dbtest.Run(t, command, own, path)
+			dbtest.SQLite(t, path, "INSERT INTO t VALUES(2)")
+			k.archiveRow(k.wantPrimary(named, "app", path, "1 2"), named, 3)
+			if _, err := os.Stat(own); command == "cp" && err != nil {
+				t.Errorf("the tenant's file is gone: %v", err)
+			}
+		})
+	}
+}
+
 func TestNamingThePathFillsAnOpenFileOnAFollower(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		dir := t.TempDir()

@@ -1,6 +1,6 @@
 package database
 
-// This file moves a database from the data directory to the path that --db now names. It needs no other node and no
+// This file moves a database from the path that the node chose to the one that a flag names. It needs no other node and no
 // archive, so it works in every role. The result is a fenced replica at the end of the log, which a primary then opens
 // as after any promotion.
 
@@ -67,7 +67,7 @@ func (d *Database) move(ctx context.Context) (err error) {
 	if err := d.FinishMove(ctx, former); err != nil {
 		return err
 	}
-	d.Logger.Info("moved the database out of the data directory", "database", d.Name, "from", from, "path", d.Path)
+	d.Logger.Info("moved the database to its new path", "database", d.Name, "from", from, "path", d.Path)
 	return nil
 }
 

@@ -62,6 +62,7 @@ func (r *Registry) recordPurges(done map[string]purge) error {
 			if !p.follows {
 				delete(r.added, name)
 				delete(r.remembered, name)
+				delete(r.adopted, name)
 			}
 			if !p.follows && p.Kept == "" {
 				delete(r.appeared, r.found[name])

@@ -48,12 +48,11 @@ type Registry struct {
 	// the same path again. Configured, registered and discovered paths take precedence. It is persisted, and
 	// guarded by mu.
 	remembered map[string]string
-	// former holds the remembered paths in the data directory of the databases that the configuration has placed elsewhere
-	// since. Guarded by mu.
-	former   map[string]string
-	added    map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
-	detached map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
-	purged   map[string]Purged // The last deletion of each name that this node has carried out. Persisted. Guarded by mu.
+	adopted    map[string]bool // Databases whose remembered path this node did not choose. Persisted. Guarded by mu.
+	former     formerFiles
+	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
+	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
+	purged     map[string]Purged // The last deletion of each name that this node has carried out. Persisted. Guarded by mu.
 	// Paths by database name, from the watched directory. An entry stays after its file has disappeared. Guarded
 	// by mu.
 	found map[string]string
@@ -79,6 +78,8 @@ type Registry struct {
 type registryFile struct {
 	Version int               `json:"version"`
 	Paths   map[string]string `json:"paths"`
+	// Adopted lists the databases whose entry in Paths the application or the operator chose. Older versions ignore it.
+	Adopted []string `json:"adopted,omitempty"`
 	// Registered holds the databases registered at run time. Older versions ignore this field.
 	Registered map[string]string `json:"registered,omitempty"`
 	// Names of the databases that this node has stopped replicating. lsnode leaves their files unchanged, even
@@ -98,6 +99,7 @@ func Open(cfg config.Config, file func(name string) string) (*Registry, error) {
 		nested:      cfg.DBDirNested,
 		flags:       map[string]string{},
 		remembered:  map[string]string{},
+		adopted:     map[string]bool{},
 		added:       map[string]string{},
 		detached:    map[string]bool{},
 		purged:      map[string]Purged{},
@@ -120,7 +122,10 @@ func Open(cfg config.Config, file func(name string) string) (*Registry, error) {
 	for _, name := range stored.Unregistered {
 		r.detached[name] = true
 	}
-	r.former = formerPaths(cfg, stored)
+	for _, name := range stored.Adopted {
+		r.adopted[name] = true
+	}
+	r.former = newFormerFiles(cfg, stored)
 	var err error
 	r.Volumes, err = volume.Open(filepath.Join(cfg.DataDir, "volumes"), r.log)
 	return r, err
@@ -289,10 +294,11 @@ func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 // changeLocked applies a change and persists it. On error, it reverts the change.
 func (r *Registry) changeLocked(change func()) error {
 	placed, added, left, purged := maps.Clone(r.remembered), maps.Clone(r.added), maps.Clone(r.detached), maps.Clone(r.purged)
+	adopted := maps.Clone(r.adopted)
 	change()
 	err := r.storeLocked()
 	if err != nil {
-		r.remembered, r.added, r.detached, r.purged = placed, added, left, purged
+		r.remembered, r.adopted, r.added, r.detached, r.purged = placed, adopted, added, left, purged
 	}
 	return err
 }
@@ -300,7 +306,7 @@ func (r *Registry) changeLocked(change func()) error {
 func (r *Registry) storeLocked() error {
 	return durable.WriteJSON(r.file, registryFile{
 		Version: registryVersion, Paths: r.remembered, Registered: r.added, Unregistered: slices.Sorted(maps.Keys(r.detached)),
-		Purged: r.purged,
+		Purged: r.purged, Adopted: slices.Sorted(maps.Keys(r.adopted)),
 	}, 0o600)
 }
 
@@ -373,7 +379,7 @@ func (r *Registry) Forget(name string) error {
 	}
 	err := r.changeLocked(func() {
 		delete(r.added, name)
-		r.remembered[name] = path
+		r.remembered[name], r.adopted[name] = path, true
 	})
 	if err != nil {
 		return err
@@ -387,74 +393,6 @@ func (r *Registry) Forget(name string) error {
 // is also closed when a database's file disappears from the watched directory or returns to it.
 func (r *Registry) Changed() <-chan struct{} {
 	return r.changed.Next()
-}
-
-// rankLocked returns a sort key for choosing among files that map to the same database name, such as app.db and
-// app.sqlite. The lowest key wins: first a file that this node has already used for that database, then one
-// whose name needs no escaping.
-func (r *Registry) rankLocked(f foundFile) int {
-	switch {
-	case r.remembered[f.name] == f.path:
-		return 0
-	case !f.escaped:
-		return 1
-	}
-	return 2
-}
-
-// namedOtherwiseLocked reports whether f is or was the file of a database with a different name.
-func (r *Registry) namedOtherwiseLocked(f foundFile) bool {
-	for _, known := range []map[string]string{r.flags, r.added} {
-		for name, path := range known {
-			if name != f.name && (path == f.path || config.FileIdentity(path) == config.FileIdentity(f.path)) {
-				return true
-			}
-		}
-	}
-	if r.remembered[f.name] == f.path {
-		return false
-	}
-	for _, path := range r.remembered {
-		if path == f.path {
-			return true
-		}
-	}
-	return false
-}
-
-// addFoundLocked adds a file from the watched directory, or records why it is rejected. It reports whether
-// a new file was added.
-func (r *Registry) addFoundLocked(f foundFile) bool {
-	have, taken := r.found[f.name]
-	flag, named := r.flags[f.name]
-	switch {
-	case f.link && taken:
-	case f.link && named && config.FileIdentity(flag) == config.FileIdentity(f.path): // replicated through --db
-	// Do not follow symbolic links. A user could otherwise plant one to make lsnode replicate a file that the
-	// user has no permission to read.
-	case f.link:
-		r.refused[f.name] = fmt.Sprintf("%s is a symbolic link, which is not followed; specify the file with --db %s=PATH",
-			f.path, f.name)
-	// Another file used to have this database name. That file is gone and its database was unregistered, so the
-	// new file can take over the name.
-	case taken && have != f.path && r.detached[f.name] && !exists(have):
-		r.found[f.name] = f.path
-		delete(r.gone, f.name)
-		return true
-	case taken && have != f.path:
-		r.refused[f.name] = fmt.Sprintf("%s and %s would both be named %q; rename one", have, f.path, f.name)
-	case taken:
-		delete(r.gone, f.name)
-	// Versions without escaped names replicate such a file only under a name that the operator chooses. That
-	// name stays in force, even after the database is unregistered.
-	case f.escaped && r.namedOtherwiseLocked(f):
-	case named && flag != f.path && config.FileIdentity(flag) != config.FileIdentity(f.path):
-		r.refused[f.name] = fmt.Sprintf("%s and %s would both be named %q; rename one", flag, f.path, f.name)
-	default:
-		r.found[f.name] = f.path
-		return true
-	}
-	return false
 }
 
 // Found reports whether a database was discovered in the watched directory.

@@ -67,6 +67,7 @@ func (s *Set) Rename(ctx context.Context, old, name, path string) error {
 	return r.changeLocked(func() {
 		delete(r.found, old)
 		delete(r.remembered, old)
+		delete(r.adopted, old)
 		r.added[name] = path
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
@@ -127,9 +128,8 @@ func (r *Registry) scanLocked(in scanScope) error {
 	fresh := false
 	for _, f := range files {
 		added := r.addFoundLocked(f)
-		if stored := r.remembered[f.name]; added && stored != f.path && (filepath.Ext(f.path) != ".db" || f.escaped || stored != "") {
-			r.remembered[f.name] = f.path
-			r.unsaved.Store(true)
+		if added {
+			r.rememberFoundLocked(f)
 		}
 		if fresh = fresh || added; r.found[f.name] != f.path {
 			reject(f.path)
@@ -147,6 +147,76 @@ func (r *Registry) scanLocked(in scanScope) error {
 		r.changed.Notify()
 	}
 	return nil
+}
+
+// rankLocked returns a sort key for choosing among files that map to the same database name, such as app.db and
+// app.sqlite. The lowest key wins: first a file that this node has already used for that database, then one
+// whose name needs no escaping.
+func (r *Registry) rankLocked(f foundFile) int {
+	switch {
+	case r.remembered[f.name] == f.path:
+		return 0
+	case !f.escaped:
+		return 1
+	}
+	return 2
+}
+
+// namedOtherwiseLocked reports whether f is or was the file of a database with a different name.
+func (r *Registry) namedOtherwiseLocked(f foundFile) bool {
+	for _, known := range []map[string]string{r.flags, r.added} {
+		for name, path := range known {
+			if name != f.name && (path == f.path || config.FileIdentity(path) == config.FileIdentity(f.path)) {
+				return true
+			}
+		}
+	}
+	if r.remembered[f.name] == f.path {
+		return false
+	}
+	for _, path := range r.remembered {
+		if path == f.path {
+			return true
+		}
+	}
+	return false
+}
+
+// addFoundLocked adds a file from the watched directory, or records why it is rejected. It reports whether
+// a new file was added.
+func (r *Registry) addFoundLocked(f foundFile) bool {
+	have, taken := r.found[f.name]
+	flag, named := r.flags[f.name]
+	switch {
+	case f.link && taken:
+	case f.link && named && config.FileIdentity(flag) == config.FileIdentity(f.path): // replicated through --db
+	// Do not follow symbolic links. A user could otherwise plant one to make lsnode replicate a file that the
+	// user has no permission to read.
+	case f.link:
+		r.refused[f.name] = fmt.Sprintf("%s is a symbolic link, which is not followed; specify the file with --db %s=PATH",
+			f.path, f.name)
+	// Another file used to have this database name. That file is gone and its database was unregistered, so the
+	// new file can take over the name.
+	case taken && have != f.path && r.detached[f.name] && !exists(have):
+		r.found[f.name] = f.path
+		delete(r.gone, f.name)
+		return true
+	case taken && have != f.path:
+		r.refused[f.name] = fmt.Sprintf("%s and %s would both be named %q; rename one", have, f.path, f.name)
+	case taken:
+		delete(r.gone, f.name)
+	// Versions without escaped names replicate such a file only under a name that the operator chooses. That
+	// name stays in force, even after the database is unregistered.
+	case f.escaped && r.namedOtherwiseLocked(f):
+	// The file is about to move to the configured path. Renaming it would make the file at that path the database.
+	case named && r.former.has(f.name, f.path):
+	case named && flag != f.path && config.FileIdentity(flag) != config.FileIdentity(f.path):
+		r.refused[f.name] = fmt.Sprintf("%s and %s would both be named %q; rename one", flag, f.path, f.name)
+	default:
+		r.found[f.name] = f.path
+		return true
+	}
+	return false
 }
 
 // saveFound stores the paths of newly discovered databases, if there are any.
