@@ -48,6 +48,25 @@ func (s *Set) ModifiedSince(name string, since time.Time) bool {
 	return placed && modifiedSince(path, s.Registry.AppearedAt(path), since) && (d == nil || !d.Headerless())
 }
 
+// DisplacedSince returns the databases whose file was removed, replaced or overwritten, and may have received a commit at or
+// after a time of [FileClock]. The database may lack that commit. Only a single voter keeps this evidence, because any
+// other primary ends its term.
+func (s *Set) DisplacedSince(since time.Time) (names []string) {
+	for name, at := range s.Shared.DisplacedWrites() {
+		if recent(at, since) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// OpenWALModifiedSince reports whether the WAL that a database's running capture reads was written to at or after a
+// time of [FileClock]. Unlike [Set.ModifiedSince], it does not need that WAL to be at its path.
+func (s *Set) OpenWALModifiedSince(name string, since time.Time) bool {
+	d := s.Known(name)
+	return d != nil && recent(d.Capture.WALModTime(), since)
+}
+
 // AppearedAt returns when a path appeared in the watched directory, or the zero time.
 func (r *Registry) AppearedAt(path string) time.Time {
 	r.mu.Lock()

@@ -93,6 +93,7 @@ type Shared struct {
 	StateChanged notify.Notifier
 
 	openCount atomic.Int64 // number of open databases
+	displaced sync.Map     // see [Shared.DisplacedWrites]; maps names to *displacement
 }
 
 // idleStagger is the delay between the idle checkpoints of successive databases. Without it, all replicas would
@@ -136,6 +137,8 @@ type Database struct {
 	unsealed   unsealedMarker
 	comparison comparisonFile
 	legacy     doubtFile
+
+	displacement displacement
 
 	// This mutex is held while a follower changes the database file, while the file is opened or closed, and
 	// while a snapshot starts.

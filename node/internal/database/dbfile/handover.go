@@ -79,7 +79,7 @@ func (d *Database) IntactAt() int64 {
 type Handover struct {
 	// ClosedAt is a [Clock] time at which the database was still read-only, or 0. This node sets it just before
 	// it lets applications write, so their commits come after that time. A canceled switchover does not change
-	// it.
+	// it. If a single voter continues with another file, it is the time at which the old file could no longer be written.
 	ClosedAt atomic.Int64
 	// openedAt is the [Clock] time at which this node last opened the file as primary. Unlike ClosedAt, it is also set if
 	// the file was writable already, in which case its earlier history is unknown.

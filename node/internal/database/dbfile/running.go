@@ -6,6 +6,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/walstream/capture"
@@ -45,6 +46,17 @@ func (r *RunningCapture) Running() bool { return r.capture.Load() != nil }
 func (r *RunningCapture) ReadsFile(device, inode uint64) bool {
 	id := r.file.Load()
 	return id != nil && id.Device == device && id.Inode == inode
+}
+
+// WALModTime returns when the WAL that the capture reads was last modified. It returns the zero time if no capture is
+// running.
+func (r *RunningCapture) WALModTime() time.Time {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if !r.Running() {
+		return time.Time{}
+	}
+	return modTime(r.db.Wal())
 }
 
 // ReplacedPath returns the path of the database, WAL or wal-index if another file has taken it, so that the running

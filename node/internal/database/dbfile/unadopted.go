@@ -97,6 +97,8 @@ func (d *Database) classifyRows(mark byte, rowless bool) Rows {
 func (d *Database) Retire() {
 	defer d.LockContent()()
 	d.retired = true
+	d.displaced.CompareAndDelete(d.Name, &d.displacement)
+	d.displacement.unwatch()
 }
 
 // CreatedAt returns when a file was created, or else last modified. It returns the zero time if the file is missing.
