@@ -105,6 +105,11 @@ func TestLoneFollowerLearnsOfItsReplacement(t *testing.T) {
 			if !follower.reportsReplacement() {
 				t.Errorf("the follower does not report the replacement: %+v", follower.status().Problems)
 			}
+			// "lsnode status" combines the problems of the members, which a restarted node may not know.
+			combined := follower.node.Load().overviews.ClusterStatus(t.Context(), time.Second).Problems
+			if !slices.ContainsFunc(combined, func(p api.Finding) bool { return p.Code == health.CodeReplaced }) {
+				t.Errorf("the cluster's status omits the replacement: %+v", combined)
+			}
 			time.Sleep(time.Minute)
 			if status := follower.get("/v1/status"); strings.Contains(status, "lsnode recover") {
 				t.Errorf("the follower advises lsnode recover: %s", status)
