@@ -35,6 +35,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/internal/settings"
+	"github.com/lsnode/lsnode/node/quarantine"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/filewatch"
@@ -114,7 +115,8 @@ func newTestNode(t *testing.T) *testNode {
 	testenv.Must(t, err)
 	publisher, err := broker.Publisher("test")
 	testenv.Must(t, err)
-	shared := &dbfile.Shared{Logger: logger, Clock: clock.New(), TXLog: log, Gate: dbfile.NewGate(), Watcher: watcher}
+	shared := &dbfile.Shared{Logger: logger, Clock: clock.New(), TXLog: log, Gate: dbfile.NewGate(), Watcher: watcher,
+		Quarantine: quarantine.Of(cfg.DataDir)}
 	n.Set = catalog.NewDatabases(cfg, nil, registry, shared, metrics.New(metrics.Sources{}), catalog.Callbacks{
 		Moved: func(*database.Database) {}, OnReplica: func(string, walstream.Position, walstream.Position) {}})
 	n.bucket = store.NewMemory(nil)
