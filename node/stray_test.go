@@ -129,9 +129,14 @@ func TestUnreadableFileOrDirectoryIsNoSuccess(t *testing.T) {
 
 // repeatSignup kills the primary during a signup, which then succeeds on the next primary.
 func (l *life) repeatSignup() (first, second *signup) {
+	// A commit to another database at the moment of the crash would be quarantined too.
+	readOnly := l.readOnly
+	l.readOnly = true
+	l.pass(time.Second)
 	h := l.primary
 	h.crash(false)
 	h.awaitExit()
+	l.readOnly = readOnly
 	first = l.signUp(h, "shop")
 	l.await("a failover", func() bool { return l.primary != nil })
 	second = l.signUp(l.primary, "shop")
