@@ -23,11 +23,20 @@ type installation struct {
 // packagePaths locates a node that was installed from the OS package or runs in the container image.
 var packagePaths = installation{config: setup.ConfigFile, environment: setup.EnvironmentFile, dataDir: setup.DataDir}
 
-// installedSetting returns the values of one key in the configuration file of the node that is installed on
+// installedSetting returns the values of one setting of the node that is installed on this host. As in the service,
+// a variable in its environment file overrides its configuration file.
+func (a *app) installedSetting(key string) []string {
+	if value, _ := lookupEnv(a.installedEnvironment(), envName(key)); value != "" {
+		return parseVariable(key, value)
+	}
+	return a.installedKey(key)
+}
+
+// installedKey returns the values of one key in the configuration file of the node that is installed on
 // this host. It returns nil if the file cannot be read or lacks the key, or if the value is invalid or refers to
 // an unset environment variable. It does not evaluate the other keys, because their values may refer to
 // environment variables that only the systemd service has.
-func (a *app) installedSetting(key string) []string {
+func (a *app) installedKey(key string) []string {
 	if a.installed.config == "" {
 		return nil
 	}

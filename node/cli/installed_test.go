@@ -179,3 +179,18 @@ func TestHelpListsEveryStore(t *testing.T) {
 		}
 	}
 }
+
+// The service's variables override its configuration file, so commands must follow them to its node and its backups.
+func TestInstalledVariableOverridesTheFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	a := &app{settings: &settings{}, installed: installation{
+		config:      writeFile(t, filepath.Join(dir, "lsnode.yml"), "data-dir: /file\narchive: file:///file\narchive-identity: /file.key\n"),
+		environment: writeFile(t, filepath.Join(dir, "environment"), "LSNODE_DATA_DIR=/a,b\nLSNODE_ARCHIVE=file:///variable\nLSNODE_ARCHIVE_IDENTITY=\n"),
+	}}
+	for key, want := range map[string]string{"data-dir": "/a,b", "archive": "file:///variable", "archive-identity": "/file.key"} {
+		if got := a.installedSetting(key); !reflect.DeepEqual(got, []string{want}) {
+			t.Errorf("%s = %q, want %q", key, got, want)
+		}
+	}
+}

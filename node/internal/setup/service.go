@@ -142,8 +142,8 @@ func (s *Service) Joined() bool { return s.installed.member }
 // path returns the location of one of the service's own files, such as [ConfigFile].
 func (h host) path(standard string) string { return filepath.Join(h.root, standard) }
 
-// dataDirOf returns the data directory that a configuration file names.
-func (h host) dataDirOf(s settings) string { return cmp.Or(s.storedValue("data-dir"), h.path(DataDir)) }
+// dataDirOf returns the data directory of a node with the given settings.
+func (h host) dataDirOf(s settings) string { return cmp.Or(s.value("data-dir"), h.path(DataDir)) }
 
 // dataDir returns the installed node's data directory.
 func (s *Service) dataDir() string { return s.dataDirOf(s.installed.settings) }

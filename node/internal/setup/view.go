@@ -202,8 +202,8 @@ func (v view) withDefaults(given flags) flags {
 // exampleDatabase is the "db" value in the default configuration file of the lsnode OS package.
 const exampleDatabase = "app=/srv/app/app.db"
 
-// dataDir returns the data directory from before the flags apply, in which a running node has its state.
-func (v view) dataDir() string { return v.dataDirOf(v.settings) }
+// dataDir returns the data directory from before the request applies, in which a running node has its state.
+func (v view) dataDir() string { return v.dataDirOf(v.installed.settings) }
 
 // notef prints one line that may quote a file or a setting, without control characters and secrets.
 func (v view) notef(format string, values ...any) {

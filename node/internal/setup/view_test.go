@@ -82,3 +82,19 @@ func TestErrorHidesTheSecretsOfTheRequest(t *testing.T) {
 	err := h.check(Request{User: h.user, Settings: set("exec-dir", "hunter22"), Environment: []string{"PASSWORD=hunter22"}})
 	expectText(t, err, "--exec-dir [redacted] is not an absolute path")
 }
+
+func TestSetupFindsTheMemberInTheDataDirectoryOfAVariable(t *testing.T) {
+	h := newMember(t, "data-dir: /unused\n")
+	dataDir := h.root + DataDir
+	h.write(EnvironmentFile, "LSNODE_DATA_DIR="+dataDir+"\n", 0o600)
+	s := h.open()
+	if !s.Joined() {
+		t.Error("the host does not count as a member")
+	}
+	// The node stays in its directory until it restarts.
+	v, err := s.resolve(inputs{installed: s.installed, request: Request{Environment: []string{"LSNODE_DATA_DIR=/next"}}})
+	testenv.Must(t, err)
+	if got := v.dataDir(); got != dataDir {
+		t.Errorf("the data directory is %s, want %s", got, dataDir)
+	}
+}
