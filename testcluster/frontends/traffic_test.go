@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httptrace"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +27,9 @@ type noCluster struct{ proxy.Cluster }
 func (noCluster) Self() (id, name string) { return "n1", "n1" }
 func (noCluster) View() proxy.View        { return proxy.View{} }
 
+// forged is the value of headers that must not reach the application.
+const forged = "192.0.2.1"
+
 // startApplication serves an application on port 3000 and lsnode's proxy on port 8080 of every address. Health
 // checks on port 7480 succeed. The application's event stream breaks when a value is sent on the result.
 func startApplication(t *testing.T) (breakStream chan struct{}) {
@@ -36,6 +40,11 @@ func startApplication(t *testing.T) (breakStream chan struct{}) {
 			visitor, _, _ := strings.Cut(r.Header.Get("X-Forwarded-For"), ",")
 			fmt.Fprintln(w, r.Header["X-Forwarded-Host"], r.Header["Forwarded"])
 			fmt.Fprint(w, visitor, r.Header["X-Real-Ip"])
+			for name, values := range r.Header {
+				if slices.Contains(values, forged) {
+					fmt.Fprint(w, "\nforged ", name)
+				}
+			}
 			return
 		}
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -148,8 +157,11 @@ func checkTraffic(t *testing.T, address string, breakStream chan<- struct{}) (co
 	client := &http.Client{Transport: transport, Timeout: 25 * time.Second}
 	r, err := http.NewRequest("GET", url, nil)
 	testenv.Must(t, err)
-	r.Header = http.Header{"X-Forwarded-Host": {"other.example"}, "Forwarded": {"host=other.example"},
-		"X-Forwarded-For": {"192.0.2.1"}, "X-Real-Ip": {"192.0.2.1"}}
+	r.Header = http.Header{"X-Forwarded-Host": {"other.example"}, "Forwarded": {"host=other.example"}}
+	// WSGI and CGI servers do not distinguish an underscore from a hyphen.
+	for _, name := range []string{"X-Forwarded-For", "X-Real-IP", "X-Forwarded-Port", "X-Forwarded-Proto", "X_Forwarded_For", "X_Real_IP"} {
+		r.Header.Set(name, forged)
+	}
 	var visitor string
 	r = r.WithContext(httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) {
 		visitor, _, _ = net.SplitHostPort(c.Conn.LocalAddr().String())
