@@ -1,13 +1,18 @@
 package database
 
 import (
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // Earlier versions wrote a file named "doubt" when a database could differ from its log. Open stores that
@@ -38,4 +43,59 @@ func TestDoubtOfEarlierVersions(t *testing.T) {
 			t.Errorf("%q is still there: %v", text, err)
 		}
 	}
+}
+
+// stoppedAsInFirstRelease returns a stopped follower with rows 1 to 4, as the first release leaves a node that was primary a
+// moment ago. Only the WAL has the last row and the fence mark, and the state file has no modification time or size.
+func stoppedAsInFirstRelease(t *testing.T) *testNode {
+	t.Helper()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	dbtest.NewApplication(t, s.path).Run("BEGIN; SELECT * FROM t;") // prevents checkpoints
+	app.Run("BEGIN; CREATE TABLE u(a); INSERT INTO t VALUES(4); COMMIT;")
+	s.follow(primary, 1, timelineOf(), primary.reach(5))
+	s.close()
+
+	file, err := os.OpenFile(s.path, os.O_RDWR, 0)
+	testenv.Must(t, err)
+	_, err = file.WriteAt([]byte{sqlitefile.MarkWAL}, 18)
+	testenv.Must(t, errors.Join(err, file.Close()))
+
+	state, err := os.ReadFile(s.d.AppliedPath())
+	testenv.Must(t, err)
+	for _, slot := range [][]byte{state[:128], state[4096:]} {
+		clear(slot[96:112])
+		binary.BigEndian.PutUint32(slot[124:], crc32.Checksum(slot[:124], crc32.MakeTable(crc32.Castagnoli)))
+	}
+	testenv.Must(t, os.WriteFile(s.d.AppliedPath(), state, 0o600))
+	return s
+}
+
+func TestReplicaFencedOnlyInItsWALKeepsThatWAL(t *testing.T) {
+	t.Parallel()
+	s := stoppedAsInFirstRelease(t)
+	before, err := os.Stat(s.path + "-wal")
+	testenv.Must(t, err)
+	s.open()
+	if repair, err := s.settle(timelineOf(), false); repair || err != nil {
+		t.Errorf("Settle() = %t, %v; want no repair", repair, err)
+	}
+	if after, err := os.Stat(s.path + "-wal"); err != nil || !os.SameFile(before, after) {
+		t.Errorf("the WAL was removed, so readers went back to an earlier commit: %v", err)
+	}
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+	s.wantQuarantined("")
+}
+
+func TestFileCopiedOverAReplicaOfTheFirstReleaseIsQuarantined(t *testing.T) {
+	t.Parallel()
+	s, other := stoppedAsInFirstRelease(t), filepath.Join(t.TempDir(), "other.db")
+	dbtest.SQLite(t, other, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(9); CREATE TABLE v(a); CREATE TABLE w(a);")
+	// The WAL hides every page of the other file, so only the time shows the copy.
+	dbtest.Run(t, "cp", other, s.path)
+	testenv.Must(t, os.Chtimes(s.path, time.Time{}, time.Now().Add(time.Second)))
+	s.open()
+	_, err := s.settle(timelineOf(), false)
+	testenv.Must(t, err)
+	s.wantQuarantined("9")
 }

@@ -301,6 +301,9 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	if err == nil {
 		err = d.legacy.migrate(ctx, replica)
 	}
+	if err == nil {
+		err = d.migrateFenceMark(ctx, file, replica)
+	}
 	if err != nil {
 		return errors.Join(err, table.Close(), file.Close())
 	}

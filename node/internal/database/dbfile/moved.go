@@ -86,13 +86,23 @@ func (d *Database) isCopiedReplica(ctx context.Context) bool {
 		return false
 	}
 	defer file.Close() // nothing is written
+	sum, fenced := fencedChecksum(ctx, file)
+	return fenced && d.History.hasChecksum(sum)
+}
+
+// fencedChecksum reads a whole database, including its WAL, and returns its checksum. The second result is false if the
+// database lacks the fence mark or cannot be read.
+func fencedChecksum(ctx context.Context, file *sqlitedb.DB) (walstream.Checksum, bool) {
 	snapshot, err := file.RecentSnapshot(ctx)
 	if err != nil {
-		return false
+		return 0, false
 	}
 	defer snapshot.Close()
 	found, err := capture.Scan(ctx, snapshot, pagesum.New(file.PageSize()))
-	return err == nil && found.Marked && d.History.hasChecksum(found.Update().Checksum())
+	if err != nil || !found.Marked {
+		return 0, false
+	}
+	return found.Update().Checksum(), true
 }
 
 // strayWAL reports whether the open WAL is left over from a file that the open database file has replaced.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -76,6 +77,33 @@ func (f doubtFile) migrate(ctx context.Context, r *apply.Replica) error {
 		return err
 	}
 	return durable.Remove(string(f))
+}
+
+// migrateFenceMark copies the fence mark from the WAL to the main file, if the replica has not changed since the shutdown.
+//
+// The first two releases left that to a checkpoint, so a former primary can have stopped without it. Such a file would
+// look as if another database had been copied over it, and would lose its WAL. Those releases also recorded no
+// modification time at a clean shutdown, so the state file's own time stands in for it.
+func (d *Database) migrateFenceMark(ctx context.Context, file *sqlitedb.DB, r *apply.Replica) error {
+	record := r.Record()
+	if r.Start() != apply.StartClean || record.Ended || !notNewerThan(d.Path, d.AppliedPath()) {
+		return nil
+	}
+	// The reconciliation handles a file that cannot be read, so read errors do not fail the migration.
+	if mark, err := sqlitefile.FileMark(file.Files()); err != nil || mark != sqlitefile.MarkWAL {
+		return nil
+	}
+	if sum, fenced := fencedChecksum(ctx, file); !fenced || sum != record.Position.Checksum {
+		return ctx.Err()
+	}
+	return file.MarkFile(ctx, sqlitefile.MarkFenced)
+}
+
+// notNewerThan reports whether the file at path is known to have been last modified no later than the other file.
+func notNewerThan(path, other string) bool {
+	first, err := os.Stat(path)
+	second, otherErr := os.Stat(other)
+	return err == nil && otherErr == nil && !first.ModTime().After(second.ModTime())
 }
 
 // LacksReplica reports whether this node has a log of the database but no usable replica: the file is
