@@ -223,9 +223,12 @@ func debianSuite(t *testing.T, suite, packages string, later ...string) string {
 	if _, err := exec.LookPath("debootstrap"); err != nil {
 		t.Fatalf("create a Debian system: %v; install it (apt-get install debootstrap)", err)
 	}
-	command(t, "debootstrap", "--variant=minbase", "--include="+packages, suite, root, "http://deb.debian.org/debian")
-	if len(later) > 0 {
-		install := []string{"chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "--no-install-recommends"}
+	if len(later) == 0 {
+		command(t, "debootstrap", "--variant=minbase", "--include="+packages, suite, root, "http://deb.debian.org/debian")
+	} else {
+		command(t, "cp", "-a", debianSuite(t, suite, packages), root) // debootstrap takes minutes
+		install := []string{"chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "--no-install-recommends",
+			"-o", "Dpkg::Options::=--force-unsafe-io"}
 		// The chroot shares this machine's network, so the packages must not start their services.
 		policy := filepath.Join(root, "usr", "sbin", "policy-rc.d")
 		must(t, os.WriteFile(policy, []byte("#!/bin/sh\nexit 101\n"), 0o755))
