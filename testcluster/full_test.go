@@ -26,14 +26,12 @@ const noSpace = "no space left on device"
 // waitDiskFull waits until n reports a full disk in its status, its metrics and its log.
 func (w *world) waitDiskFull(n *testcluster.Node) {
 	w.t.Helper()
-	_, err := n.WaitFor(w.ctx, "word of a full disk", func(s testcluster.Status) bool {
-		return strings.Contains(s.Database(testcluster.DatabaseName).Error, noSpace)
+	// The disk has space for a moment whenever the node trims its log.
+	full := func(d testcluster.DiskStatus) bool { return d.FreeBytes < 8<<20 }
+	_, err := n.WaitFor(w.ctx, "a full disk and its error", func(s testcluster.Status) bool {
+		return strings.Contains(s.Database(testcluster.DatabaseName).Error, noSpace) && slices.ContainsFunc(s.Disks, full)
 	})
 	testenv.Must(w.t, err)
-	full := func(d testcluster.DiskStatus) bool { return d.FreeBytes < 8<<20 }
-	if s := w.status(n); !slices.ContainsFunc(s.Disks, full) {
-		w.t.Errorf("the status of %s shows no full disk: %+v", n.Name, s.Disks)
-	}
 	for w.metric(n, "lsnode_database_error") != `lsnode_database_error{database="app"} 1` {
 		if w.ctx.Err() != nil {
 			w.t.Fatalf("the metrics of %s say nothing of its full disk: %s", n.Name, w.metric(n, "lsnode_database_"))
