@@ -107,6 +107,9 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 			if err != nil {
 				return fmt.Errorf("delete expired objects from the archive of %s: %w", d.name, err)
 			}
+			if r.Epoch == a.cfg.Epoch {
+				a.update(d, func(p *planner, _ time.Time) { p.dropExpired(r) })
+			}
 		}
 		done = append(done, r)
 	}
@@ -128,6 +131,14 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 		a.cfg.Logger.Info("deleted expired archive objects", "database", d.name, "objects", deleted)
 	}
 	return nil
+}
+
+// dropExpired removes the deleted segments of a range in this epoch from the compaction queue. A merge would take them
+// for lost, and upload them again.
+func (s *planner) dropExpired(r Range) {
+	if l := int(r.Level); l < len(s.pending) {
+		s.dropWhere(l, func(o object) bool { return o.Max <= r.Max })
+	}
 }
 
 // keys returns the keys of the segments and snapshots of f that r covers.

@@ -251,3 +251,21 @@ func TestFailingJobBacksOffAlone(t *testing.T) {
 		t.Errorf("another job's success cleared the failure: %v", s.err())
 	}
 }
+
+// With a short retention or a backlog, a segment can expire before it is merged.
+func TestExpiredSegmentIsNeitherMergedNorRepaired(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.newTerm(Policy{
+			Compaction: []time.Duration{time.Hour}, Snapshot: 5 * time.Minute, Retention: 10 * time.Minute, Grace: 30 * time.Second,
+		}.WithDefaults())
+		w.run(150*time.Minute, time.Minute)
+		if w.eventCount(KindDelete) == 0 || w.eventCount(KindCompaction) == 0 {
+			w.t.Fatalf("no deletion or no compaction has run:\n%s", w.keys())
+		}
+		if n := w.eventCount(KindError); n != 0 {
+			w.t.Errorf("the archiver has reported %d errors, want none", n)
+		}
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+	})
+}

@@ -120,8 +120,12 @@ func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 // dropLost removes an unrecoverable segment from the compaction queue, so that the segments before it and
 // those after it can still be merged.
 func (s *planner) dropLost(segment layout.Segment) {
-	l := int(segment.Level)
-	s.pending[l] = slices.DeleteFunc(slices.Clone(s.pending[l]), func(o object) bool { return o.Segment == segment })
+	s.dropWhere(int(segment.Level), func(o object) bool { return o.Segment == segment })
+}
+
+// dropWhere removes the matching segments from the compaction queue of level l.
+func (s *planner) dropWhere(l int, matches func(object) bool) {
+	s.pending[l] = slices.DeleteFunc(slices.Clone(s.pending[l]), matches)
 	if len(s.pending[l]) == 0 {
 		s.due[l] = time.Time{}
 	}
