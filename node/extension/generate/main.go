@@ -1,6 +1,7 @@
 // Command generate compiles lsnode.so into the directory that package native embeds. Run it with "go
 // generate ./node/extension" before building lsnode. An optional argument gives the GOARCH that the
-// compiler in CC targets.
+// compiler in CC targets. It removes the libraries of earlier runs, so that a binary does not depend on what was built
+// before it.
 package main
 
 import (
@@ -20,9 +21,26 @@ func main() {
 	}
 	built, err := native.Compile(context.Background(), "-s")
 	if err == nil {
-		err = os.WriteFile(filepath.Join("native", "built", native.BuiltName(arch)), built, 0o644)
+		err = replaceLibraries(filepath.Join("native", "built"), native.BuiltName(arch), built)
 	}
 	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+// replaceLibraries writes a library to dir, and removes all others.
+func replaceLibraries(dir, name string, content []byte) error {
+	earlier, err := filepath.Glob(filepath.Join(dir, "lsnode-*.so"))
+	if err != nil {
+		return err
+	}
+	for _, path := range earlier {
+		if filepath.Base(path) == name {
+			continue
+		}
+		if err := os.Remove(path); err != nil {
+			return err
+		}
+	}
+	return os.WriteFile(filepath.Join(dir, name), content, 0o644)
 }
