@@ -28,7 +28,8 @@ const (
 	replacementInterval = 8 * time.Second
 	// replacementTimeout limits a check in the background.
 	replacementTimeout = 8 * time.Second
-	// replacementTTL is how long a check's result answers further requests, because many hosts can join together.
+	// replacementTTL is how long a check without a finding answers further requests, because many hosts can join together.
+	// A finding is always read again, because this cluster may have just taken the archive back.
 	replacementTTL = time.Second
 )
 
@@ -46,8 +47,8 @@ func (a *Archives) Replacement() *health.Replacement { return a.replacement.foun
 // because a recovery may lack the others. An earlier finding stands until all destinations are readable.
 func (a *Archives) CheckReplacement(ctx context.Context) *health.Replacement {
 	w, now := &a.replacement, a.Cluster.State()
-	if at := w.checkedAt.Load(); at != nil && time.Since(*at) < replacementTTL {
-		return w.found.Load()
+	if at := w.checkedAt.Load(); at != nil && time.Since(*at) < replacementTTL && w.found.Load() == nil {
+		return nil
 	}
 	w.lockedOut.Store(false)
 	found, errs := restore.Query(ctx, restore.Search{}, a.RestoreSources(),
