@@ -80,7 +80,7 @@ func TestOpenConfirmsEveryCommitInSwitchovers(t *testing.T) {
 	if !testenv.Long() {
 		t.Skip("runs 200 switchovers: LSNODE_LONG=1")
 	}
-	t.Parallel()
+	// The test is not parallel, because the simulations in this process would starve its leases.
 	const switchovers = 200
 	token := node.NewToken()
 	hosts := []*embeddedHost{startEmbeddedHost(t, "n1", token, nil)}
