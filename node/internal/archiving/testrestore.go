@@ -52,8 +52,16 @@ func (a *Archives) testRestoreLocally(ctx context.Context, q TestRestoreRequest)
 		return restore.Result{}, fmt.Errorf("this node has no archive at %s; start all nodes with the same --archive",
 			q.Place)
 	}
-	st, err := a.OpenOwned(ctx, q.Place)
+	st, err := a.OpenStore(ctx, q.Place)
 	if err != nil {
+		return restore.Result{}, err
+	}
+	// A follower's URL may lead to another store, such as a local directory that it wrote as primary.
+	var since uint64
+	if a.Role.Session() == nil {
+		since = a.Cluster.State().Primary.Epoch
+	}
+	if err := a.checkOwnedSince(ctx, st, since); err != nil {
 		return restore.Result{}, err
 	}
 	return restore.NewSource(pace.Reads(st, q.Rate), q.Database).Test(ctx, restore.Options{Parallelism: 1})

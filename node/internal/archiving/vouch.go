@@ -86,15 +86,8 @@ func (a *Archives) checkClaim(ctx context.Context, st store.Store, dest *destina
 	ctx, cancel := context.WithTimeout(ctx, vouchTimeout)
 	defer cancel()
 	if withOwner {
-		own, err := owner.Read(ctx, st)
-		if err == nil {
-			err = own.Check(st, a.Cluster.ID(), a.Cluster.State().Began(), a.Keys()...)
-		}
-		if err != nil {
+		if err := a.checkOwnedSince(ctx, st, c.epoch); err != nil {
 			return err
-		}
-		if own.Epoch < c.epoch {
-			return fmt.Errorf("%w: its last primary was in epoch %d, and the current epoch is %d", errElsewhere, own.Epoch, c.epoch)
 		}
 	}
 	if c.key == "" {
@@ -103,6 +96,18 @@ func (a *Archives) checkClaim(ctx context.Context, st store.Store, dest *destina
 	_, err := st.Stat(ctx, c.key)
 	if errors.Is(err, store.ErrNotFound) {
 		return fmt.Errorf("%w: it lacks %s", errElsewhere, c.key)
+	}
+	return err
+}
+
+// checkOwnedSince returns nil if st belongs to this cluster, and its last primary had the given epoch or a later one.
+func (a *Archives) checkOwnedSince(ctx context.Context, st store.Store, epoch uint64) error {
+	own, err := owner.Read(ctx, st)
+	if err == nil {
+		err = own.Check(st, a.Cluster.ID(), a.Cluster.State().Began(), a.Keys()...)
+	}
+	if err == nil && own.Epoch < epoch {
+		err = fmt.Errorf("%w: its last primary was in epoch %d, and the current epoch is %d", errElsewhere, own.Epoch, epoch)
 	}
 	return err
 }
