@@ -57,7 +57,9 @@ func TestMemoryLevelsOff(t *testing.T) {
 			}
 		}
 		t.Logf("after each %d switchovers: %v KiB of heap, %v goroutines", period, heap, goroutines)
-		const noiseKiB, roundKiB = 1024, 8
+		// Each round adds a tombstone, and events to the nodes' event logs, which do not reach their limit in this test.
+		const noiseKiB, tombstoneKiB, eventsKiB = 1024, 8, 8
+		const roundKiB = tombstoneKiB + eventsKiB
 		if grown, most := heap[3]-heap[1], noiseKiB+2*period*roundKiB; grown > most {
 			t.Errorf("the heap grew by %d KiB in the second half, want at most %d", grown, most)
 		}
