@@ -78,7 +78,7 @@ for host in $HOST1 $HOST2 $HOST3; do until_true has $host $((sent + 1)); done
 
 echo "== a host leaves, and comes back"
 ssh root@$HOST2 'lsnode leave --data-dir /var/lib/lsnode && dpkg -r lsnode' >/dev/null
-refused "delete /var/lib/lsnode" set_up
+refused "move /var/lib/lsnode away" set_up
 ssh root@$HOST2 'rm -r /var/lib/lsnode'
 set_up
 [ "$(rows $HOST2)" = $((sent + 1)) ] || fail "host 2 has $(rows $HOST2) of $((sent + 1))"
