@@ -47,11 +47,7 @@ func (a *Archives) OpenOwned(ctx context.Context, url string) (store.Store, erro
 
 // checkOwned returns an error unless st belongs to this cluster.
 func (a *Archives) checkOwned(ctx context.Context, st store.Store) error {
-	own, err := owner.Read(ctx, st)
-	if err != nil {
-		return err
-	}
-	return own.Check(st, a.Cluster.ID(), a.Cluster.State().Began(), a.Keys()...)
+	return a.checkOwnedSince(ctx, st, 0)
 }
 
 // newDestinations returns a destination for each configured URL, without opening it.
