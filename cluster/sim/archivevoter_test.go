@@ -87,8 +87,9 @@ func TestNoViolationWithArchive(t *testing.T) {
 		t.Run(fmt.Sprint(nodes-1, " hosts at most"), func(t *testing.T) {
 			t.Parallel()
 			var total counts
-			n, began := schedules(400), time.Now()
-			for seed := range uint64(n) {
+			seeds := schedules(t, 400)
+			n, began := len(seeds), time.Now()
+			for _, seed := range seeds {
 				w := newWorld(seed, nodes, true, rules{})
 				w.withArchive()
 				if v := w.run(length); v != "" {

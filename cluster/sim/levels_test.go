@@ -238,8 +238,9 @@ func TestLevelsKeepOneWriter(t *testing.T) {
 		t.Run(fmt.Sprintf("%d hosts", hosts), func(t *testing.T) {
 			t.Parallel()
 			var c levelCounts
-			n := schedules(300)
-			for seed := range uint64(n) {
+			seeds := schedules(t, 300)
+			n := len(seeds)
+			for _, seed := range seeds {
 				if v := newLevelWorld(seed, hosts, levelRules{}, &c).run(); v != "" {
 					t.Fatalf("seed %d: %s", seed, v)
 				}

@@ -51,8 +51,9 @@ func TestOneArchiveOneLife(t *testing.T) {
 	}
 	t.Parallel()
 	var total lifeCounts
-	n := schedules(200)
-	for seed := range uint64(n) {
+	seeds := schedules(t, 200)
+	n := len(seeds)
+	for _, seed := range seeds {
 		a := newArchiveWorld(t.Context(), seed, lifeRules{})
 		if v := a.run(); v != "" {
 			t.Fatalf("seed %d: %s\n%s", seed, v, strings.Join(a.trace, "\n"))
@@ -76,7 +77,7 @@ func TestEachLifeRuleIsNeeded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			for seed := range uint64(schedules(400)) {
+			for _, seed := range schedules(t, 400) {
 				if v := newArchiveWorld(t.Context(), seed, r).run(); v != "" {
 					t.Logf("seed %d: %s", seed, v)
 					return

@@ -144,8 +144,9 @@ func runAbsences(seed uint64, r presenceRules) (_ *absences, violation string) {
 
 func TestElectionWithoutLastPrimaryGivesUpNoLongRun(t *testing.T) {
 	t.Parallel()
-	n, waits, takeovers := schedules(400), 0, 0
-	for seed := range uint64(n) {
+	seeds := schedules(t, 400)
+	n, waits, takeovers := len(seeds), 0, 0
+	for _, seed := range seeds {
 		a, violation := runAbsences(seed, presenceRules{})
 		if violation != "" {
 			t.Fatalf("seed %d: %s", seed, violation)

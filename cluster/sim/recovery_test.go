@@ -50,8 +50,9 @@ func TestDroppedHostsReturn(t *testing.T) {
 	}
 	t.Parallel()
 	var total recoveryCounts
-	n := schedules(200)
-	for seed := range uint64(n) {
+	seeds := schedules(t, 200)
+	n := len(seeds)
+	for _, seed := range seeds {
 		s := newSplit(t.Context(), seed, recoveryRules{}, &total)
 		if v := s.run(); v != "" {
 			t.Fatalf("seed %d: %s\n%s", seed, v, strings.Join(s.trace, "\n"))

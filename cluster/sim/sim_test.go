@@ -2,27 +2,16 @@ package sim
 
 import (
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
-	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// long reports whether LSNODE_LONG=1 enables the long tests.
-func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
-
-// schedules returns how many seeds to simulate. The result is the given count with LSNODE_CI=1, a quarter of
-// it by default, and 250 times as many with LSNODE_LONG=1.
-func schedules(normal int) int {
-	switch {
-	case long():
-		return 250 * normal
-	case testenv.Quick():
-		return normal / 4
-	}
-	return normal
+// schedules returns the seeds to simulate: the given number with LSNODE_CI=1, a quarter of it by default, and 250 times
+// as many with -sim.all.
+func schedules(t *testing.T, normal int) []uint64 {
+	return simtest.Seeds(t, simtest.Counts{Default: normal / 4, Extended: normal, All: 250 * normal})
 }
 
 // search is the maximum number of seeds to simulate when looking for an invariant violation.
@@ -40,8 +29,9 @@ func TestNoViolation(t *testing.T) {
 		t.Run(fmt.Sprintf("%d nodes, changes of voters %v", c.nodes, c.changes), func(t *testing.T) {
 			t.Parallel()
 			var total counts
-			n, began := schedules(400), time.Now()
-			for seed := range uint64(n) {
+			seeds := schedules(t, 400)
+			n, began := len(seeds), time.Now()
+			for _, seed := range seeds {
 				w := newWorld(seed, c.nodes, c.changes, rules{})
 				if v := w.run(length); v != "" {
 					t.Fatalf("seed %d: %s", seed, v)
@@ -58,7 +48,7 @@ func TestNoViolation(t *testing.T) {
 
 // TestEachRuleIsNeeded checks that the safety rules are necessary. Each case disables a rule and expects an
 // invariant violation. A case first tries a seed known to show the violation. If that seed no longer works, or
-// with LSNODE_LONG=1, it searches for a seed and logs it.
+// with -sim.all, it searches for a seed and logs it.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes   int
@@ -118,7 +108,7 @@ func TestEitherSuffices(t *testing.T) {
 	for name, r := range map[string]rules{"line": {olderEpochs: true}, "epoch": {noLine: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			for seed := range uint64(schedules(300)) {
+			for _, seed := range schedules(t, 300) {
 				if v := newWorld(seed, 3, false, r).run(length); v != "" {
 					t.Fatalf("seed %d: %s", seed, v)
 				}

@@ -207,8 +207,9 @@ func (w *world) split() {
 // processes, and stops checking once the original restarts.
 func TestSecondBodyIsRefused(t *testing.T) {
 	t.Parallel()
-	try := func(r rules, n int) (violation string, total counts) {
-		for seed := range uint64(n) {
+	seeds := schedules(t, 200)
+	try := func(r rules) (violation string, total counts) {
+		for _, seed := range seeds {
 			w := newTwinWorld(seed, true, r)
 			if v := w.run(length); v != "" {
 				return fmt.Sprintf("seed %d: %s", seed, v), total
@@ -217,8 +218,8 @@ func TestSecondBodyIsRefused(t *testing.T) {
 		}
 		return "", total
 	}
-	n := schedules(200)
-	v, total := try(rules{}, n)
+	n := len(seeds)
+	v, total := try(rules{})
 	t.Logf("%d schedules: %+v", n, total)
 	if v != "" {
 		t.Error(v)
@@ -226,7 +227,7 @@ func TestSecondBodyIsRefused(t *testing.T) {
 		t.Error("too little happens for this to mean anything")
 	}
 	for name, r := range map[string]rules{"others look for the first body": {noDuplicateCheck: true}, "a node asks before it takes part": {participateEarly: true}} {
-		if v, _ := try(r, n); v == "" {
+		if v, _ := try(r); v == "" {
 			t.Errorf("no violation was found without the rule that %s", name)
 		} else {
 			t.Logf("without the rule that %s: %s", name, v)

@@ -41,8 +41,9 @@ func TestNoViolationWithWitness(t *testing.T) {
 		t.Run(fmt.Sprintf("%d nodes, changes of voters %v", c.nodes, c.changes), func(t *testing.T) {
 			t.Parallel()
 			var total counts
-			n := schedules(400)
-			for seed := range uint64(n) {
+			seeds := schedules(t, 400)
+			n := len(seeds)
+			for _, seed := range seeds {
 				w := newWorld(seed, c.nodes, c.changes, rules{})
 				w.witnesses = set(0).toggle(c.nodes - 1)
 				if v := w.run(length); v != "" {

@@ -1,16 +1,13 @@
-// Package simtest helps simulation tests show that each safety rule is necessary.
+// Package simtest selects the schedules of simulation tests, and helps them show that each safety rule is necessary.
 package simtest
 
-import (
-	"os"
-	"testing"
-)
+import "testing"
 
 // The Needed function fails the test unless disabling a safety rule causes a violation for some seed. The
 // callback simulates one seed without the rule, and returns the violation or "".
 //
 // The parameter "found" is a seed known to cause a violation, and is tried first. If it causes none, Needed
-// tries the seeds in [0, search) and logs the first that does. LSNODE_LONG=1 skips the known seed.
+// tries the seeds in [0, search) and logs the first that does. The flag -sim.all skips the known seed.
 func Needed(t *testing.T, found, search uint64, run func(seed uint64) (violation string)) {
 	t.Helper()
 	shown := func(seed uint64) bool {
@@ -20,7 +17,7 @@ func Needed(t *testing.T, found, search uint64, run func(seed uint64) (violation
 		}
 		return violation != ""
 	}
-	if os.Getenv("LSNODE_LONG") != "1" && shown(found) {
+	if !*runAll && shown(found) {
 		return
 	}
 	for seed := range search {

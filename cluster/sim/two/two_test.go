@@ -1,22 +1,15 @@
 package two
 
 import (
-	"os"
 	"testing"
 
-	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// schedules returns how many seeds to simulate. That is the given number with LSNODE_CI=1, a tenth of it by
-// default, and 100 times as many with LSNODE_LONG=1.
-func schedules(normal int) uint64 {
-	switch {
-	case os.Getenv("LSNODE_LONG") == "1":
-		return uint64(100 * normal)
-	case testenv.Quick():
-		return uint64(normal / 10)
-	}
-	return uint64(normal)
+// schedules returns the seeds to simulate: the given number with LSNODE_CI=1, a tenth of it by default, and 100 times
+// as many with -sim.all.
+func schedules(t *testing.T, normal int) []uint64 {
+	return simtest.Seeds(t, simtest.Counts{Default: normal / 10, Extended: normal, All: 100 * normal})
 }
 
 // search is the maximum number of seeds to simulate when looking for an invariant violation.
@@ -25,8 +18,9 @@ const search = 40_000
 // No simulation run violates an invariant, and writes resume once two of the three voters can communicate.
 func TestNoViolation(t *testing.T) {
 	var total counts
-	n := schedules(1500)
-	for seed := range n {
+	seeds := schedules(t, 1500)
+	n := len(seeds)
+	for _, seed := range seeds {
 		w := newWorld(seed, rules{})
 		if v := w.run(); v != "" || w.stuck != "" {
 			t.Fatalf("seed %d: %s%s", seed, v, w.stuck)
@@ -39,7 +33,7 @@ func TestNoViolation(t *testing.T) {
 		total.lifted += w.counts.lifted
 	}
 	t.Logf("%d schedules: %+v", n, total)
-	if total.byBucket < int(n)/4 || total.ackedByBucket < int(n) || total.lifted == 0 {
+	if total.byBucket < n/4 || total.ackedByBucket < n || total.lifted == 0 {
 		t.Error("too little happens for this to mean anything")
 	}
 }
@@ -89,7 +83,7 @@ func TestSecondLine(t *testing.T) {
 		"a new candidacy waits for closed databases too": {askEarly: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range schedules(200) {
+			for _, seed := range schedules(t, 200) {
 				if v := newWorld(seed, r).run(); v != "" {
 					t.Fatalf("seed %d: %s", seed, v)
 				}

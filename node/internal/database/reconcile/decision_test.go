@@ -5,6 +5,8 @@ import (
 	"os"
 	"strconv"
 	"testing"
+
+	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
 // TestTable checks that Classify, Decide and DecidePrimary return the expected result for each kind of file
@@ -106,9 +108,6 @@ func (w *world) runRandom(c random) *world {
 	return w
 }
 
-// long reports whether LSNODE_LONG=1 has enabled the long test runs.
-func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
-
 // logSchedule reruns the simulation for a seed and logs each step.
 func logSchedule(t *testing.T, seed uint64, r *rules) {
 	t.Helper()
@@ -132,15 +131,11 @@ func TestNoViolation(t *testing.T) {
 }
 
 // tryMany runs one simulation per seed and fails at the first violated invariant. The two counts are the
-// number of seeds for a normal run and for a run with LSNODE_LONG=1.
-func tryMany(t *testing.T, schedule func(uint64, *rules, func(string)) *world, short, many uint64) counts {
+// number of seeds for a normal run and for a run with -sim.all.
+func tryMany(t *testing.T, schedule func(uint64, *rules, func(string)) *world, short, many int) counts {
 	t.Helper()
-	n := short
-	if long() {
-		n = many
-	}
 	var total counts
-	for seed := range n {
+	for _, seed := range simtest.Seeds(t, simtest.Counts{Default: short, Extended: short, All: many}) {
 		w := schedule(seed, &rules{}, nil)
 		if total.add(w.counts); w.violation != "" {
 			schedule(seed, &rules{}, func(line string) { t.Log(line) })

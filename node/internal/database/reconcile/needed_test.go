@@ -12,7 +12,7 @@ const search = 400_000
 
 // Each safety rule in this test's table is necessary: with the rule disabled, some simulation must violate an
 // invariant. The test first tries the seed listed for the rule. If that seed no longer causes a violation, or
-// with LSNODE_LONG=1, the test searches for a seed that does and logs it.
+// with -sim.all, the test searches for a seed that does and logs it.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		found uint64 // first seed that produces a violation
