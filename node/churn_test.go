@@ -74,7 +74,8 @@ func TestDeletedTenantsLeaveOnlyTombstones(t *testing.T) {
 }
 
 func testDeletedTenantsLeaveOnlyTombstones(t *testing.T) {
-	tenants, batch := testenv.ByTier(4, 40, 20000), testenv.ByTier(2, 20, 200)
+	// The long tier exceeds the ledger's limit. Each deletion rewrites all tombstones, so more tenants take much longer.
+	tenants, batch := testenv.ByTier(4, 40, 6400), testenv.ByTier(2, 20, 200)
 	dir := virtualtest.TempDir(t)
 	primary, follower := newTenantHost(t, dir, "n1"), newTenantHost(t, dir, "n2")
 	for _, h := range []*tenantHost{primary, follower} {
@@ -103,6 +104,11 @@ func testDeletedTenantsLeaveOnlyTombstones(t *testing.T) {
 		for _, h := range []*tenantHost{primary, follower} {
 			handles[names[0]+" on "+h.cfg.Name] = weak.Make(h.node.Load().databases.Known(names[0]))
 		}
+		// A loop can inspect a database after the node has closed it, and before the node has removed it.
+		testenv.Must(t, primary.node.Load().unregister(t.Context(), names[0]))
+		inFollower := follower.node.Load().databases
+		follower.waitFor(names[0]+" is closed", func() bool { return inFollower.Known(names[0]) == nil })
+		inFollower.Peek(names[0])
 		var deletions sync.WaitGroup
 		for _, name := range names {
 			deletions.Go(func() {
@@ -121,6 +127,7 @@ func testDeletedTenantsLeaveOnlyTombstones(t *testing.T) {
 		churn(names...)
 	}
 	time.Sleep(2 * time.Minute) // The retention passes, and requests for the deleted databases time out.
+	runtime.GC()                // Only unused handles can be pruned.
 	churn("later")              // A deletion prunes what earlier ones have left.
 	time.Sleep(10 * time.Second)
 	synctest.Wait() // The search takes no locks.

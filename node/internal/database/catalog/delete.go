@@ -109,6 +109,7 @@ func (s *Set) Purge(ctx context.Context, names []string) (finished bool, err err
 	if len(names) == 0 {
 		return false, nil
 	}
+	s.prunePeeked()
 	entries, listErr := s.Shared.Quarantine.List()
 	if listErr != nil {
 		s.Shared.Logger.Warn("cannot read some quarantine entries", "error", listErr)
