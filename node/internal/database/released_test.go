@@ -45,14 +45,17 @@ func TestDoubtOfEarlierVersions(t *testing.T) {
 	}
 }
 
-// stoppedAsInFirstRelease returns a stopped follower with rows 1 to 4, as the first release leaves a node that was primary a
-// moment ago. Only the WAL has the last row and the fence mark, and the state file has no modification time or size.
-func stoppedAsInFirstRelease(t *testing.T) *testNode {
+// changeEveryPage is a commit that adds row 4, and puts all pages of the database in the WAL.
+const changeEveryPage = "BEGIN; CREATE TABLE u(a); INSERT INTO t VALUES(4); COMMIT;"
+
+// stoppedAsInFirstRelease returns a stopped follower, as the first release leaves a node that was primary a moment ago. The file
+// has rows 1 to 3. Only the WAL has the last commit and the fence mark, and the state file has no modification time or size.
+func stoppedAsInFirstRelease(t *testing.T, lastCommit string) *testNode {
 	t.Helper()
 	primary, s, app, stop := followed(t)
 	defer stop()
 	dbtest.NewApplication(t, s.path).Run("BEGIN; SELECT * FROM t;") // prevents checkpoints
-	app.Run("BEGIN; CREATE TABLE u(a); INSERT INTO t VALUES(4); COMMIT;")
+	app.Run(lastCommit)
 	s.follow(primary, 1, timelineOf(), primary.reach(5))
 	s.close()
 
@@ -73,7 +76,7 @@ func stoppedAsInFirstRelease(t *testing.T) *testNode {
 
 func TestReplicaFencedOnlyInItsWALKeepsThatWAL(t *testing.T) {
 	t.Parallel()
-	s := stoppedAsInFirstRelease(t)
+	s := stoppedAsInFirstRelease(t, changeEveryPage)
 	before, err := os.Stat(s.path + "-wal")
 	testenv.Must(t, err)
 	s.open()
@@ -89,11 +92,24 @@ func TestReplicaFencedOnlyInItsWALKeepsThatWAL(t *testing.T) {
 
 func TestFileCopiedOverAReplicaOfTheFirstReleaseIsQuarantined(t *testing.T) {
 	t.Parallel()
-	s, other := stoppedAsInFirstRelease(t), filepath.Join(t.TempDir(), "other.db")
+	s, other := stoppedAsInFirstRelease(t, changeEveryPage), filepath.Join(t.TempDir(), "other.db")
 	dbtest.SQLite(t, other, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(9); CREATE TABLE v(a); CREATE TABLE w(a);")
 	// The WAL hides every page of the other file, so only the time shows the copy.
 	dbtest.Run(t, "cp", other, s.path)
 	testenv.Must(t, os.Chtimes(s.path, time.Time{}, time.Now().Add(time.Second)))
+	s.open()
+	_, err := s.settle(timelineOf(), false)
+	testenv.Must(t, err)
+	s.wantQuarantined("9")
+}
+
+func TestOlderFileCopiedOverAReplicaOfTheFirstReleaseIsQuarantined(t *testing.T) {
+	t.Parallel()
+	s, other := stoppedAsInFirstRelease(t, "CREATE TABLE u(a);"), filepath.Join(t.TempDir(), "other.db")
+	dbtest.SQLite(t, other, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(9);")
+	// The copy keeps a backup's time, as with cp -p, so only the checksum shows it.
+	dbtest.Run(t, "cp", other, s.path)
+	testenv.Must(t, os.Chtimes(s.path, time.Time{}, time.Now().Add(-time.Hour)))
 	s.open()
 	_, err := s.settle(timelineOf(), false)
 	testenv.Must(t, err)
