@@ -87,17 +87,17 @@
 //
 // docs/speed.md describes the machine, and has the figures that users need. The next two tables come from "-parts
 // tenants -rounds 1 -time 1s -signups 100 -failures 0". Counting system calls needs root and perf. CPU time covers
-// all nodes. The nodes run as root.
+// all nodes.
 //
 //	With an archive                     300 tenants  3,000 tenants
-//	CPU time per tenant for a failover  3.8 ms       3.9 ms
-//	… for a switchover                  7.3 ms       8.7 ms
-//	… for two nodes joining             17 ms        18 ms
+//	CPU time per tenant for a failover  3.9 ms       4.8 ms
+//	… for a switchover                  6.1 ms       7.5 ms
+//	… for two nodes joining             20 ms        23 ms
 //
 //	Per request without idle work, with 1 / 3,000 tenants  CPU time        System calls
-//	GET on the primary                                     0.38 / 0.42 ms  38 / 49
-//	GET on a follower                                      0.21 / 0.27 ms  11 / 20
-//	Synced POST through a follower                         2.3 / 3.9 ms    141 / 199
+//	GET on the primary                                     0.36 / 0.60 ms  41 / 59
+//	GET on a follower                                      0.16 / 0.19 ms  12 / 12
+//	Synced POST through a follower                         1.9 / 2.8 ms    163 / 167
 //
 // "-parts tenant-reads -rounds 1" counts the bytes that all three nodes read from files and sockets in each of two
 // switchovers, and in the six seconds after it. The nodes run without root, as the service does.
