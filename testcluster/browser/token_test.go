@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/web"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // fakeNode is a backend that reports a fixed status and counts switchover requests.
@@ -44,6 +45,7 @@ func (q *fakeNode) Switchover(context.Context, string) error {
 const (
 	clusterToken = "lsn1-the-token-of-the-cluster"
 	readToken    = "lsh1-a-token-for-those-who-read"
+	wrongToken   = "lsh1-another-token-of-nobody"
 )
 
 // If a node has read tokens, its page shows no data until the user enters one. The page uses the token for
@@ -60,14 +62,20 @@ func TestPageAsksForAToken(t *testing.T) {
 	handler := api.New(api.Config{
 		Backend: backend, Page: web.Handler(), Tokens: func() []string { return []string{clusterToken} }, Access: access, Events: log, Logger: slog.New(slog.DiscardHandler),
 	}).Handler()
-	var leaks, streams atomic.Int64
+	var leaks, streams, heldStreams atomic.Int64
 	base, end := context.WithCancel(ctx)
+	held, release := context.WithCancel(base)
+	defer release()
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.String()+r.Referer()+r.Header.Get("Cookie"), "lsh1-") {
 			leaks.Add(1)
 		}
 		if r.URL.Path == "/v1/events" && strings.HasSuffix(r.Header.Get("Authorization"), readToken) {
 			streams.Add(1)
+		}
+		if r.URL.Path == "/v1/events" && strings.HasSuffix(r.Header.Get("Authorization"), wrongToken) {
+			heldStreams.Add(1)
+			<-held.Done()
 		}
 		handler.ServeHTTP(w, r)
 	}))
@@ -82,10 +90,13 @@ func TestPageAsksForAToken(t *testing.T) {
 	if text := s.wait("nodes"); strings.Contains(text, "n1") {
 		t.Errorf("without a token it shows %q", text)
 	}
-	s.enter("reader", "lsh1-another-token-of-nobody")
+	s.enter("reader", wrongToken)
 	s.wait("signin-outcome", "The node rejected this token.")
+	// A rejection of the wrong token that arrives late must not count against the right one.
+	testenv.Eventually(t, "the page requests events with the wrong token", func() bool { return heldStreams.Load() > 0 })
 	s.enter("reader", readToken)
 	s.wait("summary", "n1 is primary")
+	release()
 	s.wait("live", "live")
 	s.wait("nodes", "n1\tprimary")
 	log.Add(events.Event{Type: events.Database, Database: "orders", Change: "state", State: "streaming"})

@@ -9,8 +9,18 @@ const headers = (more) => access.token ? { Authorization: "Bearer " + access.tok
 // Refused means that the node requires a token or has rejected the current one.
 class Refused extends Error {}
 
+// fetchWithToken sends a GET request with the current token. If the node rejects a token that the user has replaced
+// meanwhile, it repeats the request, because that rejection says nothing about the new token.
+async function fetchWithToken(path, options, moreHeaders) {
+  for (;;) {
+    const token = access.token;
+    const answer = await fetch(path, { ...options, headers: headers(moreHeaders) });
+    if (answer.status !== 401 || token === access.token) return answer;
+  }
+}
+
 async function get(path) {
-  const answer = await fetch(path, { headers: headers(), signal: AbortSignal.timeout(8000) });
+  const answer = await fetchWithToken(path, { signal: AbortSignal.timeout(8000) });
   const body = await answer.json();
   if (answer.status === 401) throw new Refused(body.error);
   if (!answer.ok) throw new Error(body.error || answer.statusText);
@@ -25,7 +35,7 @@ async function listen(path, last, opened, each) {
   const heard = () => { clearTimeout(quiet); quiet = setTimeout(() => abort.abort(), 30000); };
   heard();
   try {
-    const answer = await fetch(path, { headers: headers(last ? { "Last-Event-ID": last } : {}), signal: abort.signal, cache: "no-store" });
+    const answer = await fetchWithToken(path, { signal: abort.signal, cache: "no-store" }, last ? { "Last-Event-ID": last } : {});
     if (answer.status === 401) throw new Refused("");
     if (!answer.ok) throw new Error(answer.statusText);
     opened();
