@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -72,8 +73,34 @@ func (s *imageSite) crashPrimary() {
 	primary.crash()
 	s.client.check("a crash of "+primary.name, standbys...)
 	primary.boot()
-	primary.retry(clusterHealth)
+	// The crash can cut off an unconfirmed commit. The cluster is unhealthy until an operator has reviewed it.
+	s.wait("a healthy cluster", func() error {
+		if err := s.dropQuarantine(primary); err != nil {
+			return err
+		}
+		_, err := primary.try(s.ctx, clusterHealth)
+		return err
+	})
 	s.client.check("a reboot", primary)
+}
+
+// dropQuarantine deletes all quarantine entries of a host.
+func (s *imageSite) dropQuarantine(h *dockerHost) error {
+	out, err := h.try(s.ctx, lsnodeInApp+"quarantine list --json")
+	if err != nil {
+		return err
+	}
+	var entries []struct{ ID string }
+	if err := json.Unmarshal([]byte(out), &entries); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		s.t.Logf("dropping the quarantine entry %s on %s", e.ID, h.name)
+		if _, err := h.try(s.ctx, lsnodeInApp+"quarantine drop --yes "+e.ID); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // upgradeApplication checks that the site changes its version at the switchover, and only then.
