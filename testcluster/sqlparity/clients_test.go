@@ -20,6 +20,7 @@ type twin struct {
 	reference *sql.DB
 	private   *sql.Conn
 	baton     string
+	history   []string // the statements so far, for a failure's message
 }
 
 // openReference returns a new database in which every connection is a new one.
@@ -55,8 +56,10 @@ func (w *twin) run(via client, s statement) {
 		got.results = []result{r}
 	}
 	if difference := compare(unit{s}, got, w.runPrivately(s), false); difference != "" {
-		w.t.Fatalf("%s on %s, with baton %s: %s", s.inline(), via.node.Name, w.baton, difference)
+		w.t.Fatalf("%s on %s, with baton %s: %s; earlier statements:\n%s", s.inline(), via.node.Name, w.baton, difference,
+			strings.Join(w.history, "\n"))
 	}
+	w.history = append(w.history, fmt.Sprintf("%s on %s, with baton %s", s.inline(), via.node.Name, w.baton))
 }
 
 func (w *twin) runPrivately(s statement) outcome {
@@ -125,10 +128,12 @@ func (g generator) sharedWrite() statement {
 func (g generator) sharedRead() statement {
 	setting := "PRAGMA " + pick(g, "recursive_triggers", "ignore_check_constraints", "reverse_unordered_selects", "analysis_limit",
 		"case_sensitive_like", "foreign_keys", "legacy_alter_table")
+	// Unlike SQLite, lsnode can open the temp database for a write that calls changes().
+	const databases = "SELECT name FROM pragma_database_list WHERE name != 'temp'"
 	return g.stmt(pick(g, "SELECT changes(), total_changes(), last_insert_rowid()", "SELECT * FROM ~tally ORDER BY page",
 		"SELECT * FROM ~plain", "SELECT * FROM ~seen ORDER BY rowid DESC LIMIT 9", "SELECT * FROM latest", "SELECT 'a' LIKE 'A'",
 		"SELECT count(*) FROM ~search('1 OR 2')", "SELECT name FROM temp.sqlite_schema ORDER BY name", "PRAGMA temp.user_version",
-		"PRAGMA temp.application_id", "SELECT name FROM pragma_database_list", setting, setting+pick(g, " = 0", " = 1", " = none")))
+		"PRAGMA temp.application_id", databases, setting, setting+pick(g, " = 0", " = 1", " = none")))
 }
 
 // checkInterleaved lets several clients take turns with one statement each. They share the nodes' pooled
@@ -143,6 +148,12 @@ func checkInterleaved(primary, follower client, seed uint64) {
 	for i := range twins {
 		twins[i] = newTwin(t, reference)
 	}
+	// After a failure, an open transaction would block the next seeds.
+	defer func() {
+		for _, w := range twins {
+			follower.closeStream(w.baton)
+		}
+	}()
 	for _, sql := range sharedSchema {
 		twins[0].run(follower, g.stmt(sql))
 	}
