@@ -114,6 +114,16 @@ var transientErrors = []struct {
 	{context.DeadlineExceeded, ""},
 }
 
+// markInterrupted makes the error of an interrupted request match [consensus.ErrUnknown], unless another sentinel describes it.
+// The error would otherwise reach the sender without a code, and so look like a permanent failure.
+func markInterrupted(err error) error {
+	interrupted := errors.Is(err, rpc.ErrLost) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	if _, hasCode := errors.AsType[*rpc.Error](encodeError(err)); !interrupted || hasCode {
+		return err
+	}
+	return &remoteError{err: err, known: consensus.ErrUnknown}
+}
+
 // encodeError converts an error that wraps a sentinel from errorsByCode to an RPC error with that sentinel's
 // code. It returns other errors unchanged.
 //

@@ -135,8 +135,10 @@ func (m *Member) propose(ctx context.Context, command state.Command) (proposeRes
 // the sender's ID, or empty for a local request. To prevent loops, a request is never forwarded back to its
 // sender.
 func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in In,
-	do func(context.Context, In) (Out, error)) (Out, error) {
-	var out Out
+	do func(context.Context, In) (Out, error)) (out Out, err error) {
+	if from != "" {
+		defer func() { err = markInterrupted(err) }()
+	}
 	if m.Raft.IsLeader() {
 		return do(ctx, in)
 	}
@@ -149,7 +151,7 @@ func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in
 	if leader == from {
 		return out, errNotLeader
 	}
-	err := m.Call(ctx, leader, name, in, &out)
+	err = m.Call(ctx, leader, name, in, &out)
 	if from != "" && errors.Is(err, rpc.ErrUnreachable) {
 		// Another node sent this request and will receive the error. rpc.ErrUnreachable is not recognizable
 		// after it crosses an RPC, but this package's ErrUnreachable is. Wrap the error in the latter, so that
