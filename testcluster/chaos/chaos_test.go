@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -105,9 +106,10 @@ func TestChaos(t *testing.T) {
 // logs returns the tail of each node's log in a run's directory.
 func logs(dir string) string {
 	var b strings.Builder
-	for i := 1; i <= 3; i++ {
-		n := testcluster.NewNode(testcluster.NodeConfig{LogFile: fmt.Sprintf("%s/n%d/lsnode.log", dir, i)})
-		fmt.Fprintf(&b, "---- log of n%d\n%s\n", i, n.LogTail(12<<10))
+	files, _ := filepath.Glob(filepath.Join(dir, "n*", "lsnode.log"))
+	for _, file := range files {
+		n := testcluster.NewNode(testcluster.NodeConfig{LogFile: file})
+		fmt.Fprintf(&b, "---- log of %s\n%s\n", filepath.Base(filepath.Dir(file)), n.LogTail(12<<10))
 	}
 	return b.String()
 }
