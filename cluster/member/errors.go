@@ -99,7 +99,7 @@ func errorsByCode() map[string]error {
 // unknown outcome comes first, because a caller must not mistake it for a request that had no effect.
 //
 // The errors without a code describe one node's own call. They are not passed on as retryable to that node's
-// caller.
+// caller, except by [AtLeader].
 var transientErrors = []struct {
 	err  error
 	code string
