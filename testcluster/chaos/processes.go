@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"context"
 	"errors"
 	"syscall"
 	"time"
@@ -184,7 +185,7 @@ func (a *injector) stopPrimary() error {
 	if err := old.Stop(); err != nil {
 		return err
 	}
-	if err := a.awaitTakeover(old, at); err != nil {
+	if err := a.awaitTakeoverOrResumption(old, at); err != nil {
 		return err
 	}
 	return a.resume(old)
@@ -201,10 +202,29 @@ func (a *injector) stopApplication() error {
 	if err := old.Stop(); err != nil {
 		return err
 	}
-	if err := a.awaitTakeover(old, at); err != nil {
+	if err := a.awaitTakeoverOrResumption(old, at); err != nil {
 		return err
 	}
 	return a.resume(old)
+}
+
+// awaitTakeoverOrResumption is like awaitTakeover for a suspended node, but also returns if that node responds again.
+// Its guard resumes it for a waiting checkpoint, and it may then be elected again.
+func (a *injector) awaitTakeoverOrResumption(old *testcluster.Node, since int64) error {
+	suspended, cancel := context.WithCancel(a.ctx)
+	defer cancel()
+	go func() { // This goroutine ends with the context.
+		for suspended.Err() == nil {
+			if _, err := old.Status(suspended); err == nil {
+				cancel()
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+	}()
+	if _, _, err := testcluster.Heir(suspended, a.firstWriters(), old, since); err != nil && a.ctx.Err() != nil {
+		return err
+	}
+	return a.pause(0, 700*time.Millisecond)
 }
 
 // stopHost suspends all processes on the primary's host except the readers, as if the machine were suspended.

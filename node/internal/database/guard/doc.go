@@ -48,6 +48,7 @@
 //     that is paused at any instant cannot undo the guard's fence when it resumes.
 //   - The guard kills a node that holds a write lock past its deadline only if the node is suspended, or has
 //     fenced nothing for three lease durations. It never kills a node that is waiting for a disk.
+//   - The guard resumes a node that is suspended past its deadline only if an application's checkpoint delays the fence.
 //   - A node that cannot write the fence mark may hold the write lock instead. If it reports this, the guard
 //     does not kill it.
 //   - Writers are blocked even if the files are damaged or the disk is full. If the fence mark cannot be

@@ -51,6 +51,8 @@ type fenceRound struct {
 	began time.Duration
 	jobs  []*job
 	hang  hangDetector
+	// resumed is set once the guard has resumed the node. It does so only once, in case the node is suspended again.
+	resumed bool
 	// Two semaphores. One limits concurrent database opens, and the other limits concurrent writes to database
 	// headers.
 	opening, marking chan struct{}
@@ -68,6 +70,8 @@ type job struct {
 	// lockKept is set if a full disk prevented marking the database read-only. The write lock then stays held,
 	// to block writers instead.
 	lockKept bool
+	// checkpoints belongs to the supervising goroutine.
+	checkpoints checkpointProbe
 }
 
 func newFenceRound(g *guard, v view) *fenceRound {
@@ -215,7 +219,7 @@ func withToken(tokens chan struct{}, do func() error) error {
 // the node has restarted and takes over the work.
 //
 // supervise also kills a hung node that holds a write lock. It ignores locks that the node holds on purpose to
-// block writers (see [Client.Locked]).
+// block writers (see [Client.Locked]). It resumes a suspended node for which a checkpoint may be waiting.
 func (w *fenceRound) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)
@@ -239,6 +243,7 @@ func (w *fenceRound) supervise() (superseded bool) {
 		}
 	}
 	if len(pending) > 0 && now >= w.hang.last.at+hangSampleInterval {
+		w.resumeForCheckpoint(pending)
 		w.killIfHung(now, pending)
 	}
 	return false
@@ -278,7 +283,7 @@ func (w *fenceRound) killIfHolding(now time.Duration, jobs []*job, locks ...int6
 // becomes writable again later, the guard reopens it.
 func (w *fenceRound) close() {
 	for _, j := range w.jobs {
-		if err := j.fence.Close(); err != nil {
+		if err := errors.Join(j.fence.Close(), j.checkpoints.close()); err != nil {
 			w.g.log.Warn("cannot close database", "database", j.Name, "error", err)
 		}
 	}

@@ -65,6 +65,7 @@ var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisec
 //   - "slow": use a very long lease and safety margin.
 //   - "locked": hold the database's write lock.
 //   - "read locks": with "locked", hold read locks 1 to 4 exclusively instead, as during a forced WAL restart.
+//   - "reader": hold a shared read lock, as a real node does to keep the WAL from being restarted.
 //   - "sole": act as the only voter, whose lease never expires.
 //   - "disk full": call [Client.Locked], as a real node does when a full disk keeps it from marking the
 //     database read-only.
@@ -96,10 +97,22 @@ func beNode(options, dir, path string) error {
 			return err
 		}
 	}
+	yield := func() error { return nil }
+	if strings.Contains(options, "reader") {
+		db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{})
+		if err != nil {
+			return err
+		}
+		defer db.Close()
+		if err := sqlitefile.Lock(ctx, db.Shm(), sqlitefile.LockRead(1), 1, false); err != nil {
+			return err
+		}
+		yield = func() error { return sqlitefile.Unlock(db.Shm(), sqlitefile.LockRead(1), 1) }
+	}
 	for !c.Status().Alive {
 		time.Sleep(time.Millisecond)
 	}
-	n := &testNode{client: c, ahead: time.Minute, sole: strings.Contains(options, "sole")}
+	n := &testNode{client: c, ahead: time.Minute, sole: strings.Contains(options, "sole"), yield: yield}
 	n.renew()
 	if err := c.Opening(Database{Name: "app", Path: path}); err != nil {
 		return err
@@ -127,6 +140,8 @@ type testNode struct {
 	ahead time.Duration
 	sole  bool // the lease never expires
 	lost  bool // lease renewals have stopped
+	// yield releases the node's shared read lock.
+	yield func() error
 }
 
 func (n *testNode) renew() {
@@ -140,8 +155,8 @@ func (n *testNode) renew() {
 }
 
 // serveCommands keeps renewing the lease while it executes one command per input line. "renew DURATION" sets
-// how long each renewal lasts, "lose" lets the lease expire, and "end" returns. Other lines are only
-// acknowledged.
+// how long each renewal lasts, "lose" lets the lease expire, "yield" releases the read lock, and "end" returns.
+// Other lines are only acknowledged.
 func (n *testNode) serveCommands(in io.Reader) error {
 	lines := make(chan string)
 	go func() { // This goroutine ends at the end of the input or when the process exits.
@@ -173,6 +188,10 @@ func (n *testNode) serveCommands(in io.Reader) error {
 			}
 			n.ahead = ahead
 			n.renew()
+		case "yield":
+			if err := n.yield(); err != nil {
+				return err
+			}
 		case "lose":
 			n.client.Lease(3, bootTime()+testTiming.Margin)
 			n.lost = true
@@ -370,16 +389,23 @@ func permitted() int {
 // locked reports whether the write lock is held as an OFD lock, which lsnode uses and SQLite does not.
 func (s *fixture) locked() bool {
 	s.t.Helper()
+	pid, held := s.writeLockHolder()
+	return held && pid == -1
+}
+
+// writeLockHolder reports whether the write lock is held, and by which process. See [sqlitefile.Holder].
+func (s *fixture) writeLockHolder() (pid int, held bool) {
+	s.t.Helper()
 	shm, err := os.Open(s.path + "-shm")
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	defer shm.Close()
-	pid, held, err := sqlitefile.Holder(shm, sqlitefile.LockWrite)
+	pid, held, err = sqlitefile.Holder(shm, sqlitefile.LockWrite)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return held && pid == -1
+	return pid, held
 }
 
 func (s *fixture) dead() bool {

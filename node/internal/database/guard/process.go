@@ -35,6 +35,14 @@ func (p process) kill() error {
 	return nil
 }
 
+// resume sends SIGCONT to the process. That has no effect on a process that a debugger has suspended.
+func (p process) resume() error {
+	if err := unix.PidfdSendSignal(p.pidfd, unix.SIGCONT, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
+		return fmt.Errorf("resume process %d: %w", p.pid, err)
+	}
+	return nil
+}
+
 // stopped reports whether the process is suspended by a signal or a debugger.
 func (p process) stopped() bool {
 	state := proctree.Get(p.pid).State
