@@ -342,7 +342,7 @@ func (w *world) Open(context.Context, string) (*Source, error) {
 	w.mu.Unlock()
 	w.content.Lock()
 	defer w.content.Unlock()
-	pages := w.history[w.pos.TXID]
+	pages := maps.Clone(w.history[w.pos.TXID]) // commitPages changes that map in place
 	return &Source{
 		Position: w.pos, Time: w.times[w.pos.TXID], PageSize: w.pageSize, PageCount: w.count,
 		Read: func(no uint32, dst []byte) error {
