@@ -78,7 +78,9 @@ func TestLateListingIsNoDamage(t *testing.T) {
 			w.archiveCommit()
 			time.Sleep(testPolicy().Progress)
 			w.newTerm(testPolicy())
-			w.archiveCommit()
+			// A random commit may rewrite every page. The page size could then have changed, so a snapshot replaces the segment.
+			w.randomize(2, 2)
+			testenv.Must(w.t, w.archiver.Flush(w.t.Context(), testDB))
 		}, 1},
 		"requested snapshot": {func(w *world) {
 			w.archiveCommit()
