@@ -3,9 +3,11 @@ package archiving
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -128,5 +130,28 @@ func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, dest *dest
 	if errors.Is(err, errSuperseded) {
 		return false, nil
 	}
-	return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	return dest.confirmProofs(ctx, st, r.Phase, old, next)
+}
+
+// confirmProofs reports whether a destination is ready for the end of a rotation's phase.
+//
+// Updating the proofs does nothing if the destination is empty. If its disk is merely unmounted, the archive would
+// return with only the old token's proof, and reject this cluster permanently.
+func (s *destination) confirmProofs(ctx context.Context, st store.Store, phase state.RotationPhase, old, next []byte) (bool, error) {
+	o, err := owner.Read(ctx, st)
+	switch {
+	case err == nil:
+		oldRemains := phase == state.RotationRetire && old != nil && o.ProvedBy(old)
+		return o.ProvedBy(next) && !oldRemains, nil
+	case !errors.Is(err, owner.ErrNone):
+		return false, err
+	case s.archives.inherited && st.Directory():
+		return false, fmt.Errorf("%s: %w", s.url, errNotShared)
+	case s.findMarker(st) != "":
+		return false, explainMissingOwner(st, err)
+	}
+	return true, nil
 }

@@ -267,6 +267,16 @@ func TestRotationWaitsForEveryDestination(t *testing.T) {
 			testenv.Must(t, n.a.renewProofsOnce(n.ctx))
 			want(n, true, true)
 		},
+		"a destination's disk is unmounted": func(t *testing.T, n *testNode) {
+			rotate(n)
+			mounted := n.stores[testURL]
+			n.stores[testURL] = namedStore{store.NewMemory(nil), testURL}
+			wantError(t, n.a.renewProofsOnce(n.ctx), "check that its disk is mounted")
+			n.stores[testURL] = mounted
+			want(n, false, false)
+			testenv.Must(t, n.a.renewProofsOnce(n.ctx))
+			want(n, true, true)
+		},
 		"the new token has not arrived": func(t *testing.T, n *testNode) {
 			rotate(n)
 			next := n.tokens[1]
