@@ -53,7 +53,8 @@ func (h *Host) newBoot() error {
 func (h *Host) PowerOff(rng *mathrand.Rand, apps ...*app.Child) error {
 	// The processes cannot all be suspended at the same instant, so suspend them in random order.
 	halt := func() error {
-		if err := h.Stop(); h.Running() {
+		// A node that is shutting down may have exited before Running reports it.
+		if err := h.Stop(); h.Running() && !errors.Is(err, syscall.ESRCH) {
 			return err
 		}
 		return nil
