@@ -20,7 +20,7 @@ func (c *Cluster) Remove(ctx context.Context, node string) error {
 	if !ok {
 		return fmt.Errorf("remove node %s: %w", node, member.ErrUnknownNode)
 	}
-	_, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: n.ID}, c.removeMember)
+	err := c.requestRemoval(ctx, n.ID)
 	// A new primary completes a removal that a switchover has interrupted, so the retry finds no such member.
 	if _, remains := c.State().Nodes[n.ID]; err == nil || errors.Is(err, member.ErrUnknownNode) && !remains {
 		return nil
@@ -57,12 +57,35 @@ func (c *Cluster) LeaveIf(ctx context.Context, check func() error) error {
 	if departs {
 		return c.Depart(ctx)
 	}
-	if _, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: c.Self()}, c.removeMember); err != nil &&
-		!errors.Is(err, member.ErrUnknownNode) {
+	if err := c.requestRemoval(ctx, c.Self()); err != nil && !errors.Is(err, member.ErrUnknownNode) {
 		return fmt.Errorf("leave the cluster: %w", err)
 	}
 	c.SetRemoved(member.ErrRemoved)
 	return nil
+}
+
+// requestRemoval asks the leader to remove a member, and retries across changes of the leader.
+//
+// A node that Raft has dropped does not learn of the next leader, so it may never get a response about its own removal.
+// The request therefore also succeeds when the cluster reports that removal in another way.
+func (c *Cluster) requestRemoval(ctx context.Context, id string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	removedSelf := func() bool { return id == c.Self() && errors.Is(c.Removal(), member.ErrRemoved) }
+	go func() {
+		select {
+		case <-c.Removed():
+			if removedSelf() {
+				cancel()
+			}
+		case <-ctx.Done():
+		}
+	}()
+	_, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: id}, c.removeMember)
+	if removedSelf() {
+		return nil
+	}
+	return err
 }
 
 // addSuccessorVoter makes another member a voter, so that this node, the only voter, can leave.
