@@ -27,7 +27,8 @@ type archiveVoter struct {
 	closed    <-chan struct{}
 	// This channel wakes catchUpLoop when the archive denies this node a vote because this node's Raft log is
 	// outdated. The value sent is the term of that election.
-	behind chan uint64
+	behind  chan uint64
+	contact archiveContact
 
 	mu           sync.Mutex
 	snapshot     *archivevoter.Snapshot // cached newest snapshot; guarded by mu
@@ -97,6 +98,7 @@ func (a *archiveVoter) leads(term uint64) bool {
 //   - Too few voting hosts respond.
 //   - The primary already relies on the archive voter for its lease.
 //   - A log entry stays uncommitted for stallTimeout.
+//   - The other host is about to lose its vote.
 //
 // The method returns errNotNeeded if this node stops being leader of the given term, or if the voter is
 // removed.
@@ -113,10 +115,11 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 			since = time.Now()
 		}
 		silent, limit := a.c.Silence(), a.c.timing().Silence
-		v := a.voter.Load()
-		if v != nil && v.ID() == string(id) && (silent >= limit || v.Claims() || !since.IsZero() &&
-			time.Since(since) > stallTimeout) {
-			return v, nil
+		stalled := !since.IsZero() && time.Since(since) > stallTimeout
+		if v := a.voter.Load(); v != nil && v.ID() == string(id) {
+			if silent >= limit || stalled || v.Claims() || a.contact.wanted.Load() > 0 {
+				return v, nil
+			}
 		}
 		select {
 		case <-time.After(max(limit-silent, limit/8)):

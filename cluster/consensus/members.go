@@ -123,7 +123,7 @@ func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since 
 // To make the call fail if the membership has changed meanwhile, pass the index from [Consensus.Settled]. Zero
 // skips that check.
 func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) error {
-	return c.changeMembership(ctx, "demote", nodeID, func() raft.Future {
+	return c.revokeVote(ctx, "demote", nodeID, func() raft.Future {
 		return c.raft.DemoteVoter(raft.ServerID(nodeID), since, timeLeft(ctx))
 	})
 }
@@ -135,7 +135,7 @@ func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) err
 // To make Remove fail if the configuration has changed concurrently, pass the index returned by
 // [Consensus.Settled] as the last argument. Pass 0 to skip that check.
 func (c *Consensus) Remove(ctx context.Context, nodeID string, since uint64) error {
-	err := c.changeMembership(ctx, "remove", nodeID, func() raft.Future {
+	err := c.revokeVote(ctx, "remove", nodeID, func() raft.Future {
 		return c.raft.RemoveServer(raft.ServerID(nodeID), since, timeLeft(ctx))
 	})
 	// Unblock replication requests that are waiting for the removed node to respond.

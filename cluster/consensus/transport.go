@@ -203,7 +203,11 @@ func newPeerTransport(member func(raft.ServerID) (Member, bool), idleInterval ti
 func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if archivevoter.Is(string(id)) {
-		return t.archive.append(id, req, resp)
+		err := t.archive.append(id, req, resp)
+		if err == nil {
+			t.archive.contact.responded.Notify()
+		}
+		return err
 	}
 	heartbeat := isHeartbeat(req)
 	if heartbeat {

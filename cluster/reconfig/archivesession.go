@@ -215,9 +215,9 @@ func (t *ArchiveSession) Release(ctx context.Context) {
 	}
 }
 
-// Call Await before removing the follower of a two-host cluster. It waits until the primary has renewed its
-// lease through the archive, the tie-breaking voter. Once the follower is removed, that is the only way to
-// renew the lease.
+// Call Await before removing or demoting the follower of a two-host cluster. It waits until the primary has
+// renewed its lease through the archive, the tie-breaking voter. Once the follower has no vote, that is the only
+// way to renew the lease.
 //
 // Await does nothing if the remaining voters include another host, or if the archive is not a voter.
 func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {

@@ -489,7 +489,11 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 		if vs.Leaving() && !vs.member.State().Nodes[id].Nonvoter {
 			return errors.New("a switchover has started") // the node may be its target
 		}
-		if err := vs.MajorityOf(member.VotersBut(vs.member.Raft.Configuration(), id)); err != nil {
+		remaining := member.VotersBut(vs.member.Raft.Configuration(), id)
+		if err := vs.archive.Await(ctx, remaining); err != nil {
+			return err
+		}
+		if err := vs.MajorityOf(remaining); err != nil {
 			return err
 		}
 		return vs.member.Raft.Demote(ctx, id, since)
