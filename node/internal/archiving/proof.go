@@ -3,7 +3,6 @@ package archiving
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/owner"
@@ -148,10 +147,8 @@ func (s *destination) confirmProofs(ctx context.Context, st store.Store, phase s
 		return o.ProvedBy(next) && !oldRemains, nil
 	case !errors.Is(err, owner.ErrNone):
 		return false, err
-	case s.archives.inherited && st.Directory():
-		return false, fmt.Errorf("%s: %w", s.url, errNotShared)
-	case s.findMarker(st) != "":
-		return false, explainMissingOwner(st, err)
+	case s.expectsArchive(st, false):
+		return false, s.explainMissingOwner(st, err)
 	}
 	return true, nil
 }

@@ -277,6 +277,13 @@ func TestRotationWaitsForEveryDestination(t *testing.T) {
 			testenv.Must(t, n.a.renewProofsOnce(n.ctx))
 			want(n, true, true)
 		},
+		"an inherited path names another disk": func(t *testing.T, n *testNode) {
+			rotate(n)
+			n.a.inherited = true
+			n.a.Stores = func(string) (store.Store, error) { return directory{store.NewMemory(nil)}, nil }
+			wantError(t, n.a.renewProofsOnce(n.ctx), errNotShared.Error())
+			want(n, false, false)
+		},
 		"the new token has not arrived": func(t *testing.T, n *testNode) {
 			rotate(n)
 			next := n.tokens[1]
