@@ -2,7 +2,6 @@ package guard
 
 import (
 	"os"
-	"path/filepath"
 
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -44,11 +43,11 @@ type checkpointProbe struct {
 // the locks cannot be inspected.
 func (p *checkpointProbe) blocksWriters(database string) bool {
 	if p.shm == nil {
-		real, err := filepath.EvalSymlinks(database)
+		path, err := shmPath(database)
 		if err != nil {
 			return false
 		}
-		if p.shm, err = os.Open(real + "-shm"); err != nil {
+		if p.shm, err = os.Open(path); err != nil {
 			return false
 		}
 	}

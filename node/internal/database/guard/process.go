@@ -28,17 +28,15 @@ func (p process) dead() bool {
 }
 
 // kill sends SIGKILL to the process.
-func (p process) kill() error {
-	if err := unix.PidfdSendSignal(p.pidfd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-		return fmt.Errorf("kill process %d: %w", p.pid, err)
-	}
-	return nil
-}
+func (p process) kill() error { return p.signal("kill", unix.SIGKILL) }
 
 // resume sends SIGCONT to the process. That has no effect on a process that a debugger has suspended.
-func (p process) resume() error {
-	if err := unix.PidfdSendSignal(p.pidfd, unix.SIGCONT, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-		return fmt.Errorf("resume process %d: %w", p.pid, err)
+func (p process) resume() error { return p.signal("resume", unix.SIGCONT) }
+
+// signal sends a signal to the process, and succeeds if the process has exited. The error names the given action.
+func (p process) signal(action string, signal unix.Signal) error {
+	if err := unix.PidfdSendSignal(p.pidfd, signal, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
+		return fmt.Errorf("%s process %d: %w", action, p.pid, err)
 	}
 	return nil
 }
@@ -96,13 +94,22 @@ func (p process) exclusiveLocks(locks ...int64) map[fileID]bool {
 	return locked
 }
 
-// shmID identifies a database's -shm file, resolving symbolic links as SQLite does.
-func shmID(database string) (fileID, error) {
+// shmPath returns the path of a database's -shm file, resolving symbolic links as SQLite does.
+func shmPath(database string) (string, error) {
 	real, err := filepath.EvalSymlinks(database)
+	if err != nil {
+		return "", err
+	}
+	return real + "-shm", nil
+}
+
+// shmID identifies a database's -shm file.
+func shmID(database string) (fileID, error) {
+	path, err := shmPath(database)
 	if err != nil {
 		return fileID{}, err
 	}
-	return statID(real + "-shm")
+	return statID(path)
 }
 
 // lockCovers reports whether a line of /proc/PID/fdinfo/FD describes an exclusive lock on the byte at the
