@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
 // Remove removes the member with the given name or ID, and returns once the change is committed. It returns
@@ -36,8 +38,23 @@ func (c *Cluster) Leave(ctx context.Context) error {
 }
 
 // LeaveIf is like [Cluster.Leave], but calls check after any switchover. If check fails, the node stays a member, and
-// LeaveIf returns that error.
+// LeaveIf returns that error. If the node is elected meanwhile, LeaveIf repeats the switchover and the check.
 func (c *Cluster) LeaveIf(ctx context.Context, check func() error) error {
+	p := backoff.Backoff{Max: time.Second}
+	for {
+		err := c.tryLeave(ctx, check)
+		if !errors.Is(err, member.ErrIsPrimary) {
+			return err
+		}
+		if p.Wait(ctx); ctx.Err() != nil {
+			return fmt.Errorf("%w (%w)", err, ctx.Err())
+		}
+	}
+}
+
+// tryLeave is one attempt of [Cluster.LeaveIf]. It returns [member.ErrIsPrimary] if this node is the Raft leader when it
+// requests its removal.
+func (c *Cluster) tryLeave(ctx context.Context, check func() error) error {
 	departs := c.config.Ephemeral && !c.IsVoter(c.Self())
 	if c.SoleVoter() {
 		done, err := c.addSuccessorVoter(ctx)

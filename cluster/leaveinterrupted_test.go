@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"sync"
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/member"
@@ -40,6 +41,18 @@ func TestLeaveSucceedsIfTheNextPrimaryCompletesIt(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLeaveHandsOverIfTheNodeBecomesPrimary(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := startThree(t)
+		old := w.primary()
+		leaving := w.others(old)[0]
+		elect := sync.OnceValue(func() error { return old.c.Switchover(timeoutCtx(t), leaving.name) })
+		testenv.Must(t, leaving.c.LeaveIf(timeoutCtx(t), elect))
+		leaving.awaitRemoved()
+		w.checkAcked(w.primary())
+	})
 }
 
 func refuseAsFormerPrimary(context.Context, string, member.IDRequest) (member.Empty, error) {
