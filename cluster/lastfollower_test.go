@@ -39,7 +39,7 @@ func TestPrimaryOfTwoHostsKeepsItsTermWhenTheFollowerLeaves(t *testing.T) {
 	}
 }
 
-func TestFollowerOfTwoHostsKeepsItsVoteWhileTheArchiveIsDown(t *testing.T) {
+func TestFollowerOfTwoHostsBecomesAReplicaWhileTheArchiveIsDown(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		w, _ := startTwoWithArchive(t)
 		primary := w.primary()
@@ -48,12 +48,33 @@ func TestFollowerOfTwoHostsKeepsItsVoteWhileTheArchiveIsDown(t *testing.T) {
 		primary.archive.unreachable.Store(true)
 		follower.archive.unreachable.Store(true)
 		follower.restartAsReplica()
-		time.Sleep(10 * time.Second)
+		testenv.Eventually(t, "the primary is the only voter", primary.c.SoleVoter)
 		w.checkAcked(w.primary())
+		testenv.Eventually(t, "the archive voter is deleted", func() bool { return primary.c.State().ArchiveVoter().ID == "" })
+	})
+}
+
+// The archive cannot give up its vote first, because that leaves two voters of which one lacks commits.
+func TestLaggingFollowerOfTwoHostsKeepsItsVoteUntilTheArchiveResponds(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w, _ := startTwoWithArchive(t)
+		primary := w.primary()
+		follower := w.others(primary)[0]
+		follower.pinAddress()
+		primary.data.mu.Lock()
+		primary.data.late = map[string]int{follower.id: 1 << 30}
+		primary.data.mu.Unlock()
+		primary.archive.unreachable.Store(true)
+		follower.archive.unreachable.Store(true)
+		follower.restartAsReplica()
+		testenv.Eventually(t, "a demotion has failed", func() bool { return primary.log.Contains("make " + follower.name + " a non-voter") })
+		w.checkAcked(w.primary())
+		if !primary.c.IsVoter(follower.id) {
+			t.Error("the follower has lost its vote, although the archive cannot replace it")
+		}
 
 		primary.archive.unreachable.Store(false)
-		follower.archive.unreachable.Store(false)
-		testenv.Eventually(t, "the follower has lost its vote", func() bool { return !primary.c.IsVoter(follower.id) })
+		testenv.Eventually(t, "the primary is the only voter", primary.c.SoleVoter)
 		w.checkAcked(w.primary())
 	})
 }

@@ -2,6 +2,7 @@ package reconfig
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -149,6 +150,39 @@ func (t *ArchiveSession) otherHosts(hosts []string, ready []consensus.Member) (i
 func (t *ArchiveSession) removeArchiveVoter(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
+	if err := t.revokeArchiveVote(ctx, id); err != nil {
+		return err
+	}
+	return t.deleteArchiveVoter(ctx, id)
+}
+
+// demoteReplica demotes a voter that is configured as a read replica.
+//
+// The follower of a two-host cluster would leave the primary dependent on the archive's vote, although the store may be
+// down. If that follower responds and has caught up, the archive therefore loses its vote first.
+func (t *ArchiveSession) demoteReplica(ctx context.Context, replica string) error {
+	const reason = "it is configured as a read replica"
+	id, hosts := t.member.ArchiveVoter(), t.member.VotingHosts()
+	if id == "" || len(hosts) != 2 || !t.keeper.Fresh(replica) {
+		return t.voters.demote(ctx, replica, reason)
+	}
+	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
+	defer cancel()
+	release := t.voters.Expect(hosts)
+	err := t.voters.AwaitCaughtUp(ctx, func() error { return t.revokeArchiveVote(ctx, id) })
+	release()
+	switch {
+	case errors.Is(err, member.ErrNotCaughtUp):
+		return t.voters.demote(ctx, replica, reason)
+	case err != nil:
+		return err
+	}
+	// The cluster tolerates no failure until the demotion, so that step must not wait for the store.
+	return errors.Join(t.voters.demote(ctx, replica, reason), t.deleteArchiveVoter(ctx, id))
+}
+
+// revokeArchiveVote removes the archive voter from the Raft configuration, without a request to the store.
+func (t *ArchiveSession) revokeArchiveVote(ctx context.Context, id string) error {
 	err := t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
 		if err := t.voters.MajorityOf(member.VotersBut(t.member.Raft.Configuration(), id)); err != nil {
 			return err
@@ -159,7 +193,7 @@ func (t *ArchiveSession) removeArchiveVoter(ctx context.Context, id string) erro
 		return fmt.Errorf("remove the archive voter: %w", err)
 	}
 	t.logger.Info("the archive is no longer a voter", "voter", id)
-	return t.deleteArchiveVoter(ctx, id)
+	return nil
 }
 
 // deleteArchiveVoter cleans up after the archive has stopped being a Raft voter. It removes the archive voter

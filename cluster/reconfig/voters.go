@@ -347,7 +347,7 @@ func (vs *Voters) adjust(ctx context.Context) error {
 	voters := member.VotersBut(members, "")
 	for _, v := range voters {
 		if n, ok := vs.member.State().Nodes[v]; ok && n.Nonvoter && v != vs.member.Self() {
-			return vs.demote(ctx, v, "it is configured as a read replica")
+			return vs.archive.demoteReplica(ctx, v)
 		}
 	}
 	done, err := vs.archive.Adjust(ctx, members, ready)
