@@ -68,7 +68,9 @@ func (o *operator) useOutdatedFile() {
 // of them to the recovered cluster, and a new host to them. The manual's steps then add one, and the rest are given up.
 func (o *operator) returnOldHosts() {
 	old := slices.Clone(o.hosts)
+	var oldSettings string
 	for _, h := range old {
+		oldSettings += h.read("/etc/lsnode/lsnode.yml")
 		h.cutPower()
 	}
 	recovered := o.provision(currentPackage)
@@ -79,8 +81,20 @@ func (o *operator) returnOldHosts() {
 	file := o.exportSite(recovered)
 
 	o.hosts = append(o.hosts, old...)
+	// A node without a leader asks its peers, and stops if the recovered cluster responds first.
+	reusesPeerAddress := strings.Contains(oldSettings, "- "+recovered.address)
+	if reusesPeerAddress {
+		recovered.do("systemctl stop lsnode")
+	}
 	for _, h := range old {
 		h.boot()
+	}
+	if reusesPeerAddress {
+		for _, h := range old {
+			h.await("lsnode health")
+		}
+		recovered.do("systemctl start lsnode")
+		recovered.await("lsnode health")
 	}
 	returned := pick(o.random, old)
 	returned.await("lsnode health --cluster 2>&1 | grep 'a recovery has replaced'")
