@@ -186,6 +186,9 @@ func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 		return errors.Join(err, w.abort(seq))
 	}
 	if err := w.exec("COMMIT"); err != nil {
+		if isDiscarded(err) && w.log != nil {
+			return errors.Join(err, w.log.Discarded(seq))
+		}
 		if IsBusy(err) || IsReadonly(err) || isNotApplied(err) {
 			return errors.Join(err, w.abort(seq))
 		}

@@ -31,6 +31,12 @@ func isNotApplied(err error) bool {
 	return errors.As(err, &e) && !e.outcomeUnknown
 }
 
+// isDiscarded reports whether err says that a commit was made and then lost in a failover. It checks the text, because
+// lsnode_exec has no code for that, and TRANSACTION_LOST also covers transactions that were never committed.
+func isDiscarded(err error) bool {
+	return isNotApplied(err) && strings.Contains(err.Error(), "the commit was lost in a failover")
+}
+
 // Timeouts for connecting to a node and for a whole SQL request.
 const (
 	dialTimeout = time.Second
@@ -138,6 +144,9 @@ func (w *writer) execute(seq int64, payload []byte) error {
 		e := &remoteError{err.Error(), isCode(err, sqlite3.ErrWarning)}
 		if e.outcomeUnknown {
 			return e
+		}
+		if isDiscarded(e) {
+			return errors.Join(e, w.log.Discarded(seq))
 		}
 		return errors.Join(e, w.log.Aborted(seq))
 	}

@@ -7,6 +7,7 @@
 //	I seq crc at   about to commit row (worker, seq), whose payload has this CRC-32
 //	C seq at       COMMIT returned without error
 //	A seq          the transaction was rolled back
+//	D seq          lsnode reported that the commit was lost in a failover
 //	S seq at       a sync after COMMIT was acknowledged; the row must never be lost
 //
 // The optional "at" is the time on the writer's clock. An intent without an outcome is in doubt: the row

@@ -74,6 +74,10 @@ func (l *Log) Synced(seq, now int64) error { return l.writeEntry("S %d %d\n", se
 // Aborted records that the transaction was rolled back.
 func (l *Log) Aborted(seq int64) error { return l.writeEntry("A %d\n", seq) }
 
+// Discarded records that lsnode reported the commit as lost in a failover. Like an aborted transaction, it must be in
+// no replica, but the former primary may have quarantined it.
+func (l *Log) Discarded(seq int64) error { return l.writeEntry("D %d\n", seq) }
+
 // Close closes the file.
 func (l *Log) Close() error { return l.file.Close() }
 
@@ -107,6 +111,7 @@ const (
 type entry struct {
 	crc                    uint32
 	state                  state
+	discarded              bool  // the state is aborted because of a failover
 	intended, done, synced int64 // times on the writer's clock; 0 if not recorded
 }
 
@@ -117,10 +122,12 @@ type Note struct {
 	Committed bool // COMMIT returned successfully
 	// Aborted is set if the transaction was rolled back. If neither Committed nor Aborted is set, the outcome
 	// is unknown.
-	Aborted  bool
-	Intended int64 // time just before the commit attempt, on the writer's clock
-	Done     int64 // time at which COMMIT returned; 0 if not recorded
-	Synced   int64 // time at which lsnode confirmed the commit as durable on a quorum; 0 if not confirmed
+	Aborted bool
+	// Discarded is set together with Aborted if the transaction was not rolled back, but lost in a failover.
+	Discarded bool
+	Intended  int64 // time just before the commit attempt, on the writer's clock
+	Done      int64 // time at which COMMIT returned; 0 if not recorded
+	Synced    int64 // time at which lsnode confirmed the commit as durable on a quorum; 0 if not confirmed
 }
 
 // Record is the combined content of the logs of several writers.
@@ -160,7 +167,7 @@ func (r *Record) Notes() []Note {
 	notes := make([]Note, 0, len(r.rows))
 	for k, e := range r.rows {
 		notes = append(notes, Note{
-			Key: k, CRC: e.crc, Committed: e.state == committed, Aborted: e.state == aborted,
+			Key: k, CRC: e.crc, Committed: e.state == committed, Aborted: e.state == aborted, Discarded: e.discarded,
 			Intended: e.intended, Done: e.done, Synced: e.synced,
 		})
 	}
@@ -213,13 +220,15 @@ func (r *Record) parseLine(worker *int64, line string) error {
 		}
 		r.rows[Key{*worker, seq}] = entry{crc: crc, state: doubtful, intended: now}
 		return nil
-	case "C", "A", "S":
+	case "C", "A", "D", "S":
 		if n, err := fmt.Sscanf(rest, "%d %d", &seq, &now); n < 1 {
 			return fmt.Errorf("line %q: %w", line, err)
 		}
 		k := Key{*worker, seq}
 		e, ok := r.rows[k]
 		switch {
+		case ok && kind == "D" && e.state == doubtful:
+			e.state, e.discarded = aborted, true
 		case ok && kind != "S" && e.state == doubtful:
 			e.state, e.done = state(kind[0]), now
 		case ok && kind == "S" && e.state == committed:

@@ -36,7 +36,8 @@ const (
 //   - Each quarantined file has the number of lost commits that lsnode reports. A number marked as inexact is a
 //     lower bound.
 //   - No replica contains the commits that the test added to a replacement database file.
-//   - Every row in a replica was committed and has the right content.
+//   - Every row in a replica was committed and has the right content. A commit that lsnode reported as lost to its
+//     client is only in quarantine, if anywhere.
 //   - No replica contains a local commit that began on one node while another node was accepting writes.
 //   - All replicas of a database are identical, and match the restore from the archive if there is one.
 //   - No two nodes accepted writes to a database at the same time.
@@ -156,7 +157,10 @@ func (c *checker) checkContent(f Copy, recorded map[oracle.Key]Commit) {
 	}
 	var phantom []oracle.Key
 	for k := range f.keys() {
-		if commit, known := recorded[k]; !known || commit.Note.Aborted {
+		commit, known := recorded[k]
+		quarantinedLoss := commit.Note.Discarded && f.Entry != ""
+		rolledBack := commit.Note.Aborted && !quarantinedLoss
+		if !known || rolledBack {
 			phantom = append(phantom, k)
 		}
 	}

@@ -192,6 +192,15 @@ func TestDamageIsFound(t *testing.T) {
 		{"a row nobody committed", func(h *History) {
 			h.Copies[0].Rows[1][2] = 3
 		}, []string{"n1 holds 1 rows that nobody committed: [{2 3}]"}},
+		{"a commit that was reported as lost is in quarantine", func(h *History) {
+			h.Commits[4].Note = oracle.Note{Key: h.Commits[4].Note.Key, Aborted: true, Discarded: true}
+		}, nil},
+		{"a commit that was reported as lost is in a replica", func(h *History) {
+			h.Commits[2].Note = oracle.Note{Key: h.Commits[2].Note.Key, Aborted: true, Discarded: true}
+		}, []string{"n1 holds 1 rows that nobody committed: [{1 3}]", "n2 holds 1 rows that nobody committed: [{1 3}]"}},
+		{"a rolled-back transaction is in quarantine", func(h *History) {
+			h.Commits[4].Note = oracle.Note{Key: h.Commits[4].Note.Key, Aborted: true}
+		}, []string{"n1 in quarantine e1 holds 1 rows that nobody committed: [{1 5}]"}},
 		{"a row with other content", func(h *History) {
 			h.Copies[1].Wrong = [][2]int64{{1, 2}}
 		}, []string{"n2 holds 1 rows with other content than was committed: [[1 2]]"}},
