@@ -45,11 +45,20 @@ func (s *Service) termActive(t *role.Session) bool {
 // It returns errRefused if the request had no effect and the caller should try another node. For example, the
 // worker may be unavailable, the request may need the primary, or a follower may lack the database.
 func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
+	s.awaitGuard(ctx)
 	out, err := s.runInWorker(ctx, q, open)
 	if err == nil && out.confirm != nil && out.at.IsZero() && !q.NoWait {
 		s.locate(ctx, q.Database, out)
 	}
 	return out, err
+}
+
+// awaitGuard waits while the guard would kill any SQL worker. Afterwards, the node has normally either renewed its
+// lease or stopped being primary.
+func (s *Service) awaitGuard(ctx context.Context) {
+	for s.Shared.Guard.KillsWorker() && ctx.Err() == nil {
+		time.Sleep(pollInterval)
+	}
 }
 
 // locate finds a position for commits whose term ended before they were captured, as in a switchover. Without a
@@ -102,6 +111,9 @@ func (s *Service) runInWorker(ctx context.Context, q api.SQLRequest, open bool) 
 	}
 	allowed := func() bool { return term == nil || s.termActive(term) && (open || !term.Phase.Leaving()) }
 	answer, err := s.worker.Run(ctx, task, q.Pipeline, allowed)
+	if err != nil && !mayWrite && s.Shared.Guard.KillsWorker() {
+		return nil, fmt.Errorf("%w: the primary's lease is running out: %w", errRefused, err)
+	}
 	if err != nil {
 		return nil, workerError(err, mayWrite)
 	}

@@ -35,7 +35,8 @@ const (
 	// retrying in that case. After that time, the primary is assumed to run an older version without SQL
 	// forwarding.
 	startupGrace = time.Second
-	// pollInterval is how often to ask for the outcome of a request whose connection broke.
+	// pollInterval is how often to ask for the outcome of a request whose connection broke, and to check whether the
+	// guard still kills the worker.
 	pollInterval = 20 * time.Millisecond
 	// maxIdleConns is the number of idle connections retained per peer.
 	maxIdleConns = 64

@@ -1,0 +1,54 @@
+package guard
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/lease"
+)
+
+func TestLeaseRunsOutCoversEveryKill(t *testing.T) {
+	const ms = time.Millisecond
+	v := view{slot: slot{deadline: 10 * time.Second}, table: table{Lease: 2000 * ms, Margin: 250 * ms, Databases: []Database{{}}}}
+	for now := v.deadline - v.table.Lease; ; now += ms {
+		next := decide(now, false, false, true, v).step
+		if next != stepWait && !v.leaseRunsOut(now) {
+			t.Fatalf("the guard kills the worker unexpectedly, %s before the deadline", v.deadline-now)
+		}
+		if next == stepFence {
+			break
+		}
+	}
+}
+
+func TestKillsWorkerOnlyNearDeadline(t *testing.T) {
+	var timing cluster.Timing
+	timing.Lease, timing.Margin = 10*time.Hour, time.Hour
+	c, err := Open(Config{Timing: timing})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.self.Close()
+	defer c.page.close()
+	want := func(kills bool, when string) {
+		t.Helper()
+		if got := c.KillsWorker(); got != kills {
+			t.Errorf("%s: got %v", when, got)
+		}
+	}
+	c.Lease(1, bootTime())
+	want(false, "no database is writable")
+	if err := c.Opening(Database{Name: "app"}); err != nil {
+		t.Fatal(err)
+	}
+	want(true, "at the deadline")
+	c.Lease(1, bootTime()+2*time.Hour)
+	want(false, "after a renewal")
+	c.LeaseTiming(1, bootTime()+2*time.Hour, lease.Timing{Lease: 20 * time.Hour, Margin: 2 * time.Hour})
+	want(true, "with a wider margin")
+	c.Lease(1, bootTime()-2*time.Hour)
+	want(false, "long after the deadline")
+	c.Lease(1, forever)
+	want(false, "as the only voter")
+}
