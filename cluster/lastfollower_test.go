@@ -9,8 +9,12 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// restartAsReplica restarts a voter with --nonvoter.
-func (n *node) restartAsReplica() {
+// restartAsReplicaWithoutArchive cuts a follower and its primary off from the archive, and restarts the follower with
+// --nonvoter.
+func (n *node) restartAsReplicaWithoutArchive(primary *node) {
+	n.pinAddress()
+	primary.archive.unreachable.Store(true)
+	n.archive.unreachable.Store(true)
 	n.kill()
 	configure := n.configure
 	n.configure = func(c *cluster.Config) {
@@ -43,11 +47,7 @@ func TestFollowerOfTwoHostsBecomesAReplicaWhileTheArchiveIsDown(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		w, _ := startTwoWithArchive(t)
 		primary := w.primary()
-		follower := w.others(primary)[0]
-		follower.pinAddress()
-		primary.archive.unreachable.Store(true)
-		follower.archive.unreachable.Store(true)
-		follower.restartAsReplica()
+		w.others(primary)[0].restartAsReplicaWithoutArchive(primary)
 		testenv.Eventually(t, "the primary is the only voter", primary.c.SoleVoter)
 		w.checkAcked(w.primary())
 		testenv.Eventually(t, "the archive voter is deleted", func() bool { return primary.c.State().ArchiveVoter().ID == "" })
@@ -60,13 +60,10 @@ func TestLaggingFollowerOfTwoHostsKeepsItsVoteUntilTheArchiveResponds(t *testing
 		w, _ := startTwoWithArchive(t)
 		primary := w.primary()
 		follower := w.others(primary)[0]
-		follower.pinAddress()
 		primary.data.mu.Lock()
 		primary.data.late = map[string]int{follower.id: 1 << 30}
 		primary.data.mu.Unlock()
-		primary.archive.unreachable.Store(true)
-		follower.archive.unreachable.Store(true)
-		follower.restartAsReplica()
+		follower.restartAsReplicaWithoutArchive(primary)
 		testenv.Eventually(t, "a demotion has failed", func() bool { return primary.log.Contains("make " + follower.name + " a non-voter") })
 		w.checkAcked(w.primary())
 		if !primary.c.IsVoter(follower.id) {
