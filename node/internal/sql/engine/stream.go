@@ -80,7 +80,8 @@ func (s *Server) disconnect(st *stream) {
 // from the client's previous response. The caller has exclusive use of the stream until it calls
 // [Server.checkIn] or [Server.putBack].
 //
-// An unknown stream is rebuilt from the baton, with any open transaction marked as lost.
+// An unknown stream is rebuilt from the baton, with any open transaction marked as lost. A stream retains a writable
+// connection only while the node is primary.
 //
 // If an earlier request of the same client is still sending rows, checkOut waits, and returns errBusy on
 // timeout.
@@ -107,6 +108,14 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 			st.markLost(hrana.TransactionLost, "the transaction was lost with the node that held it, and had no effect "+
 				"unless an earlier COMMIT got no response; send ROLLBACK, and retry the whole transaction")
 		}
+	case st.conn != nil && !st.conn.readonly && !t.Primary:
+		// The node's term has ended, and it is about to kill this process. It would neither confirm a commit nor
+		// report its outcome as unknown, so none may happen.
+		if st.inTransaction() {
+			st.markLost(hrana.TransactionLost, "the transaction was rolled back because its node is no longer the "+
+				"primary; send ROLLBACK, and retry the whole transaction")
+		}
+		s.disconnect(st)
 	case st.conn != nil && !st.inTransaction() && (st.conn.discard.Load() || st.conn.files != statFiles(st.path)):
 		// The database files were replaced, or the connection is marked for closing, for example by
 		// [Server.Forget]. Drop the connection. If it had temporary objects, the next statement reports their loss.
