@@ -111,9 +111,6 @@ func (s *Service) runInWorker(ctx context.Context, q api.SQLRequest, open bool) 
 	}
 	allowed := func() bool { return term == nil || s.termActive(term) && (open || !term.Phase.Leaving()) }
 	answer, err := s.worker.Run(ctx, task, q.Pipeline, allowed)
-	if err != nil && !mayWrite && s.Shared.Guard.KillsWorker() {
-		return nil, fmt.Errorf("%w: the primary's lease is running out: %w", errRefused, err)
-	}
 	if err != nil {
 		return nil, workerError(err, mayWrite)
 	}
@@ -161,7 +158,7 @@ func (s *Service) dataVersion(ctx context.Context, d *database.Database, term *r
 // workerError converts a failure of the SQL worker process to the error for the request:
 //   - If the request never ran, the result wraps errRefused, which tells the caller to retry.
 //   - If the request may have written, its outcome is unknown and err is returned unchanged.
-//   - A read gets errRefused if the node killed the worker on purpose, and READ_FAILED otherwise.
+//   - A read gets errRefused if the node or its guard killed the worker, and READ_FAILED otherwise.
 func workerError(err error, mayWrite bool) error {
 	switch {
 	case errors.Is(err, worker.ErrUnavailable), !mayWrite && errors.Is(err, worker.ErrKilled):

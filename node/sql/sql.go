@@ -95,6 +95,7 @@ func New(r *role.Roles, host Host, command []string) *Service {
 	s := &Service{
 		Roles: r, host: host, Bodies: budget.New(max(r.Config.SQLMemory, minMemory) / 4),
 		worker: worker.Worker{Command: command, Group: r.Shared.Guard.Worker, Output: os.Stderr, Started: m.SQLWorkers.Inc,
+			GuardKills: r.Shared.Guard.WorkerKills,
 			// A read-only container or unit has no other writable directory, and /tmp may be in memory.
 			TempDir: cmp.Or(os.Getenv("SQLITE_TMPDIR"), r.Config.DataDir)},
 		conns: listener.NewInbox(), began: time.Now(), peerRequests: map[string]*peerRequest{},

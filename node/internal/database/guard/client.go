@@ -447,5 +447,7 @@ func (c *Client) Close() error {
 	if c == nil {
 		return nil
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	return errors.Join(c.page.close(), c.self.Close())
 }

@@ -24,8 +24,9 @@ import (
 //	29  the guard's heartbeat
 //	30  the process group that runs client SQL, or 0
 //	31  the process group of the application's job worker, or 0
+//	32  the number of times that the guard has killed the process group in word 30
 //
-// Each copy stores the fields of [slot] in order. The guard writes words 28 and 29, and the node writes the
+// Each copy stores the fields of [slot] in order. The guard writes words 28, 29 and 32, and the node writes the
 // others. The node also clears the heartbeat before it starts a guard.
 //
 // The rest of the file holds the list of writable databases; see [tableWriter].
@@ -42,6 +43,7 @@ const (
 	wordBeat   = 29
 	wordWorker = 30
 	wordJobs   = 31
+	wordKills  = 32
 
 	// maxTable is the maximum size of an encoded table in bytes.
 	maxTable = 64 << 20

@@ -157,7 +157,7 @@ func (g *guard) watch() error {
 		if group := g.page.worker(); group != 0 && (dead || d.step != stepWait) {
 			// Kill the process that runs client SQL. A transaction that a client left open there would hold the
 			// write lock, which the guard needs to make the database read-only.
-			_ = unix.Kill(-group, unix.SIGKILL)
+			g.killWorker(group)
 		}
 		if group := int(g.page.load(wordJobs)); group != 0 && (dead || d.step == stepFence) {
 			g.killCommand(group) // the next primary is about to start its own job worker

@@ -1,6 +1,8 @@
 package guard
 
 import (
+	"os/exec"
+	"syscall"
 	"testing"
 	"time"
 
@@ -51,4 +53,23 @@ func TestKillsWorkerOnlyNearDeadline(t *testing.T) {
 	want(false, "long after the deadline")
 	c.Lease(1, forever)
 	want(false, "as the only voter")
+}
+
+func TestWorkerKillIsCountedFirst(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, "")
+	worker := exec.CommandContext(t.Context(), "sleep", "60")
+	worker.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := worker.Start(); err != nil {
+		t.Fatal(err)
+	}
+	s.page.setWorker(worker.Process.Pid)
+	node := &Client{page: s.page}
+	before := node.WorkerKills()
+	s.command("lose")
+	err := worker.Wait()
+	s.page.setWorker(0)
+	if after := node.WorkerKills(); err == nil || after == before {
+		t.Errorf("the worker exited with %v, and the count went from %d to %d", err, before, after)
+	}
 }

@@ -48,6 +48,8 @@ type Worker struct {
 	Group   func(pgid int)
 	Output  io.Writer // receives the process's standard error
 	Started func()    // called each time a process starts
+	// GuardKills returns a count that grows before the node's guard kills a process.
+	GuardKills func() uint64
 
 	mu sync.Mutex
 	// child is the current process, or nil if there is none. After a crash it stays set until the next Run,
@@ -62,6 +64,8 @@ type child struct {
 	exited    chan struct{}
 	idleTimer *time.Timer
 	killed    atomic.Bool // the node has killed the process on purpose
+	// guardKills is the result of [Worker.GuardKills] from before the guard knew this process.
+	guardKills uint64
 
 	// These fields are guarded by the Worker's mu.
 	used     bool // the process has had work since idleTimer was last set
@@ -77,9 +81,9 @@ type child struct {
 // example, the process could not be started, or the node is giving up the primary role.
 var ErrUnavailable = errors.New("this node cannot run SQL")
 
-// ErrKilled means that the node killed the worker process on purpose before an SQL request got its response.
+// ErrKilled means that the node or its guard killed the worker process before an SQL request got its response.
 // Unlike a crash, this was not caused by the request, so a read-only request may be retried.
-var ErrKilled = errors.New("the SQL worker was stopped because the node's role changed")
+var ErrKilled = errors.New("the SQL worker was stopped because the node's role changed or its lease was running out")
 
 // Response is the worker's response to a pipeline.
 type Response struct {
@@ -103,7 +107,7 @@ func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func(
 		return Response{}, err
 	}
 	resp, err := k.do(frame{kind: kindRun, prefix: t.encode(), data: pipeline})
-	if errors.Is(err, errDisconnected) && l.killed.Load() {
+	if errors.Is(err, errDisconnected) && w.wasKilled(l) {
 		err = ErrKilled
 	}
 	if err != nil {
@@ -111,6 +115,9 @@ func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func(
 	}
 	return resp, nil
 }
+
+// wasKilled reports whether the node or its guard has killed the process.
+func (w *Worker) wasKilled(l *child) bool { return l.killed.Load() || w.GuardKills() != l.guardKills }
 
 // admit registers a call with the worker process, starting the process if necessary. It holds w.mu, so that a
 // concurrent Drain either waits for the call or causes it to be rejected.
@@ -171,9 +178,9 @@ func (w *Worker) start() (*child, error) {
 	if err := errors.Join(startProcess(cmd), far.Close()); err != nil {
 		return nil, errors.Join(err, socket.Close())
 	}
+	l := &child{process: cmd.Process, conn: newClient(socket), exited: make(chan struct{}), guardKills: w.GuardKills()}
 	w.Group(cmd.Process.Pid)
 	w.Started()
-	l := &child{process: cmd.Process, conn: newClient(socket), exited: make(chan struct{})}
 	go func() { // This goroutine reaps the process and closes l.exited, which reapLocked waits for.
 		defer close(l.exited)
 		_ = unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)

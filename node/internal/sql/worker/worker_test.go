@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -38,6 +39,8 @@ type fixture struct {
 	group   atomic.Int64
 	started atomic.Int64
 	limits  worker.Limits
+	// guardKills stands for the guard's count of kills.
+	guardKills atomic.Uint64
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -56,6 +59,7 @@ func newFixture(t *testing.T) *fixture {
 	b.Worker = &worker.Worker{
 		Command: []string{os.Args[0], "worker"}, Output: io.Discard,
 		Group: func(pgid int) { b.group.Store(int64(pgid)) }, Started: func() { b.started.Add(1) },
+		GuardKills: b.guardKills.Load,
 	}
 	t.Cleanup(b.Kill)
 	return b
@@ -96,6 +100,27 @@ func TestKilledAtAnyInstant(t *testing.T) {
 	}
 	if b.started.Load() != 2 {
 		t.Errorf("%d processes were started", b.started.Load())
+	}
+}
+
+// A kill by the guard is not a crash, but a later process can still crash.
+func TestGuardKillDiffersFromCrash(t *testing.T) {
+	b := newFixture(t)
+	for _, byGuard := range []bool{true, false} {
+		ended := make(chan error, 1)
+		go func() {
+			_, err := b.run("INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) SELECT i FROM n")
+			ended <- err
+		}()
+		testenv.Eventually(t, "the statement runs", func() bool { return b.locked() != nil })
+		if byGuard {
+			b.guardKills.Add(1)
+		}
+		testenv.Must(t, syscall.Kill(int(b.group.Load()), syscall.SIGKILL))
+		if err := <-ended; err == nil || errors.Is(err, worker.ErrKilled) != byGuard {
+			t.Errorf("killed by the guard: %v; error: %v", byGuard, err)
+		}
+		b.Kill() // waits until the process has released its lock
 	}
 }
 
