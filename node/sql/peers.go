@@ -68,6 +68,8 @@ const (
 	stallTimeout = time.Minute
 	// livenessInterval is how often to check that the target of a forwarded request is still alive.
 	livenessInterval = 100 * time.Millisecond
+	// ageSlack is how long /again may be in transit without invalidating the age that it states for a request.
+	ageSlack = time.Second
 )
 
 // peerRequest tracks a request forwarded by another node.
@@ -135,7 +137,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 			return s.runLocal(ctx, q, open)
 		}
-	} else if age, _ := time.ParseDuration(v.Get("age")); time.Since(s.began) < age+time.Second {
+	} else if age, _ := time.ParseDuration(v.Get("age")); time.Since(s.began) < age+ageSlack {
 		http.Error(w, "lsnode has restarted since the request was sent", http.StatusInternalServerError)
 		return
 	}
@@ -320,8 +322,10 @@ func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, op
 	}
 	out, err := s.send(ctx, node, "/run", v, q.Pipeline)
 	for errors.Is(err, errBroken) && !errors.Is(err, errUnsent) && time.Since(sent) < primaryTimeout && ctx.Err() == nil {
-		v.Set("age", time.Since(sent).String())
-		again, retryErr := s.send(ctx, node, "/again", v, nil)
+		again, retryErr := askOutcome(sent, func(age time.Duration) (*outcome, error) {
+			v.Set("age", age.String())
+			return s.send(ctx, node, "/again", v, nil)
+		})
 		if !errors.Is(retryErr, errBroken) && !errors.Is(retryErr, errUnsent) {
 			return again, retryErr
 		}
@@ -335,6 +339,19 @@ func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, op
 	// there, so that it releases the write lock.
 	if errors.Is(err, errBroken) && !errors.Is(err, errUnsent) {
 		go s.interrupt(ctx, node, v) // The goroutine ends within interruptWait.
+	}
+	return out, err
+}
+
+// askOutcome calls send to ask another node for the outcome of a request that was forwarded at the given time.
+//
+// That node refuses any request that it does not know. A late refusal proves nothing, because the node may have
+// restarted or forgotten the request meanwhile. It therefore counts as a broken connection.
+func askOutcome(sent time.Time, send func(age time.Duration) (*outcome, error)) (*outcome, error) {
+	age := time.Since(sent)
+	out, err := send(age)
+	if errors.Is(err, errRefused) && time.Since(sent) >= min(age+ageSlack, outcomeRetention) {
+		return nil, errBroken
 	}
 	return out, err
 }

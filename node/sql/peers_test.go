@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // requestCancel sends /cancel for a request number, and returns the status of the response.
@@ -50,5 +51,42 @@ func TestCancelOvertakesForwardedRequest(t *testing.T) {
 	_, err := s.runOnce("1", func(context.Context) (*outcome, error) { return &outcome{}, nil })
 	if !errors.Is(err, errRefused) {
 		t.Errorf("the request ran: %v", err)
+	}
+}
+
+// A forwarded write is repeated only if the primary provably has not run it, however long the question takes to arrive.
+func TestDelayedQuestionDoesNotRepeatWrite(t *testing.T) {
+	for name, test := range map[string]struct {
+		committed, restarted bool
+		before, transit      time.Duration
+	}{
+		"never arrived":                 {},
+		"restart":                       {committed: true, restarted: true},
+		"restart during a slow connect": {committed: true, restarted: true, transit: 3 * time.Second},
+		"forgotten in transit":          {committed: true, transit: 2 * outcomeRetention},
+		"forgotten before the question": {committed: true, before: 2 * outcomeRetention},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			sent := time.Now()
+			s := &Service{peerRequests: map[string]*peerRequest{}}
+			if test.committed {
+				_, _ = s.runOnce("1", func(context.Context) (*outcome, error) {
+					return &outcome{confirm: func(context.Context) error { return nil }}, nil
+				})
+			}
+			if test.restarted {
+				s = &Service{peerRequests: map[string]*peerRequest{}, began: time.Now()}
+			}
+			time.Sleep(test.before)
+			_, err := askOutcome(sent, func(age time.Duration) (*outcome, error) {
+				time.Sleep(test.transit)
+				w := httptest.NewRecorder()
+				s.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/again?number=1&age="+age.String(), nil))
+				return readOutcome(w.Result())
+			})
+			if repeated := errors.Is(err, errRefused); repeated == test.committed {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
 	}
 }
