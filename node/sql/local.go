@@ -158,10 +158,11 @@ func (s *Service) dataVersion(ctx context.Context, d *database.Database, term *r
 // workerError converts a failure of the SQL worker process to the error for the request:
 //   - If the request never ran, the result wraps errRefused, which tells the caller to retry.
 //   - If the request may have written, its outcome is unknown and err is returned unchanged.
-//   - A read gets errRefused if the node or its guard killed the worker, and READ_FAILED otherwise.
+//   - A read gets errRefused if it was canceled or the worker was killed on purpose, and READ_FAILED otherwise.
 func workerError(err error, mayWrite bool) error {
+	interrupted := errors.Is(err, worker.ErrKilled) || errors.Is(err, context.Canceled)
 	switch {
-	case errors.Is(err, worker.ErrUnavailable), !mayWrite && errors.Is(err, worker.ErrKilled):
+	case errors.Is(err, worker.ErrUnavailable), !mayWrite && interrupted:
 		return fmt.Errorf("%w: %w", errRefused, err)
 	case mayWrite:
 		return err

@@ -150,6 +150,9 @@ func TestWorkerError(t *testing.T) {
 	if !isUnknown(workerError(worker.ErrKilled, true)) {
 		t.Error("an interrupted write is not reported as unknown")
 	}
+	if !errors.Is(workerError(context.Canceled, false), errRefused) || !isUnknown(workerError(context.Canceled, true)) {
+		t.Error("a shutdown counts as a crash for a read, or as a refusal for a write")
+	}
 	if errors.Is(workerError(io.EOF, false), errRefused) {
 		t.Error("a read that crashed the worker is retried")
 	}

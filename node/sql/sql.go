@@ -303,6 +303,10 @@ func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (
 			why = err
 		}
 	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return got, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary,
+			Message: "the request was canceled, for example because the node is stopping, and nothing was changed; retry it"}
+	}
 	return got, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary,
 		Message: fmt.Sprintf("no primary accepted the request within %s, and nothing was changed: %v; retry it",
 			primaryTimeout, why)}

@@ -109,8 +109,8 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 				"unless an earlier COMMIT got no response; send ROLLBACK, and retry the whole transaction")
 		}
 	case st.conn != nil && !st.conn.readonly && !t.Primary:
-		// The node's term has ended, and it is about to kill this process. It would neither confirm a commit nor
-		// report its outcome as unknown, so none may happen.
+		// The node is handing over or has ended its term, and is about to kill this process. It would neither confirm
+		// a commit nor report its outcome as unknown, so none may happen.
 		if st.inTransaction() {
 			st.markLost(hrana.TransactionLost, "the transaction was rolled back because its node is no longer the "+
 				"primary; send ROLLBACK, and retry the whole transaction")
