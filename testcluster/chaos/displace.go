@@ -235,7 +235,9 @@ func (a *injector) displaceNow(how *displacement, d displacementTarget, role str
 		return 0, err
 	}
 	ended := how.down || how.idle || !how.busy && a.rng.IntN(2) == 0
-	how.mixed = how.mixed || !ended
+	// The node's SQL worker is an application too. Writers on other hosts keep it busy for as long as the node runs.
+	workerRuns := a.work.sendsSQL() && !how.down
+	how.mixed = how.mixed || !ended || workerRuns
 	at := a.recordFault(fmt.Sprintf("%s of %s is %s, applications running: %v", d.name, role, how.description, !ended), d.node,
 		role == "the primary")
 	if ended {
