@@ -69,7 +69,7 @@ func (n *Node) Status(context.Context) api.Status {
 		ElectionError: n.cluster.ElectionError(), Stalled: n.stalledDatabases(), Unjudged: unjudged,
 		BrokenLinks: n.links.Broken(), Application: n.app.Faults(), LockedOut: n.shared.StaleIndexes.Holders(),
 		DownTargets: n.proxies.DownTargets(), Names: n.names.Names(), Config: &n.cfg, ClockJump: n.shared.Clock.CheckJump(),
-		SchemaErrors: n.schemaErrors(), Replaced: n.archives().Replacement(),
+		SchemaErrors: n.schemaErrors(), Replaced: n.archives().Replacement(), ReadsNeedPrimary: n.proxies.ReadsNeedPrimary(),
 	})
 }
 

@@ -19,6 +19,8 @@
 //   - A write is delivered to an application at most once. If a request may have been delivered but got no
 //     response, the client receives 502. Each write gets a new connection to the application, because the server may
 //     be closing an idle one.
+//   - A GET or HEAD in Rules.ReplicaPaths that gets status 500 on a follower is repeated once on the primary, as a
+//     request that may write. If that yields no response, the client receives the follower's.
 //   - A request from another node's proxy is handled locally or refused. Only the primary forwards it again, to a
 //     standby, if it is a read that the primary's application cannot take. A request that already
 //     carries this proxy's Lsnode-Via value twice is a loop and receives 508.

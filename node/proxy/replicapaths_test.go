@@ -30,17 +30,6 @@ func TestReadOfUnlistedPathIsSynced(t *testing.T) {
 	w.client().do("n2", "GET", "/confirm", "").want(t, http.StatusBadGateway, "commits may be lost")
 }
 
-// The first attempt may have had effects outside the database.
-func TestServerErrorOnReplicaPathIsNotRetried(t *testing.T) {
-	w := newFakeCluster(t, Rules{ReplicaPaths: []string{"/"}}, func(n *fakeNode) http.HandlerFunc {
-		return func(rw http.ResponseWriter, _ *http.Request) { http.Error(rw, n.name, http.StatusInternalServerError) }
-	})
-	w.client().do("n2", "GET", "/", "").want(t, http.StatusInternalServerError, "n2")
-	if got := w.node("n1").requests(); got != 0 {
-		t.Errorf("the primary got %d requests, want none", got)
-	}
-}
-
 func TestRelativeReplicaPathIsRejected(t *testing.T) {
 	if err := (Rules{ReplicaPaths: []string{"articles/*"}}).Validate(); err == nil {
 		t.Error("Validate accepts a pattern that can match no path")

@@ -23,9 +23,10 @@ var Kinds = []string{KindPrimary, KindNode, KindNetwork, KindArchive, KindDataba
 
 // The codes of findings that only lsnode itself acts on. Package api has the others.
 const (
-	CodeClockJump    = "clock-jump"    // the primary ignores a jump of its clock, and has no other clock to consult
-	CodeDatabaseName = "database-name" // a --db flag has the wrong name; transient while that is undecided
-	CodeInDataDir    = "in-data-dir"   // a database has no --db flag, so the application may not find its replica
-	CodeNoRestart    = "no-restart"    // nothing restarts the application after an archive failover
-	CodeReplaced     = "replaced"      // a disaster recovery has replaced this node's cluster
+	CodeClockJump     = "clock-jump"     // the primary ignores a jump of its clock, and has no other clock to consult
+	CodeDatabaseName  = "database-name"  // a --db flag has the wrong name; transient while that is undecided
+	CodeInDataDir     = "in-data-dir"    // a database has no --db flag, so the application may not find its replica
+	CodeNoRestart     = "no-restart"     // nothing restarts the application after an archive failover
+	CodeRepeatedReads = "repeated-reads" // most reads fail on this follower, and are repeated on the primary
+	CodeReplaced      = "replaced"       // a disaster recovery has replaced this node's cluster
 )

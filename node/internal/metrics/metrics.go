@@ -31,7 +31,8 @@ type Metrics struct {
 	SQLRequests   *prometheus.CounterVec // Requests from SQL clients; the label "result" is their outcome.
 	SQLWorkers    prometheus.Counter     // SQL worker processes started
 
-	ProxyResponses *Responses // Responses from this node's proxies to their clients.
+	ProxyResponses *Responses         // Responses from this node's proxies to their clients.
+	ProxyRepeats   prometheus.Counter // Reads that failed on this follower, and got the primary's response instead.
 
 	failovers  prometheus.Counter
 	wasPrimary atomic.Bool // since this process started
@@ -82,6 +83,7 @@ func New(sources Sources) *Metrics {
 		ArchiveRequests: NewRequests(),
 		ProxyRequests:   counterVec("proxy_requests_total", "Requests to this node's proxies, by outcome.", "result"),
 		ProxyResponses:  newResponses(),
+		ProxyRepeats:    counter("proxy_repeated_reads_total", "Reads that got status 500 on this follower, and were repeated on the primary."),
 		SQLRequests: counterVec("sql_requests_total", "SQL client requests to this node, by outcome.",
 			"result"),
 		SQLWorkers: counter("sql_workers_started_total", "SQL worker processes started by this node."),
@@ -98,7 +100,7 @@ func New(sources Sources) *Metrics {
 			"Time left on this node's write lease; 0 if it is not primary, +Inf if no other node can become primary.",
 			sources.Lease),
 		gauge("log_bytes", "Size of the node's log on disk.", func() float64 { return float64(sources.LogBytes()) }))
-	m.registry.MustRegister(logSync, m.GuardFences, m.ProxyResponses.total, m.ProxyResponses.seconds,
+	m.registry.MustRegister(logSync, m.GuardFences, m.ProxyRepeats, m.ProxyResponses.total, m.ProxyResponses.seconds,
 		newStatusCollector(sources, m.databases),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
