@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/internal/pathpattern"
 )
 
 type configCmd struct {
@@ -50,6 +51,8 @@ func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 		return err
 	}
 	warnings := append([]string{}, checked.settings.dependentKeys()...)
+	rules := checked.config.ProxyRules
+	warnings = append(warnings, pathpattern.CanceledReplicaPaths(rules.AlwaysPrimary, rules.ReplicaPaths)...)
 	if cfg, err := checked.config.WithDefaults(); err == nil {
 		if err := cfg.CheckFolders(); err != nil {
 			warnings = append(warnings, "the node cannot start on this host yet: "+err.Error())

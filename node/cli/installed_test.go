@@ -76,6 +76,7 @@ func TestConfigCheckWarns(t *testing.T) {
 	for file, want := range map[string]string{
 		"proxy-sync: true\n":    `"proxy-sync" has no effect unless "proxy" is set`,
 		"db: /nowhere/app.db\n": "the node cannot start on this host yet",
+		"proxy: :8080=127.0.0.1:3000\nproxy-always-primary: '*'\nproxy-replica-paths: /a\n": `precedence over --proxy-replica-paths "/a"`,
 	} {
 		got := call(t, nil, nil, "config", "check", writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), file))
 		if got.code != 0 || !strings.HasPrefix(got.err, "warning: ") || !strings.Contains(got.err, want) {
@@ -192,5 +193,14 @@ func TestInstalledVariableOverridesTheFile(t *testing.T) {
 		if got := a.installedSetting(key); !reflect.DeepEqual(got, []string{want}) {
 			t.Errorf("%s = %q, want %q", key, got, want)
 		}
+	}
+}
+
+func TestNodeWarnsOfCanceledReplicaPaths(t *testing.T) {
+	t.Parallel()
+	got := call(t, nil, nil, "run", "--data-dir", t.TempDir(), "--db", filepath.Join(t.TempDir(), "app.db"),
+		"--proxy", ":8080=127.0.0.1:3000", "--proxy-always-primary", "*", "--proxy-replica-paths", "/a")
+	if got.config == nil || !strings.Contains(got.err, "takes precedence over --proxy-replica-paths") {
+		t.Errorf("%+v, want a start with a warning", got)
 	}
 }

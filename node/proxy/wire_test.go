@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -242,28 +241,6 @@ func TestMarks(t *testing.T) {
 	}
 	if many.String() != "*" {
 		t.Errorf("%d bytes", len(many.String()))
-	}
-}
-
-func TestMatches(t *testing.T) {
-	for pattern, want := range map[string][]string{
-		"/":         {"/"},
-		"/admin/*":  {"/admin/", "/admin/a/b"},
-		"*.css":     {"/a/b.css", "/.css"},
-		"/a*b*c":    {"/abc", "/axbxc", "/abbcc"},
-		"*":         {"/", "/admin/", "/admin/a/b", "/a/b.css", "/.css", "/abc", "/axbxc", "/abbcc", "/ab"},
-		"/ab*ab":    {},
-		"/nowhere*": {},
-	} {
-		var got []string
-		for _, path := range []string{"/", "/admin/", "/admin/a/b", "/a/b.css", "/.css", "/abc", "/axbxc", "/abbcc", "/ab"} {
-			if matches(pattern, path) {
-				got = append(got, path)
-			}
-		}
-		if !slices.Equal(got, want) {
-			t.Errorf("%s matches %v, want %v", pattern, got, want)
-		}
 	}
 }
 

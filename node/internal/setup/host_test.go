@@ -14,6 +14,7 @@ import (
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
+	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -54,7 +55,8 @@ func newTestHost(t *testing.T) *testHost {
 			SkipDatabases: values["skip-database"], OrJoin: isTrue(values["or-join"]),
 			DataDir: values["data-dir"][0], Exec: strings.Join(values["exec"], ""),
 			ExecDir: strings.Join(values["exec-dir"], ""), ExecPrimary: strings.Join(values["exec-primary"], ""),
-			Archive: strings.Join(values["archive"], ""), Adopt: isTrue(values["adopt-archive"])}, "run", err
+			ProxyRules: proxy.Rules{AlwaysPrimary: values["proxy-always-primary"], ReplicaPaths: values["proxy-replica-paths"]},
+			Archive:    strings.Join(values["archive"], ""), Adopt: isTrue(values["adopt-archive"])}, "run", err
 	}
 	return h
 }

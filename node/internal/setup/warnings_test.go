@@ -187,3 +187,12 @@ func TestFailedDeployAdvisesLeavingExecOnlyIfNoCommandHasWorked(t *testing.T) {
 		})
 	}
 }
+
+func TestSetupWarnsIfAKeptFlagCancelsTheReplicaPaths(t *testing.T) {
+	const warning = "takes precedence over --proxy-replica-paths"
+	h := newTestHost(t)
+	expectText(t, h.configure(Request{User: h.user, Settings: set("proxy-always-primary", "*")}), "!"+warning)
+	expectText(t, h.configure(Request{Settings: set("proxy-replica-paths", "/a")}), warning)
+	expectText(t, h.configure(Request{NodeOnly: true}), "!"+warning)
+	expectText(t, h.configure(Request{Settings: set("proxy-always-primary", "")}), "!"+warning)
+}
