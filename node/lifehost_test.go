@@ -31,8 +31,10 @@ type lifeHost struct {
 	id      string // the node's ID, once it has joined
 	leaving bool   // the operator has started to remove it
 	removed bool   // a primary no longer lists it
-	process *lifeProcess
-	disk    *lifeDisk
+	// wasVoter means that it has restarted with --nonvoter, so it may be primary until it can hand over.
+	wasVoter bool
+	process  *lifeProcess
+	disk     *lifeDisk
 
 	readOnlyKey  atomic.Bool  // the archive denies its writes
 	secondDenied atomic.Bool  // the second destination denies all its requests

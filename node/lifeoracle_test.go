@@ -115,7 +115,7 @@ func (l *life) useEverywhere(d *lifeDatabase) {
 		if writer != nil {
 			l.fail("two writers: %s and %s both committed to %s", writer, h, d.name)
 		}
-		if writer = h; !h.promotable() {
+		if writer = h; !h.promotable() && !h.wasVoter {
 			l.fail("%s committed to %s, although it must not be primary", h, d.name)
 		}
 		if d.last().id%3 == 0 {

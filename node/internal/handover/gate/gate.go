@@ -14,6 +14,7 @@
 //     over, even while "lsnode once" runs a command.
 //   - If uploads fail with --archive-failover, the only voter hands over to the second of two hosts. Every primary
 //     waits while "lsnode once" runs a command.
+//   - A primary that runs with --nonvoter hands over under the same conditions as for failing uploads.
 package gate
 
 import (
@@ -39,6 +40,7 @@ var (
 	FailingApplication = Rule{needsOtherVoter: true}
 	ArchiveSettings    = Rule{yieldsToShutdown: true}
 	ArchiveFailover    = Rule{yieldsToShutdown: true, awaitsMigration: true}
+	ReadReplica        = Rule{yieldsToShutdown: true, awaitsMigration: true}
 )
 
 // The reasons for a refusal.

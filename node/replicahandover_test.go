@@ -1,0 +1,78 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// reportsReplicaAsPrimary reports whether the cluster's health, as a host sees it, has that conflict with the given remedy.
+func (l *life) reportsReplicaAsPrimary(on *lifeHost, remedy string) bool {
+	var problems []api.Finding
+	n := on.node()
+	l.await("the cluster's status", l.background(func(ctx context.Context) {
+		problems = n.overviews.ClusterStatus(ctx, time.Second).Problems
+	}))
+	return slices.ContainsFunc(problems, func(p api.Finding) bool {
+		return strings.Contains(p.Message, "is primary although it runs with --nonvoter") && strings.Contains(p.Remedy, remedy)
+	})
+}
+
+func TestSoleVoterWithNonvoterFlagServesUntilItCanHandOver(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		l, first, second := newPair(t, time.Millisecond)
+		second.crash(true)
+		first.terminate()
+		first.awaitExit()
+		first.cfg.Nonvoter, first.wasVoter = true, true
+		first.start()
+		l.awaitWriteOn(first)
+		epoch := l.epoch
+		l.pass(10 * time.Second)
+		if l.awaitWriteOn(first); l.epoch != epoch || !l.reportsReplicaAsPrimary(first, "start a host") {
+			l.fail("without a successor, the term has ended, or the conflict is not reported")
+		}
+
+		second.start()
+		l.awaitWriteOn(second)
+		l.await("the vote moves", func() bool { return slices.Equal(l.voters, []string{second.id}) })
+		if l.reportsReplicaAsPrimary(second, "") {
+			l.fail("the conflict is still reported")
+		}
+		l.repair()
+		l.audit()
+	})
+}
+
+// While failover is paused, only the last primary may be elected.
+func TestVoterWithNonvoterFlagHandsOverAfterAPause(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newTrio(t)
+		replica := w.primary()
+		other := w.others(replica)[0]
+		testenv.Must(t, w.client(replica).Pause(t.Context(), dbtest.Soon))
+		replica.stop()
+		replica.cfg.Nonvoter = true
+		w.restart(replica)
+		replica.waitFor("a term as primary", func() bool { return replica.state("app") == api.StatePrimary })
+		time.Sleep(10 * time.Second)
+		problems := other.node.Load().overviews.ClusterStatus(t.Context(), time.Second).Problems
+		if len(problems) != 1 || problems[0].Transient || !strings.Contains(problems[0].Remedy, "lsnode resume") {
+			t.Errorf("during the pause, the problems are %+v, want only the conflict", problems)
+		}
+
+		testenv.Must(t, w.client(replica).Resume(t.Context(), dbtest.Soon))
+		w.primary(replica)
+		replica.waitFor("the loss of the vote", func() bool {
+			c := replica.node.Load().cluster
+			return !c.IsVoter(c.Self())
+		})
+	})
+}
