@@ -22,7 +22,7 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 func (s *Store) head(ctx context.Context, key string) (store.Object, error) {
 	in, used := &s3.HeadObjectInput{Bucket: s.bucket(), Key: s.name(key)}, s.region.current()
 	out, err := s.client.HeadObject(ctx, in)
-	if s.region.guessed && mayMeanWrongRegion(err) {
+	if s.region.guessed && mayMeanWrongRegion(status(err)) {
 		// Some stores name the region only in a response's body, which a response to HEAD lacks.
 		if s.probeRegion(ctx, key); s.region.current() != used {
 			out, err = s.client.HeadObject(ctx, in)

@@ -92,25 +92,28 @@ var (
 	regionName = regexp.MustCompile(`^[\w-]{1,63}$`)
 )
 
-// mayMeanWrongRegion reports whether err has a status with which stores reject a request for another region.
-func mayMeanWrongRegion(err error) bool {
-	return slices.Contains([]int{http.StatusMovedPermanently, http.StatusTemporaryRedirect, http.StatusBadRequest}, status(err))
+// regionHeader is the response header that names a bucket's region. Also see [regionReader].
+const regionHeader = "X-Amz-Bucket-Region"
+
+// mayMeanWrongRegion reports whether stores use an HTTP status to reject a request for another region.
+func mayMeanWrongRegion(status int) bool {
+	return slices.Contains([]int{http.StatusMovedPermanently, http.StatusTemporaryRedirect, http.StatusBadRequest}, status)
 }
 
 // namedRegion returns the bucket's region according to the response that caused err, or "".
 func namedRegion(err error) string {
 	response, ok := errors.AsType[*smithyhttp.ResponseError](err)
-	if !ok || !mayMeanWrongRegion(err) {
+	if !ok || !mayMeanWrongRegion(status(err)) {
 		return ""
 	}
-	// A server that accepts any region may send the header with unrelated errors. A response to HEAD has no code of its own.
+	// A server that accepts any region may name its own in unrelated errors. A response to HEAD has no code of its own.
 	unrelated := status(err) == http.StatusBadRequest && code(err) != "BadRequest" && code(err) != "AuthorizationHeaderMalformed" &&
 		code(err) != "IllegalLocationConstraintException"
 	name := ""
 	if m := expectedRegion.FindStringSubmatch(err.Error()); m != nil {
 		name = m[1]
 	} else if !unrelated {
-		name = response.Response.Header.Get("X-Amz-Bucket-Region")
+		name = response.Response.Header.Get(regionHeader)
 	}
 	return regionName.FindString(name)
 }

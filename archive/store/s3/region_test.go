@@ -24,6 +24,19 @@ var regionRejections = map[string]func(http.ResponseWriter){
 		w.Header().Set("X-Amz-Bucket-Region", "eu-1")
 		http.Error(w, "<Error><Code>PermanentRedirect</Code></Error>", http.StatusMovedPermanently)
 	},
+	"element only": func(w http.ResponseWriter) {
+		http.Error(w, "<?xml version='1.0' encoding='UTF-8'?><Error><Code>AuthorizationHeaderMalformed</Code>"+
+			"<Message>unexpected scope</Message><Region>eu-1</Region></Error>", http.StatusBadRequest)
+	},
+	"temporary redirect": func(w http.ResponseWriter) {
+		w.Header().Set("Location", "/elsewhere")
+		w.Header().Set("X-Amz-Bucket-Region", "eu-1")
+		http.Error(w, "<Error><Code>TemporaryRedirect</Code></Error>", http.StatusTemporaryRedirect)
+	},
+	"temporary redirect with an element": func(w http.ResponseWriter) {
+		w.Header().Set("Location", "/elsewhere")
+		http.Error(w, "<Error><Code>TemporaryRedirect</Code><Region>eu-1</Region></Error>", http.StatusTemporaryRedirect)
+	},
 	"message only": func(w http.ResponseWriter) {
 		http.Error(w, "<Error><Code>AuthorizationHeaderMalformed</Code>"+
 			"<Message>the region 'us-east-1' is wrong; expecting 'eu-1'</Message></Error>", http.StatusBadRequest)
@@ -120,5 +133,33 @@ func TestStoreThatAlwaysNamesAnotherRegionFails(t *testing.T) {
 	}).open(t, "")
 	if err := s.Put(t.Context(), "key", store.Bytes(nil), nil); err == nil || requests.Load() != 2 {
 		t.Errorf("Put() = %v after %d requests, want an error after 2", err, requests.Load())
+	}
+}
+
+func TestRegionElementIsIgnoredIfUnrelatedOrInvalid(t *testing.T) {
+	clearRegion(t)
+	for code, region := range map[string]string{"InvalidArgument": "eu-1", "AuthorizationHeaderMalformed": "eu-1/x"} {
+		b := newRegionalBucket(t, func(w http.ResponseWriter) {
+			http.Error(w, fmt.Sprintf("<Error><Code>%s</Code><Region>%s</Region></Error>", code, region), http.StatusBadRequest)
+		})
+		err := b.open(t, "").Put(t.Context(), "key", store.Bytes(nil), nil)
+		if !strings.Contains(fmt.Sprint(err), code) || b.rejections.Load() != 1 {
+			t.Errorf("Put() = %v after %d rejections, want %s after one", err, b.rejections.Load(), code)
+		}
+	}
+}
+
+func TestTemporaryRedirectIsFollowedOnlyWithSignature(t *testing.T) {
+	for query, wantFollowed := range map[string]bool{"": false, "?X-Amz-Signature=0123": true} {
+		var followed atomic.Bool
+		target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { followed.Store(true) }))
+		t.Cleanup(target.Close)
+		_, err := newRegionalBucket(t, func(w http.ResponseWriter) {
+			w.Header().Set("Location", target.URL+"/key"+query)
+			w.WriteHeader(http.StatusTemporaryRedirect)
+		}).open(t, "us-east-1").Stat(t.Context(), "key")
+		if followed.Load() != wantFollowed || strings.Contains(fmt.Sprint(err), "another region") == wantFollowed {
+			t.Errorf("with the query %q, followed = %t, and Stat() = %v", query, followed.Load(), err)
+		}
 	}
 }
