@@ -101,6 +101,23 @@ func TestAuditFindsMalformedDatabaseAndRollbackClearsIt(t *testing.T) {
 	})
 }
 
+func TestPrimaryChecksStructureIfNoFollowerAudits(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newTrio(t, func(c *Config) {
+			if c.Name == "n1" {
+				c.AuditInterval = 5 * time.Second
+			}
+		})
+		primary := w.primary()
+		dbtest.SQLite(t, primary.path, dbtest.ShareRootPage("a"))
+		// The primary may have checked before the others joined. Forgetting that makes the next check due.
+		testenv.Must(t, primary.node.Load().databases.Known("app").Structure.Update(func(structure.Record) structure.Record {
+			return structure.Record{}
+		}))
+		primary.waitFor("the audit's finding", func() bool { return primary.malformedProblem().Message != "" })
+	})
+}
+
 // structureServer is a single server with an archive.
 type structureServer struct {
 	*testNode
@@ -227,6 +244,39 @@ func TestAdviceNamesOnlyIntactRestorePoints(t *testing.T) {
 		// The last restore point before this pass is the malformed state.
 		passThenDamage("PRAGMA writable_schema=ON; DELETE FROM sqlite_schema WHERE name IN ('a', 'a2'); "+
 			"PRAGMA writable_schema=RESET; CREATE TABLE repaired(v)", intact)
+	})
+}
+
+func TestIndexOfWrongSizeIsReportedAndStopsNoBackup(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newStructureServer(t, "SELECT 1", -1)
+		wantAdvice := func(onRestore string) {
+			t.Helper()
+			wantDeep(t, s.client(), false, api.StructureMalformed)
+			p := s.malformedProblem()
+			advisesCheck := strings.Contains(p.Remedy, "integrity_check on the copy before any REINDEX")
+			if !strings.Contains(p.Message, "index by_v") || !strings.Contains(p.Remedy, onRestore) || !advisesCheck {
+				t.Errorf("the problem is %+v, want the index, the advice to check a copy, and %q", p, onRestore)
+			}
+		}
+		wantDeep(t, s.client(), true, api.StructureOK)
+
+		// The start scans the file for this commit, and meets the damage before any check has recorded it.
+		s.stop()
+		dbtest.SQLite(t, s.path, dbtest.ShortenIndex+"; PRAGMA wal_checkpoint(TRUNCATE)")
+		s.start(t)
+		wantAdvice("lsnode restore app --txid 1 ")
+		s.commit(t, "INSERT INTO t VALUES(1)")
+
+		// An earlier version passes such an index, so its pass proves nothing.
+		testenv.Must(t, s.node.Load().databases.Known("app").Structure.Update(func(r structure.Record) structure.Record {
+			r.Intact = []structure.Span{{From: r.Intact[0].From, To: r.Intact[0].To}}
+			return r
+		}))
+		wantAdvice("no backup is known to be intact")
+
+		s.commit(t, "REINDEX by_v")
+		wantDeep(t, s.client(), true, api.StructureOK)
 	})
 }
 

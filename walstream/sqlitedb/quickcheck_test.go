@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -31,9 +32,11 @@ var healthySchemas = map[string]string{
 		"insert into c select 'x' || value, 0 from generate_series(1, 500)",
 	"descending collated key": "create table c(k text collate uint, primary key(k desc)) without rowid; " +
 		"insert into c select 'x' || value from generate_series(1, 500)",
-	"collated index":      "create table c(k text collate uint unique); insert into c values('x2'), ('x10')",
-	"CHECK function":      "create table c(v check(length(sha3(v)) > 0)); insert into c values(1)",
-	"index on a function": "create table c(v); create index i on c(sha3(v)); insert into c values(1)",
+	"collated index":              "create table c(k text collate uint unique); insert into c values('x2'), ('x10')",
+	"partial index":               "create table c(v); create index i on c(v) where v > 1; insert into c values(1), (2)",
+	"indexed table without rowid": "create table c(k primary key, v unique) without rowid; insert into c values(1, 2), (3, null)",
+	"CHECK function":              "create table c(v check(length(sha3(v)) > 0)); insert into c values(1)",
+	"index on a function":         "create table c(v); create index i on c(sha3(v)); insert into c values(1)",
 	"violated constraints": "create table c(v check(v > 0), w); pragma ignore_check_constraints=on; insert into c values(0, null); " +
 		"pragma writable_schema=on; update sqlite_schema set sql = replace(sql, ', w', ', w not null')",
 	"FTS4": "create virtual table f using fts4(v); insert into f values('some words')",
@@ -78,6 +81,27 @@ func TestOnlyDamagedTreesAreMalformed(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// Only CheckStructure reports the size of an index, and a damaged tree takes precedence in both checks.
+func TestIndexOfWrongSize(t *testing.T) {
+	t.Parallel()
+	const shortIndex = "create table c(v); create index i on c(v) where v > 1; insert into c values(1), (2); " +
+		"pragma writable_schema=on; update sqlite_schema set sql = 'create index i on c(v)' where name = 'i'"
+	path := newDatabase(t, fillTable, retireTable, shortIndex)
+	db := open(t, path)
+	err := db.CheckStructure(t.Context(), nil)
+	if !errors.Is(err, sqlitedb.ErrMalformed) || !strings.HasSuffix(err.Error(), "wrong # of entries in index i") {
+		t.Errorf("CheckStructure() = %v, want the index", err)
+	}
+	testenv.Must(t, db.QuickCheck(t.Context()))
+	testenv.Must(t, db.Close())
+
+	zeroLeaf(t, path)
+	found, _ := errors.AsType[quickcheck.Findings](open(t, path).QuickCheck(t.Context()))
+	if len(found) == 0 || slices.ContainsFunc(found, quickcheck.IsIndexCount) {
+		t.Errorf("with a damaged page, the findings are %q, want only that page", found)
 	}
 }
 

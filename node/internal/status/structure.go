@@ -3,6 +3,7 @@ package status
 import (
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/quickcheck"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/health"
 )
@@ -14,7 +15,11 @@ func (f *findings) malformed(all []api.Database) {
 	if first < 0 {
 		return
 	}
-	remedy := health.MalformedRemedy(all[first].Name, all[first].Structure.RestoreTXID)
+	advise := health.MalformedRemedy
+	if quickcheck.IsIndexCount(all[first].Structure.Detail) {
+		advise = health.IndexRemedy
+	}
+	remedy := advise(all[first].Name, all[first].Structure.RestoreTXID)
 	f.databases(all, health.KindDamage, false, remedy, func(db api.Database) string {
 		if !db.Structure.Failing() {
 			return ""

@@ -5,6 +5,7 @@ package structure
 import (
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/quickcheck"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -19,6 +20,8 @@ const maxSpans = 8
 type Span struct {
 	From walstream.Position `json:"from"`
 	To   walstream.Position `json:"to"`
+	// IndexesCounted means that the check also compared the size of each index with its table. Earlier versions did not.
+	IndexesCounted bool `json:"indexes_counted,omitempty"`
 }
 
 // Contains reports whether a restore point is in the span. Both must be on the cluster's timeline.
@@ -27,6 +30,14 @@ func (s Span) Contains(point walstream.Position) bool {
 		return point.Checksum == s.To.Checksum
 	}
 	return s.From.TXID <= point.TXID && point.TXID < s.To.TXID
+}
+
+// Refuting returns the spans whose checks would have detected the record's finding. The other spans may have that damage.
+func (r Record) Refuting(spans []Span) []Span {
+	if !quickcheck.IsIndexCount(r.Finding) {
+		return spans
+	}
+	return slices.DeleteFunc(slices.Clone(spans), func(s Span) bool { return !s.IndexesCounted })
 }
 
 // Observe returns the record after the node has seen the schema cookie at a position.
@@ -40,7 +51,7 @@ func (r Record) Observe(at walstream.Position, cookie uint32) Record {
 // MarkIntact returns the record with a span that ends at a passing position, which [Record.Observe] has seen.
 func (r Record) MarkIntact(at walstream.Position) Record {
 	spans := slices.DeleteFunc(slices.Clone(r.Intact), func(s Span) bool { return s.From == r.CookieSince })
-	spans = append(spans, Span{From: r.CookieSince, To: at})
+	spans = append(spans, Span{From: r.CookieSince, To: at, IndexesCounted: true})
 	r.Intact = spans[max(0, len(spans)-maxSpans):]
 	return r
 }

@@ -150,7 +150,7 @@ func TestSpansDoNotReachPastARepair(t *testing.T) {
 	r = r.Observe(at(12), 8).After(at(12), errPage7, start)
 	pass(15, 8) // repaired without a change of the schema
 	pass(20, 9)
-	if want := []Span{{at(1), at(5)}, {at(8), at(10)}, {at(15), at(15)}, {at(20), at(20)}}; !slices.Equal(r.Intact, want) {
+	if want := []Span{{at(1), at(5), true}, {at(8), at(10), true}, {at(15), at(15), true}, {at(20), at(20), true}}; !slices.Equal(r.Intact, want) {
 		t.Errorf("the spans are %v, want %v", r.Intact, want)
 	}
 	for i := range uint32(2 * maxSpans) {
