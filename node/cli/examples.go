@@ -201,10 +201,12 @@ var examples = map[string][]example{
 		{"lsnode config check /etc/lsnode/lsnode.yml", "check the file before a restart or reload"},
 	},
 	"setup": {
-		{"lsnode setup --user app --db app=/srv/app/app.db --port 3000",
-			"a single host that proxies port 80 to the application on port 3000"},
-		{"lsnode setup --exec /srv/app/server --exec-on primary", "run the application, on the primary only"},
-		{"lsnode setup --archive s3://bucket/app --env credentials", "add an archive later"},
+		{"lsnode setup --user app --db app=/srv/app/app.db --archive s3://bucket/app --env credentials --await",
+			"back up one server"},
+		{"lsnode setup --archive-failover 1m --exec ./server --exec-dir /opt/app/v1 --exec-on primary " +
+			"--proxy :80=127.0.0.1:3000 --proxy-sync --await", "prepare for failover: run the application, and proxy port 80 to it"},
+		{"lsnode setup --exec-on always --proxy-replica-paths '/,/articles/*' --await", "serve reads on every host"},
+		{"lsnode setup --exec-dir /opt/app/v2 --await", "deploy a release: on each host, the primary first"},
 		{"lsnode setup --export -o site.json", "on a working host: save the file for the next two commands"},
 		{"lsnode setup --inherit site.json --peers host1 --await", "add or replace a host"},
 		{"lsnode setup --inherit site.json --archive s3://bucket/app --await", "recover after the loss of all hosts"},

@@ -1,14 +1,15 @@
 package cli
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Every visible command shows examples in its help, and every example parses as a valid invocation of its
-// command.
+// Every visible command shows examples in its help, before its flags, and every example parses as a valid
+// invocation of its command.
 func TestExamples(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -21,9 +22,10 @@ func TestExamples(t *testing.T) {
 			t.Errorf("%s has none", leaf.Path())
 		}
 		help := call(t, nil, nil, append(strings.Fields(leaf.Path()), "--help")...).out
+		beforeFlags := help[:regexp.MustCompile(`(?m)^ +(-\w, )?--\w`).FindStringIndex(help)[0]]
 		for _, e := range examples[leaf.Path()] {
-			if !strings.Contains(help, "# "+e.why+"\n") || !strings.Contains(help, e.line+"\n") {
-				t.Errorf("%s --help does not show %q: %s", leaf.Path(), e.line, help)
+			if !strings.Contains(beforeFlags, "# "+e.why+"\n") || !strings.Contains(beforeFlags, e.line+"\n") {
+				t.Errorf("%s --help does not show %q before its flags: %s", leaf.Path(), e.line, help)
 			}
 		}
 	}

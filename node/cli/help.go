@@ -94,22 +94,16 @@ func sortNodeFlags(model *kong.Application) {
 	}
 }
 
-// printCommandHelp prints the help with the command's own flags first, followed by the flag groups, the global
-// flags and the examples. kong has no option for this order, so the function rearranges kong's model of the
-// command line. That is safe because the model is not used after the help is printed.
+// printCommandHelp prints the examples and the command's own flags first, followed by the flag groups and the global
+// flags. kong has no option for this order of flags, so the function rearranges kong's model of the command line.
+// That is safe because the model is not used after the help is printed.
 func printCommandHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	command, global := ctx.Selected(), &kong.Group{Key: "global", Title: "Global flags:"}
 	for _, f := range ctx.Model.Flags {
 		f.Group = global
 	}
 	command.Flags, ctx.Model.Flags = append(command.Flags, ctx.Model.Flags...), nil
-	examples := command.Detail
-	command.Detail = ""
-	if err := kong.DefaultHelpPrinter(options, ctx); err != nil || examples == "" {
-		return err
-	}
-	_, err := fmt.Fprintf(ctx.Stdout, "\n%s\n", examples)
-	return err
+	return kong.DefaultHelpPrinter(options, ctx)
 }
 
 // rewriteHelp turns "help [COMMAND…]" into "[COMMAND…] --help", and returns other arguments unchanged.

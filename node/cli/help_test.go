@@ -38,15 +38,14 @@ func TestHelpCommand(t *testing.T) {
 	}
 }
 
-// The help of "run" and "join" starts with the essential flags, ends with the examples, and lists every flag
-// that is not hidden.
+// The help of "run" and "join" lists the essential flags first, and every flag that is not hidden.
 func TestNodeHelpStartsWithEssentialFlags(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"run", "join"} {
 		help := call(t, nil, nil, name, "--help").out
-		rest := help
+		_, rest, _ := strings.Cut(help, "\nFlags:")
 		for _, want := range []string{"--name=", "--data-dir=", "--db=", "--token-file=", "--archive=", "--listen=", "--http=",
-			"\nDatabases:", "\nGlobal flags:", "--config=", "\nExamples:"} {
+			"\nDatabases:", "\nGlobal flags:", "--config="} {
 			var found bool
 			if _, rest, found = strings.Cut(rest, want); !found {
 				t.Fatalf("%s --help: %q is missing or out of order:\n%s", name, want, help)
@@ -92,8 +91,8 @@ func TestHelpStartsWithTheCommandsOwnFlags(t *testing.T) {
 		"restore":  "timestamp log-level",
 	} {
 		help := call(t, nil, nil, command, "--help").out
-		if !regexp.MustCompile(`(?s)  --` + strings.ReplaceAll(order, " ", ".*  --") + ".*\nExample").MatchString(help) {
-			t.Errorf("want the flags %s, and then the examples:\n%s", order, help)
+		if !regexp.MustCompile(`(?s)  --` + strings.ReplaceAll(order, " ", ".*  --")).MatchString(help) {
+			t.Errorf("want the flags in the order %s:\n%s", order, help)
 		}
 	}
 }
