@@ -23,7 +23,7 @@
 //
 // So that a store's lifecycle rules are safe, an idle database gets a new snapshot once per retention period. That
 // takes two uploads if the same primary wrote the previous one. Manifests, like the objects at the archive's root,
-// are rewritten at least every half period.
+// are rewritten at least every half period. If expiry is disabled, that period is the default retention.
 //
 // Each database has a planner, which does no I/O and decides which job is due. Jobs run in three concurrent
 // groups, called lanes, so that slow work does not delay uploads:

@@ -11,8 +11,10 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/internal/archiving/retention"
 	"github.com/lsnode/lsnode/node/internal/settings"
+	"github.com/lsnode/lsnode/node/internal/units"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -211,4 +213,21 @@ func TestRetainerNeverExpiresHistoryEarly(t *testing.T) {
 			wantError(t, r.save(n.ctx), errOutage.Error())
 		},
 	}, testURL)
+}
+
+// A lifecycle rule would delete an old cluster.json, without which backups are suspended.
+func TestOwnerRecordIsRenewedWithoutExpiry(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		n := newTestNode(t, "archive")
+		n.a.SetPolicy(archiver.Policy{Retention: units.Forever})
+		for _, step := range []struct{ pause, wantAge time.Duration }{{0, 0}, {14 * day, 14 * day}, {2 * day, 0}} {
+			time.Sleep(step.pause)
+			_, err := n.a.destinations[0].writableStore(n.ctx)
+			testenv.Must(t, err)
+			o, err := n.store().Stat(n.ctx, layout.ClusterKey)
+			if age := time.Since(o.Modified).Truncate(day); err != nil || age != step.wantAge {
+				t.Errorf("cluster.json has the age %s (%v), want %s", age, err, step.wantAge)
+			}
+		}
+	})
 }
