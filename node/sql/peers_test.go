@@ -3,11 +3,20 @@ package sql
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/host/listener"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 // requestCancel sends /cancel for a request number, and returns the status of the response.
@@ -87,6 +96,42 @@ func TestDelayedQuestionDoesNotRepeatWrite(t *testing.T) {
 			if repeated := errors.Is(err, errRefused); repeated == test.committed {
 				t.Errorf("%s: %v", name, err)
 			}
+		})
+	}
+}
+
+// The connection breaks during a write, and the follower's next connection reaches a primary that has no record of it.
+func TestForwardTrustsOnlyAPromptRefusal(t *testing.T) {
+	for connect, wantRepeat := range map[time.Duration]bool{0: true, 3 * ageSlack: false} {
+		synctest.Test(t, func(t *testing.T) {
+			logger := slog.New(slog.DiscardHandler)
+			primary, conns := &Service{peerRequests: map[string]*peerRequest{}}, listener.NewInbox()
+			go func() {
+				_ = conns.Serve(t.Context(), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if r.URL.Path == "/run" {
+						panic(http.ErrAbortHandler)
+					}
+					primary.ServeHTTP(w, r)
+				}), logger)
+			}()
+			var dials atomic.Int32
+			transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+				if dials.Add(1) == 2 && connect > 0 {
+					primary.began = time.Now() // the primary restarts, and forgets that it has committed the write
+					time.Sleep(connect)
+				}
+				client, server := net.Pipe()
+				conns.Offer(server)
+				return client, nil
+			}}
+			// A node always counts itself as alive, so the follower borrows the primary's ID.
+			follower := &Service{transport: transport,
+				Roles: &role.Roles{Cluster: &cluster.Cluster{Member: member.New(member.Config{Logger: logger}, "n1", "c")}}}
+			_, err := follower.forward(t.Context(), "n1", api.SQLRequest{Write: true}, false)
+			if err == nil || errors.Is(err, errRefused) != wantRepeat {
+				t.Errorf("with a connection after %s, forward() = %v; want a repeatable refusal: %t", connect, err, wantRepeat)
+			}
+			time.Sleep(interruptWait)
 		})
 	}
 }
