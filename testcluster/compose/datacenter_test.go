@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/debiantest"
 	"github.com/lsnode/lsnode/testcluster/s3server"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -42,7 +43,7 @@ func newDatacenter(t *testing.T) datacenter {
 		d.binary = filepath.Join(out, "lsnode")
 	}
 	d.debian = filepath.Join(dir, "debian")
-	d.unpackDebian(d.debian, "docker-compose", "ntfy", "syncthing", "libc6", "libsqlite3-0", "busybox-static", "dash", "tini", "gosu")
+	debiantest.Unpack(t, d.debian, "docker-compose", "ntfy", "syncthing", "libc6", "libsqlite3-0", "busybox-static", "dash", "tini", "gosu")
 	testenv.Must(t, os.Rename(filepath.Join(d.debian, "usr/libexec/docker/cli-plugins"), filepath.Join(d.dockerConfig, "cli-plugins")))
 	build(t, d.ctx, "testdata/ntfy", nil, "cp", "-R", ".", dir)
 	for _, stage := range []string{"ntfy", "shell", "root", "tini", "puid", "noshell"} {
