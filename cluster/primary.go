@@ -168,6 +168,11 @@ func (t *primary) handover(ctx context.Context, s *switchRequest) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
+	if deadline, ok := s.ctx.Deadline(); ok { // Handover divides the time between its waits
+		var stop context.CancelFunc
+		ctx, stop = context.WithDeadline(ctx, deadline)
+		defer stop()
+	}
 	s.began = time.Now()
 	if err := t.data.Handover(ctx, s.target); err != nil {
 		return fmt.Errorf("switch over to %s: %w", t.c.NameOf(s.target), err)

@@ -62,6 +62,7 @@ func (n *Node) Status(context.Context) api.Status {
 	n.feeds.Status(report.Databases)
 	report.Disks = n.disks.Status()
 	report.Application, report.JobWorker = n.app.Status(), n.app.WorkerStatus()
+	report.Commands = n.app.CommandStatus()
 	report.FailedWrites = n.app.ExcusedWrites()
 	report.NATS = n.stream.Status()
 	return status.Assess(report, status.Facts{

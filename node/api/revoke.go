@@ -31,7 +31,7 @@ func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
 // Recheck checks the token of every request and SQL transaction in progress, and ends those whose token is no
 // longer valid. SQL statements and transactions get a few seconds to finish first. Most administrative
 // operations, such as a switchover, are not interrupted once they have started. Neither is a command that
-// "lsnode once" is running.
+// "lsnode once" or "lsnode on-primary" is running.
 //
 // Call Recheck after the result of [Config.Tokens] has changed. [Access.Set] calls it automatically.
 func (a *Access) Recheck() {

@@ -22,6 +22,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/host/budget"
 	"github.com/lsnode/lsnode/node/internal/host/listener"
+	"github.com/lsnode/lsnode/node/internal/onprimary"
 	"github.com/lsnode/lsnode/walstream/rawio"
 )
 
@@ -62,6 +63,8 @@ type Config struct {
 	Health health.Source
 	// Accept serves [Client.Accept]; default: 404.
 	Accept func(db string) (Accepted, error)
+	// OnPrimary is set by a node, and serves "lsnode on-primary". Other programs leave it unset.
+	OnPrimary *onprimary.Registry
 }
 
 func (c Config) withDefaults() Config {
@@ -189,6 +192,7 @@ func (s *Server) routes() []route {
 		{path: "/v1/databases/{name}/test-archive", methods: change, auth: needAdmin, handler: s.testArchive},
 		{path: "/v1/once", methods: change, auth: needAdmin, handler: s.once},
 		{path: "/v1/once/end", methods: change, auth: needAdmin, handler: s.endOnce},
+		{path: "/v1/on-primary", methods: change, auth: needAdmin, handler: s.onPrimary},
 		{path: "/v1/restart-app", methods: change, auth: needAdmin, handler: s.restartApp},
 		{path: "/v1/switchover", methods: change, auth: needAdmin, handler: s.switchover},
 		{path: "/v1/drill", methods: change, auth: needAdmin, handler: s.drill},

@@ -71,6 +71,8 @@ type Status struct {
 	FailedWrites int `json:"failed_writes,omitempty"`
 	// JobWorker is the status of this node's job worker. It is omitted without --exec-primary.
 	JobWorker *Application `json:"job_worker,omitempty"`
+	// Commands lists the commands that "lsnode on-primary" is running on this node's host, oldest first.
+	Commands []Command `json:"commands,omitempty"`
 	// Paused is set while automatic failover is paused.
 	Paused *Pause `json:"paused,omitempty"`
 	// Awaits is the name of the previous primary if this node is waiting for it before becoming primary. The

@@ -17,6 +17,7 @@ type (
 	runCmd        = hostCmd
 	joinCmd       = hostCmd
 	onceCmd       = hostCmd
+	onPrimaryCmd  = hostCmd
 	extensionCmd  = hostCmd
 	registerCmd   = hostCmd
 	releaseCmd    = hostCmd

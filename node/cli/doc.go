@@ -15,7 +15,7 @@
 //
 // Results go to standard output, as text or, with --json, as JSON in a stable format. Messages and the log go
 // to standard error. The exit status is 0 for success, 1 for failure and 2 for wrong usage. If a child command
-// (--exec or "lsnode once") causes the failure, lsnode exits with that command's status. SIGINT and SIGTERM
+// (--exec, "once" or "on-primary") causes the failure, lsnode exits with that command's status. SIGINT and SIGTERM
 // stop a node gracefully, and a second signal stops it immediately. SIGHUP makes a node reload its
 // configuration, and stops most other commands gracefully.
 //

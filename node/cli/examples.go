@@ -76,6 +76,11 @@ var examples = map[string][]example{
 		{"lsnode once --db app --id prices-in-cents -- python convert_prices.py",
 			"run a script that must not be repeated"},
 	},
+	"on-primary": {
+		{"lsnode on-primary --as-app -- bin/rails console", "as root, open a console that can write"},
+		{"lsnode on-primary --skip --as-app -- php artisan schedule:run", "run from root's crontab on every host"},
+		{"lsnode on-primary --worker -- bin/jobs", "run as a service or container on every host"},
+	},
 	"switchover": {
 		{"lsnode switchover", "promote the best candidate"},
 		{"lsnode switchover --to n2", "promote n2"},

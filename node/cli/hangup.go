@@ -9,10 +9,10 @@ import (
 // cancelOnHangup makes SIGHUP cancel a.ctx, as SIGTERM does, so that a command stops gracefully when its
 // terminal closes. The returned function removes the handler.
 //
-// No handler is installed if SIGHUP is ignored (nohup), or for "run" and "join", which reload their
-// configuration on SIGHUP.
+// No handler is installed if SIGHUP is ignored (nohup), for "run" and "join", which reload their
+// configuration on SIGHUP, or for "on-primary", which forwards it.
 func (a *app) cancelOnHangup(command string) (end func()) {
-	if command == "run" || command == "join" || signal.Ignored(syscall.SIGHUP) {
+	if command == "run" || command == "join" || command == "on-primary" || signal.Ignored(syscall.SIGHUP) {
 		return func() {}
 	}
 	a.ctx, end = signal.NotifyContext(a.ctx, syscall.SIGHUP)

@@ -16,7 +16,7 @@ var commandGroups = []struct {
 	{"Get started", []string{"demo", "run", "join", "setup"}},
 	{"Monitor", []string{"status", "health", "events", "history", "verify"}},
 	{"Work with data", []string{"sql", "sync", "wait", "changes", "backfill", "register", "unregister"}},
-	{"Deploy an application", []string{"restart-app", "once", "extension"}},
+	{"Deploy an application", []string{"restart-app", "once", "on-primary", "extension"}},
 	{"Back up and restore", []string{"restore", "undo", "rollback", "snapshot", "archive"}},
 	{"Manage the cluster", []string{"switchover", "drill", "pause", "resume", "leave", "remove", "token", "config"}},
 	{"Repair", []string{"reseed", "accept", "quarantine", "recover", "release"}},

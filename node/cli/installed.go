@@ -17,11 +17,13 @@ import (
 type installation struct {
 	config      string // the configuration file
 	environment string // the file with the service's environment variables
+	dropIns     string // the directory with the service's drop-ins
 	dataDir     string // the data directory, unless the configuration file names another
 }
 
 // packagePaths locates a node that was installed from the OS package or runs in the container image.
-var packagePaths = installation{config: setup.ConfigFile, environment: setup.EnvironmentFile, dataDir: setup.DataDir}
+var packagePaths = installation{config: setup.ConfigFile, environment: setup.EnvironmentFile, dataDir: setup.DataDir,
+	dropIns: systemd.DropInDir}
 
 // installedSetting returns the values of one setting of the node that is installed on this host. As in the service,
 // a variable in its environment file overrides its configuration file.

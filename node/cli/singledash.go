@@ -18,7 +18,8 @@ func checkSingleDash(model *kong.Application, args []string) (command string, _ 
 			continue
 		}
 		passesOn := node.Passthrough || slices.ContainsFunc(node.Positional, func(v *kong.Value) bool { return v.Passthrough })
-		if passesOn || node.Name == "once" && !strings.HasPrefix(arg, "-") {
+		beginsCommand := (node.Name == "once" || node.Name == "on-primary") && !strings.HasPrefix(arg, "-")
+		if passesOn || beginsCommand {
 			break // the remaining arguments belong to another program
 		}
 		name, _, _ := strings.Cut(arg, "=")

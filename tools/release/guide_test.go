@@ -74,7 +74,7 @@ func (s *guidedSite) finishFirstServer() {
 	s.reloadNginx(h)
 	h.await(curl + "localhost")
 
-	h.do(filledBlocks(s.t, "docs/recipes.md", "One-off commands and cron jobs", 3, "JOB", "cleanup")[2])
+	h.do(filledBlocks(s.t, "docs/recipes.md", "One-off commands and cron jobs", 4, "JOB", "cleanup")[3])
 	h.do("cp /opt/current/*.deb .\n" + filledBlocks(s.t, failoverPage, "Record the steps outside lsnode", 2, "editor", "ls")[0])
 	s.storeSite(h)
 }

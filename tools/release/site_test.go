@@ -181,9 +181,9 @@ func (s *site) check() error {
 	return s.checkRestore(observer, "app")
 }
 
-// checkPrimary checks that exactly one host would run the manual's cron job.
+// checkPrimary checks that exactly one host would run a cron job from an earlier manual, which works with every version.
 func (s *site) checkPrimary() error {
-	condition := manual(s.t, "docs/recipes.md", `\* +root +(.*?) &&`)
+	const condition = `lsnode status --json | grep -q '^  "role": "primary"'`
 	var primaries []string
 	for _, h := range s.hosts {
 		if _, err := h.try(condition); err == nil {

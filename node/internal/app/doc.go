@@ -17,7 +17,8 @@
 // keeps failing tries to hand its role over.
 //
 // The supervisor also runs the job worker (Config.ExecPrimary), a second process that runs only on the writable
-// primary. It starts after the application, and stops before it in a switchover or a restart.
+// primary. It starts after the application, and stops before it in a switchover or a restart. A handover also
+// waits for the commands of "lsnode on-primary" (package onprimary), which the supervisor does not start.
 //
 // [Deployer] serves "lsnode restart-app" (package rollout). On each host it drains the proxies, rereads the
 // configuration, restarts the application, and waits until it is healthy.

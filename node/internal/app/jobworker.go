@@ -95,15 +95,6 @@ func (a *Supervisor) HasLongJobs() bool {
 	return a.Config.ExecStopTimeout > shortStop && a.hasWorker() && a.epoch() != 0
 }
 
-// HaltWorker stops the job worker for a switchover that ends the given epoch, and waits for it to exit. If the
-// switchover fails, call [Supervisor.Resume].
-func (a *Supervisor) HaltWorker(ctx context.Context, epoch uint64) error {
-	if a.child != nil && !a.isHealthy() {
-		defer time.AfterFunc(shortStop, a.worker.child.Kill).Stop()
-	}
-	return a.stopWorker(ctx, func(f *workerFacts) { f.halted = epoch })
-}
-
 // WorkerStatus returns the job worker's status, or nil if none is configured.
 func (a *Supervisor) WorkerStatus() *api.Application {
 	if !a.hasWorker() {

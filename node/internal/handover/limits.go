@@ -20,7 +20,7 @@ const (
 	maxDrainTime    = 5 * time.Second
 
 	maxExtension   = 10 * time.Minute // for a slow transfer, during which the writers are blocked
-	maxJobTime     = 10 * time.Second // for the job worker, if the deadline cannot be extended
+	maxJobTime     = 10 * time.Second // for the job worker and the commands, if the deadline cannot be extended
 	maxHookTime    = 8 * time.Second  // for the user's hook commands
 	departTimeout  = 3 * time.Second  // for an ephemeral replica to leave the cluster
 	stepDownBudget = 8 * time.Second  // for finding a successor, if a quorum has all commits

@@ -19,3 +19,6 @@
 //     node does not need them.
 //   - Files and settings that the caller does not name are left unchanged.
 package systemd
+
+// DropInDir holds the service's drop-ins.
+const DropInDir = "/etc/systemd/system/lsnode.service.d"

@@ -7,9 +7,8 @@ import (
 	"strings"
 )
 
-// The service's drop-ins.
+// The service's drop-ins in [DropInDir].
 const (
-	DropInDir = "/etc/systemd/system/lsnode.service.d"
 	// PlainFile holds [PlainService]. Its name sorts first, so that the operator's drop-ins overrule it.
 	PlainFile = "00-plain-service.conf"
 	// SandboxFile holds [Sandbox].
