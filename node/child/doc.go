@@ -14,9 +14,10 @@
 // By default, when the application exits on its own, the node shuts down gracefully: a primary hands over, and
 // the application starts on the new primary.
 //
-// In three cases the application is restarted instead:
+// In four cases the application is restarted instead:
 //
 //   - It exited because of a SIGHUP, SIGUSR1 or SIGUSR2 that the node forwarded. The restart is immediate.
+//   - Config.Recycles is set, and it has finished normally. The restart is immediate.
 //   - Config.Supervise is set. The restart uses back-off.
 //   - [Child.Restart] has deployed a new version, and [Child.Confirm] has not yet declared it healthy. The
 //     restart uses back-off.

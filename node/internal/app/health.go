@@ -234,18 +234,17 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 	}
 }
 
-// checkWorker marks the job worker process that s describes as healthy once it has stayed up for settleTime.
+// checkWorker marks the job worker process that s describes as healthy once it has stayed up for settleTime. After
+// a run that has finished normally, it does so immediately, or a worker with short runs would seem to be always starting.
 func (a *Supervisor) checkWorker(ctx context.Context, s child.State) {
-	for {
+	for healthy := s.Recycled; !healthy; {
 		_, err := a.probe(ctx, healthCheck{}, s)
 		if ctx.Err() != nil {
 			return
 		}
-		if err == nil {
-			a.worker.health.Store(&health{run: s.Run, since: time.Now()})
-			return
-		}
+		healthy = err == nil
 	}
+	a.worker.health.Store(&health{run: s.Run, since: time.Now()})
 }
 
 // probe checks the application's health. If there is no URL to check, probe sleeps for settleTime and then
