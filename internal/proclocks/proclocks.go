@@ -2,6 +2,7 @@
 package proclocks
 
 import (
+	"context"
 	"io"
 	"os"
 	"strconv"
@@ -20,10 +21,13 @@ type Lock struct {
 //
 // The kernel returns the list in parts of at most a page, and resumes by position. If other locks are released between
 // two parts, it skips as many. List therefore combines three readings whose parts end at different positions.
-func List() (map[Lock]bool, error) {
+//
+// The time for a reading grows with the square of the number of locks, and can reach minutes. Each part also delays every
+// other lock on the host, so List stops reading when ctx is done.
+func List(ctx context.Context) (map[Lock]bool, error) {
 	locks := map[Lock]bool{}
 	for _, first := range []int{4096, 2700, 1300} {
-		text, err := read(first)
+		text, err := read(ctx, first)
 		if err != nil {
 			return nil, err
 		}
@@ -43,13 +47,23 @@ func List() (map[Lock]bool, error) {
 }
 
 // read returns the list, whose first part has the given number of bytes.
-func read(first int) (string, error) {
+func read(ctx context.Context, first int) (string, error) {
 	f, err := os.Open("/proc/locks")
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
 	var text strings.Builder
-	_, err = io.Copy(&text, io.MultiReader(io.LimitReader(f, int64(first)), f))
-	return text.String(), err
+	parts := io.MultiReader(io.LimitReader(f, int64(first)), f)
+	for part := make([]byte, 32<<10); ctx.Err() == nil; {
+		n, err := parts.Read(part)
+		text.Write(part[:n])
+		if err == io.EOF {
+			return text.String(), nil
+		}
+		if err != nil {
+			return "", err
+		}
+	}
+	return "", ctx.Err()
 }

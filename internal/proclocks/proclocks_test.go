@@ -2,6 +2,7 @@ package proclocks
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"sync"
@@ -43,7 +44,7 @@ func TestListMissesNoLockWhileOthersChange(t *testing.T) {
 		}
 	})
 	for round := range 50 {
-		locks, err := List()
+		locks, err := List(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,5 +53,13 @@ func TestListMissesNoLockWhileOthersChange(t *testing.T) {
 				t.Fatalf("reading %d lacks %+v", round, want)
 			}
 		}
+	}
+}
+
+func TestListStopsReadingWhenItsContextIsDone(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := List(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("List() = %v, want %v", err, context.Canceled)
 	}
 }

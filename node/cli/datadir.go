@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -55,7 +56,7 @@ func nodeRunsIn(dataDir string) bool {
 		return false
 	}
 	pid, _, _ := strings.Cut(strings.TrimPrefix(string(holder), "pid "), ":")
-	locks, _ := proclocks.List() // fails on other systems
+	locks, _ := proclocks.List(context.Background()) // fails on other systems
 	for lock := range locks {
 		if lock.Kind == "FLOCK" && strconv.Itoa(lock.PID) == pid {
 			return true

@@ -37,16 +37,16 @@ func (a *Supervisor) watchDaemons(ctx context.Context, _ child.State) {
 	defer a.daemon.Store(nil)
 	daemons, others := connections.Survivors()
 	files := a.files()
-	daemons = files.Connected(daemons)
+	daemons = files.Connected(ctx, daemons)
 	if a.epoch() != 0 {
-		for pid, p := range files.Connected(others) {
+		for pid, p := range files.Connected(ctx, others) {
 			a.Shared.Logger.Info("another program has a database open; if it has read it on a follower, it cannot write",
 				"pid", pid, "name", p.Name)
 		}
 	}
 	// The first delay lets a daemon that connects for each request finish its request.
 	for i := 0; len(daemons) > 0 && backoff.Sleep(ctx, backoff.Delay(minDaemonInterval, maxDaemonInterval, i)); i++ {
-		daemons = files.Connected(daemons)
+		daemons = files.Connected(ctx, daemons)
 		if len(daemons) == 0 {
 			return
 		}

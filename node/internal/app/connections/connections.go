@@ -13,6 +13,7 @@ package connections
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -70,8 +71,28 @@ func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is
 
 // Inspect examines the application with the given process group; see package proctree. The databases must be
 // writable already. If every open connection has loaded lsnode.so, Inspect returns their number. Otherwise, or if it
-// cannot tell, the error gives the reason.
-func (f Files) Inspect(group int) (recovering int, err error) {
+// cannot tell, the error gives the reason. It returns as soon as ctx is done, even if a read of /proc blocks.
+func (f Files) Inspect(ctx context.Context, group int) (recovering int, err error) {
+	type result struct {
+		recovering int
+		err        error
+	}
+	done := make(chan result, 1)
+	go func() { // It only reads, so it may outlive the call.
+		recovering, err := f.inspect(ctx, group)
+		done <- result{recovering, err}
+	}()
+	select {
+	case r := <-done:
+		if r.err == nil || ctx.Err() == nil {
+			return r.recovering, r.err
+		}
+	case <-ctx.Done():
+	}
+	return 0, errors.New("the inspection of /proc has not finished in time; the host may have very many file locks or open files")
+}
+
+func (f Files) inspect(ctx context.Context, group int) (recovering int, err error) {
 	if f.err != nil {
 		return 0, f.err
 	}
@@ -89,7 +110,7 @@ func (f Files) Inspect(group int) (recovering int, err error) {
 		return 0, errors.New("no visible process of the application listens on a TCP port, " +
 			"so it may still be starting, or run in a container or as another user")
 	}
-	return recovering, f.checkLocks(members)
+	return recovering, f.checkLocks(ctx, members)
 }
 
 // inspectProcess returns the number of a process's connections with lsnode.so, and the inode numbers of its sockets.
@@ -152,8 +173,8 @@ func hasListener(pid int, table string, sockets map[string]bool) bool {
 // checkLocks fails if a process outside the application and lsnode has a connection. SQLite locks the -shm file for as
 // long as a process has one, and /proc/locks shows the locks of all users. checkLocks also fails if the application has
 // an open transaction, such as an unfinished SELECT, in which lsnode.so cannot make the connection writable.
-func (f Files) checkLocks(members proctree.Table) error {
-	locks, err := proclocks.List()
+func (f Files) checkLocks(ctx context.Context, members proctree.Table) error {
+	locks, err := proclocks.List(ctx)
 	if err != nil {
 		return err
 	}

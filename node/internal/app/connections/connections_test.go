@@ -123,7 +123,7 @@ func TestInspectPredictsWhetherWritesFail(t *testing.T) {
 			application := start(t, path, extension, c.statements)
 			unfence()
 			unfenceTenant()
-			recovering, err := FilesOf([]string{link, path + "2"}).Inspect(application.Process.Pid)
+			recovering, err := FilesOf([]string{link, path + "2"}).Inspect(t.Context(), application.Process.Pid)
 			if writes := application.writes(); writes != c.writes || (err == nil) != writes || recovering != c.recovering {
 				t.Errorf("writes succeed: %t; Inspect returned %d, %v", writes, recovering, err)
 			}
@@ -137,7 +137,7 @@ func TestInspectIsUnsureAboutProcessesThatItCannotSee(t *testing.T) {
 	fenced(t, path)
 	inspect := func(t *testing.T, p *python, want string) {
 		t.Helper()
-		if _, err := FilesOf([]string{path}).Inspect(p.Process.Pid); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := FilesOf([]string{path}).Inspect(t.Context(), p.Process.Pid); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
@@ -148,8 +148,8 @@ func TestInspectIsUnsureAboutProcessesThatItCannotSee(t *testing.T) {
 		start(t, path, "", "fork(); read(connect())")
 		inspect(t, start(t, path, "", ""), "may belong to the application")
 		daemons, others := Survivors()
-		if f := FilesOf([]string{path}); len(f.Connected(daemons)) > 0 || len(f.Connected(others)) == 0 {
-			t.Errorf("connected daemons: %v, other programs: %v", f.Connected(daemons), f.Connected(others))
+		if f := FilesOf([]string{path}); len(f.Connected(t.Context(), daemons)) > 0 || len(f.Connected(t.Context(), others)) == 0 {
+			t.Errorf("connected daemons: %v, other programs: %v", f.Connected(t.Context(), daemons), f.Connected(t.Context(), others))
 		}
 	})
 	t.Run("own PID namespace", func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestInspectIsUnsureAboutProcessesThatItCannotSee(t *testing.T) {
 		go func() {
 			runtime.LockOSThread() // the thread ends with this goroutine, and its user with it
 			_ = unix.Setfsuid(65534)
-			_, err := files.Inspect(p.Process.Pid)
+			_, err := files.inspect(t.Context(), p.Process.Pid) // on this thread
 			result <- err
 		}()
 		if err := <-result; !errors.Is(err, os.ErrPermission) {

@@ -1,6 +1,7 @@
 package connections
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"os"
@@ -29,8 +30,9 @@ func Survivors() (daemons, others proctree.Table) {
 // Connected returns those of the given processes that have a connection which does not recover from a fence. If it
 // cannot inspect a daemon, it consults /proc/locks. It does not do so for other programs, because reading that file
 // delays every file lock on the host.
-func (f Files) Connected(processes proctree.Table) proctree.Table {
-	connected, holders := maps.Clone(processes), sync.OnceValue(f.lockHolders)
+func (f Files) Connected(ctx context.Context, processes proctree.Table) proctree.Table {
+	connected := maps.Clone(processes)
+	holders := sync.OnceValue(func() map[int]bool { return f.lockHolders(ctx) })
 	maps.DeleteFunc(connected, func(pid int, _ proctree.Process) bool {
 		_, _, err := f.inspectProcess(pid)
 		if errors.Is(err, os.ErrPermission) {
@@ -42,9 +44,9 @@ func (f Files) Connected(processes proctree.Table) proctree.Table {
 }
 
 // lockHolders returns the processes, of any user, whose locks show that they have a connection.
-func (f Files) lockHolders() map[int]bool {
+func (f Files) lockHolders(ctx context.Context) map[int]bool {
 	holders := map[int]bool{}
-	if locks, err := proclocks.List(); err == nil {
+	if locks, err := proclocks.List(ctx); err == nil {
 		for lock := range locks {
 			if f.shm[lock.Inode] != "" && lock.Kind == "POSIX" {
 				holders[lock.PID] = true
