@@ -16,6 +16,7 @@ func TestServersService(t *testing.T) {
 		"runtime directory":    (*reader).moveRuntimeDirectory,
 		"reload":               (*reader).reloadWithoutProcps,
 		"node's error":         (*reader).awaitExitingNode,
+		"failing command":      (*reader).awaitFailingCommand,
 		"stop the application": func(r *reader) { r.stopOnlyTheApplication("lsnode setup --exec-on always") },
 		"stop in the sandbox":  func(r *reader) { r.stopOnlyTheApplication("rm " + plainDropIn + "; lsnode setup") },
 	} {
@@ -124,6 +125,17 @@ func (r *reader) awaitExitingNode() {
 	h.do(`echo 'Environment="A=b"' | lsnode setup --check --env - 2>&1 | grep 'belong in a systemd unit'`)
 	h.do(`echo 'http: 127.0.0.1:3000' >>/etc/lsnode/lsnode.yml; systemctl restart lsnode
 		lsnode setup --await 2>&1 | tail -n 1 | grep "^The node's error: .*3000"`)
+}
+
+// awaitFailingCommand starts to wait at several moments of the node's start. With an empty --db-dir, the node is ready
+// before it has started the application.
+func (r *reader) awaitFailingCommand() {
+	h := r.provision(currentPackage)
+	h.do("lsnode setup --user app --db-dir /srv/app --exec-on primary --exec 'exit 1'")
+	h.do(`for delay in 0 0.1 0.2 0.3 0.4; do
+		systemctl restart lsnode; sleep $delay
+		lsnode setup --await 2>&1 | grep '^lsnode: the application keeps failing'
+	done`)
 }
 
 // stopOnlyTheApplication takes the manual's steps for an undo, and after the -wal was removed from a full disk, which

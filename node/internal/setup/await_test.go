@@ -79,6 +79,35 @@ func TestAwaitAdvisesADrillOnAStandby(t *testing.T) {
 	}
 }
 
+func TestAwaitAcceptsAStoppedProcessOnlyWhereItIsNotDue(t *testing.T) {
+	ready := func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }
+	s := host{cli: CLI{Printable: strings.TrimSpace, Ready: ready}}
+	stopped, replicas := &api.Application{State: api.ApplicationStopped}, []api.Database{{State: api.StateStreaming}}
+	onPrimary, always := node.Config{Exec: "server", ExecOn: node.ExecPrimary}, node.Config{Exec: "server", ExecOn: node.ExecAlways}
+	worker := node.Config{ExecPrimary: "work"}
+	for name, c := range map[string]struct {
+		cfg       node.Config
+		status    api.Status
+		wantReady bool
+	}{
+		"a candidate":                 {onPrimary, api.Status{Role: api.RoleCandidate, Application: stopped}, false},
+		"a fenced node":               {onPrimary, api.Status{Role: api.RoleFenced, Application: stopped}, false},
+		"the primary":                 {onPrimary, api.Status{Role: api.RolePrimary, Application: stopped}, false},
+		"a standby":                   {onPrimary, api.Status{Role: api.RoleFollower, Application: stopped, Databases: replicas}, true},
+		"a follower with replicas":    {always, api.Status{Role: api.RoleFollower, Application: stopped, Databases: replicas}, false},
+		"a follower without replicas": {always, api.Status{Role: api.RoleFollower, Application: stopped}, true},
+		"the primary's job worker":    {worker, api.Status{Role: api.RolePrimary, JobWorker: stopped}, false},
+		"a follower's job worker":     {worker, api.Status{Role: api.RoleFollower, JobWorker: stopped, Databases: replicas}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.cfg.DataDir = serveStatuses(t, c.status)
+			if summary, err := s.checkService(t.Context(), c.cfg); (err == nil) != c.wantReady {
+				t.Errorf("checkService() = %q, %v, want ready = %t", summary, err, c.wantReady)
+			}
+		})
+	}
+}
+
 func TestAwaitWarnsOfDatabasesInTheDataDirectory(t *testing.T) {
 	dir := serveStatuses(t, api.Status{Settings: &api.Settings{}, Notices: []api.Finding{
 		{Message: "failover is paused"}, {Code: health.CodeInDataDir, Message: "n3 stores queue", Remedy: "add --db"}}})
