@@ -71,6 +71,7 @@ func (n *Node) Status(context.Context) api.Status {
 		BrokenLinks: n.links.Broken(), Application: n.app.Faults(), LockedOut: n.shared.StaleIndexes.Holders(),
 		DownTargets: n.proxies.DownTargets(), Names: n.names.Names(), Config: &n.cfg, ClockJump: n.shared.Clock.CheckJump(),
 		SchemaErrors: n.schemaErrors(), Replaced: n.archives().Replacement(), ReadsNeedPrimary: n.proxies.ReadsNeedPrimary(),
+		BadGateways: n.proxies.BadGateways(),
 	})
 }
 
