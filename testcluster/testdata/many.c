@@ -56,14 +56,13 @@ static void in_threads(sqlite3 *db) {
 	for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
 }
 
-/* unfinished finalizes an INSERT … RETURNING before reading all its rows. The insert commits without
-** waiting. The next statement must wait for the node instead, and report that the commit is unconfirmed. */
+/* unfinished finalizes an INSERT … RETURNING before reading all its rows. That call commits, so it must wait
+** for the node, and report that the commit is unconfirmed. */
 static void unfinished(sqlite3 *db) {
 	sqlite3_stmt *s;
 	sqlite3_prepare_v2(db, "INSERT INTO item(n) VALUES(6), (6) RETURNING n", -1, &s, NULL);
 	if (sqlite3_step(s) != SQLITE_ROW) printf("returning: %s\n", sqlite3_errmsg(db));
-	if (sqlite3_finalize(s)) printf("an unfinished statement: %s\n", sqlite3_errmsg(db));
-	want(db, SQLITE_WARNING, "SELECT 1");
+	if (sqlite3_finalize(s) != SQLITE_WARNING) printf("an unfinished statement: %s\n", sqlite3_errmsg(db));
 	want(db, SQLITE_OK, "SELECT 1");
 }
 

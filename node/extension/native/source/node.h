@@ -20,6 +20,7 @@ struct node {
 	int seen;          /* connecting to the socket has succeeded before, so the database is replicated */
 	int wal;           /* the database is known to be in WAL mode */
 	int mark;          /* the enum mark that reopen_mark last returned for the database */
+	int writing;       /* the write that is being reset has a write transaction on the database */
 	long long told;    /* start time of the last commit that the WAL hook reported for this database */
 	long long doubted; /* start time of the earliest unconfirmed commit, or 0 */
 	char path[1];      /* socket path; allocated beyond the end of the struct */
