@@ -42,6 +42,7 @@ var parts = []part{
 	{"sync", "commits that are durable on a majority, beside rqlite's writes", (*bench).syncs},
 	{"reads", "reads a second on a follower under 1,000 commits a second, beside a plain database under the same",
 		(*bench).reads},
+	{"driver", "CPU time of a read through the Go driver wrapper, beside the plain driver", (*bench).driverReads},
 	{"vanish", "from the instant at which the primary's host is cut off to the first commit on another node",
 		(*bench).vanish},
 	{"kill", "from SIGKILL of the primary's lsnode, whose guard lives, to the first commit on another node",

@@ -19,7 +19,7 @@
 //   - Readers see complete transactions, in order. A transaction becomes visible only if it gives the database
 //     the expected checksum. On a mismatch, readers keep the last good state.
 //   - A fenced Replica holds the write lock, except during a client's checkpoint, and page 1 has the read-only
-//     flag.
+//     flag. It also raises the signal of package fencesignal.
 //   - Fencing keeps writers out even if the files are too damaged to set the flag. In that case it invalidates
 //     the wal-index in the -shm file, which locks out all clients. The caller must then treat the files as if
 //     they had been replaced.
