@@ -4,8 +4,11 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,6 +20,7 @@ import (
 	"github.com/lsnode/lsnode/internal/confirm"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/sqldriver"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -79,6 +83,101 @@ func TestOpenCreatesOnThePrimaryAndWaitsOnAFollower(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// optionValues returns the values with which to test an option of Open. path is an existing file.
+func optionValues(key, path string) []string {
+	if values, restricted := permittedValues[key]; restricted {
+		return values
+	}
+	switch key {
+	case "_auto_vacuum", "_vacuum":
+		return []string{"none", "full", "incremental"}
+	case "_auth":
+		return []string{"1&_auth_user=admin&_auth_pass=secret"}
+	case "_auth_crypt":
+		return []string{"sha256"}
+	case "_loc":
+		return []string{"auto"}
+	case "_mutex":
+		return []string{"no", "full"}
+	case "_txlock":
+		return []string{"deferred", "immediate", "exclusive"}
+	case "modeof":
+		return []string{path}
+	}
+	return []string{"0", "1"}
+}
+
+func TestEveryOptionWorksOnAFollowerAndAfterItsPromotion(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newTrio(t)
+		follower := w.others(w.primary())[0]
+		pools := map[string]*sql.DB{}
+		for _, key := range slices.AppendSeq(slices.Clone(otherParams), maps.Keys(permittedValues)) {
+			for _, value := range optionValues(key, follower.path) {
+				option := key + "=" + value
+				db, err := asRunning(follower.testNode).Open(expiringIn(t, time.Minute), "app", option)
+				if err != nil {
+					t.Errorf("Open(%s) on a follower: %v", option, err)
+					continue
+				}
+				defer db.Close()
+				if err := db.QueryRow("SELECT count(*) FROM t").Scan(new(int)); err != nil {
+					t.Errorf("a read with %s on a follower: %v", option, err)
+				}
+				pools[option] = db
+			}
+		}
+		testenv.Succeeds(t, "a switchover", func() error { return w.primary().node.Load().Switchover(t.Context(), follower.cfg.Name) })
+		follower.waitFor("its term", func() bool { return w.primary() == follower })
+		for option, db := range pools {
+			readOnly := option == "mode=ro" || option == "_query_only=1"
+			if err := insertInTransaction(db); (err != nil) != readOnly {
+				t.Errorf("a write with %s after the promotion returned %v, want failure = %t", option, err, readOnly)
+			}
+		}
+	})
+}
+
+func TestAutoVacuumOptionChangesAnExistingDatabase(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		n := start(t, emptyHost(t, "n1", ""))
+		testenv.Must(t, execInPool(openPool(n, "app", "_auto_vacuum=full"), "CREATE TABLE t(x)"))
+		const incremental = 2
+		var mode int
+		testenv.Must(t, openPool(n, "app", "_auto_vacuum=incremental").QueryRow("PRAGMA auto_vacuum").Scan(&mode))
+		if mode != incremental {
+			t.Errorf("auto_vacuum = %d, want %d", mode, incremental)
+		}
+	})
+}
+
+func TestWrappedPoolOpensNoProbeUntilThePromotion(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := newTrio(t)
+		follower := w.others(w.primary())[0]
+		writer := openPool(w.primary().testNode, "app")
+		opens := 0
+		counting := &sqlite3.SQLiteDriver{ConnectHook: func(*sqlite3.SQLiteConn) error { opens++; return nil }}
+		db := sql.OpenDB(connector{sqldriver.Wrap(counting, nil), follower.path})
+		defer db.Close()
+		for i := range 30 {
+			testenv.Must(t, execInPool(writer, fmt.Sprintf("CREATE TABLE t%d(x)", i)))
+			follower.waitFor("the table", func() bool { return execInPool(db, fmt.Sprintf("SELECT * FROM t%d", i)) == nil })
+		}
+		if opens != 1 {
+			t.Errorf("opened %d connections on a busy follower, want 1", opens)
+		}
+
+		testenv.Succeeds(t, "a switchover", func() error { return w.primary().node.Load().Switchover(t.Context(), follower.cfg.Name) })
+		follower.waitFor("its term", func() bool { return w.primary() == follower })
+		pinned, err := db.Conn(t.Context())
+		testenv.Must(t, err)
+		defer pinned.Close()
+		_, err = pinned.ExecContext(t.Context(), "INSERT INTO t VALUES(1)")
+		testenv.Must(t, err)
 	})
 }
 
@@ -263,6 +362,17 @@ func TestCommitToAnotherDatabaseIsSynced(t *testing.T) {
 			testenv.Must(t, execInPool(wrappedPool(t, filepath.Join(t.TempDir(), "shop.db"), wait), "CREATE TABLE t(x)"))
 			if shop.LastSync.Load() != nil {
 				t.Error("a commit to a local file has synced a tenant")
+			}
+
+			// Only the connection's database was read-only between the commit and its sync, so it may have lost the commit.
+			lapseAndWait := func(ctx context.Context) error {
+				time.Sleep(time.Second)
+				n.node.Load().databases.Known("jobs").Handover.ClosedAt.Store(dbfile.Clock())
+				return wait(ctx)
+			}
+			err := execInPool(wrappedPool(t, jobs, lapseAndWait), "INSERT INTO t VALUES(2)")
+			if _, unconfirmed := errors.AsType[*sqldriver.Unconfirmed](err); !unconfirmed {
+				t.Errorf("a commit before a lapse of its database returned %v, want Unconfirmed", err)
 			}
 		})
 	}
