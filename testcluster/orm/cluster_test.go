@@ -28,13 +28,13 @@ type host struct {
 	inService sync.RWMutex
 }
 
-func startHost(t *testing.T, name, token string, peers ...string) *host {
+func startHost(t *testing.T, shared stack, name, token string, peers ...string) *host {
 	address := func() string {
 		a, err := ports.Address()
 		testenv.Must(t, err)
 		return a
 	}
-	s := settings{Name: name, Dir: t.TempDir(), Token: token, Peers: peers, Version: 1,
+	s := settings{stack: shared, Name: name, Dir: t.TempDir(), Token: token, Peers: peers, Version: 1,
 		Listen: address(), Status: address(), Web: address(), App: address()}
 	h := &host{t: t, settings: s, api: &api.Client{Address: s.Status, Token: token}}
 	h.start()

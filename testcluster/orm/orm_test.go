@@ -115,10 +115,23 @@ func (l *traffic) checkContents(h *host) error {
 }
 
 func TestServiceSurvivesSwitchoversAndARollingDeploy(t *testing.T) {
-	const switchovers, users = 20, 4
+	const switchovers = 20
+	switchOverAndDeploy(t, stack{Migrator: "goose"}, switchovers)
+}
+
+// golang-migrate leaks a connection at each attempt on a follower, so a few attempts would exhaust this pool.
+func TestRollingDeployWithGolangMigrateAndASmallPool(t *testing.T) {
+	const switchovers = 1
+	switchOverAndDeploy(t, stack{Migrator: "golang-migrate", PoolSize: 4}, switchovers)
+}
+
+// switchOverAndDeploy moves the primary and then deploys version 2, while users store notes.
+func switchOverAndDeploy(t *testing.T, shared stack, switchovers int) {
+	const users = 4
 	token := node.NewToken()
-	first := startHost(t, "n1", token)
-	hosts := []*host{first, startHost(t, "n2", token, first.settings.Listen), startHost(t, "n3", token, first.settings.Listen)}
+	first := startHost(t, shared, "n1", token)
+	peer := first.settings.Listen
+	hosts := []*host{first, startHost(t, shared, "n2", token, peer), startHost(t, shared, "n3", token, peer)}
 	for _, h := range hosts {
 		h.awaitCluster()
 	}
@@ -150,6 +163,7 @@ func TestServiceSurvivesSwitchoversAndARollingDeploy(t *testing.T) {
 
 	stop()
 	running.Wait()
+	primary.deploy(1) // An older version starts on the newer schema.
 	for _, h := range hosts {
 		testenv.Succeeds(t, "every confirmed note on "+h.settings.Name, func() error { return l.checkContents(h) })
 	}
