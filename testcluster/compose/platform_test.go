@@ -3,7 +3,6 @@ package compose
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -30,17 +29,13 @@ func newPlatform(t *testing.T) platform {
 	t.Helper()
 	p := platform{recipe: newRecipe(t)}
 	testenv.Tool(t, "/usr/bin/python3")
-	server, err := s3server.Build(p.ctx, root)
-	if err != nil {
-		t.Fatal(err)
-	}
 	dockerfile := regexp.MustCompile("(?s)```dockerfile\n(.*?)```").FindStringSubmatch(readFile(t, "docs/one-container.md"))
 	if dockerfile == nil {
 		t.Fatal("docs/one-container.md has no Dockerfile")
 	}
 	base := p.languageImage("/usr/bin/python3", "/usr/lib/python3.*", "/bin/mkdir")
 	flags := repeatFlag("--build-arg", "BASE="+base, "LSNODE="+p.nodeImage())
-	dir, bucket := t.TempDir(), t.TempDir()
+	dir := t.TempDir()
 	build(t, p.ctx, "testdata/notes", nil, "cp", "-R", ".", dir)
 	writeFile(t, filepath.Join(dir, "Dockerfile"), dockerfile[1])
 	p.first = p.buildImage("first", dir, flags...)
@@ -54,13 +49,7 @@ func newPlatform(t *testing.T) platform {
 	p.isolated = p.prefix + "isolated"
 	p.docker("network", "create", "--internal", p.network)
 	p.docker("network", "create", "--internal", p.isolated)
-	if err := s3server.MakeBucket(bucket); err != nil {
-		t.Fatal(err)
-	}
-	p.docker(append([]string{"run", "--detach", "--name", p.prefix + "s3", "--network", p.network, "--network-alias", "s3",
-		"--user", fmt.Sprint(os.Getuid()), "--volume", server + ":/s3:ro", "--volume", bucket + ":" + bucket, base},
-		s3server.Argv("/s3", ":7070", bucket)...)...)
-	p.docker("network", "connect", "--alias", "s3", p.isolated, p.prefix+"s3")
+	p.startS3(base, p.network, p.isolated)
 	p.expect("GET", "http://"+p.ip(p.prefix+"s3")+":7070/health", "", "")
 	return p
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/s3server"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -103,6 +105,22 @@ func (r recipe) removeAtEnd() {
 			}
 		}
 	})
+}
+
+// startS3 starts an S3 server with an empty bucket, in a container of the image. The networks reach it at s3:7070.
+func (r recipe) startS3(image string, networks ...string) {
+	r.t.Helper()
+	server, err := s3server.Build(r.ctx, root)
+	testenv.Must(r.t, err)
+	bucket, name := r.t.TempDir(), r.prefix+"s3"
+	testenv.Must(r.t, s3server.MakeBucket(bucket))
+	r.t.Cleanup(func() { _ = exec.Command("docker", "stop", "--time", "0", name).Run() }) // before the bucket is removed
+	r.docker(append([]string{"run", "--detach", "--name", name, "--network", networks[0], "--network-alias", "s3",
+		"--user", fmt.Sprint(os.Getuid()), "--volume", server + ":/s3:ro", "--volume", bucket + ":" + bucket, image},
+		s3server.Argv("/s3", ":7070", bucket)...)...)
+	for _, network := range networks[1:] {
+		r.docker("network", "connect", "--alias", "s3", network, name)
+	}
 }
 
 // url returns the URL at which a container's port is published on the loopback interface.
