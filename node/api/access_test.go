@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/internal/onprimary"
 )
 
 const (
@@ -36,7 +37,11 @@ func guardedServer(t *testing.T, b *fakeBackend, tokens Tokens) *Server {
 		b.changes.Add(1)
 		return Accepted{}, nil
 	}
-	return New(Config{Backend: b, Accept: accept, Changes: countingBackfiller{backend: b}, Page: ok, Metrics: ok, Tokens: clusterTokens(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
+	commands := commandRegistry(func() onprimary.Role {
+		b.changes.Add(1)
+		return onprimary.Role{}
+	})
+	return New(Config{Backend: b, Accept: accept, OnPrimary: commands, Changes: countingBackfiller{backend: b}, Page: ok, Metrics: ok, Tokens: clusterTokens(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
 }
 
 // countingBackfiller is a stub for the row change API. Its Backfill method only increments the fake backend's
@@ -56,7 +61,7 @@ func (c countingBackfiller) Backfill(context.Context, string, string, []string) 
 // require.
 func (e route) target() string {
 	path := strings.NewReplacer("{$}", "", "{name}", "app", "{file}", "page.js").Replace(e.path)
-	return path + "?kind=kill&node=n3&txid=0000000000000007&path=/srv/app.db&to=n2&bookmark=x&id=v1&digest=d&attempt=1&status=0&sink=s&table=t"
+	return path + "?kind=kill&node=n3&txid=0000000000000007&path=/srv/app.db&to=n2&bookmark=x&id=v1&digest=d&attempt=1&status=0&sink=s&table=t&program=p"
 }
 
 func serveWithAuth(s *Server, method, target, authorization string) *httptest.ResponseRecorder {
