@@ -95,10 +95,14 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			}
 		}()
 	}
-	if err = n.awaitCaptured(ctx, r, name, path); err == nil && wasUnregistered {
+	if err := n.awaitCaptured(ctx, r, name, path); err != nil {
+		return err
+	}
+	n.databases.RememberPaths()
+	if wasUnregistered {
 		_ = n.markInArchive(ctx, r, name)
 	}
-	return err
+	return nil
 }
 
 // reregister resumes replication of a database that was unregistered. Changes that applications made to the

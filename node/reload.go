@@ -42,6 +42,7 @@ func (n *Node) reload(next Config) {
 	if err != nil {
 		n.log.Error("some databases were not added; a file can belong to only one database", "error", err)
 	}
+	n.databases.RememberPaths()
 	for _, name := range moved {
 		n.log.Warn("cannot change a database's path while the node runs; stop the node, move the files, and start it again",
 			"database", name)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
@@ -47,8 +48,11 @@ func (n *Node) archiveLastCommits(ctx context.Context, r *role.Session, name str
 // Unregister implements [api.Maintenance].
 func (n *Node) Unregister(ctx context.Context, name string) error {
 	r, err := n.roles.Serving(ctx)
-	if err == nil && !n.cluster.State().IsRegistered(name) {
+	if s := n.cluster.State(); err == nil && !s.IsRegistered(name) {
 		err = api.ErrUnknownDatabase
+		if slices.Contains(s.Skipped, name) {
+			return n.confirmSkip(ctx, name)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("unregister %s: %w", name, err)
@@ -69,5 +73,13 @@ func (n *Node) Unregister(ctx context.Context, name string) error {
 		return fmt.Errorf("unregister %s: %w", name, err)
 	}
 	_ = n.markInArchive(ctx, r, name)
+	return nil
+}
+
+// confirmSkip records that the operator does without a database that a recovery has skipped. No node has it open.
+func (n *Node) confirmSkip(ctx context.Context, name string) error {
+	if err := n.cluster.RemoveDatabase(ctx, name); err != nil {
+		return fmt.Errorf("unregister %s: %w", name, toAPIError(err))
+	}
 	return nil
 }

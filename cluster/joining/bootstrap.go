@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/founding"
@@ -26,6 +27,8 @@ type Origin struct {
 	Files map[string]string
 	// Unregistered names the databases that the new cluster does not replicate until they are registered again.
 	Unregistered []string
+	// Skipped names those of Unregistered that a recovery has left out, although no operator has unregistered them.
+	Skipped []string
 	// Deleted is the original cluster's State.Deleted.
 	Deleted map[string]state.Position
 	// Tasks tells which run-once tasks the databases contain.
@@ -86,7 +89,7 @@ func (j *Joining) commitOrigin(ctx context.Context, from Origin) error {
 	}
 	for _, name := range from.Unregistered {
 		commands = append(commands, state.Command{AddDatabase: &state.AddDatabase{Name: name}},
-			state.Command{RemoveDatabase: &state.RemoveDatabase{Name: name}})
+			state.Command{RemoveDatabase: &state.RemoveDatabase{Name: name, Skipped: slices.Contains(from.Skipped, name)}})
 	}
 	if len(from.Tasks.Tasks) > 0 {
 		commands = append(commands, state.Command{RestoreTasks: &from.Tasks})

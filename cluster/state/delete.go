@@ -41,6 +41,7 @@ func (s *State) deleteDatabase(c DeleteDatabase) error {
 	s.Deleted = deleted
 	s.Deletions++
 	s.Unregistered = slices.DeleteFunc(s.Unregistered, func(name string) bool { return name == c.Name })
+	s.setSkipped(c.Name, false)
 	delete(s.Files, c.Name)
 	for i, term := range s.History {
 		if _, ok := term.Start[c.Name]; ok {

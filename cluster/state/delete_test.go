@@ -38,3 +38,28 @@ func TestDeleteDatabase(t *testing.T) {
 		t.Errorf("the deleted log is kept up to %s", cut)
 	}
 }
+
+func TestSkipLastsUntilTheOperatorDecides(t *testing.T) {
+	add, remove := Command{AddDatabase: &AddDatabase{Name: "app"}}, Command{RemoveDatabase: &RemoveDatabase{Name: "app"}}
+	skipped := mustApply(t, New(), add, Command{RemoveDatabase: &RemoveDatabase{Name: "app", Skipped: true}})
+	for name, c := range map[string]struct {
+		next Command
+		want int
+	}{
+		"register":         {add, 0},
+		"unregister":       {remove, 0},
+		"delete":           {Command{DeleteDatabase: &DeleteDatabase{Name: "app", End: Position{Epoch: 1, TXID: 1}}}, 0},
+		"name the file":    {Command{AddDatabase: &AddDatabase{Name: "app", File: "app.sqlite"}}, 1},
+		"another database": {Command{RemoveDatabase: &RemoveDatabase{Name: "other"}}, 1},
+	} {
+		if got := mustApply(t, skipped, c.next).Skipped; len(got) != c.want {
+			t.Errorf("%s: Skipped = %q, want %d names", name, got, c.want)
+		}
+	}
+	if len(skipped.Skipped) != 1 || skipped.Skipped[0] != "app" {
+		t.Errorf("later commands have changed the published state: Skipped = %q", skipped.Skipped)
+	}
+	if level := skipped.FeatureLevel(); level != feature.Base {
+		t.Errorf("feature level = %d, which older versions cannot read", level)
+	}
+}

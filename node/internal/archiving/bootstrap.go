@@ -84,7 +84,7 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	}
 	r := &bootstrapRestore{bootstrap: b, ownership: ownership}
 	if err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Place) error {
-		r.sources, r.planned, r.unregistered, r.deleted = sources, nil, nil, map[string]state.Position{}
+		r.sources, r.planned, r.unregistered, r.skipped, r.deleted = sources, nil, nil, nil, map[string]state.Position{}
 		if err := r.plan(ctx); err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 			"correct --archive, and move the data directory and the database files away", ownership.URLs())
 	}
 	return cluster.Origin{ID: id, Epoch: known, Databases: r.names(), Files: r.files(), Unregistered: r.unregistered,
-		Deleted: r.deleted, Tasks: r.taskHistory()}, nil
+		Skipped: r.skipped, Deleted: r.deleted, Tasks: r.taskHistory()}, nil
 }
 
 // token returns the cluster token for a bootstrap. It prefers the configured token, then one that an earlier

@@ -37,6 +37,10 @@ func (n archivedName) unregistered(newest walstream.Position) bool {
 		newest.Compare(n.mark.At) <= 0
 }
 
+// skippedEarlier reports whether an unregistered database became so through an earlier recovery's --skip-database. The mark
+// then has no transaction ID, because its primary never had the database.
+func (n archivedName) skippedEarlier() bool { return n.mark.At.TXID == 0 }
+
 // endsWithDeletion reports whether the database was deleted last, and no later epoch has a folder under its name.
 func (n archivedName) endsWithDeletion() bool {
 	return n.mark.Kind == layout.Deleted && n.epoch <= n.deleted.Epoch

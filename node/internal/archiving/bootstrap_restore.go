@@ -27,6 +27,7 @@ type bootstrapRestore struct {
 
 	archived     []string                      // all names in the archive
 	unregistered []string                      // databases that were unregistered or are skipped
+	skipped      []string                      // those of them that this or an earlier recovery has skipped
 	deleted      map[string]walstream.Position // as in the cluster state
 	tasks        taskRecord                    // zero if the archive has none
 }
@@ -98,6 +99,7 @@ func (r *bootstrapRestore) planDatabases(ctx context.Context, names []string) er
 	for _, p := range parts {
 		r.epoch, r.planned = max(r.epoch, p.epoch), append(r.planned, p.planned...)
 		r.unregistered = append(r.unregistered, p.unregistered...)
+		r.skipped = append(r.skipped, p.skipped...)
 		maps.Copy(r.deleted, p.deleted)
 	}
 	return errors.Join(append(errs, err)...)
@@ -144,6 +146,7 @@ func (r *bootstrapRestore) findPoint(ctx context.Context, name string, in archiv
 	if slices.Contains(r.bootstrap.Config.SkipDatabases, name) {
 		log.Warn("not restoring a database because of --skip-database; it counts as unregistered and stays in the archive")
 		r.unregistered = append(r.unregistered, name)
+		r.skipped = append(r.skipped, name)
 		return nil, nil
 	}
 	places := voterlog.Restorer{Dir: r.bootstrap.Config.DataDir,
@@ -164,6 +167,9 @@ func (r *bootstrapRestore) findPoint(ctx context.Context, name string, in archiv
 	case in.unregistered(newest):
 		log.Warn("not restoring a database that was unregistered; lsnode restore can still read it from the archive")
 		r.unregistered = append(r.unregistered, name)
+		if in.skippedEarlier() {
+			r.skipped = append(r.skipped, name)
+		}
 	case err == nil:
 		return p, nil
 	case in.endsWithDeletion():

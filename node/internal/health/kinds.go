@@ -27,6 +27,8 @@ const (
 	CodeDatabaseName  = "database-name"  // a --db flag has the wrong name; transient while that is undecided
 	CodeInDataDir     = "in-data-dir"    // a database has no --db flag, so the application may not find its replica
 	CodeNoRestart     = "no-restart"     // nothing restarts the application after an archive failover
+	CodeRenamed       = "renamed"        // a file has a new name, and its old one is still registered
 	CodeRepeatedReads = "repeated-reads" // most reads fail on this follower, and are repeated on the primary
 	CodeReplaced      = "replaced"       // a disaster recovery has replaced this node's cluster
+	CodeSkipped       = "skipped"        // a database that a recovery has skipped has a file, and no backup
 )

@@ -2,6 +2,7 @@ package status
 
 import (
 	"context"
+	"maps"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/internal/shellword"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
@@ -31,6 +33,17 @@ type Names struct {
 }
 
 func (n Names) suspicious() bool { return len(n.Unregistered) > 0 && len(n.Unconfigured) > 0 }
+
+// without returns n without the old names of renamed files. Their problem has advice that adding a --db would contradict.
+func (n Names) without(renamed []catalog.Renamed) Names {
+	if len(renamed) > 0 {
+		n.Unconfigured = maps.Clone(n.Unconfigured)
+	}
+	for _, r := range renamed {
+		delete(n.Unconfigured, r.Old)
+	}
+	return n
+}
 
 // meant returns the sorted names of the cluster's databases that an unregistered flag may refer to.
 func (n Names) meant(flag config.Database) (names []string) {

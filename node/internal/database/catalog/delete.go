@@ -56,6 +56,7 @@ func (r *Registry) recordPurges(done map[string]purge) error {
 	err := r.changeLocked(func() {
 		for name, p := range done {
 			r.purged[name] = p.Purged
+			r.forgetFlagPathLocked(name)
 			if r.detached[name] = true; p.reused || p.follows {
 				delete(r.detached, name)
 			}

@@ -50,9 +50,10 @@ type Registry struct {
 	remembered map[string]string
 	adopted    map[string]bool // Databases whose remembered path this node did not choose. Persisted. Guarded by mu.
 	former     formerFiles
-	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
-	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
-	purged     map[string]Purged // The last deletion of each name that this node has carried out. Persisted. Guarded by mu.
+	flagPaths  map[string]flagPath // The path of each database's last --db, also from earlier runs. Persisted. Guarded by mu.
+	added      map[string]string   // Paths by database name, registered at run time. Persisted. Guarded by mu.
+	detached   map[string]bool     // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
+	purged     map[string]Purged   // The last deletion of each name that this node has carried out. Persisted. Guarded by mu.
 	// Paths by database name, from the watched directory. An entry stays after its file has disappeared. Guarded
 	// by mu.
 	found map[string]string
@@ -87,6 +88,8 @@ type registryFile struct {
 	Unregistered []string `json:"unregistered,omitempty"`
 	// Purged lists the deleted databases that this node has removed.
 	Purged map[string]Purged `json:"purged,omitempty"`
+	// Flags holds the path of each database's last --db flag. Older versions drop this field when they write the file.
+	Flags map[string]flagPath `json:"flags,omitempty"`
 }
 
 // Open loads the registry from the data directory. For file, see [Registry.File].
@@ -125,6 +128,7 @@ func Open(cfg config.Config, file func(name string) string) (*Registry, error) {
 	for _, name := range stored.Adopted {
 		r.adopted[name] = true
 	}
+	r.flagPaths = stored.Flags
 	r.former = newFormerFiles(cfg, stored)
 	var err error
 	r.Volumes, err = volume.Open(filepath.Join(cfg.DataDir, "volumes"), r.log)
@@ -294,11 +298,12 @@ func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 // changeLocked applies a change and persists it. On error, it reverts the change.
 func (r *Registry) changeLocked(change func()) error {
 	placed, added, left, purged := maps.Clone(r.remembered), maps.Clone(r.added), maps.Clone(r.detached), maps.Clone(r.purged)
-	adopted := maps.Clone(r.adopted)
+	adopted, flagPaths := maps.Clone(r.adopted), maps.Clone(r.flagPaths)
 	change()
 	err := r.storeLocked()
 	if err != nil {
 		r.remembered, r.adopted, r.added, r.detached, r.purged = placed, adopted, added, left, purged
+		r.flagPaths = flagPaths
 	}
 	return err
 }
@@ -306,7 +311,7 @@ func (r *Registry) changeLocked(change func()) error {
 func (r *Registry) storeLocked() error {
 	return durable.WriteJSON(r.file, registryFile{
 		Version: registryVersion, Paths: r.remembered, Registered: r.added, Unregistered: slices.Sorted(maps.Keys(r.detached)),
-		Purged: r.purged, Adopted: slices.Sorted(maps.Keys(r.adopted)),
+		Purged: r.purged, Adopted: slices.Sorted(maps.Keys(r.adopted)), Flags: r.flagPaths,
 	}, 0o600)
 }
 
@@ -324,6 +329,7 @@ func (r *Registry) setDetached(name string, left bool) error {
 		return nil
 	}
 	return r.changeLocked(func() {
+		r.forgetFlagPathLocked(name)
 		if r.detached[name] = left; !left {
 			delete(r.detached, name)
 		}
