@@ -46,7 +46,7 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 	node := &archiverNode{archives: a, term: r, dest: dest, reports: reports}
 	return archiver.New(archiver.Config{
 		Log: a.TXLog, Node: node, Registry: node, Cluster: a.Cluster.ID(),
-		Self: a.Cluster.Self(), Name: a.Config.Name, File: a.Databases.ArchivedName, Epoch: r.Epoch, Dir: dir,
+		Self: a.Cluster.Self(), Name: a.Config.Name, File: a.Databases.ArchivedName, Meta: a.placementMeta, Epoch: r.Epoch, Dir: dir,
 		Start: func(db string) walstream.Position {
 			history := a.Cluster.State().History
 			if len(history) == 0 {

@@ -20,6 +20,7 @@ type Backup struct {
 	Time  time.Time          // of the commit at Head; zero if unknown
 	// Unreadable is set if the destination may have a state that Head does not show.
 	Unreadable bool
+	Placement  Placement // in Epoch
 }
 
 // ReadBackup returns the Backup of a name in st.
@@ -30,6 +31,9 @@ func ReadBackup(ctx context.Context, st store.Store, name string) (b Backup) {
 		return Backup{Unreadable: true}
 	}
 	b.Epoch, b.Marks = slices.Max(append(epochs, 0)), marks
+	if b.Epoch != 0 {
+		b.Placement = readPlacement(ctx, st, name, b.Epoch)
+	}
 	switch head, err := restore.NewTrail(source).Head(ctx); {
 	case err == nil && head.Incarnation.Deleted.IsZero():
 		b.Head, b.Time = head.Position, head.Time

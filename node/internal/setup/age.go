@@ -74,10 +74,10 @@ func (p servicePlan) identityFlags() (args []string) {
 	return args
 }
 
-// readBackups returns the sorted names of the databases that a recovery restores, and lines with their ages and paths.
-// Without those lines, a recovery from an archive that the cluster stopped using long ago looks complete. archived lists all
-// names in the archive, any of which may be restored if a destination cannot be read.
-func (v view) readBackups(ctx context.Context, p servicePlan, archived []string) (restored []string, text string) {
+// readBackups returns the databases that a recovery restores, and lines with their ages and paths. Without those lines, a
+// recovery from an archive that the cluster stopped using long ago looks complete. archived lists all names in the archive,
+// any of which may be restored if a destination cannot be read.
+func (v view) readBackups(ctx context.Context, p servicePlan, archived []string) (restored placements, text string) {
 	byName := map[string][]archiving.Backup{}
 	for _, url := range p.config.Archives() {
 		args := append(p.identityFlags(), "--last-commits="+url)
@@ -93,12 +93,14 @@ func (v view) readBackups(ctx context.Context, p servicePlan, archived []string)
 		}
 	}
 	times := map[string]time.Time{}
+	restored = placements{}
 	for name, backups := range byName {
 		if last, restores := archiving.Restored(backups); restores && !slices.Contains(p.config.SkipDatabases, name) {
 			times[name] = last
+			restored[name] = archiving.LastPlacement(backups)
 		}
 	}
-	return slices.Sorted(maps.Keys(times)), text + describeAges(times, p.config, time.Now())
+	return restored, text + describeAges(times, p.config, time.Now())
 }
 
 // restoreTarget says where a node with cfg restores a database.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/node/internal/archiving"
 	"github.com/lsnode/lsnode/testcluster/sqlarchive"
@@ -68,6 +69,61 @@ func TestRecoveryNeedsAPathForEachRestoredDatabase(t *testing.T) {
 			expectText(t, h.read(ConfigFile)+h.read(systemctlLog), "!archive", "!enable")
 		})
 	}
+}
+
+// writeArchiveWith is like writeArchive, but gives the database's manifest the object metadata meta.
+func writeArchiveWith(t *testing.T, meta store.Meta) string {
+	url := writeArchive(t)
+	st, err := open.Open(t.Context(), url, open.Options{})
+	testenv.Must(t, err)
+	key := layout.EpochFolder(sqlarchive.Name, 1, true).Manifest()
+	text, err := os.ReadFile(strings.TrimPrefix(url, "file://") + "/" + key)
+	testenv.Must(t, err)
+	manifest, err := st.Stat(t.Context(), key)
+	testenv.Must(t, err)
+	_, err = st.Replace(t.Context(), key, manifest.Version, text, meta)
+	testenv.Must(t, err)
+	return url
+}
+
+var outsideDBDir = store.Meta{"lsnode-in-db-dir": "false", "lsnode-path-crc32": "00000000"}
+
+func TestRecoveryIntoDBDirNeedsAPathForADatabaseFromElsewhere(t *testing.T) {
+	for name, c := range map[string]struct {
+		meta        store.Meta
+		flag, value string
+		refused     bool
+	}{
+		"outside":          {meta: outsideDBDir, refused: true},
+		"placed by a flag": {meta: outsideDBDir, flag: "db", value: "app=DIR/app.db"},
+		"skipped":          {meta: outsideDBDir, flag: "skip-database", value: "app"},
+		"tenant":           {meta: store.Meta{"lsnode-in-db-dir": "true"}},
+		"no record":        {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := testenv.PublicDir(t)
+			source, h := newMember(t, "db-dir: "+dir+"\n"), newTestHost(t)
+			source.export()
+			given := set("archive", writeArchiveWith(t, c.meta), "adopt-archive", "true")
+			if c.flag != "" {
+				given = append(given, listSetting(c.flag, []string{strings.ReplaceAll(c.value, "DIR", dir)}))
+			}
+			err := h.open().Configure(t.Context(), Request{Inherit: source.sitePath(), Settings: given})
+			if !c.refused {
+				testenv.Must(t, err)
+				expectText(t, &h.output, "!have no --db")
+				return
+			}
+			expectText(t, err, "outside --db-dir", "--db app=PATH", "--skip-database app")
+			expectText(t, h.read(ConfigFile)+h.read(systemctlLog), "!archive", "!enable")
+		})
+	}
+}
+
+func TestRecoveryWithoutASiteFileWarnsOfADatabaseFromElsewhere(t *testing.T) {
+	h := newTestHost(t)
+	given := set("archive", writeArchiveWith(t, outsideDBDir), "adopt-archive", "true", "db-dir", testenv.PublicDir(t))
+	expectText(t, h.configure(Request{User: h.user, Settings: given}), "lay outside --db-dir", ": app;", "--db NAME=PATH")
 }
 
 // A rehearsal's archive is a copy, but the file names production's archive, and the copy lists production's hosts.
