@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/internal/quickcheck"
+	"github.com/lsnode/lsnode/internal/quickcheck/finding"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
@@ -100,7 +101,7 @@ func TestIndexOfWrongSize(t *testing.T) {
 
 	zeroLeaf(t, path)
 	found, _ := errors.AsType[quickcheck.Findings](open(t, path).QuickCheck(t.Context()))
-	if len(found) == 0 || slices.ContainsFunc(found, quickcheck.IsIndexCount) {
+	if len(found) == 0 || slices.ContainsFunc(found, finding.IsIndexCount) {
 		t.Errorf("with a damaged page, the findings are %q, want only that page", found)
 	}
 }

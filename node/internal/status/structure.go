@@ -3,7 +3,6 @@ package status
 import (
 	"slices"
 
-	"github.com/lsnode/lsnode/internal/quickcheck"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/health"
 )
@@ -15,11 +14,7 @@ func (f *findings) malformed(all []api.Database) {
 	if first < 0 {
 		return
 	}
-	advise := health.MalformedRemedy
-	if quickcheck.IsIndexCount(all[first].Structure.Detail) {
-		advise = health.IndexRemedy
-	}
-	remedy := advise(all[first].Name, all[first].Structure.RestoreTXID)
+	remedy := health.MalformedRemedy(all[first].Name, all[first].Structure.Detail, all[first].Structure.RestoreTXID)
 	f.databases(all, health.KindDamage, false, remedy, func(db api.Database) string {
 		if !db.Structure.Failing() {
 			return ""

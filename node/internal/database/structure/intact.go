@@ -5,7 +5,7 @@ package structure
 import (
 	"slices"
 
-	"github.com/lsnode/lsnode/internal/quickcheck"
+	"github.com/lsnode/lsnode/internal/quickcheck/finding"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -34,7 +34,7 @@ func (s Span) Contains(point walstream.Position) bool {
 
 // Refuting returns the spans whose checks would have detected the record's finding. The other spans may have that damage.
 func (r Record) Refuting(spans []Span) []Span {
-	if !quickcheck.IsIndexCount(r.Finding) {
+	if !finding.IsIndexCount(r.Finding) {
 		return spans
 	}
 	return slices.DeleteFunc(slices.Clone(spans), func(s Span) bool { return !s.IndexesCounted })
