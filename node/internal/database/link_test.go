@@ -3,10 +3,12 @@ package database
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 func TestReplicaIsCreatedAtTheLinksTarget(t *testing.T) {
@@ -31,4 +33,103 @@ func TestReplicaIsCreatedAtTheLinksTarget(t *testing.T) {
 			t.Error("the removal of the link went unnoticed")
 		}
 	}
+}
+
+// linked is a primary whose path leads through a link to a directory.
+type linked struct {
+	*testNode
+	link, shared string
+	app          *dbtest.Application
+	stop         func()
+}
+
+// newLinked returns a single voter whose rows 1 to 3 are only in the WAL and the log.
+func newLinked(t *testing.T) linked {
+	t.Helper()
+	l := linked{testNode: newTestNode(t), shared: t.TempDir()}
+	l.link = filepath.Join(l.dir, "storage")
+	l.path = filepath.Join(l.link, "app.db")
+	l.renew()
+	l.restart()
+	dbtest.CreateTable(t, l.path)
+	l.app = dbtest.NewApplication(t, l.path)
+	dbtest.NewApplication(t, l.path).Run("BEGIN; SELECT * FROM t;") // prevents checkpoints
+	l.stop = l.lead(1)
+	for row := range 3 {
+		l.app.Insert(row + 1)
+		l.reach(walstream.TXID(row + 2))
+	}
+	return l
+}
+
+// renew creates the link, which fails if the node has put a directory in its place.
+func (l linked) renew() { l.t.Helper(); testenv.Must(l.t, os.Symlink(l.shared, l.link)) }
+
+func TestSoleVoterKeepsItsCommitsWhileALinkIsRenewed(t *testing.T) {
+	t.Parallel()
+	l := newLinked(t)
+	testenv.Must(t, os.Remove(l.link))
+	l.until("the wait for the link", func() bool { return strings.Contains(l.status().Error, l.link+" is missing") })
+	if !l.d.AwaitsRestore() {
+		t.Error("an application may start, and create its own database")
+	}
+	l.app.Insert(4)
+	l.renew()
+	l.reach(5)
+	l.app.Insert(5)
+	l.reach(6)
+	dbtest.WantRows(t, l.path, "1 2 3 4 5")
+	dbtest.WantOutput(t, l.status().Warning, "")
+	if l.d.AwaitsRestore() {
+		t.Error("the application still waits")
+	}
+}
+
+func TestFormerPrimaryKeepsTheWALBehindAChangedLink(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ relink, lockedOut bool }{
+		"removed":                      {},
+		"to another directory":         {relink: true},
+		"removed during a WAL lockout": {lockedOut: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l := newLinked(t)
+			l.stop()
+			if c.lockedOut {
+				testenv.Must(t, os.Remove(l.path+"-shm"))
+				testenv.Must(t, l.d.Fence(t.Context()))
+			}
+			testenv.Must(t, os.Remove(l.link))
+			if c.relink {
+				testenv.Must(t, os.Symlink(t.TempDir(), l.link))
+			}
+			testenv.Must(t, l.d.CloseFenced(t.Context()))
+			dbtest.WantRows(t, filepath.Join(l.shared, "app.db"), "1 2 3")
+		})
+	}
+}
+
+func TestNothingIsCreatedInPlaceOfAMissingLink(t *testing.T) {
+	t.Parallel()
+	l := newLinked(t)
+	l.stop()
+	l.close()
+	testenv.Must(t, os.Remove(l.link))
+	l.open()
+	l.d.ReserveForRestore()
+	_, settleErr := l.settle(timelineOf(), false)
+	_, deleteErr := l.d.Delete(t.Context())
+	for operation, err := range map[string]error{"settle": settleErr, "delete": deleteErr, "restore": l.d.prepareForReplica()} {
+		if err == nil || !strings.Contains(err.Error(), "waiting for a symbolic link") {
+			t.Errorf("%s: got error %v", operation, err)
+		}
+	}
+	l.renew()
+	testenv.Must(t, l.d.CheckVolume())
+
+	// Without the file, there is nothing to wait for.
+	testenv.Must(t, os.Remove(l.path))
+	testenv.Must(t, os.Remove(l.link))
+	testenv.Must(t, l.d.CreatePlaceholder())
 }

@@ -36,11 +36,11 @@ func (d *Database) ReserveForMove() { d.awaitsRestore.Store(true) }
 // AwaitsRestore reports whether the primary has yet to open a database after [Database.ReserveForRestore] or
 // [Database.ReserveForMove], or if its volume is absent.
 func (d *Database) AwaitsRestore() bool {
-	return d.awaitsRestore.Load() || d.MovingFrom() != "" || d.CheckVolume() != nil
+	return d.awaitsRestore.Load() || d.MovingFrom() != "" || d.AwaitsVolume()
 }
 
 // RestoreFailed reports whether an attempt to restore the missing file has failed, or its volume is absent.
-func (d *Database) RestoreFailed() bool { return d.restoreFailed.Load() || d.CheckVolume() != nil }
+func (d *Database) RestoreFailed() bool { return d.restoreFailed.Load() || d.AwaitsVolume() }
 
 // checkVolume returns an error while the database's volume is absent. With several voters, it ends the term once the
 // volume is there, because only a follower or candidate compares a file with the cluster's history.
@@ -50,7 +50,7 @@ func (r *Primary) checkVolume() error {
 		return err
 	}
 	if d.MissedVolume() && !r.Session.Sole() && !d.TXLog.Last(d.Name).IsZero() {
-		return r.refuse(errors.New("its volume was mounted after this node became primary"))
+		return r.refuse(errors.New("its volume or link appeared after this node became primary"))
 	}
 	return nil
 }

@@ -137,6 +137,7 @@ type Database struct {
 	unsealed   unsealedMarker
 	comparison comparisonFile
 	legacy     doubtFile
+	links      pathLinks
 
 	displacement displacement
 
@@ -221,6 +222,7 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.unsealed = unsealedMarker{node: s, name: name, at: &d.Location}
 	d.comparison = comparisonFile(filepath.Join(dir, "comparison.json"))
 	d.legacy = doubtFile(filepath.Join(dir, "doubt"))
+	d.links = pathLinks{path: path, file: filepath.Join(dir, "links.json")}
 	d.SoleWAL = SoleWAL{d: d, stamps: stopStamps(dir), rescuing: txidMarker{dir, "rescuing-wal-"}}
 	d.Schema.d = d
 	d.Structure.init(d)
@@ -316,6 +318,10 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	d.warnMounted()
 	d.Modes.remember(d.File)
 	d.Volumes.Record(d.Path)
+	if err := d.links.record(); err != nil {
+		d.Logger.Warn("cannot record the links in the path, so lsnode may not wait for a missing one after a restart",
+			"database", d.Name, "path", d.Path, "error", err)
+	}
 	return nil
 }
 

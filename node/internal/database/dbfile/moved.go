@@ -146,7 +146,7 @@ func (d *Database) reportAsideWAL(path string) {
 // linkWAL gives the WAL a second name if a writable database file was renamed. The WAL must leave its path before
 // its commits are quarantined, which can fail, and a link needs no free space. The WAL of a deleted file is unreadable.
 func (d *Database) linkWAL() {
-	if d.walLink != "" || d.walRetained || d.File.AtPath() || !d.replica.Record().Open {
+	if d.walLink != "" || d.walRetained || d.File.OwnsWALPath() || !d.replica.Record().Open {
 		return
 	}
 	var file syscall.Stat_t

@@ -100,7 +100,7 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 	if quarantineErr != nil {
 		d.warnNotQuarantined(quarantineErr)
 	}
-	if u.emptied || !d.File.AtPath() {
+	if u.emptied || !d.File.OwnsWALPath() {
 		err = d.File.RemoveOwnWAL()
 	}
 	if err := errors.Join(err, d.replica.Suspect(), d.Close(ctx)); err != nil {

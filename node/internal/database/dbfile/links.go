@@ -1,0 +1,108 @@
+package dbfile
+
+// A deploy may remove a symbolic link in a database's path, and create it again later. Meanwhile the database looks lost.
+// A node would create a directory and a second database in the link's place, and the deploy could not renew the link.
+// So the node remembers the links, and treats a missing one like an absent volume.
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"github.com/lsnode/lsnode/internal/atomicfile"
+	"github.com/lsnode/lsnode/internal/symlink"
+	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+)
+
+const (
+	awaitsLink sqlitedb.Reason = "waiting for a symbolic link"
+
+	linkRecordVersion = 1
+)
+
+// linkRecord is the content of DATA-DIR/state/NAME/links.json, which exists only if the path has links.
+type linkRecord struct {
+	Version int      `json:"version"`
+	Path    string   `json:"path"`
+	Links   []string `json:"links"`  // Path and its parent directories, as far as they are links
+	Target  string   `json:"target"` // the file to which Path led
+}
+
+// pathLinks remembers the links through which a database was last opened. It is safe for concurrent use.
+type pathLinks struct {
+	path    string // the database's path
+	file    string // the record's path
+	last    atomic.Pointer[linkRecord] // nil until the record is read
+	missing atomic.Bool                // the last check has failed
+}
+
+// load returns the record, which is empty if it is unreadable or describes another path.
+func (p *pathLinks) load() *linkRecord {
+	if p.last.Load() == nil {
+		var r linkRecord
+		if durable.ReadJSON(p.file, linkRecordVersion, &r) != nil || r.Path != p.path {
+			r = linkRecord{}
+		}
+		p.last.CompareAndSwap(nil, &r)
+	}
+	return p.last.Load()
+}
+
+// record stores the links that the path has now. It skips the fsync, because thousands of tenants can share a link.
+func (p *pathLinks) record() error {
+	now := linkRecord{Version: linkRecordVersion, Path: p.path}
+	for path := now.Path; path != filepath.Dir(path); path = filepath.Dir(path) {
+		if _, err := os.Readlink(path); err == nil {
+			now.Links = append(now.Links, path)
+		}
+	}
+	if len(now.Links) > 0 {
+		now.Target = symlink.Resolve(now.Path)
+	}
+	was := p.load()
+	unchanged := was.Target == now.Target && slices.Equal(was.Links, now.Links)
+	if unchanged || !leadsToFile(now.Path) { // a link may have disappeared since the file was opened
+		return nil
+	}
+	p.last.Store(&now)
+	if len(now.Links) == 0 {
+		return ignore(os.Remove(p.file), fs.ErrNotExist)
+	}
+	text, err := json.Marshal(now)
+	if err != nil {
+		return err
+	}
+	return atomicfile.WriteFile(p.file, text, 0o600)
+}
+
+// check returns an error if a recorded link is missing, and the file to which it led still exists.
+func (p *pathLinks) check() (err error) {
+	r := p.load()
+	for _, link := range r.Links {
+		if _, statErr := os.Lstat(link); errors.Is(statErr, fs.ErrNotExist) && leadsToFile(r.Target) {
+			err = fmt.Errorf("%s is missing; create it again, or move %s and its -wal to the database's path", link, r.Target)
+		}
+	}
+	p.missing.Store(err != nil)
+	return err
+}
+
+// recheck is like check, but returns nil without accessing the disk if the last check has passed.
+func (p *pathLinks) recheck() error {
+	if !p.missing.Load() {
+		return nil
+	}
+	return p.check()
+}
+
+// leadsToFile reports whether a file exists at path, after following links.
+func leadsToFile(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
