@@ -13,7 +13,6 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/durable"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -136,11 +135,14 @@ func (b plannedRestore) prepareFile(ctx context.Context) error {
 	}
 	switch b.action {
 	case removeDownload:
-		for _, suffix := range []string{"-wal", "-shm", ""} {
-			if err := durable.Remove(d.Target() + suffix); err != nil {
-				return err
-			}
+		// The file was examined before the other databases were restored, which can take hours.
+		file := d.Pin()
+		if occupant, err := d.PathOccupant(ctx); err != nil {
+			return err
+		} else if occupant != database.Ours {
+			return changedDuringRecovery(d.Path)
 		}
+		return file.Remove()
 	case keepFile:
 		known, err := d.Recognise(ctx, func(_ context.Context, sum walstream.Checksum) (at walstream.Position, _ error) {
 			if sum == b.point.Position.Checksum {

@@ -1,6 +1,7 @@
 package database
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -44,6 +45,14 @@ func TestForeignFileIsRemovedOnlyOnceItsRowsAreSafe(t *testing.T) {
 			if app.Run("INSERT INTO t VALUES(3);") == "" {
 				t.Error("the application can commit to the removed file")
 			}
+		},
+		"it is replaced after the copy": func(t *testing.T, s *testNode) {
+			s.d.ForgetSQL = func(context.Context, string) error { // runs when the copied file is closed
+				s.spoil(`rm $1-wal $1-shm; sqlite3 $2 'INSERT INTO t VALUES(77)'; mv $2 $1`)
+				return nil
+			}
+			kept(s)
+			dbtest.WantRows(t, s.path, "77")
 		},
 		"the quarantine fails": func(t *testing.T, s *testNode) {
 			testenv.Must(t, os.WriteFile(s.d.Quarantine.Path, nil, 0o600))

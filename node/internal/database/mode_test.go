@@ -22,7 +22,7 @@ func TestRecreatedFileIsNoMoreOpenThanAnyKnownOriginal(t *testing.T) {
 	dbtest.CreateTable(t, s.path)
 	testenv.Must(t, os.Chmod(s.path, 0o640))
 	want("the file", 0o640)
-	testenv.Must(t, s.d.ReplaceWithPlaceholder())
+	testenv.Must(t, s.d.Pin().ReplaceWithPlaceholder())
 	want("its placeholder", 0o640)
 	testenv.Must(t, s.d.RemovePlaceholder())
 	dbtest.CreateTable(t, s.path)

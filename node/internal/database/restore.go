@@ -138,10 +138,16 @@ func (d *Database) prepareForReplica() error {
 // read-only database that reserves the path). It renames a non-empty -wal instead of deleting it, because that
 // file may hold data. For example, an operator may be copying a backup into place file by file.
 func (d *Database) clearStrayWAL() error {
-	if _, err := os.Lstat(d.Target()); !errors.Is(err, fs.ErrNotExist) && !apply.IsPlaceholder(d.Target()) {
+	target, err := d.ResolvedTarget()
+	if errors.Is(err, fs.ErrNotExist) { // A link to the directory may return at any moment, with a database and its WAL.
+		return nil
+	} else if err != nil {
 		return err
 	}
-	wal := d.Target() + "-wal"
+	if _, err := os.Lstat(target); !errors.Is(err, fs.ErrNotExist) && !apply.IsPlaceholder(target) {
+		return err
+	}
+	wal := target + "-wal"
 	// A non-empty WAL may hold commits, for example if someone moved the database file away without it. Rename
 	// the WAL instead of deleting it.
 	if st, err := os.Lstat(wal); err == nil && st.Size() > 0 {
@@ -151,7 +157,7 @@ func (d *Database) clearStrayWAL() error {
 			return fmt.Errorf("rename orphaned WAL: %w", err)
 		}
 	}
-	return errors.Join(durable.Remove(wal), durable.Remove(d.Target()+"-shm"))
+	return errors.Join(durable.Remove(wal), durable.Remove(target+"-shm"))
 }
 
 // ReportRestore shows the progress of a restore in the database's status, and logs it every few seconds.

@@ -36,8 +36,8 @@ type linkRecord struct {
 
 // pathLinks remembers the links through which a database was last opened. It is safe for concurrent use.
 type pathLinks struct {
-	path    string // the database's path
-	file    string // the record's path
+	path    string                     // the database's path
+	file    string                     // the record's path
 	last    atomic.Pointer[linkRecord] // nil until the record is read
 	missing atomic.Bool                // the last check has failed
 }

@@ -84,20 +84,6 @@ func (l *Location) mountedAlone() bool {
 // RemovePlaceholder removes the placeholder at the database's path, and leaves any other file alone.
 func (l *Location) RemovePlaceholder() error { return apply.RemovePlaceholder(l.Target()) }
 
-// ReplaceWithPlaceholder removes the database's files, and leaves a placeholder with their owner, group and mode.
-func (l *Location) ReplaceWithPlaceholder() error {
-	old, err := os.Stat(l.Path)
-	if err != nil {
-		return err
-	}
-	for _, suffix := range []string{"", "-wal", "-shm"} {
-		if err := durable.Remove(l.Target() + suffix); err != nil {
-			return err
-		}
-	}
-	return apply.CreatePlaceholderLike(l.Target(), old)
-}
-
 func (l *Location) newAsidePath() string {
 	return l.Target() + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
@@ -132,21 +118,26 @@ func (l *Location) renameAside(aside string, onRenamed func(aside string)) error
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("rename the existing file: %w", err)
 	}
+	target, err := l.ResolvedTarget()
+	if err != nil {
+		return fmt.Errorf("rename the existing file: %w", err)
+	}
+	dir := filepath.Dir(target)
 	for _, suffix := range []string{"", "-wal"} {
-		if err := os.Rename(l.Target()+suffix, aside+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Rename(target+suffix, filepath.Join(dir, filepath.Base(aside))+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("rename the existing file: %w", err)
 		}
 	}
-	if err := durable.Remove(l.Target() + "-shm"); err != nil {
+	if err := durable.Remove(target + "-shm"); err != nil {
 		return err
 	}
 	onRenamed(aside)
 	if old != nil {
-		if err := apply.CreatePlaceholderLike(l.Target(), old); err != nil {
+		if err := apply.CreatePlaceholderLike(target, old); err != nil {
 			return err
 		}
 	}
-	return durable.SyncDir(filepath.Dir(l.Target()))
+	return durable.SyncDir(dir)
 }
 
 // DownloadDir returns the hidden directory beside the database that holds a download if the data directory is on

@@ -130,6 +130,7 @@ func (d *Database) QuarantineForeign(ctx context.Context) error {
 	if _, err := os.Readlink(d.Path); err == nil {
 		return fmt.Errorf("it is a symbolic link, which is not followed: %w (%w)", ErrForeign, ErrUnrecognised)
 	}
+	file := d.Pin()
 	copyErr := d.Open(ctx, true)
 	if sqlitedb.Refused(copyErr) == usedByOtherNode {
 		return copyErr
@@ -156,6 +157,9 @@ func (d *Database) QuarantineForeign(ctx context.Context) error {
 	lockout, err := d.lockOutPath(ctx)
 	if err != nil {
 		return err
+	}
+	if err := file.Check(); err != nil { // the quarantine has no copy of another file
+		return errors.Join(err, lockout.Close())
 	}
 	aside := d.newAsidePath()
 	if err := errors.Join(d.renameAside(aside, func(string) {}), lockout.Close()); err != nil {
