@@ -150,13 +150,34 @@ func TestChangedFlagsDoNotReplaceAPlacedDatabase(t *testing.T) {
 			dbtest.SQLite(t, path, "DELETE FROM t")
 			n = k.wantPrimary(after, "app", path, "1")
 			k.archiveRow(n, Config{Databases: []Database{{Name: "app", Path: path}}}, 2)
-			if _, err := os.Stat(former); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("the former file remains: %v", err)
+			_, err := os.Stat(former)
+			if remains, want := err == nil, c.dirBefore && !c.dirAfter; remains != want {
+				t.Errorf("the former file remains = %t, want %t", remains, want)
 			}
 			n.stop()
 			k.wantPrimary(after, "app", path, "1 2")
 		})
 	}
+}
+
+func TestCopiedDataDirectoryLeavesTheOriginalDatabaseAlone(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		k := newTestArchive(t)
+		cfg, original := k.recoverIntoDataDir()
+		copied := filepath.Join(t.TempDir(), "copy")
+		dbtest.Run(t, "cp", "-a", cfg.DataDir, copied)
+		dbtest.SQLite(t, original, "INSERT INTO t VALUES(3)")
+		path := filepath.Join(copied, "db", "app.sqlite3")
+		cfg.DataDir, cfg.Databases = copied, []Database{{Name: "app", Path: path}}
+		k.wantPrimary(cfg, "app", path, "1 2 3").stop()
+		dbtest.SQLite(t, original, "INSERT INTO t VALUES(4)")
+		dbtest.WantRows(t, original, "1 2 3 4")
+
+		// The node neither repeats the move, nor returns to the original without the flag.
+		k.wantPrimary(cfg, "app", path, "1 2 3").stop()
+		cfg.Databases = nil
+		dbtest.WantOutput(t, k.wantPrimary(cfg, "app", path, "1 2 3").database("app").Path, path)
+	})
 }
 
 func TestNamingThePathAcceptsATenantsOwnFile(t *testing.T) {

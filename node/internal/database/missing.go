@@ -36,7 +36,7 @@ func (d *Database) ReserveForMove() { d.awaitsRestore.Store(true) }
 // AwaitsRestore reports whether the primary has yet to open a database after [Database.ReserveForRestore] or
 // [Database.ReserveForMove], or if its volume is absent.
 func (d *Database) AwaitsRestore() bool {
-	return d.awaitsRestore.Load() || d.MovingFrom() != "" || d.AwaitsVolume()
+	return d.awaitsRestore.Load() || d.Move.From() != "" || d.AwaitsVolume()
 }
 
 // RestoreFailed reports whether an attempt to restore the missing file has failed, or its volume is absent.

@@ -22,13 +22,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// CompleteMove moves the database from [dbfile.Database.MovingFrom] to its path, if that is still to be done. Every role
+// CompleteMove moves the database from [dbfile.Move.From] to its path, if that is still to be done. Every role
 // calls it before it uses the file.
 //
 // It treats a file at the path as a follower does before its first replica. A file without rows, or with a logged state,
 // is filled in place. Any other file is renamed with --replace, and otherwise refused with [dbfile.ErrForeign].
 func (d *Database) CompleteMove(ctx context.Context) error {
-	from := d.MovingFrom()
+	from := d.Move.From()
 	if from == "" {
 		return nil
 	}
@@ -49,26 +49,29 @@ func (d *Database) move(ctx context.Context) (err error) {
 	if err := d.CreateDirectory(); err != nil {
 		return err
 	}
-	from := d.MovingFrom()
-	former, err := d.FreezeFormer(ctx)
+	former, err := d.Move.Freeze(ctx)
 	if former == nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, former.Close()) }()
-	source := sync.OnceValues(func() (moveSource, error) { return d.readFormer(ctx, former) })
-	if err := errors.Join(d.copyFormer(ctx, former.PageSize(), source), d.Close(ctx)); err != nil {
+	m := &mover{d: d, former: former.Frozen}
+	m.source = sync.OnceValues(func() (moveSource, error) { return m.readFormer(ctx) })
+	if err := errors.Join(m.copyFormer(ctx), d.Close(ctx)); err != nil {
 		return err
 	}
-	if s, _ := source(); !s.logged { // The node then treats the file like any that has changed while it was stopped.
+	if s, _ := m.source(); !s.logged { // The node then treats the file like any that has changed while it was stopped.
 		if err := errors.Join(durable.Remove(d.TablePath()), apply.RecordOpen(d.AppliedPath(), d.Path)); err != nil {
 			return err
 		}
 	}
-	if err := d.FinishMove(ctx, former); err != nil {
-		return err
-	}
-	d.Logger.Info("moved the database to its new path", "database", d.Name, "from", from, "path", d.Path)
-	return nil
+	return d.Move.Finish(ctx, former)
+}
+
+// mover is one attempt to copy a locked former file to the database's path.
+type mover struct {
+	d      *Database
+	former *sqlitedb.Frozen
+	source func() (moveSource, error) // calls readFormer at most once
 }
 
 // moveSource is the content that a move writes to the new path.
@@ -79,7 +82,8 @@ type moveSource struct {
 
 // readFormer returns the content of the former file. If that is an earlier state of the log, as after a crash, the result
 // includes the later commits.
-func (d *Database) readFormer(ctx context.Context, former *sqlitedb.Frozen) (s moveSource, err error) {
+func (m *mover) readFormer(ctx context.Context) (s moveSource, err error) {
+	d, former := m.d, m.former
 	sum, count, err := dbfile.FrozenChecksum(ctx, former)
 	if err != nil {
 		return s, err
@@ -105,16 +109,17 @@ func (d *Database) readFormer(ctx context.Context, former *sqlitedb.Frozen) (s m
 
 // copyFormer writes the source to the database's path. It reads the source only if it must, because a refused file is
 // checked again and again. The caller closes the database.
-func (d *Database) copyFormer(ctx context.Context, pageSize uint32, source func() (moveSource, error)) error {
+func (m *mover) copyFormer(ctx context.Context) error {
+	d := m.d
 	if !d.Missing() {
-		if filled, err := d.fillExisting(ctx, pageSize, source); filled || err != nil {
+		if filled, err := m.fillExisting(ctx); filled || err != nil {
 			return err
 		}
 	}
 	if err := d.CreatePlaceholder(); err != nil {
 		return err
 	}
-	s, err := source()
+	s, err := m.source()
 	if err != nil {
 		return err
 	}
@@ -125,7 +130,7 @@ func (d *Database) copyFormer(ctx context.Context, pageSize uint32, source func(
 	if err != nil {
 		return err
 	}
-	if err := d.BeginMove(); err != nil {
+	if err := d.Move.Begin(); err != nil {
 		return err
 	}
 	if err := d.prepareForReplica(); err != nil {
@@ -140,16 +145,17 @@ func (d *Database) copyFormer(ctx context.Context, pageSize uint32, source func(
 
 // fillExisting overwrites the file at the path in one transaction, so that open connections see the database. If it
 // has renamed that file instead, it returns false.
-func (d *Database) fillExisting(ctx context.Context, pageSize uint32, source func() (moveSource, error)) (filled bool, _ error) {
-	err := d.OpenToFill(ctx, func(sum walstream.Checksum) bool {
+func (m *mover) fillExisting(ctx context.Context) (filled bool, _ error) {
+	d := m.d
+	err := d.Move.OpenToFill(ctx, func(sum walstream.Checksum) bool {
 		if at, _ := d.TXLog.FindChecksum(d.Name, sum); !at.IsZero() { // reading the source reports an unreadable log
 			return true
 		}
-		s, err := source()
+		s, err := m.source()
 		return err == nil && s.Post.Checksum == sum
 	})
 	replace := errors.Is(err, dbfile.ErrForeign) && d.Replace
-	otherPageSize := err == nil && d.File.PageSize() != pageSize
+	otherPageSize := err == nil && d.File.PageSize() != m.former.PageSize()
 	if replace || otherPageSize {
 		if err := d.Close(ctx); err != nil {
 			return false, err
@@ -159,7 +165,7 @@ func (d *Database) fillExisting(ctx context.Context, pageSize uint32, source fun
 	if err != nil {
 		return false, err
 	}
-	s, err := source()
+	s, err := m.source()
 	if err != nil {
 		return false, err
 	}

@@ -3,8 +3,10 @@ package database
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -13,7 +15,7 @@ import (
 func (s *testNode) restartAt(path, former string) {
 	s.path = path
 	s.open()
-	s.d.NoteFormerPath(former)
+	s.d.Move.NoteFormer(dbfile.FormerFile{Path: former})
 }
 
 // The former file lacks rows 1 to 3, as if a power failure had erased its WAL.
@@ -43,15 +45,15 @@ func TestMoveIsRepeatedAfterACrash(t *testing.T) {
 	s.restartAt(path, former)
 	testenv.Must(t, s.d.CompleteMove(t.Context()))
 	// Return to the moment before the former file was removed.
-	testenv.Must(t, s.d.BeginMove())
+	testenv.Must(t, s.d.Move.Begin())
 	testenv.Must(t, os.Rename(former+".saved", former))
 	testenv.Must(t, os.Rename(former+".saved-wal", former+"-wal"))
 	s.close()
 	s.restartAt(path, former)
-	dbtest.WantOutput(t, s.d.MovingFrom(), former)
+	dbtest.WantOutput(t, s.d.Move.From(), former)
 	s.lead(2)
 	dbtest.WantRows(t, path, "1 2 3")
-	dbtest.WantOutput(t, s.d.MovingFrom()+s.status().Warning, "")
+	dbtest.WantOutput(t, s.d.Move.From()+s.status().Warning, "")
 }
 
 // An older version left the former file in the data directory when it continued at the new path.
@@ -63,5 +65,17 @@ func TestOutdatedFormerFileIsNotMoved(t *testing.T) {
 	former := filepath.Join(t.TempDir(), "former.db")
 	dbtest.CreateTable(t, former)
 	s.restartAt(s.path, former)
-	dbtest.WantOutput(t, s.d.MovingFrom(), "")
+	dbtest.WantOutput(t, s.d.Move.From(), "")
+}
+
+func TestMoveFencesTheFormerFile(t *testing.T) {
+	t.Parallel()
+	s, app, stop := soleWithWAL(t)
+	stop()
+	s.close()
+	s.restartAt(filepath.Join(t.TempDir(), "new.db"), s.path)
+	testenv.Must(t, s.d.CompleteMove(t.Context()))
+	if output := app.Run("INSERT INTO t VALUES(4);"); !strings.Contains(output, "readonly") {
+		t.Errorf("a write to the removed file gives %q, want a read-only error", output)
+	}
 }

@@ -134,6 +134,7 @@ type Database struct {
 	SoleWAL    SoleWAL
 	Schema     SchemaWatch
 	Structure  StructureCheck
+	Move       Move
 	unsealed   unsealedMarker
 	comparison comparisonFile
 	legacy     doubtFile
@@ -162,8 +163,6 @@ type Database struct {
 	captureEnd   chan struct{}
 	heldBack     atomic.Bool // see HoldBack
 	missedVolume atomic.Bool // see MissedVolume
-	// movingFrom is the result of [Database.MovingFrom], or nil.
-	movingFrom atomic.Pointer[string]
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
 	longReads longread.Group
@@ -225,6 +224,7 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.links = pathLinks{path: path, file: filepath.Join(dir, "links.json")}
 	d.SoleWAL = SoleWAL{d: d, stamps: stopStamps(dir), rescuing: txidMarker{dir, "rescuing-wal-"}}
 	d.Schema.d = d
+	d.Move.d = d
 	d.Structure.init(d)
 	d.Disk.marker = filepath.Join(dir, "unchecked")
 	d.Progress.OnStateChange = d.emitStateChange

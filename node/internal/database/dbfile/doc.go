@@ -41,7 +41,8 @@
 // removed WAL with walRescue, and records the files' state at a stop in stopStamps. [Reclaim] truncates a single voter's WAL
 // that leaves no room for the log.
 //
-// [Location] handles the files by name, and package longread keeps a snapshot readable during an upload.
+// [Location] handles the files by name, [Pinned] removes only a file that was examined, and [Move] tracks a move to another
+// path. Package longread keeps a snapshot readable during an upload.
 // The package also provides [Gate], which rejects an old primary's transactions once an election has begun;
 // [Progress], which tracks a database's position, state and lag; and [Report], which lists damaged pages.
 //
