@@ -168,10 +168,15 @@ func (t *primary) handover(ctx context.Context, s *switchRequest) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	if deadline, ok := s.ctx.Deadline(); ok { // Handover divides the time between its waits
+	if deadline, ok := s.ctx.Deadline(); ok { // BeforeHandover must leave time for the rest
 		var stop context.CancelFunc
 		ctx, stop = context.WithDeadline(ctx, deadline)
 		defer stop()
+	}
+	if before := t.c.config.BeforeHandover; before != nil {
+		if err := before(ctx); err != nil {
+			return fmt.Errorf("switch over to %s: %w", t.c.NameOf(s.target), err)
+		}
 	}
 	s.began = time.Now()
 	if err := t.data.Handover(ctx, s.target); err != nil {

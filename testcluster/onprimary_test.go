@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -190,7 +191,13 @@ func TestOnPrimaryDelaysHandovers(t *testing.T) {
 	t.Parallel()
 	testenv.Extended(t, "waits for several handovers")
 	testenv.Tool(t, "sqlite3")
-	w := started(t, 2*time.Minute, testcluster.Options{Args: append(slices.Clip(calm), "--exec-stop-timeout", "1m")})
+	w := newWorld(t, 2*time.Minute, testcluster.Options{Args: append(slices.Clip(calm), "--exec-stop-timeout", "1m")})
+	// Only the first primary has its own job worker, which must stop during the wait for the commands.
+	own := w.notes()
+	w.Nodes[0].Args = append(slices.Clip(w.Nodes[0].Args), "--exec-primary",
+		fmt.Sprintf(`trap 'echo stopped >>%s; exit' TERM; echo started >>%[1]s; while :; do sleep 0.05; done`, own.path))
+	testenv.Must(t, w.Start(w.ctx))
+	own.await("started")
 	// The shell exits at SIGTERM, but its child writes once more.
 	const worker = `(trap 'sleep 0.2; write && echo requeued; exit' TERM; write && echo working; while :; do sleep 0.05; done); true`
 	workers := map[*testcluster.Node]*onPrimary{}
@@ -208,6 +215,7 @@ func TestOnPrimaryDelaysHandovers(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- handOver(primary) }()
 		workers[primary].await("requeued")
+		own.await("stopped")
 		w.onPrimary(primary, "exit 7", "--skip").expectExit(0, "")
 		response, err := http.Get("http://" + primary.HTTP + "/primary")
 		testenv.Must(t, err)
@@ -225,8 +233,12 @@ func TestOnPrimaryDelaysHandovers(t *testing.T) {
 	stubborn := w.onPrimary(primary, forkingWorker, "--worker")
 	console.await("ready")
 	child := stubborn.awaitChild(1)
+	waitEnd := time.Now().Add(3 * time.Second) // at the earliest, because the commands get half of the timeout
 	_, err := w.another(primary).Run(w.ctx, "switchover", "--timeout", "6s")
 	testenv.Must(t, err)
+	if outage := w.lastOutage(w.primary(primary)); outage > time.Since(waitEnd) {
+		t.Errorf("the history counts the wait for the commands in an outage of %v", outage)
+	}
 	w.awaitGone(child)
 	console.awaitPart("continues read-only")
 	testenv.Must(t, os.WriteFile(filepath.Join(w.Dir, "last"), nil, 0o644))
@@ -237,6 +249,19 @@ func TestOnPrimaryDelaysHandovers(t *testing.T) {
 	_, err = primary.Run(w.ctx, "switchover", "--to", primary.Name)
 	testenv.Must(t, err)
 	stubborn.awaitChild(2)
+}
+
+// lastOutage waits until the history has the duration of the outage before the primary's term.
+func (w *world) lastOutage(primary *testcluster.Node) (outage time.Duration) {
+	w.t.Helper()
+	w.waitUntil("the outage is recorded", func() bool {
+		history, err := (&api.Client{Address: primary.HTTP}).History(w.ctx)
+		testenv.Must(w.t, err)
+		last := slices.MaxFunc(history.Failovers, func(a, b api.Failover) int { return cmp.Compare(a.Epoch, b.Epoch) })
+		outage = time.Duration(last.OutageMS * float64(time.Millisecond))
+		return outage > 0
+	})
+	return outage
 }
 
 // TestOnPrimaryCannotDelayAStop checks that a stop keeps its time limit, although --exec-stop-timeout is longer.
