@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lsnode/lsnode/node/config"
 )
 
 func TestShutdownIsExtendedOnlyWhileTransferProgresses(t *testing.T) {
@@ -44,6 +46,21 @@ func TestLongJobLeavesTimeForTheHandover(t *testing.T) {
 				func(ctx context.Context) { <-ctx.Done() })
 			if time.Since(began) != c.waited || d.left() != c.left {
 				t.Errorf("%+v: waited %v, and %v are left", c, time.Since(began), d.left())
+			}
+		})
+	}
+}
+
+func TestCommandsLeaveTimeForTheSwitchover(t *testing.T) {
+	h := &Coordinator{Node: Node{Config: &config.Config{ExecStopTimeout: 40 * time.Second}}}
+	for timeout, want := range map[time.Duration]time.Duration{
+		time.Minute: 40 * time.Second, 30 * time.Second: 25 * time.Second, 4 * time.Second: 2 * time.Second,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			if got := h.commandTime(ctx); got != want {
+				t.Errorf("with a timeout of %v, the commands get %v, want %v", timeout, got, want)
 			}
 		})
 	}
