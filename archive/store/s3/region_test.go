@@ -163,3 +163,13 @@ func TestTemporaryRedirectIsFollowedOnlyWithSignature(t *testing.T) {
 		}
 	}
 }
+
+func TestLoopOfTemporaryRedirectsEnds(t *testing.T) {
+	b := newRegionalBucket(t, func(w http.ResponseWriter) {
+		w.Header().Set("Location", "?X-Amz-Signature=0123")
+		w.WriteHeader(http.StatusTemporaryRedirect)
+	})
+	if _, err := b.open(t, "us-east-1").Stat(t.Context(), "key"); err == nil || b.rejections.Load() != 10 {
+		t.Errorf("Stat() = %v after %d requests, want an error after 10", err, b.rejections.Load())
+	}
+}
