@@ -72,7 +72,7 @@ func (n *Node) Status(context.Context) api.Status {
 		DownTargets: n.proxies.DownTargets(), Names: n.names.Names(), Config: &n.cfg, ClockJump: n.shared.Clock.CheckJump(),
 		SchemaErrors: n.schemaErrors(), Replaced: n.archives().Replacement(), ReadsNeedPrimary: n.proxies.ReadsNeedPrimary(),
 		BadGateways: n.proxies.BadGateways(),
-		Renamed: n.databases.Renamed(), Skipped: n.databases.SkippedInUse(),
+		Renamed:     n.databases.Renamed(), Skipped: n.databases.SkippedInUse(),
 	})
 }
 
