@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
 // archiveAsSoleVoter uploads the last commits of a sole voter that stops. Its applications can commit during the scan
@@ -46,10 +47,13 @@ func (h *Coordinator) checkCaptured(ctx context.Context) error {
 		if path := d.Capture.ReplacedPath(); problem == "" && path != "" { // the status shows that only after capture's next check
 			problem = path + " was replaced"
 		}
-		if err := d.CheckVolume(); err != nil {
-			problem = err.Error()
+		volumeErr := d.CheckVolume()
+		if volumeErr != nil {
+			problem = volumeErr.Error()
 		}
-		if problem == "" || h.TXLog.Last(d.Name).IsZero() || d.Location.Missing() {
+		// Open connections can still commit to the file behind a missing link.
+		noFile := d.Location.Missing() && sqlitedb.Refused(volumeErr) != dbfile.AwaitsLink
+		if problem == "" || h.TXLog.Last(d.Name).IsZero() || noFile {
 			continue
 		}
 		// Some problems, such as a failed fsync, do not stop capture.

@@ -104,6 +104,17 @@ func TestSoleVoterStopsWithAFailingDatabase(t *testing.T) {
 			spoil(n, `seq 5000 >"$0.new"; mv "$0.new" "$0"`)
 			testenv.Must(t, n.stop())
 		},
+		"a file behind a missing link may have commits": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			d := n.Known("app")
+			dbtest.Run(t, "sh", "-ec", `sqlite3 "$0" ".backup $0.target"; ln -s "$0.target" "$0.new"; mv "$0.new" "$0"`, d.Path)
+			testenv.Eventually(t, "the capture of the link's target", func() bool {
+				_, err := os.Stat(d.Dir + "/links.json")
+				return err == nil && d.Capture.Running()
+			})
+			spoil(n, `rm "$0"`)
+			wantError(t, n.stop(), "waiting for a symbolic link")
+		},
 		"a missing file has none": func(t *testing.T, n *testNode) {
 			spoil(n, `rm "$0"*`)
 			testenv.Must(t, n.stop())

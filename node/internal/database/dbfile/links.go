@@ -20,11 +20,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-const (
-	awaitsLink sqlitedb.Reason = "waiting for a symbolic link"
+// AwaitsLink is the reason for which [Database.CheckVolume] refuses a path whose link is missing.
+const AwaitsLink sqlitedb.Reason = "waiting for a symbolic link"
 
-	linkRecordVersion = 1
-)
+const linkRecordVersion = 1
 
 // linkRecord is the content of DATA-DIR/state/NAME/links.json, which exists only if the path has links.
 type linkRecord struct {

@@ -21,7 +21,7 @@ func (d *Database) checkVolume(checkLinks func() error) error {
 	reason, err := sqlitedb.Reason(health.AwaitsVolume), d.Volumes.Check(d.Path)
 	if err == nil {
 		// Without a log, the link has led to an unrelated file, which the node has only inspected.
-		if reason, err = awaitsLink, checkLinks(); err == nil || !d.History.exists() {
+		if reason, err = AwaitsLink, checkLinks(); err == nil || !d.History.exists() {
 			return nil
 		}
 	}
