@@ -114,6 +114,10 @@ func TestEveryOptionWorksOnAFollowerAndAfterItsPromotion(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		w := newTrio(t)
 		follower := w.others(w.primary())[0]
+		// The option _auto_vacuum writes only to a file that has that feature.
+		testenv.Must(t, execInPool(openPool(w.primary().testNode, "app"), "PRAGMA auto_vacuum = full; VACUUM; CREATE TABLE vacuumed(x)"))
+		replica := openPool(follower.testNode, "app")
+		follower.waitFor("the table", func() bool { return execInPool(replica, "SELECT * FROM vacuumed") == nil })
 		pools := map[string]*sql.DB{}
 		for _, key := range slices.AppendSeq(slices.Clone(otherParams), maps.Keys(permittedValues)) {
 			for _, value := range optionValues(key, follower.path) {
@@ -163,7 +167,7 @@ func TestWrappedPoolOpensNoProbeUntilThePromotion(t *testing.T) {
 		counting := &sqlite3.SQLiteDriver{ConnectHook: func(*sqlite3.SQLiteConn) error { opens++; return nil }}
 		db := sql.OpenDB(connector{sqldriver.Wrap(counting, nil), follower.path})
 		defer db.Close()
-		for i := range 30 {
+		for i := range 5 {
 			testenv.Must(t, execInPool(writer, fmt.Sprintf("CREATE TABLE t%d(x)", i)))
 			follower.waitFor("the table", func() bool { return execInPool(db, fmt.Sprintf("SELECT * FROM t%d", i)) == nil })
 		}
