@@ -109,14 +109,20 @@ func (d *deployment) disturbUsers() {
 		h.shutDown()
 		h.boot()
 	})
+	d.killPrimaryNode()
+	d.cutPrimaryPower()
+}
 
-	h = d.primary()
+func (d *deployment) killPrimaryNode() {
+	h := d.primary()
 	d.underLoad("kill of lsnode on "+h.name, d.hosts, func() {
 		h.do(killNode)
 		h.dropUnconfirmedCommits()
 	})
+}
 
-	h = d.primary()
+func (d *deployment) cutPrimaryPower() {
+	h := d.primary()
 	d.underLoad("power failure of "+h.name, d.hosts, func() {
 		h.cutPower()
 		d.t.Logf("%s has taken over", d.primary().name)

@@ -47,9 +47,14 @@ func newDeployment(t *testing.T, files labFiles, app debianApp) *deployment {
 func (d *deployment) provision(functions string) *host {
 	h := d.newHost(len(d.hosts)+1, d.installed)
 	d.hosts = append(d.hosts, h)
+	d.call(h, functions)
+	return h
+}
+
+// call runs functions of the application's script on a host.
+func (d *deployment) call(h *host, functions string) {
 	h.do(fmt.Sprintf("PASSWORD=%s; cd /opt/test/applications; . ./common.sh; . ./%s.sh; %s",
 		password, strings.ToLower(d.debianApp.name), functions))
-	return h
 }
 
 func (d *deployment) enableService(h *host) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -210,8 +211,11 @@ const stableSuite = "stable"
 // debianSuite is like debian for a given release, such as "bookworm".
 func debianSuite(t *testing.T, suite, packages string, later ...string) string {
 	t.Helper()
-	name := strings.Join(append([]string{suite, packages}, later...), ",")
-	root := filepath.Join(cacheDir(), strings.TrimPrefix(name, stableSuite+","))
+	name := strings.TrimPrefix(strings.Join(append([]string{suite, packages}, later...), ","), stableSuite+",")
+	if len(name) > 240 { // a file's name has at most 255 bytes
+		name = fmt.Sprintf("%x", sha256.Sum256([]byte(name)))
+	}
+	root := filepath.Join(cacheDir(), name)
 	complete := root + ".complete"
 	_, err := os.Stat(complete)
 	if _, rootErr := os.Stat(root); err == nil && rootErr == nil {

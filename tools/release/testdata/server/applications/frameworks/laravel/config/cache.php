@@ -1,0 +1,2 @@
+<?php
+return ['default' => 'database', 'stores' => ['database' => ['driver' => 'database', 'table' => 'cache']]];

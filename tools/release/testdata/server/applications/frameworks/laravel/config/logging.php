@@ -1,0 +1,2 @@
+<?php
+return ['default' => 'syslog', 'channels' => ['syslog' => ['driver' => 'syslog']]];

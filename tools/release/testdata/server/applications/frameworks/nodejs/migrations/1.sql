@@ -1,0 +1,4 @@
+CREATE TABLE notes (name, text);
+CREATE TABLE jobs (name);
+CREATE TABLE results (name);
+CREATE TABLE cache (key);
