@@ -68,3 +68,15 @@ func sqliteVersion() string { return "none" }
 const onlyClient = true
 
 func inheritedURLs(string) ([]string, error) { return nil, nil }
+
+// parseVariable splits the value of a variable in the installed service's environment. This build lacks the node's flags, so it
+// knows only the lists that its own commands read.
+func parseVariable(name, value string) []string {
+	switch name {
+	case "archive":
+		return splitURLs(value)
+	case "archive-identity":
+		return splitList(value)
+	}
+	return []string{value}
+}
