@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"strconv"
@@ -8,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/node/internal/host/background"
 	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
@@ -107,10 +110,9 @@ func TestBrokenPageRunsAtMostTwice(t *testing.T) {
 // The hold outlasts the client's timeout, so a held request fails the test.
 func TestFailedReadIsNotHeldForAPrimary(t *testing.T) {
 	for name, fault := range map[string]func(*fakeCluster){
-		"no primary":                 func(w *fakeCluster) { w.elect("") },
-		"a dead primary":             func(w *fakeCluster) { w.dead["n1"] = true },
-		"a primary that is draining": func(w *fakeCluster) { w.node("n1").enter(lifecycle.Restarting) },
-		"a primary without writes":   func(w *fakeCluster) { w.epoch = 0 },
+		"no primary":               func(w *fakeCluster) { w.elect("") },
+		"a dead primary":           func(w *fakeCluster) { w.dead["n1"] = true },
+		"a primary without writes": func(w *fakeCluster) { w.epoch = 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newFakeCluster(t, Rules{ReplicaPaths: []string{"/"}, Hold: time.Hour}, coldCache)
@@ -123,6 +125,29 @@ func TestFailedReadIsNotHeldForAPrimary(t *testing.T) {
 			w.wantRequests("n1", 0)
 			w.wantRequests("n2", 1)
 		})
+	}
+}
+
+func TestFailedReadIsHeldWhileThePrimarysApplicationRestarts(t *testing.T) {
+	w := newFakeCluster(t, Rules{ReplicaPaths: []string{"/"}, Hold: time.Hour}, coldCache)
+	w.node("n1").enter(lifecycle.Restarting)
+	defer background.Run(func(ctx context.Context) {
+		for w.node("n2").proxy.held.Load() == 0 && backoff.Sleep(ctx, time.Millisecond) {
+		}
+		w.node("n1").enter(lifecycle.Serving)
+	})()
+	w.client().do("n2", "GET", "/", "").want(t, http.StatusOK, "n1 cached")
+	w.wantRequests("n1", 1)
+	w.wantRequests("n2", 1)
+}
+
+func TestFailedReadGetsTheFollowersResponseAfterTheHold(t *testing.T) {
+	w := newFakeCluster(t, Rules{ReplicaPaths: []string{"/"}, Hold: 20 * time.Millisecond}, coldCache)
+	w.node("n1").enter(lifecycle.Restarting)
+	w.client().do("n2", "GET", "/", "").want(t, http.StatusInternalServerError, "n2 is read-only")
+	w.wantRequests("n1", 0)
+	if held := w.node("n2").proxy.held.Load(); held != 0 {
+		t.Errorf("%d requests still count as held", held)
 	}
 }
 
