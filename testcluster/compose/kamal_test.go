@@ -65,7 +65,9 @@ func TestKamalGrowsAndRecovers(t *testing.T) {
 	k.deploy(app, "", "v1")
 	k.checkSite("grown", hosts, `"migrated":["v0","v1"]`)
 
-	k.docker("exec", k.accessory(hosts[0]), "lsnode", "sync", "--archived")
+	for _, database := range []string{"app", "queue", "cable"} {
+		k.docker("exec", k.accessory(hosts[0]), "lsnode", "sync", database, "--archived")
+	}
 	for _, host := range hosts {
 		k.docker("rm", "--force", k.accessory(host), k.on(host, "app-web-v1"), k.on(host, "app-job-v1"))
 		k.docker("volume", "rm", k.on(host, "app_lsnode"), k.on(host, "app_storage"))
