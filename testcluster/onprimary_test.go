@@ -136,6 +136,14 @@ func TestOnPrimaryRunsCommands(t *testing.T) {
 		w.onPrimary(primary, "exit 7", mode, "--http", older.URL, "--token", token).expectExit(1, "older lsnode version")
 	}
 
+	// The worker exits only after its daemon has left both the process group and its parent.
+	detaching := w.onPrimary(primary, `echo "child $(setsid -f sh -c 'echo $$; exec sleep 1000 >/dev/null')"; exit 7`, "--worker")
+	detaching.expectExit(7, "")
+	if daemon := detaching.awaitChild(1); running(daemon) {
+		t.Error("the worker's daemon has outlived it")
+		_ = syscall.Kill(daemon, syscall.SIGKILL)
+	}
+
 	killed := w.onPrimary(primary, forkingWorker, "--worker")
 	child := killed.awaitChild(1)
 	testenv.Must(t, killed.cmd.Process.Kill())

@@ -23,7 +23,7 @@ var tagPrefix = sync.OnceValue(func() uint64 {
 })
 
 // Tag tags the leader of a new process group, before it starts other processes. If the limit cannot be set, the
-// command's daemons look like unrelated programs.
+// command's daemons look like unrelated programs. A process that runs one command at a time may tag itself instead.
 func Tag(group int) {
 	_ = unix.Prlimit(group, unix.RLIMIT_LOCKS, &unix.Rlimit{Cur: tagPrefix()<<groupBits | uint64(group), Max: unix.RLIM_INFINITY}, nil)
 }
