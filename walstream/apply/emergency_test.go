@@ -228,3 +228,22 @@ func TestEmergencyFenceHoldsReplacedFile(t *testing.T) {
 		t.Errorf("the write lock was not given up: %v", err)
 	}
 }
+
+// A revoked wal-index would not suffice, because the first client after the link's return rebuilds it.
+func TestEmergencyFenceMarksTheFileBehindAMissingLink(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
+	shared, link := t.TempDir(), filepath.Join(t.TempDir(), "storage")
+	path := filepath.Join(link, "a.db")
+	testenv.Must(t, os.Symlink(shared, link))
+	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
+	b := NewEmergencyFence(path)
+	testenv.Must(t, b.Open(t.Context()))
+	testenv.Must(t, os.Remove(link))
+	if err := errors.Join(b.Fence(t.Context()), b.Close()); err != nil {
+		t.Error(err)
+	}
+	testenv.Must(t, os.Symlink(shared, link))
+	if got := shell(path, "INSERT INTO t VALUES(1)"); !strings.Contains(got, "readonly") {
+		t.Errorf("a write after the link's return gets %q", got)
+	}
+}
