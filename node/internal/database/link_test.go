@@ -41,6 +41,7 @@ type linked struct {
 	link, shared string
 	app          *dbtest.Application
 	stop         func()
+	lockedOut    func() bool
 }
 
 // newLinked returns a single voter whose rows 1 to 3 are only in the WAL and the log.
@@ -54,6 +55,7 @@ func newLinked(t *testing.T) linked {
 	dbtest.CreateTable(t, l.path)
 	l.app = dbtest.NewApplication(t, l.path)
 	dbtest.NewApplication(t, l.path).Run("BEGIN; SELECT * FROM t;") // prevents checkpoints
+	l.lockedOut = l.watchStaleIndexes()
 	l.stop = l.lead(1)
 	for row := range 3 {
 		l.app.Insert(row + 1)
@@ -72,6 +74,9 @@ func TestSoleVoterKeepsItsCommitsWhileALinkIsRenewed(t *testing.T) {
 	l.until("the wait for the link", func() bool { return strings.Contains(l.status().Error, l.link+" is missing") })
 	if !l.d.AwaitsRestore() {
 		t.Error("an application may start, and create its own database")
+	}
+	if l.lockedOut() {
+		t.Error("an application that can still write is reported as locked out")
 	}
 	l.app.Insert(4)
 	l.renew()

@@ -77,7 +77,8 @@ func (s *StaleIndexes) Poll(replicated func(name string) bool) {
 			w.release()
 			return true
 		}
-		if !w.atPath() && w.database.isApplication(pid) {
+		// While a link is missing, the path leads to no wal-index, but the process may have the current one.
+		if !w.atPath() && !w.database.AwaitsVolume() && w.database.isApplication(pid) {
 			holders[w.database.Name] = pid
 		}
 		return false
