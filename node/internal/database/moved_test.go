@@ -102,3 +102,19 @@ func TestWALOfRenamedFileSurvivesFailedQuarantine(t *testing.T) {
 		}
 	}
 }
+
+func TestSoleVoterRetainsTheWALOfARenamedFile(t *testing.T) {
+	t.Parallel()
+	s, app, _ := soleWithWAL(t)
+	testenv.Must(t, os.Rename(s.path, s.path+".old"))
+	s.until("the file is closed", func() bool { return s.status().Error != "" && !s.d.IsOpen() })
+	app.Insert(4)
+	app.Kill()
+	aside, _ := filepath.Glob(s.path + ".replaced-*-wal")
+	if len(aside) != 1 {
+		t.Fatalf("retained WALs: %v", aside)
+	}
+	reunited := strings.TrimSuffix(aside[0], "-wal")
+	testenv.Must(t, os.Rename(s.path+".old", reunited))
+	dbtest.WantRows(t, reunited, "1 2 3 4")
+}

@@ -206,7 +206,7 @@ type Parts struct {
 	endedCapture *capture.Capture
 
 	walLink     string // temporary name from [Database.linkWAL], which Close removes
-	walRetained bool   // the WAL has a permanent second name, because quarantining failed
+	walRetained bool   // the WAL has a permanent second name, from [Database.retainWAL]
 	WALDamage   WALDamage
 }
 

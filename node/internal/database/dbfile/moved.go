@@ -160,6 +160,15 @@ func (d *Database) linkWAL() {
 	}
 }
 
+// retainWAL makes the name from [Database.linkWAL] permanent and returns it. It returns "" if there is no such name.
+func (d *Database) retainWAL() string {
+	link := d.walLink
+	if link != "" {
+		d.walLink, d.walRetained = "", true
+	}
+	return link
+}
+
 // walLogged reports whether the newest image of each page in the WAL is known to equal the logged one.
 func (in *inspector) walLogged(ctx context.Context) bool {
 	header, err := in.file.Header(ctx)
