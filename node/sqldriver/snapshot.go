@@ -11,7 +11,11 @@ func (c *conn) releaseSnapshot(ctx context.Context, e effects) {
 	if e.begins || e.commits {
 		return
 	}
-	if e.script && !c.cannotHaveWritten(ctx) {
+	// If only an attached database has rejected the write, the transaction may hold the main database's write lock.
+	if marked, _ := markedReadOnly(ctx, c.Conn); !marked {
+		return
+	}
+	if e.script && c.hasOtherDatabase(ctx) { // an earlier statement may have written there
 		return
 	}
 	if _, err := inspect(ctx, c.Conn, "ROLLBACK"); err == nil {
@@ -19,10 +23,9 @@ func (c *conn) releaseSnapshot(ctx context.Context, e effects) {
 	}
 }
 
-// cannotHaveWritten reports whether the connection's only database is read-only. SQLite lists the temporary database once
-// it is in use.
-func (c *conn) cannotHaveWritten(ctx context.Context) bool {
+// hasOtherDatabase reports whether the connection may have a database besides the main one. SQLite lists the temporary
+// database once it is in use.
+func (c *conn) hasOtherDatabase(ctx context.Context) bool {
 	databases, _ := inspect(ctx, c.Conn, "PRAGMA database_list")
-	marked, _ := markedReadOnly(ctx, c.Conn)
-	return len(databases) == 1 && marked
+	return len(databases) != 1
 }

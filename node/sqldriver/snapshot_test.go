@@ -2,6 +2,7 @@ package sqldriver
 
 import (
 	"database/sql"
+	"path/filepath"
 	"testing"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -61,4 +62,26 @@ func TestRejectedStatementKeepsTheTransactionsEarlierWork(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRejectedWriteToAnAttachedDatabaseKeepsTheWriteLock(t *testing.T) {
+	withReplica(t, "_txlock=immediate", func(t *testing.T, r *replica) {
+		r.promote()
+		other := filepath.Join(t.TempDir(), "other.db")
+		conn := r.pin()
+		_, err := conn.ExecContext(t.Context(), "VACUUM INTO ?1; ATTACH 'file:' || ?1 || '?mode=ro' AS other", other, other)
+		testenv.Must(t, err)
+		tx, err := conn.BeginTx(t.Context(), nil)
+		testenv.Must(t, err)
+		defer tx.Rollback()
+		if _, err := tx.Exec("DELETE FROM other.t"); !isReadOnlyError(err) {
+			t.Fatalf("the write returned %v, want the read-only error", err)
+		}
+		plain, err := sql.Open("sqlite3", r.path+"?_busy_timeout=0")
+		testenv.Must(t, err)
+		defer plain.Close()
+		if execute(plain, insertRow) == nil {
+			t.Error("another connection could write during the immediate transaction")
+		}
+	})
 }
