@@ -39,7 +39,7 @@ func (a *app) installedApplication() (application, error) {
 	setting := func(key string) string { return cmp.Or(a.installedSetting(key)...) }
 	if setting("exec") == "" && setting("exec-primary") == "" {
 		return application{}, usagef("--as-app: lsnode's systemd service runs no application on this host, because %s has neither "+
-			"exec nor exec-primary; omit the flag, and choose the user with runuser", a.installed.config)
+			"exec nor exec-primary; run lsnode setup first, or omit the flag and choose the user with runuser", a.installed.config)
 	}
 	user, err := systemd.ReadDropIns(a.installed.dropIns).Account()
 	if err != nil {

@@ -179,7 +179,7 @@ func awaitReplicas(ctx context.Context, h Host, v view, report func(api.OnceStep
 	advice := warning(v, t)
 	if reason := superseded(v, t); reason != "" {
 		advice = fmt.Sprintf("%q was skipped, because this is an earlier release: %s; "+
-			"lsnode restart-app runs it again", v.req.Command, reason)
+			"if this host has missed a deploy, repeat that deploy here; to go back to this release, run lsnode restart-app", v.req.Command, reason)
 	}
 	return report(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After, Warning: advice, EveryDeploy: v.req.EveryDeploy})
 }
