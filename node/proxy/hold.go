@@ -9,10 +9,14 @@ import (
 // may have another purpose, so this error never fails a request: one that cannot be held any longer is delivered.
 var errHookPending = errors.New("the promote hook has not finished")
 
+// errOpening means that a new primary accepts no writes yet, but is making progress with its databases.
+var errOpening = errors.New("the new primary is still opening its databases")
+
 const (
-	// restartHold is how long a request is held for an application that lsnode is restarting, unless Rules.Hold is set.
-	restartHold = 30 * time.Second
-	// restartRecheck is how long such a request stays held after the last evidence of that restart.
+	// extendedHold is how long a request is held for an application that lsnode is restarting, or for a primary that is
+	// opening its databases, unless Rules.Hold is set.
+	extendedHold = 30 * time.Second
+	// restartRecheck is how long such a request stays held after the last evidence of that restart or progress.
 	restartRecheck = 2 * time.Second
 )
 
@@ -48,9 +52,12 @@ func (h *hold) admit() bool {
 	return !h.overLimit
 }
 
-// extend lets the request wait a little longer for a restart that is still under way.
+// isExtended reports whether the request may wait for longer than Rules.Hold.
+func (h *hold) isExtended() bool { return h.until.Sub(h.since) > h.p.cfg.Rules.Hold }
+
+// extend lets the request wait a little longer for a restart or promotion that is still under way.
 func (h *hold) extend() {
-	until := h.since.Add(min(time.Since(h.since)+restartRecheck, restartHold))
+	until := h.since.Add(min(time.Since(h.since)+restartRecheck, extendedHold))
 	if h.p.extendsHold && until.After(h.until) {
 		h.until = until
 	}
