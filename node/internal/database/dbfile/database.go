@@ -72,6 +72,8 @@ type Shared struct {
 	FetchLimiter Limiter // limits concurrent downloads and repairs of replicas
 	// UnfenceLimiter replaces OpenLimiter for the intact replicas of a new primary.
 	UnfenceLimiter Limiter
+	// AwaitCPU delays the opening of a database while the process has a backlog of work. It may be nil.
+	AwaitCPU func(context.Context)
 	// FirstTXID returns the TXID with which a new database starts. It is above 1 if a deleted database had the
 	// name. It may be nil.
 	FirstTXID func(name string) walstream.TXID

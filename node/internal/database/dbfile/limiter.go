@@ -46,6 +46,24 @@ func (t Limiter) AcquireBriefly(ctx context.Context) (done func()) {
 	if err != nil {
 		return func() {}
 	}
+	return briefly(back)
+}
+
+// AcquireToOpen is like [Limiter.AcquireBriefly], but also calls AwaitCPU. Slots alone do not protect the lease on a host that
+// is short of CPU: every operation there outlasts maxSlotHold, so operations would start faster than they finish.
+func (d *Database) AcquireToOpen(ctx context.Context, t Limiter) (done func()) {
+	back, err := t.Acquire(ctx)
+	if err != nil {
+		return func() {}
+	}
+	if d.AwaitCPU != nil {
+		d.AwaitCPU(ctx)
+	}
+	return briefly(back)
+}
+
+// briefly returns a function that calls back, which happens after maxSlotHold at the latest, and only once.
+func briefly(back func()) (done func()) {
 	end := sync.OnceFunc(back)
 	late := time.AfterFunc(maxSlotHold, end)
 	return func() {
