@@ -156,6 +156,8 @@ func New(cfg Config) *Archiver {
 const (
 	openEach   = 5 * time.Millisecond // generous estimate of the time that a new primary needs to open one database
 	maxOpening = 25 * time.Second     // the registry also lists deleted databases
+	// openingRecheck is how long a due job is postponed if the opening has outlasted the estimate; see Config.Opening.
+	openingRecheck = 5 * time.Second
 )
 
 // A failover renews the schema version of every database. If an archive lacks nothing else, the upload for the nth
@@ -279,6 +281,7 @@ const longWait = 1000 * time.Hour
 // startDue starts the jobs that are due, as far as the concurrency limits allow. It returns how long to sleep
 // until more work is due.
 func (a *Archiver) startDue(ctx context.Context, jobs *sync.WaitGroup) time.Duration {
+	opening := a.cfg.Opening != nil && a.cfg.Opening()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()
@@ -296,6 +299,10 @@ func (a *Archiver) startDue(ctx context.Context, jobs *sync.WaitGroup) time.Dura
 			job, at := t.d.plan.next(l, now)
 			if job == jobNone {
 				a.queue.set(t, at)
+				continue
+			}
+			if opening && t.d.plan.canWait(job) {
+				a.queue.set(t, now.Add(openingRecheck))
 				continue
 			}
 			t.d.plan.started(l, job, now)

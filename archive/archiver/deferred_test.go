@@ -3,6 +3,7 @@ package archiver
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
@@ -27,8 +28,11 @@ func TestOnlySchemaRenewalsOfManyDatabasesAreDeferred(t *testing.T) {
 		before, after int // unarchived commits around the renewal
 		then          func(*world)
 		deferred      bool
+		opening       time.Duration
 	}{
 		{name: "idle", neighbors: 1000, deferred: true},
+		{name: "slow opening", neighbors: 1000, deferred: true, opening: 10 * time.Minute},
+		{name: "new commit in a slow opening", neighbors: 1000, then: (*world).commit, opening: time.Hour},
 		{name: "few databases", neighbors: 5},
 		{name: "commit of the old primary", neighbors: 1000, before: 1},
 		{name: "commit before the registration", neighbors: 1000, after: 1},
@@ -48,6 +52,9 @@ func TestOnlySchemaRenewalsOfManyDatabasesAreDeferred(t *testing.T) {
 				w.addNeighbors(tt.neighbors)
 				a := w.archiver
 				a.Forget(testDB)
+				synctest.Wait()
+				opened := time.Now().Add(tt.opening)
+				a.cfg.Opening = func() bool { return time.Now().Before(opened) }
 				w.archiver = nil // or a commit would register the database
 				for range tt.before + 1 {
 					w.commit()
@@ -67,10 +74,10 @@ func TestOnlySchemaRenewalsOfManyDatabasesAreDeferred(t *testing.T) {
 				}
 				time.Sleep(testPolicy().Segment + time.Millisecond)
 				if tt.deferred {
-					if time.Sleep(30 * time.Second); requests() != before {
+					if time.Sleep(max(30*time.Second, tt.opening-time.Minute)); requests() != before {
 						w.t.Errorf("%d requests, want none yet", requests()-before)
 					}
-					time.Sleep(30 * time.Second)
+					time.Sleep(max(30*time.Second, time.Until(opened)+2*openingRecheck))
 				}
 				w.wantRestored(restore.Target{}, w.pos.TXID)
 			})

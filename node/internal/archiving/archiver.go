@@ -60,6 +60,7 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 
 		ConfirmOwner: node.ConfirmOwner, RetentionSince: node.RetentionSince, SchemaRenewal: node.SchemaRenewal,
 		OpenWatched: node.OpenWatched, ReadCurrent: node.ReadCurrent, PeerLogs: node.PeerLogs,
+		Opening: func() bool { return r.Progressing() && !a.Role.Opened() },
 		OnAbandoned: func(db string, epoch walstream.Epoch) {
 			if d := a.Databases.Known(db); d != nil {
 				d.Warning.NoteAbandoned(epoch)
