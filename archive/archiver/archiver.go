@@ -162,7 +162,7 @@ const (
 
 // A failover renews the schema version of every database. If an archive lacks nothing else, the upload for the nth
 // database waits for n*renewalEach, so that thousands of idle databases delay neither the failover nor the uploads of
-// real commits. A commit or a flush ends the wait. The first promptRenewals databases do not wait.
+// real commits. A commit or a flush ends the wait. With at most promptRenewals databases, none waits.
 const (
 	renewalEach    = 50 * time.Millisecond
 	promptRenewals = 20
@@ -187,9 +187,10 @@ func (a *Archiver) Database(name string) *Database {
 	}
 	a.databases[name], d.plan.hold = d, a.cfg.Hold
 	recorded := func(p walstream.Position) bool { return p.TXID == lastReport.TXID && p.Checksum == lastReport.Checksum }
+	many := len(a.databases) > promptRenewals || a.opening > promptRenewals*openEach // the others may not be open yet
 	switch last := a.cfg.Log.Last(name); {
 	case recorded(last):
-	case last == renewal.Post && recorded(renewal.Pre) && len(a.databases) > promptRenewals:
+	case last == renewal.Post && recorded(renewal.Pre) && many:
 		d.plan.deferred = now.Add(a.opening + a.cfg.Policy.Segment + time.Duration(len(a.databases))*renewalEach)
 	default:
 		// The backlog can be as old as the last archived commit. If each term started a new interval, repeated

@@ -29,10 +29,12 @@ func TestOnlySchemaRenewalsOfManyDatabasesAreDeferred(t *testing.T) {
 		then          func(*world)
 		deferred      bool
 		opening       time.Duration
+		estimate      time.Duration // of the opening
 	}{
 		{name: "idle", neighbors: 1000, deferred: true},
 		{name: "slow opening", neighbors: 1000, deferred: true, opening: 10 * time.Minute},
 		{name: "new commit in a slow opening", neighbors: 1000, then: (*world).commit, opening: time.Hour},
+		{name: "first of many", neighbors: 5, deferred: true, estimate: maxOpening, opening: 10 * time.Minute},
 		{name: "few databases", neighbors: 5},
 		{name: "commit of the old primary", neighbors: 1000, before: 1},
 		{name: "commit before the registration", neighbors: 1000, after: 1},
@@ -53,6 +55,9 @@ func TestOnlySchemaRenewalsOfManyDatabasesAreDeferred(t *testing.T) {
 				a := w.archiver
 				a.Forget(testDB)
 				synctest.Wait()
+				a.mu.Lock()
+				a.opening = max(a.opening, tt.estimate)
+				a.mu.Unlock()
 				opened := time.Now().Add(tt.opening)
 				a.cfg.Opening = func() bool { return time.Now().Before(opened) }
 				w.archiver = nil // or a commit would register the database
