@@ -20,7 +20,8 @@ import (
 // print a script or a progress report, or pass through another program's output.
 func TestEveryResultHasJSON(t *testing.T) {
 	t.Parallel()
-	none := map[string]bool{"run": true, "join": true, "once": true, "demo": true, "completion": true, "setup": true, "undo": true}
+	none := map[string]bool{"run": true, "join": true, "once": true, "on-primary": true, "demo": true, "completion": true,
+		"setup": true, "undo": true}
 	for _, leaf := range model(t).Leaves(true) {
 		has := false
 		for _, f := range leaf.Flags {
