@@ -132,6 +132,7 @@ func (l *plannedLife) createSlowlyRegistered(name string) *lifeDatabase {
 	}
 	d := l.createDatabase(l.primary, name)
 	l.awaitLog(l.primary, name)
+	l.hindered = time.Now() // a handover first waits for the registration, until its timeout
 	return d
 }
 
