@@ -4,6 +4,7 @@ package vdisk
 
 import (
 	"os"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -32,6 +33,15 @@ func BootID(f *os.File) (string, error) {
 	if d := Of(f.Name()); d != nil {
 		return d.BootID(), nil
 	}
+	if id := hostBootID.Load(); id != nil {
+		return *id, nil
+	}
 	text, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err == nil {
+		hostBootID.Store(new(string(text)))
+	}
 	return string(text), err
 }
+
+// hostBootID caches the kernel's boot ID. An error is not cached, because it may be a passing lack of descriptors.
+var hostBootID atomic.Pointer[string]

@@ -247,3 +247,23 @@ func TestEmergencyFenceMarksTheFileBehindAMissingLink(t *testing.T) {
 		t.Errorf("a write after the link's return gets %q", got)
 	}
 }
+
+func TestEmergencyFenceNeedsNoConnectionWhileTheNodeHasTheDatabaseOpen(t *testing.T) {
+	testenv.Tool(t, "sqlite3")
+	path := filepath.Join(t.TempDir(), "a.db")
+	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); CREATE VIEW v AS SELECT 1")
+	node, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{})
+	testenv.Must(t, err)
+	shell(path, "PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql = sql || ' IN A NEW WAY' WHERE name = 'v'")
+	e := NewEmergencyFence(path)
+	defer e.Close()
+	testenv.Must(t, e.Open(t.Context()))
+	if err := e.db.SchemaError(); err != nil {
+		t.Errorf("a connection has parsed the schema: %v", err)
+	}
+	testenv.Must(t, node.Close())
+	testenv.Must(t, e.Fence(t.Context()))
+	if got := shell(path, "PRAGMA writable_schema=ON; INSERT INTO t VALUES(1)"); !strings.Contains(got, "readonly database") {
+		t.Errorf("a write gets %q, want a read-only error", got)
+	}
+}

@@ -34,6 +34,9 @@ type Options struct {
 	// Close then leaves the files open, to preserve the application's POSIX locks, and the next Open reuses
 	// them.
 	Shared bool
+	// Attach opens the database without a SQLite connection if another process has it open in WAL mode, and its WAL
+	// and wal-index appear intact. That is much cheaper, but neither parses nor checks the schema.
+	Attach bool
 }
 
 // DB owns this process's files and connections for one database. It is safe for concurrent use.
@@ -48,6 +51,7 @@ type DB struct {
 	foundInWALMode bool
 
 	main, wal, shm *os.File // never closed while a connection is open
+	inodes         struct{ main, wal, shm inodeCache }
 	index          *sqlitefile.Index
 	// writeSem is a semaphore that is held along with the write lock. The file lock alone does not exclude
 	// goroutines that share this DB.
@@ -78,9 +82,7 @@ type DB struct {
 //
 // A database in WAL mode opens even if its schema is unparsable; see [DB.SchemaError].
 func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
-	o.BusyTimeout = cmp.Or(o.BusyTimeout, 2*time.Second)
-	db := &DB{path: path, busyTimeout: o.BusyTimeout, shared: o.Shared, writeSem: make(chan struct{}, 1)}
-	db.mu.conns = map[*Conn]struct{}{}
+	db := newDB(path, o)
 	defer func() {
 		if isFileLimit(err) {
 			err = fmt.Errorf("open database %s: %w", path, ErrTooMany)
@@ -91,6 +93,15 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	}()
 	if err := ctx.Err(); err != nil {
 		return nil, err
+	}
+	if o.Attach {
+		if db.attach() {
+			return db, nil
+		}
+		if err := db.Close(); err != nil {
+			return nil, err
+		}
+		db = newDB(path, o)
 	}
 	if err := db.openMain(); err != nil {
 		return nil, err
@@ -117,6 +128,13 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 		return nil, err
 	}
 	return db, nil
+}
+
+// newDB returns a DB that has no open files yet.
+func newDB(path string, o Options) *DB {
+	db := &DB{path: path, busyTimeout: cmp.Or(o.BusyTimeout, 2*time.Second), shared: o.Shared, writeSem: make(chan struct{}, 1)}
+	db.mu.conns = map[*Conn]struct{}{}
+	return db
 }
 
 // Path returns the path that was opened.

@@ -1,11 +1,13 @@
 package sqlitedb_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
 func TestWALIsStaleOnlyIfItsOwnFileHasLeft(t *testing.T) {
@@ -39,6 +41,30 @@ func TestWALIsStaleOnlyIfItsOwnFileHasLeft(t *testing.T) {
 			}
 			if got := db.Mixed(); got != c.replace {
 				t.Errorf("Mixed() = %t, want %t", got, c.replace)
+			}
+		})
+	}
+}
+
+func TestReplacedNoticesAChangeAfterAnEarlierCheck(t *testing.T) {
+	replace := func(suffix string) func(*sqlitedb.DB) error {
+		return func(db *sqlitedb.DB) error {
+			return errors.Join(os.Remove(db.Path()+suffix), os.WriteFile(db.Path()+suffix, nil, 0o600))
+		}
+	}
+	for name, change := range map[string]func(*sqlitedb.DB) error{
+		"database": replace(""), "WAL": replace("-wal"), "wal-index": replace("-shm"), "closed": (*sqlitedb.DB).Close,
+	} {
+		t.Run(name, func(t *testing.T) {
+			db := open(t, newDatabase(t))
+			if replaced, err := db.Replaced(); replaced {
+				t.Fatalf("Replaced() = true, %v before the change", err)
+			}
+			testenv.Must(t, change(db))
+			for range 2 {
+				if replaced, _ := db.Replaced(); !replaced {
+					t.Error("Replaced() = false after the change")
+				}
 			}
 		})
 	}

@@ -128,9 +128,22 @@ func (db *DB) openSQLite(ctx context.Context, c *Conn, convert bool) error {
 
 // openWAL opens the -wal and -shm files, which exist as long as the connection c is open. It also takes the
 // locks that prevent other connections from deleting those files or reinitializing the -shm file.
-func (db *DB) openWAL(c *Conn) (err error) {
-	// Take SQLite's SHARED lock on the database file. This should succeed: our open SQLite connection already
-	// holds a SHARED lock, so no other process can hold an exclusive one.
+func (db *DB) openWAL(c *Conn) error {
+	if err := db.openWALFiles(); err != nil {
+		return err
+	}
+	if err := db.lockIndex(); err != nil {
+		return err
+	}
+	if _, ok := db.index.Header(); !ok {
+		return c.Exec("PRAGMA schema_version")
+	}
+	return nil
+}
+
+// openWALFiles opens the existing -wal and -shm files. It first takes SQLite's SHARED lock on the database file, which
+// keeps other connections from deleting them.
+func (db *DB) openWALFiles() error {
 	ok, err := sqlitefile.TryLock(db.main, sharedFirst, sharedSize, false)
 	if err != nil || !ok {
 		return db.refuse(Exclusive, err)
@@ -141,17 +154,17 @@ func (db *DB) openWAL(c *Conn) (err error) {
 	if db.shm, err = db.openFile(db.shmPath()); err != nil {
 		return db.refuseAccess(err)
 	}
-	ok, err = sqlitefile.TryLock(db.shm, sqlitefile.LockDMS, 1, false)
+	return nil
+}
+
+// lockIndex keeps other connections from reinitializing the wal-index, and maps it.
+func (db *DB) lockIndex() error {
+	ok, err := sqlitefile.TryLock(db.shm, sqlitefile.LockDMS, 1, false)
 	if err != nil || !ok {
 		return db.refuse(Exclusive, err)
 	}
-	if db.index, err = sqlitefile.MapIndex(db.shm); err != nil {
-		return err
-	}
-	if _, ok := db.index.Header(); !ok {
-		return c.Exec("PRAGMA schema_version")
-	}
-	return nil
+	db.index, err = sqlitefile.MapIndex(db.shm)
+	return err
 }
 
 func (db *DB) refuseAccess(err error) error {

@@ -27,9 +27,11 @@ func leak(files ...*os.File) {
 // openFile opens path. With [Options.Shared], it reuses a descriptor that an earlier DB left open, if there
 // is one. A reused descriptor keeps the name that it was first opened with, so its Name may differ from path.
 func (db *DB) openFile(path string) (*os.File, error) {
-	if st, err := os.Stat(path); err == nil && db.shared {
-		if f := retained.Take(st); f != nil {
-			return f, nil
+	if db.shared {
+		if st, err := os.Stat(path); err == nil {
+			if f := retained.Take(st); f != nil {
+				return f, nil
+			}
 		}
 	}
 	return os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC, 0)

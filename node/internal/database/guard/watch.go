@@ -250,27 +250,41 @@ func (g *guard) syncTargets(v view) {
 		default:
 		}
 	}
-	open := map[string]Database{}
+	var listed, added []Database
 	if v.needsGuard() {
-		for _, db := range v.table.Databases {
-			open[db.Name] = db
+		listed = v.table.Databases
+	}
+	for _, db := range listed {
+		if t := g.targets[db.Name]; t == nil || t.Database != db {
+			added = append(added, db)
 		}
 	}
-	for name, t := range g.targets {
-		if open[name] != t.Database {
-			delete(g.targets, name)
-			t.close()
-			g.closing[t.Path] = t.closed
-			continue
-		}
-		delete(open, name)
+	if unchanged := len(listed) - len(added); unchanged < len(g.targets) {
+		g.closeUnlisted(listed)
 	}
-	for name, db := range open {
+	for _, db := range added {
 		before := closedChan()
 		if closing := g.closing[db.Path]; closing != nil {
 			before = closing
 		}
-		g.targets[name] = newTarget(db, before, g.opening)
+		g.targets[db.Name] = newTarget(db, before, g.opening)
+	}
+}
+
+// closeUnlisted closes the watched databases that are not listed, or whose entries have changed.
+func (g *guard) closeUnlisted(listed []Database) {
+	keep := make(map[*target]bool, len(listed))
+	for _, db := range listed {
+		if t := g.targets[db.Name]; t != nil && t.Database == db {
+			keep[t] = true
+		}
+	}
+	for name, t := range g.targets {
+		if !keep[t] {
+			delete(g.targets, name)
+			t.close()
+			g.closing[t.Path] = t.closed
+		}
 	}
 }
 
