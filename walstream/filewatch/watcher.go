@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -54,13 +55,14 @@ type Watcher struct {
 	}
 }
 
-// watch is the inotify watch on one file of a Target. Its fields are guarded by the Watcher's mu.
+// watch is the inotify watch on one file of a Target. Its fields are guarded by the Watcher's mu, except that armed
+// may be read without it. armed is cleared before Target.OnUnarmed is called, so a reader that finds it set gets that call.
 type watch struct {
 	target        *Target
-	path          string // a /proc/self/fd path, which refers to the open file even after a rename
-	armed         bool   // the next write to the file sends a notification on Target.C
-	reportsWrites bool   // the file's inotify watch currently subscribes to write events (IN_MODIFY)
-	wd            int32  // watch descriptor; valid while the watch is in the Watcher's map
+	path          string      // a /proc/self/fd path, which refers to the open file even after a rename
+	armed         atomic.Bool // the next write to the file sends a notification on Target.C
+	reportsWrites bool        // the file's inotify watch currently subscribes to write events (IN_MODIFY)
+	wd            int32       // watch descriptor; valid while the watch is in the Watcher's map
 }
 
 // Target represents the watched files of one database.
@@ -76,8 +78,8 @@ type Target struct {
 	// Watcher. Set it before the first Arm.
 	OnUnarmed func()
 
-	files [2]watch // the watches on the -wal file and the database file, in that order
-	moved bool     // a file may have been renamed or unlinked; guarded by w.mu
+	files [2]watch    // the watches on the -wal file and the database file, in that order
+	moved atomic.Bool // a file may have been renamed or unlinked
 }
 
 // NewWatcher opens an inotify descriptor. Start the Watcher with [Watcher.Run] and release it with
@@ -205,7 +207,7 @@ func (w *Watcher) handleEventLocked(wd int32, mask uint32) {
 	case mask&unix.IN_IGNORED != 0:
 		delete(w.mu.watches, wd)
 		file.reportsWrites = false
-	case !file.armed && !moved:
+	case !file.armed.Load() && !moved:
 		if file.reportsWrites && file.set(mutedMask) != nil {
 			// Changing the watch's mask failed, normally because the file was closed. Forget the watch.
 			delete(w.mu.watches, wd)
@@ -213,8 +215,10 @@ func (w *Watcher) handleEventLocked(wd int32, mask uint32) {
 		}
 		return
 	}
-	file.armed = false
-	file.target.moved = file.target.moved || moved
+	if moved {
+		file.target.moved.Store(true)
+	}
+	file.armed.Store(false)
 	file.target.unarmed()
 	file.target.Wake()
 }
@@ -280,7 +284,7 @@ func (t *Target) Arm() error {
 	}
 	for i := range t.files {
 		file := &t.files[i]
-		if file.armed {
+		if file.armed.Load() {
 			continue
 		}
 		if !file.reportsWrites {
@@ -288,26 +292,16 @@ func (t *Target) Arm() error {
 				return err
 			}
 		}
-		file.armed = true
+		file.armed.Store(true)
 	}
 	return nil
 }
 
-// Armed reports whether the next write to either file will be reported on C.
-func (t *Target) Armed() bool {
-	t.w.mu.Lock()
-	defer t.w.mu.Unlock()
-	return t.files[0].armed && t.files[1].armed
-}
+// Armed reports whether the next write to either file will be reported on C. It does not wait for other Targets.
+func (t *Target) Armed() bool { return t.files[0].armed.Load() && t.files[1].armed.Load() }
 
 // TakeMoved reports whether a file may have been renamed or unlinked since the last call.
-func (t *Target) TakeMoved() bool {
-	t.w.mu.Lock()
-	defer t.w.mu.Unlock()
-	moved := t.moved
-	t.moved = false
-	return moved
-}
+func (t *Target) TakeMoved() bool { return t.moved.Swap(false) }
 
 // TryStare asks for permission to busy-wait. Busy-waiting occupies a CPU, so only one Target of a Watcher
 // may do it at a time. TryStare returns a function to call when the wait is over, or nil if another Target
@@ -323,10 +317,13 @@ func (t *Target) TryStare() (end func()) {
 func (t *Target) Disarm() {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
+	for i := range t.files {
+		t.files[i].armed.Store(false)
+	}
 	t.unarmed()
 	for i := range t.files {
 		file := &t.files[i]
-		file.armed, file.reportsWrites = false, false
+		file.reportsWrites = false
 		if t.w.mu.closed || t.w.mu.watches[file.wd] != file {
 			continue
 		}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // awaitWake waits until target is woken.
@@ -141,5 +143,31 @@ func TestOpenAfterClose(t *testing.T) {
 	}
 	if err := w.open(); err == nil || !w.Deaf() {
 		t.Errorf("a closed Watcher opened a descriptor: %v", err)
+	}
+}
+
+// OnUnarmed runs under the Watcher's mutex, so this also shows that Armed does not need it.
+func TestTargetIsUnarmedBeforeItReportsThat(t *testing.T) {
+	w, err := NewWatcher()
+	testenv.Must(t, err)
+	defer w.Close()
+	var files [2]*os.File
+	for i := range files {
+		files[i], err = os.CreateTemp(t.TempDir(), "")
+		testenv.Must(t, err)
+		defer files[i].Close()
+	}
+	target, reports := w.Watch(files[0], files[1]), 0
+	target.OnUnarmed = func() {
+		if reports++; target.Armed() {
+			t.Errorf("the target is still armed in report %d", reports)
+		}
+	}
+	testenv.Must(t, target.Arm())
+	testenv.Must(t, files[0].Truncate(1))
+	testenv.Must(t, w.Drain())
+	testenv.Must(t, target.Arm())
+	if target.Disarm(); reports != 2 {
+		t.Errorf("%d reports, want 2", reports)
 	}
 }
