@@ -89,6 +89,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 		l.upstream.Archived = func(name string) bool { return isArchived(r.Cluster.State(), name) }
 	}
 	l.heads.client = pull.NewClient(pull.ClientConfig{Dial: r.PullDialer(t.Primary), Logger: r.Shared.Logger})
+	l.heads.databases = len(r.Cluster.State().Databases)
 	l.heads.writable = func(ctx context.Context) bool {
 		role, _ := RoleOf(ctx, r.Cluster, t.Primary)
 		return role == api.RolePrimary

@@ -13,7 +13,8 @@ import (
 // request. When a node starts following a primary, most of its databases are already up to date. Without the
 // cache, each would need its own connection to find that out.
 type headCache struct {
-	client *pull.Client
+	client    *pull.Client
+	databases int // how many the cluster had at the start of the term
 	// writable reports whether the node accepts writes. A former primary also reports its positions, but they prove
 	// nothing about this node's lag.
 	writable func(context.Context) bool
@@ -27,9 +28,12 @@ type headCache struct {
 	askedAt time.Time // when last was requested, or zero if the node was not writable; guarded by mu
 }
 
-// headsTimeout limits the request that fills a headCache. It can be short, because the cache is only an
-// optimization.
-const headsTimeout = time.Second
+// The request that fills a headCache may take headsTimeout, plus headsTimeoutEach for each database. If it fails, every
+// database sends its own request, and thousands of those would cost a primary that is already slow its lease.
+const (
+	headsTimeout     = time.Second
+	headsTimeoutEach = 20 * time.Millisecond
+)
 
 // get returns the last position of a database in the primary's transaction log, when it was requested, and
 // whether it is known. It fills the cache on first use.
@@ -52,7 +56,7 @@ func (h *headCache) refresh(ctx context.Context) {
 }
 
 func (h *headCache) fetchLocked(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, headsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, headsTimeout+time.Duration(h.databases)*headsTimeoutEach)
 	defer cancel()
 	h.askedAt = time.Now()
 	writable := make(chan bool, 1)
