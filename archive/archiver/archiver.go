@@ -279,10 +279,13 @@ func (a *Archiver) Run(ctx context.Context) error {
 // longWait is how long Run sleeps when nothing is scheduled. New work wakes it earlier.
 const longWait = 1000 * time.Hour
 
+// isOpening reports whether work that can wait should wait; see [Config.Opening].
+func (a *Archiver) isOpening() bool { return a.cfg.Opening != nil && a.cfg.Opening() }
+
 // startDue starts the jobs that are due, as far as the concurrency limits allow. It returns how long to sleep
 // until more work is due.
 func (a *Archiver) startDue(ctx context.Context, jobs *sync.WaitGroup) time.Duration {
-	opening := a.cfg.Opening != nil && a.cfg.Opening()
+	opening := a.isOpening()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()

@@ -217,6 +217,8 @@ func (a *Archiver) tryMark(ctx context.Context, name string) bool {
 func (a *Archiver) checkMarks(ctx context.Context) {
 	// The listing of a directory archive visits every database, so it waits until a new primary has opened them.
 	backoff.Sleep(ctx, a.opening)
+	for a.isOpening() && backoff.Sleep(ctx, openingRecheck) {
+	}
 	var names []string
 	retry := backoff.Backoff{Min: proveFirst, Max: markRetryMax}
 	for err := errors.ErrUnsupported; err != nil; {
