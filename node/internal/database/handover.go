@@ -15,8 +15,9 @@ import (
 // undoWait is the timeout for [Phase.unlock].
 const undoWait = 5 * time.Second
 
-// fenceConcurrency is the number of databases fenced in parallel; each waits for an fsync.
-const fenceConcurrency = 8
+// fenceConcurrency is the number of databases fenced in parallel; each waits for an fsync, and the kernel serves
+// concurrent fsyncs with one disk flush.
+const fenceConcurrency = 32
 
 // Drain concurrently acquires the write lock of each database and appends the remaining commits in its WAL to
 // the transaction log. It skips databases that p has locked already, and those whose commits this node is not
