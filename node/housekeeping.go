@@ -32,8 +32,10 @@ func (n *Node) housekeeping(ctx context.Context) error {
 			moves, movedAt = now, time.Now()
 		}
 		busy := time.Since(movedAt) < dbfile.ActivityWindow
+		allLookActive := n.shared.ChangingEpoch()
 		for i, d := range n.databases.All() {
-			if busy && d.History.RecentlyActive() || (i+round)%idleStatsRounds == 0 {
+			active := busy && !allLookActive && d.History.RecentlyActive()
+			if active || (i+round)%idleStatsRounds == 0 {
 				d.RefreshStats()
 			}
 		}

@@ -175,11 +175,12 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 		names := n.databases.Names()
 		waiting := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return workers[name] != nil })
 		var turn chan struct{}
-		for _, name := range catalog.InUseFirst(waiting, n.shared.TXLog.LastHeader, n.shared.Clock.Now()) {
+		for i, name := range catalog.InUseFirst(waiting, n.shared.TXLog.LastHeader, n.shared.Clock.Now()) {
 			d, err := n.databases.Get(name)
 			if err != nil {
 				return err
 			}
+			n.shared.PaceWorkers(ctx, i)
 			w, ctx := catalog.NewWorker(ctx, d)
 			workers[name] = w
 			primary := database.NewPrimary(d, current.Session)
@@ -268,6 +269,9 @@ func (n *Node) endTerm() error {
 func (n *Node) flushTables(ctx context.Context) {
 	for backoff.Until(ctx, aligned.After(flushInterval)) {
 		for _, d := range n.databases.All() {
+			if n.shared.ChangingEpoch() {
+				break
+			}
 			if err := d.FlushTable(ctx); err != nil && ctx.Err() == nil {
 				n.log.Warn("cannot flush page checksums", "database", d.Name, "error", err)
 			}

@@ -15,6 +15,9 @@ func (n *Node) watchSchemas(ctx context.Context) {
 	}
 	for backoff.Until(ctx, aligned.After(problemInterval)) {
 		for _, d := range n.databases.All() {
+			if n.shared.ChangingEpoch() { // a failover changes the version of every schema
+				break
+			}
 			d.Schema.Poll(ctx)
 		}
 	}

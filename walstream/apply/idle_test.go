@@ -76,3 +76,28 @@ func TestIdleCheckpointWaitsOnlyForPlainTransactions(t *testing.T) {
 		})
 	}
 }
+
+func TestBusyProcessPostponesOnlyIdleCheckpoints(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, first := newSource(t, 1024, "create table t(k)")
+		busyUntil := time.Now().Add(time.Minute)
+		c := open(t, create(t, t.TempDir(), first), func(c *apply.Config) {
+			c.IdleAfter = time.Second
+			c.CheckpointFrames = 50
+			c.Busy = func() bool { return time.Now().Before(busyUntil) }
+		})
+		c.mustApply(t, s.step(t, "insert into t values(1)"))
+		c.Settle(s.pos)
+		c.run(t)
+		wantAfter := func(wait time.Duration, want uint64, situation string) {
+			t.Helper()
+			if time.Sleep(wait); c.Stats().Checkpoints != want {
+				t.Errorf("%d checkpoints %s, want %d", c.Stats().Checkpoints, situation, want)
+			}
+		}
+		wantAfter(10*time.Second, 0, "while busy")
+		c.mustApply(t, s.step(t, "insert into t values(zeroblob(100000))"))
+		wantAfter(10*time.Second, 1, "with a long WAL")
+		wantAfter(time.Minute, 2, "afterwards")
+	})
+}

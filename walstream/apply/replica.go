@@ -65,6 +65,9 @@ type Config struct {
 	// IdleCheckpointInterval is the minimum time between two checkpoints of an idle replica, so that occasional
 	// transactions share the fsyncs of one. The replica still frees its buffers after IdleAfter. The default is 0.
 	IdleCheckpointInterval time.Duration
+	// Busy, if set, reports whether the checkpoint of an idle replica should wait for another IdleAfter, because the
+	// process has more urgent work. It does not delay the checkpoint of a long WAL.
+	Busy func() bool
 	// MaxPause is the initial timeout when a WAL restart waits for readers. Replication stalls during that
 	// wait. The default is 5 ms.
 	//

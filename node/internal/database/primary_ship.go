@@ -31,7 +31,9 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 
 // Busy reports whether databases are queuing to be opened, as after a failover with many tenants. Capture then
 // postpones the checkpoints of idle databases, whose fsyncs would delay the others.
-func (r *Primary) Busy() bool { return r.Session.queued.Load() > dbfile.UnfenceSlots }
+func (r *Primary) Busy() bool {
+	return r.Session.queued.Load() > dbfile.UnfenceSlots || r.Database.PostponesCheckpoints()
+}
 
 // ship appends a transaction to the log and then sends it to the followers. Logging comes first, so that a
 // follower can fetch from this node's log any transaction it has heard of. After the term has ended, ship only

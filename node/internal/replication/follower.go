@@ -71,6 +71,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	r.fetchFileNames(ctx, t.Primary, r.Config.Taken(r.Cluster.State().Databases))
 	r.Databases.CreatePlaceholders()
 	r.Shared.Gate.Promise(walstream.Epoch(t.Epoch)) // reject all further data from earlier primaries
+	r.Shared.NoteNewEpoch()
 	near := &proximity{dial: r.PullDialer}
 	l := &FollowerSession{follower: r, workers: map[string]*database.Follower{}, upstream: &database.Upstream{
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,

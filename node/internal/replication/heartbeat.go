@@ -47,6 +47,10 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 // heartbeatInterval is how often the primary sends heartbeats.
 const heartbeatInterval = 200 * time.Millisecond
 
+// openingHeartbeatInterval replaces heartbeatInterval while a new primary opens many databases, because each heartbeat
+// visits all of them on every node. It is short enough for [Heartbeats.CaughtUp].
+const openingHeartbeatInterval = 3 * heartbeatInterval
+
 // The primary sends heartbeats in periodic rounds, and each receiver flushes its log to disk. No quorum depends
 // on nonvoting replicas, so they take turns: a round normally includes at most replicasPerRound of them.
 //
@@ -107,6 +111,9 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 		interval := time.Second
 		if len(nodes) > 1 {
 			interval, changed = heartbeatInterval, nil
+		}
+		if h.Shared.ChangingEpoch() {
+			interval = max(interval, openingHeartbeatInterval)
 		}
 		select {
 		case <-aligned.After(interval):

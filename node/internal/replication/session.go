@@ -47,6 +47,7 @@ func (l *FollowerSession) run(ctx context.Context) error {
 		}
 		l.follower.fetchFileNames(ctx, l.upstream.Primary, names)
 		l.follower.Databases.Registry.AssignPaths(names)
+		var added []*database.Follower
 		for _, name := range names {
 			f, err := l.addWorker(name)
 			// Retry later instead of returning the error. A return would hang in the deferred workers.Wait,
@@ -57,13 +58,17 @@ func (l *FollowerSession) run(ctx context.Context) error {
 				continue
 			}
 			if f != nil {
-				w, ctx := catalog.NewWorker(ctx, f.Database)
-				running[name] = w
-				workers.Go(func() {
-					defer close(w.Done)
-					f.Run(ctx)
-				})
+				added = append(added, f)
 			}
+		}
+		for i, f := range added { // a worker that has yet to start already queues its live transactions
+			l.follower.Shared.PaceWorkers(ctx, i)
+			w, ctx := catalog.NewWorker(ctx, f.Database)
+			running[f.Database.Name] = w
+			workers.Go(func() {
+				defer close(w.Done)
+				f.Run(ctx)
+			})
 		}
 		l.follower.Databases.KeepOnly(ctx, names, running, l.removeWorker)
 		if ctx.Err() != nil { // KeepOnly may have left workers running

@@ -75,6 +75,9 @@ func (s *Set) AwaitsRestore() bool {
 	return waiting > 0 && (!failed || waiting == len(all))
 }
 
+// relistEach is the time between two listings of a [pendingScan], for each database that it has yet to check.
+const relistEach = time.Millisecond
+
 // pendingScan finds a database that is not writable yet. Every waiting request needs the result, so a scan continues
 // where the previous scan stopped. It is safe for concurrent use.
 type pendingScan struct {
@@ -92,9 +95,14 @@ func (s *pendingScan) done(list func() []string, isPending func(string) bool) bo
 		}
 		return i >= 0
 	}
-	listed := s.listed.Load()
-	due := (listed == nil || time.Since(*listed) >= recheckInterval) && s.listed.CompareAndSwap(listed, new(time.Now()))
-	if rest := s.rest.Load(); rest != nil && !due && anyPending(*rest) {
+	listed, rest := s.listed.Load(), s.rest.Load()
+	interval := recheckInterval
+	if rest != nil {
+		interval = max(interval, time.Duration(len(*rest))*relistEach)
+	}
+	outdated := listed == nil || time.Since(*listed) >= interval
+	due := outdated && s.listed.CompareAndSwap(listed, new(time.Now()))
+	if rest != nil && !due && anyPending(*rest) {
 		return false
 	}
 	if anyPending(list()) {

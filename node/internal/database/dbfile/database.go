@@ -74,6 +74,8 @@ type Shared struct {
 	UnfenceLimiter Limiter
 	// AwaitCPU delays the opening of a database while the process has a backlog of work. It may be nil.
 	AwaitCPU func(context.Context)
+	// Backlogged reports whether the process has such a backlog now. It may be nil.
+	Backlogged func() bool
 	// FirstTXID returns the TXID with which a new database starts. It is above 1 if a deleted database had the
 	// name. It may be nil.
 	FirstTXID func(name string) walstream.TXID
@@ -96,6 +98,8 @@ type Shared struct {
 
 	openCount atomic.Int64 // number of open databases
 	displaced sync.Map     // see [Shared.DisplacedWrites]; maps names to *displacement
+
+	epochChange epochChange
 }
 
 // idleStagger is the delay between the idle checkpoints of successive databases. Without it, all replicas would
@@ -106,7 +110,7 @@ const idleStagger = 10 * time.Millisecond
 // a failover with thousands of databases has ended.
 func idleAfter(n int) time.Duration {
 	wait := apply.DefaultIdleAfter + time.Duration(n)*idleStagger
-	if n > 100 {
+	if n > manyDatabases {
 		wait += 10 * time.Second
 	}
 	return wait
@@ -300,7 +304,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	replica, err := apply.Open(apply.Config{
 		DB: file, Table: table, SyncLog: d.TXLog.Sync, Logger: d.Logger,
 		StatePath: d.AppliedPath(), FileMode: d.Modes.atOpen(), FileGroup: d.FileGroup, Checkpointed: d.Progress.Checkpointed,
-		IdleAfter: idleAfter(d.OpenCount()), IdleCheckpointInterval: time.Minute,
+		IdleAfter: idleAfter(d.OpenCount()), IdleCheckpointInterval: time.Minute, Busy: d.PostponesCheckpoints,
 	})
 	if err == nil {
 		err = d.legacy.migrate(ctx, replica)

@@ -62,6 +62,17 @@ func (d *Database) AcquireToOpen(ctx context.Context, t Limiter) (done func()) {
 	return briefly(back)
 }
 
+// workerBatch is the number of workers whose start costs about as much as opening one database.
+const workerBatch = 16
+
+// PaceWorkers calls AwaitCPU after every few workers, given how many have started. Starting the workers of all databases at once
+// would delay the lease's renewal, even though they then wait for a Limiter.
+func (s *Shared) PaceWorkers(ctx context.Context, started int) {
+	if s.AwaitCPU != nil && started > 0 && started%workerBatch == 0 {
+		s.AwaitCPU(ctx)
+	}
+}
+
 // briefly returns a function that calls back, which happens after maxSlotHold at the latest, and only once.
 func briefly(back func()) (done func()) {
 	end := sync.OnceFunc(back)

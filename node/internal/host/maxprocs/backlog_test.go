@@ -7,27 +7,40 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/backoff"
 )
 
-func TestYieldEndsWithTheBacklogOrAfterEnoughCPUTime(t *testing.T) {
+func TestPacerAdmitsOneCallerAtATimeDuringABacklog(t *testing.T) {
+	const callers, limit = 10, time.Minute
 	for name, c := range map[string]struct {
 		backlog  time.Duration
 		slowdown time.Duration // wall time per CPU time
+		poll     time.Duration // how long a pause really takes
 		want     time.Duration
 	}{
-		"no backlog":    {0, 1, 0},
-		"short backlog": {3 * yieldInterval, 1, 3 * yieldInterval},
-		"other load":    {time.Hour, 1, maxYield},
-		"CPU quota":     {time.Hour, 20, 20 * maxYield},
-		"canceled":      {time.Hour, 1000, time.Second},
+		"no backlog":     {0, 1, yieldInterval, 0},
+		"short backlog":  {2 * yieldInterval, 1, yieldInterval, 2 * yieldInterval},
+		"other load":     {time.Hour, 1, yieldInterval, callers * admitEvery},
+		"long run queue": {time.Hour, 1, time.Second, time.Second},
+		"CPU quota":      {time.Hour, 20, yieldInterval, 20 * callers * admitEvery},
+		"stalls":         {time.Hour, 20, 200 * time.Millisecond, callers * (200 + 190) * time.Millisecond},
+		"suspension":     {time.Second, 1000, 10 * time.Second, 10*time.Second + maxRest},
+		"canceled":       {time.Hour, 100_000, 100 * time.Millisecond, limit},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
-			began := time.Now()
-			yield(ctx, func() bool { return time.Since(began) < c.backlog }, func() time.Duration { return time.Since(began) / c.slowdown })
-			if got := time.Since(began); got != c.want {
-				t.Errorf("%s: waited for %v, want %v", name, got, c.want)
+			p, began := NewPacer(), time.Now()
+			p.backlogged = func() bool { return time.Since(began) < c.backlog }
+			p.cpuTime = func() time.Duration { return time.Since(began) / c.slowdown }
+			p.sleep = func(ctx context.Context, _ time.Duration) bool { return backoff.Sleep(ctx, c.poll) }
+			var waits sync.WaitGroup
+			for range callers {
+				waits.Go(func() { p.Wait(ctx) })
+			}
+			if waits.Wait(); time.Since(began) != c.want {
+				t.Errorf("%s: the last caller waited for %v, want %v", name, time.Since(began), c.want)
 			}
 		})
 	}
@@ -45,7 +58,7 @@ func TestRunnableGoroutinesAreABacklog(t *testing.T) {
 			}
 		})
 	}
-	for !backlogged() {
+	for !Backlogged() {
 		if ctx.Err() != nil {
 			t.Fatal("the runtime reports no backlog")
 		}
