@@ -51,6 +51,17 @@ func (g cpuGroup) wrap(path, program string) error {
 	return os.WriteFile(path, []byte(script), 0o755)
 }
 
+// add moves running processes into the group.
+func (g cpuGroup) add(pids []int) (err error) {
+	for _, pid := range pids {
+		err = errors.Join(err, os.WriteFile(g.dir+"/cgroup.procs", []byte(strconv.Itoa(pid)), 0))
+	}
+	return err
+}
+
+// parent returns the group that contains g, and has no quota.
+func (g cpuGroup) parent() cpuGroup { return cpuGroup{filepath.Dir(g.dir)} }
+
 // remove kills the group's remaining processes, such as a server's workers, and removes the group.
 func (g cpuGroup) remove() error {
 	for limit := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {

@@ -25,6 +25,7 @@
 //	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)
 //	tenant-archive  only the archive's share of "tenants": monthly requests and disaster recovery (-tenants)
 //	tenant-join   time for two nodes to join, and for the first host failure after that (-tenants)
+//	tenant-quota  elections in the four minutes after a host failure, with 1,000 tenants and a CPU quota (-quota; needs root)
 //	tenant-reads  bytes read per switchover with twenty idle tenants of 10 and of 100 MB (less with -mb)
 //	tenant-stop   time for a single voter's clean stop after a commit to each of 1,000 tenants (fewer with -tenants)
 //	sql         point reads and durable inserts against rqlite, write latency, and the cost of remote readers

@@ -56,6 +56,7 @@ type settings struct {
 	SizeMB     int64         `json:"size_mb"`   // size of a large database, in MB
 	Databases  int           `json:"databases"` // maximum number of databases
 	Followers  int           `json:"followers"` // maximum number of followers
+	Quota      float64       `json:"quota"`     // cores per node in the "tenant-quota" benchmark
 	Tenants    int           `json:"tenants"`   // this and the next two are the sizes of the "tenants" benchmark
 	Signups    int           `json:"signups"`
 	Failures   int           `json:"failures"`
@@ -88,6 +89,7 @@ func parseSettings(args []string) (settings, error) {
 	f.IntVar(&s.Databases, "databases", 1000, "databases on one node, at most")
 	f.IntVar(&s.Followers, "followers", 50, "followers of one primary, at most")
 	f.IntVar(&s.Tenants, "tenants", 3000, "tenants at the start of the part tenants")
+	f.Float64Var(&s.Quota, "quota", 0.06, "cores per node in the part tenant-quota")
 	f.IntVar(&s.Signups, "signups", 1000, "tenants that it creates while others write")
 	f.IntVar(&s.Failures, "failures", 50, "host failures, each right after a signup")
 	f.DurationVar(&s.AppStart, "app-start", 15*time.Second, "start time of the application in the part application")

@@ -35,6 +35,7 @@ var parts = []part{
 	{"tenants", "the proxy's cost and guarantees with one database per tenant", (*bench).tenants},
 	{"tenant-archive", "a tenant's monthly archive requests, and disaster recovery of all tenants", (*bench).tenantArchive},
 	{"tenant-join", "two nodes joining a host with many tenants, and the first host failure", (*bench).tenantJoin},
+	{"tenant-quota", "elections after a host failure with many tenants and little CPU", (*bench).tenantQuota},
 	{"tenant-reads", "bytes read per switchover, with small and with large idle tenants", (*bench).tenantReads},
 	{"tenant-stop", "the clean stop of a single voter whose tenants have commits in their WALs", (*bench).tenantStop},
 	{"sql", "point reads and durable inserts beside rqlite's, the latency of writes, and commits beside 16 remote readers",

@@ -4,18 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
 )
-
-// waitingClients is the number of writes that arrive while the primary's host is down.
-const waitingClients = 200
 
 // siteChanges names the steps whose cost changeCosts measures, in order.
 var siteChanges = []string{"two nodes joining", "a switchover", "a failover"}
@@ -42,7 +36,7 @@ func (b *bench) tenantChanges(ctx context.Context) error {
 }
 
 // changeCosts takes a site with an archive through the siteChanges, and returns the milliseconds of CPU time per tenant
-// that the nodes and guards use until all serve every tenant. A second failover then has waiting clients.
+// that the nodes and guards use until all serve every tenant. A second switchover and failover then have waiting clients.
 func (b *bench) changeCosts(ctx context.Context, name string, tenants int) (costs []float64, err error) {
 	s, err := b.startArchivedSite(name, tenants)
 	if err != nil {
@@ -72,6 +66,9 @@ func (b *bench) changeCosts(ctx context.Context, name string, tenants int) (cost
 			time.Since(began).Seconds(), costs[step], epoch)
 	}
 	if err != nil {
+		return nil, err
+	}
+	if err := b.switchUnderLoad(ctx, s); err != nil {
 		return nil, err
 	}
 	return costs, b.failUnderLoad(ctx, s)
@@ -129,47 +126,6 @@ func awaitArchived(ctx context.Context, primary *testcluster.Node) {
 			return
 		}
 	}
-}
-
-// failUnderLoad kills the primary and its guard, and measures until the waiting clients have their responses. The
-// proxies hold them until every tenant is writable.
-func (b *bench) failUnderLoad(ctx context.Context, s *tenantSite) error {
-	primary, err := s.settle(ctx, nil)
-	if err != nil {
-		return err
-	}
-	// The uploads that the previous failover has deferred would otherwise count toward this one.
-	awaitArchived(ctx, primary)
-	old, before, err := s.awaitServed(ctx, 0)
-	if err != nil {
-		return err
-	}
-	var (
-		clients sync.WaitGroup
-		failed  atomic.Int64
-	)
-	old.Crash()
-	began := time.Now()
-	for i := range waitingClients {
-		clients.Go(func() {
-			if _, err := s.newVisitor().request(ctx, s.followers(old)[i%2], http.MethodPost, tenantName(i*s.tenants/waitingClients)); err != nil {
-				if failed.Add(1) == 1 {
-					logf("tenants: %v", err)
-				}
-			}
-		})
-	}
-	clients.Wait()
-	took := time.Since(began)
-	_, after, err := s.awaitServed(ctx, before)
-	if err != nil {
-		return err
-	}
-	b.add(figure{Name: fmt.Sprintf("host failure with %d tenants and %d waiting clients", s.tenants, waitingClients), Count: 1,
-		Rounds: []float64{took.Seconds()},
-		Values: values{"seconds": took.Seconds(), "epochs": float64(after - before), "failed": float64(failed.Load())},
-		Aims:   []aim{atMost("seconds", 10), atMost("epochs", 1), atMost("failed", 0)}})
-	return nil
 }
 
 // awaitServed waits until every running node votes and serves every tenant, in an epoch after the given one.
