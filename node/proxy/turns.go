@@ -2,7 +2,7 @@ package proxy
 
 // A change of primary takes seconds if there are many databases. Hundreds of writes are held meanwhile, and all for the same
 // reason. Their retries, each with its own connection, would slow down the new primary, and on a small host cost it its
-// lease. So they take turns, and share the result, until one of them is delivered.
+// lease. So they take turns, and share the result, for as long as those turns are refused.
 
 import (
 	"context"
@@ -14,83 +14,100 @@ import (
 const (
 	// turnInterval is the time between two turns.
 	turnInterval = 100 * time.Millisecond
-	// lastChance is the end of a hold, during which a request needs no turn, unless the primary is known to be still opening.
-	lastChance = 500 * time.Millisecond
+	// refusalLifetime is how long one write's refusal keeps the others waiting. It ends their wait if an application has
+	// accepted the later turns, but is slow to respond.
+	refusalLifetime = 1500 * time.Millisecond
+	// During the lastChance of its hold, a write relies only on a refusal that is younger than freshRefusal.
+	lastChance   = 500 * time.Millisecond
+	freshRefusal = 2 * turnInterval
 )
 
 // turns is the state that a proxy's held writes share. It is safe for concurrent use.
 type turns struct {
-	mu          sync.Mutex
-	takenAt     time.Time // when the last turn began
-	deliveredAt time.Time // when a held write was last delivered
-	servesSoon  time.Time // when a refusal last justified a longer hold
-	opening     bool      // the last refusal came from a primary that was opening its databases
+	mu      sync.Mutex
+	takenAt time.Time // when the last turn began
+	last    sharedRefusal
 }
 
-// noteDelivery lets every write retry that is held now.
-func (s *turns) noteDelivery() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.deliveredAt = time.Now()
+// sharedRefusal is a refusal that every write would get. The zero value means none.
+type sharedRefusal struct {
+	at      time.Time
+	opening bool // the primary is making progress with its databases
 }
 
-// noteRefusal records the error of an attempt, and whether it has extended the hold.
-func (s *turns) noteRefusal(err error, extended bool) {
+// noteRefusal records why a write is held. A primary that only waits for its application or hook can afford the retries.
+func (s *turns) noteRefusal(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.opening = errors.Is(err, errOpening)
-	if extended {
-		s.servesSoon = time.Now()
+	s.last = sharedRefusal{at: time.Now(), opening: errors.Is(err, errOpening)}
+	awaitsApplication := errors.Is(err, errRestarting) || errors.Is(err, errHookPending)
+	if awaitsApplication && !s.last.opening {
+		s.last = sharedRefusal{}
 	}
 }
 
-// take reports whether a write may retry, given the start of its last attempt.
-func (s *turns) take(tried time.Time) bool {
+// end records that an application has responded to a write, and reports whether other writes may be waiting for a turn.
+func (s *turns) end() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	refused := !s.last.at.IsZero()
+	s.last = sharedRefusal{}
+	return refused
+}
+
+// take returns the last refusal, and whether it is the caller's turn.
+func (s *turns) take() (sharedRefusal, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	due := time.Since(s.takenAt) >= turnInterval
 	if due {
 		s.takenAt = time.Now()
 	}
-	return due || !s.deliveredAt.Before(tried)
+	return s.last, due
 }
 
-// outlook reports whether a request has just found a reason to extend the hold, and whether that is a primary's opening.
-func (s *turns) outlook() (servesSoon, opening bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	servesSoon = time.Since(s.servesSoon) < restartRecheck
-	return servesSoon, servesSoon && s.opening
+// lifetime returns for how much longer a write may rely on the refusal, given the rest of its hold.
+func (r sharedRefusal) lifetime(rest time.Duration) time.Duration {
+	age := time.Since(r.at)
+	lifetime := min(refusalLifetime-age, rest-lastChance)
+	if r.opening {
+		lifetime = max(lifetime, min(freshRefusal-age, rest))
+	}
+	return lifetime
 }
 
-// awaitTurn blocks until a held write should be retried, or its hold has ended. Its last attempt started at tried.
-func (h *hold) awaitTurn(ctx context.Context, tried time.Time) {
+// awaitTurn blocks until a held write should be retried, or its hold has ended.
+func (h *hold) awaitTurn(ctx context.Context) {
 	p := h.p
-	for ctx.Err() == nil && !p.stopping.Load() && p.held.Load() > fewHeld && p.cfg.Supervisor.ManyDatabases() {
+	defer p.waiting.Add(-1)
+	if p.waiting.Add(1) <= fewHeld || !p.cfg.Supervisor.ManyDatabases() {
+		return
+	}
+	for ctx.Err() == nil && h.lasts() && !p.stopping.Load() {
 		delivered := p.delivered.Next()
-		servesSoon, opening := p.turns.outlook()
-		if servesSoon {
+		refusal, isTurn := p.turns.take()
+		if refusal.opening && time.Since(refusal.at) < refusalLifetime {
 			h.extend()
 		}
-		spare := time.Until(h.until)
-		if !opening {
-			spare -= lastChance
+		if isTurn {
+			return
 		}
-		if spare <= 0 || p.turns.take(tried) {
-			p.awaitCPU(ctx, spare/2) // a delivery releases all writes at once
+		wait := refusal.lifetime(time.Until(h.until))
+		if wait <= 0 {
+			h.awaitCPU(ctx) // all writes get here at once
 			return
 		}
 		select {
 		case <-delivered:
-		case <-time.After(min(heldWait(p.held.Load()), spare)):
+		case <-time.After(min(heldWait(p.waiting.Load()), wait)):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// awaitCPU waits while the process has a backlog of work, but no longer than limit.
-func (p *Proxy) awaitCPU(ctx context.Context, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// awaitCPU waits while the process has a backlog of work, but leaves most of the hold for the attempt.
+func (h *hold) awaitCPU(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, (time.Until(h.until)-lastChance)/2)
 	defer cancel()
-	p.cfg.Supervisor.AwaitCPU(ctx)
+	h.p.cfg.Supervisor.AwaitCPU(ctx)
 }

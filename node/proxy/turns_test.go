@@ -16,15 +16,17 @@ import (
 	"github.com/lsnode/lsnode/node/internal/lifecycle"
 )
 
-// dialFastApplication connects to an application that responds to one request.
-func dialFastApplication(context.Context, string) (net.Conn, error) {
+// dialApplication connects to an application that responds to one request, with delays before the header and the body.
+func dialApplication(header, body time.Duration) net.Conn {
 	client, server := net.Pipe()
 	go func() {
 		defer server.Close()
 		_, _ = server.Read(make([]byte, 4096)) // the proxy reports errors
-		_, _ = io.WriteString(server, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+		time.Sleep(header)
+		_, _ = io.WriteString(server, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nbegin")
+		time.Sleep(body)
 	}()
-	return client, nil
+	return client
 }
 
 func TestHeldWritesTakeTurnsWhileAPrimaryOpensManyDatabases(t *testing.T) {
@@ -33,16 +35,19 @@ func TestHeldWritesTakeTurnsWhileAPrimaryOpensManyDatabases(t *testing.T) {
 		hold, progress   time.Duration
 		wantStatus       int
 		earliest, latest time.Duration
+		header, body     time.Duration // the application's delays
 	}{
-		"opened in time":     {0, 20 * s, http.StatusOK, 20 * s, 21 * s},
-		"end of a long hold": {15 * s, 14 * s, http.StatusOK, 14 * s, 15 * s},
-		"too slow":           {0, time.Minute, http.StatusServiceUnavailable, 30 * s, 30 * s},
-		"explicit hold":      {10 * s, time.Minute, http.StatusServiceUnavailable, 10 * s, 10 * s},
-		"stall":              {0, 15 * s, http.StatusServiceUnavailable, 15 * s, 15*s + 2*restartRecheck},
+		"opened in time": {progress: 20 * s, wantStatus: 200, earliest: 20 * s, latest: 20*s + s/2},
+		"slow handler":   {progress: 20 * s, header: 5 * s, wantStatus: 200, earliest: 25 * s, latest: 25*s + refusalLifetime},
+		"stream":         {progress: 20 * s, body: 5 * s, wantStatus: 200, earliest: 25 * s, latest: 25*s + s/2},
+		"last moment":    {hold: 15 * s, progress: 15*s - s/4, header: 5 * s, wantStatus: 200, earliest: 19 * s, latest: 20 * s},
+		"too slow":       {progress: time.Minute, wantStatus: 503, earliest: 30 * s, latest: 30 * s},
+		"explicit hold":  {hold: 10 * s, progress: time.Minute, wantStatus: 503, earliest: 10 * s, latest: 10 * s},
+		"stall":          {progress: 15 * s, wantStatus: 503, earliest: 15 * s, latest: 15*s + 2*restartRecheck},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			primary := openingPrimary(t, Rules{}, c.progress)
-			primary.proxy.appTransport.dial = dialFastApplication
+			primary.proxy.appTransport.dial = func(context.Context, string) (net.Conn, error) { return dialApplication(c.header, c.body), nil }
 			var refusals atomic.Int64
 			opening := primary.proxy.cfg.Supervisor.Opening
 			primary.proxy.cfg.Supervisor.Opening = func() bool { refusals.Add(1); return opening() }
