@@ -32,7 +32,8 @@ type headCache struct {
 // database sends its own request, and thousands of those would cost a primary that is already slow its lease.
 const (
 	headsTimeout     = time.Second
-	headsTimeoutEach = 20 * time.Millisecond
+	headsTimeoutEach = 10 * time.Millisecond
+	maxHeadsTimeout  = 10 * time.Second // new workers wait for the request
 )
 
 // get returns the last position of a database in the primary's transaction log, when it was requested, and
@@ -56,11 +57,15 @@ func (h *headCache) refresh(ctx context.Context) {
 }
 
 func (h *headCache) fetchLocked(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, headsTimeout+time.Duration(h.databases)*headsTimeoutEach)
+	ctx, cancel := context.WithTimeout(ctx, min(headsTimeout+time.Duration(h.databases)*headsTimeoutEach, maxHeadsTimeout))
 	defer cancel()
 	h.askedAt = time.Now()
 	writable := make(chan bool, 1)
-	go func() { writable <- h.writable(ctx) }()
+	go func() {
+		ctx, cancel := context.WithTimeout(ctx, headsTimeout)
+		defer cancel()
+		writable <- h.writable(ctx)
+	}()
 	all, err := h.client.Heads(ctx)
 	if !<-writable {
 		h.askedAt = time.Time{}

@@ -11,7 +11,7 @@ import (
 )
 
 func TestSlowPrimaryGetsMoreTimeToListManyDatabases(t *testing.T) {
-	for databases, want := range map[int]time.Duration{0: time.Second, 1000: 21 * time.Second} {
+	for databases, want := range map[int]time.Duration{0: time.Second, 500: 6 * time.Second, 5000: 10 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			hang := func(ctx context.Context) (net.Conn, error) {
 				<-ctx.Done()

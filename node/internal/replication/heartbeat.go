@@ -48,7 +48,7 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 const heartbeatInterval = 200 * time.Millisecond
 
 // openingHeartbeatInterval replaces heartbeatInterval while a new primary opens many databases, because each heartbeat
-// visits all of them on every node. It is short enough for [Heartbeats.CaughtUp].
+// visits all of them on every node. It is short enough for [Heartbeats.CaughtUp], unless read replicas take turns.
 const openingHeartbeatInterval = 3 * heartbeatInterval
 
 // The primary sends heartbeats in periodic rounds, and each receiver flushes its log to disk. No quorum depends
@@ -112,7 +112,7 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 		if len(nodes) > 1 {
 			interval, changed = heartbeatInterval, nil
 		}
-		if h.Shared.ChangingEpoch() {
+		if h.Shared.ChangingEpoch() && len(nodes) <= replicasPerRound {
 			interval = max(interval, openingHeartbeatInterval)
 		}
 		select {

@@ -98,7 +98,7 @@ func (s *pendingScan) done(list func() []string, isPending func(string) bool) bo
 	listed, rest := s.listed.Load(), s.rest.Load()
 	interval := recheckInterval
 	if rest != nil {
-		interval = max(interval, time.Duration(len(*rest))*relistEach)
+		interval = max(interval, min(time.Duration(len(*rest))*relistEach, time.Second))
 	}
 	outdated := listed == nil || time.Since(*listed) >= interval
 	due := outdated && s.listed.CompareAndSwap(listed, new(time.Now()))

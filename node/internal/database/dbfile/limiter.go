@@ -62,11 +62,11 @@ func (d *Database) AcquireToOpen(ctx context.Context, t Limiter) (done func()) {
 	return briefly(back)
 }
 
-// workerBatch is the number of workers whose start costs about as much as opening one database.
-const workerBatch = 16
+// workerBatch is the number of workers that start together.
+const workerBatch = 8
 
 // PaceWorkers calls AwaitCPU after every few workers, given how many have started. Starting the workers of all databases at once
-// would delay the lease's renewal, even though they then wait for a Limiter.
+// would delay the lease's renewal or Raft's heartbeats, even if each does little.
 func (s *Shared) PaceWorkers(ctx context.Context, started int) {
 	if s.AwaitCPU != nil && started > 0 && started%workerBatch == 0 {
 		s.AwaitCPU(ctx)

@@ -14,6 +14,7 @@ const (
 	// admitEvery is the CPU time of the process after which a [Pacer] admits one caller despite a backlog. It exceeds the
 	// cost of opening a database, so a backlog of such work shrinks, while other load cannot block that work.
 	admitEvery = 3 * time.Millisecond
+	maxCredit  = 32 * admitEvery
 	// yieldInterval is how often a [Pacer] checks the backlog.
 	yieldInterval = time.Millisecond
 	// A process that overdraws a small CPU quota is suspended for several periods, and so is each step of a lease renewal.
@@ -29,8 +30,10 @@ type Pacer struct {
 	cpuTime    func() time.Duration
 	sleep      func(context.Context, time.Duration) bool
 
-	turn     chan struct{} // held by the only caller that polls; polling callers would be a backlog themselves
-	admitted time.Duration // the CPU time that counts as the last admission; guarded by turn
+	turn chan struct{} // held by the only caller that polls; polling callers would be a backlog themselves
+	// credit is the CPU time by which a busy process has admitted the last caller late. The next callers wait that much
+	// less. It is guarded by turn.
+	credit time.Duration
 }
 
 // NewPacer returns a Pacer that observes this process.
@@ -41,23 +44,24 @@ func NewPacer() *Pacer {
 // Wait waits while goroutines are queuing for a processor, or until ctx is done. Call it before each piece of bulk work.
 // Callers proceed in order. The wait is limited in CPU time, not in wall time, and so adapts to a CPU quota or a starved host.
 func (p *Pacer) Wait(ctx context.Context) {
-	arrived := p.cpuTime()
 	select {
 	case p.turn <- struct{}{}:
 		defer func() { <-p.turn }()
 	case <-ctx.Done():
 		return
 	}
-	// Count from when the previous caller was due, because a busy process may have run that caller much later.
-	due := max(arrived, p.admitted) + admitEvery
-	for p.backlogged() && p.cpuTime() < due && ctx.Err() == nil {
+	credit := p.credit
+	p.credit = 0
+	for due := p.cpuTime() + admitEvery - credit; p.backlogged() && ctx.Err() == nil; {
+		if late := p.cpuTime() - due; late >= 0 {
+			p.credit = min(late, maxCredit)
+			return
+		}
 		if stall := p.pause(ctx); stall >= minStall {
 			backoff.Sleep(ctx, min(stall, maxRest))
-			p.admitted = p.cpuTime()
 			return
 		}
 	}
-	p.admitted = min(due, p.cpuTime())
 }
 
 // pause sleeps for yieldInterval, and returns for how long the process was not running meanwhile.
