@@ -1,6 +1,8 @@
 package archiver
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -88,4 +90,21 @@ func TestOnlySchemaRenewalsOfManyDatabasesAreDeferred(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlowOpeningPostponesTheListingOfTheArchive(t *testing.T) {
+	t.Parallel()
+	inTenant(t, func(w *tenant) {
+		opened := time.Now().Add(10 * time.Minute)
+		var listed time.Time
+		cfg := w.archiver.cfg
+		cfg.Opening = func() bool { return time.Now().Before(opened) }
+		cfg.DeleteStore = func(ctx context.Context) (store.Store, error) {
+			listed = cmp.Or(listed, time.Now())
+			return w.archiver.cfg.DeleteStore(ctx)
+		}
+		if New(cfg).checkMarks(w.t.Context()); listed.Before(opened) {
+			w.t.Errorf("the listing started at %v, want after %v", listed, opened)
+		}
+	})
 }
