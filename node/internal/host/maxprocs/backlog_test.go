@@ -34,7 +34,7 @@ func TestPacerAdmitsOneCallerAtATimeDuringABacklog(t *testing.T) {
 			p, began := NewPacer(), time.Now()
 			p.backlogged = func() bool { return time.Since(began) < c.backlog }
 			p.cpuTime = func() time.Duration { return time.Since(began) / c.slowdown }
-			p.sleep = func(ctx context.Context, _ time.Duration) bool { return backoff.Sleep(ctx, c.poll) }
+			p.yield = func(ctx context.Context, _ bool) { backoff.Sleep(ctx, c.poll) }
 			var waits sync.WaitGroup
 			for range callers {
 				waits.Go(func() { p.Wait(ctx) })
@@ -44,6 +44,25 @@ func TestPacerAdmitsOneCallerAtATimeDuringABacklog(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPacerSleepsOnlyAfterARecentStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPacer()
+		p.cpuTime = func() time.Duration { return 0 }
+		for i, step := range []struct {
+			after, stall time.Duration
+			wantStarved  bool
+		}{{stall: starvedStall / 2}, {stall: starvedStall}, {wantStarved: true}, {after: starvedFor}} {
+			time.Sleep(step.after)
+			p.yield = func(_ context.Context, starved bool) {
+				if time.Sleep(step.stall); starved != step.wantStarved {
+					t.Errorf("pause %d: starved is %t, want %t", i, starved, step.wantStarved)
+				}
+			}
+			p.pause(t.Context())
+		}
+	})
 }
 
 func TestRunnableGoroutinesAreABacklog(t *testing.T) {
