@@ -171,10 +171,19 @@ const (
 // Database returns the archiver's state for the named database. The first call registers the database, and
 // schedules an upload unless the archive is recorded as up to date.
 func (a *Archiver) Database(name string) *Database {
+	a.mu.Lock()
+	known := a.databases[name]
+	many := len(a.databases) >= promptRenewals || a.opening > promptRenewals*openEach // the others may not be open yet
+	a.mu.Unlock()
+	if known != nil {
+		return known
+	}
 	var renewal walstream.Header
 	if a.cfg.SchemaRenewal != nil {
 		renewal = a.cfg.SchemaRenewal(name)
 	}
+	inherited := a.cfg.Log.Last(name)
+	onlyRenewals := many && a.inheritsOnlyRenewals(name, renewal)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if d := a.databases[name]; d != nil {
@@ -187,11 +196,12 @@ func (a *Archiver) Database(name string) *Database {
 	}
 	a.databases[name], d.plan.hold = d, a.cfg.Hold
 	recorded := func(p walstream.Position) bool { return p.TXID == lastReport.TXID && p.Checksum == lastReport.Checksum }
-	many := len(a.databases) > promptRenewals || a.opening > promptRenewals*openEach // the others may not be open yet
 	switch last := a.cfg.Log.Last(name); {
 	case recorded(last):
 	case last == renewal.Post && recorded(renewal.Pre) && many:
 		d.plan.deferred = now.Add(a.opening + a.cfg.Policy.Segment + time.Duration(len(a.databases))*renewalEach)
+	case onlyRenewals && last == inherited: // they have waited before, so they now wait only for the opening
+		d.plan.deferred = now.Add(min(a.cfg.Policy.Segment, time.Second))
 	default:
 		// The backlog can be as old as the last archived commit. If each term started a new interval, repeated
 		// failovers could postpone the upload indefinitely.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // addNeighbors makes the archiver count n other databases, which run no jobs.
@@ -107,4 +108,54 @@ func TestSlowOpeningPostponesTheListingOfTheArchive(t *testing.T) {
 			w.t.Errorf("the listing started at %v, want after %v", listed, opened)
 		}
 	})
+}
+
+func TestOnlyInheritedSchemaRenewalsWaitForTheOpening(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		page     uint32
+		place    walstream.Place
+		wantWait bool
+	}{
+		"renewal":           {page: 1, wantWait: true},
+		"commit to page 1":  {page: 1, place: walstream.Place{Frame: 1}},
+		"uncaptured change": {page: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.newTerm(testPolicy())
+				w.run(time.Minute, time.Minute)
+				w.newTerm(testPolicy())
+				w.addNeighbors(1000)
+				a, opened := w.archiver, time.Now().Add(10*time.Minute)
+				a.Forget(testDB)
+				synctest.Wait()
+				a.cfg.Opening = func() bool { return time.Now().Before(opened) }
+				w.archiver = nil // or the transaction would register the database
+				w.writePage(c.page, c.place)
+				w.archiver = a
+				a.Database(testDB)
+				time.Sleep(5 * time.Minute)
+				if waits := a.Status(testDB).TXID < w.pos.TXID; waits != c.wantWait {
+					w.t.Errorf("the upload waits: %t, want %t", waits, c.wantWait)
+				}
+				time.Sleep(time.Until(opened) + 2*openingRecheck)
+				w.wantRestored(restore.Target{}, w.pos.TXID)
+			})
+		})
+	}
+}
+
+// writePage logs a transaction that changes one page.
+func (w *world) writePage(no uint32, place walstream.Place) {
+	w.content.Lock()
+	defer w.content.Unlock()
+	w.count = max(w.count, no)
+	w.set(no)
+	h := walstream.Header{Database: testDB, Kind: walstream.KindPages, PageSize: w.pageSize, PageCount: w.count, Time: now(),
+		Place: place, Pre: w.pos, Post: walstream.Position{Epoch: w.epoch, TXID: w.pos.TXID + 1, Checksum: w.sum()}}
+	w.pos = h.Post
+	w.append(&walstream.Txn{Header: h,
+		Pages: func(yield func(walstream.Page, error) bool) { yield(walstream.Page{No: no, Data: w.pages[no]}, nil) }})
+	w.remember()
 }

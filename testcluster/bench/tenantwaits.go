@@ -94,7 +94,7 @@ func (b *bench) changeUnderLoad(ctx context.Context, s *tenantSite, name string,
 	if err != nil {
 		return err
 	}
-	// The uploads that the previous failover has deferred would otherwise count toward this change.
+	// After a recent failover, this change still inherits some deferred uploads of schema renewals.
 	awaitArchived(ctx, primary)
 	awaitIdle(ctx, s.processes())
 	old, before, err := s.awaitServed(ctx, 0)
