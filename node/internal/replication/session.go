@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -47,7 +48,7 @@ func (l *FollowerSession) run(ctx context.Context) error {
 		}
 		l.follower.fetchFileNames(ctx, l.upstream.Primary, names)
 		l.follower.Databases.Registry.AssignPaths(names)
-		var added []*database.Follower
+		added := map[string]*database.Follower{}
 		for _, name := range names {
 			f, err := l.addWorker(name)
 			// Retry later instead of returning the error. A return would hang in the deferred workers.Wait,
@@ -58,13 +59,16 @@ func (l *FollowerSession) run(ctx context.Context) error {
 				continue
 			}
 			if f != nil {
-				added = append(added, f)
+				added[name] = f
 			}
 		}
-		for i, f := range added { // a worker that has yet to start already queues its live transactions
-			l.follower.Shared.PaceWorkers(ctx, i)
+		// A worker that has yet to start queues its live transactions, but cannot confirm a sync.
+		shared := l.follower.Shared
+		for i, name := range catalog.InUseFirst(slices.Sorted(maps.Keys(added)), shared.TXLog.LastHeader, shared.Clock.Now()) {
+			shared.PaceWorkers(ctx, i)
+			f := added[name]
 			w, ctx := catalog.NewWorker(ctx, f.Database)
-			running[f.Database.Name] = w
+			running[name] = w
 			workers.Go(func() {
 				defer close(w.Done)
 				f.Run(ctx)

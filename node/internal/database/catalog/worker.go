@@ -25,7 +25,7 @@ func NewWorker(ctx context.Context, d *database.Database) (*Worker, context.Cont
 // inUse is how long a database counts as active after an application's last commit.
 const inUse = time.Minute
 
-// InUseFirst returns the database names in the order in which a new primary should open them. Recently written
+// InUseFirst returns the database names in the order in which a node should open them in a new term. Recently written
 // databases come first, because opening a thousand takes seconds. The callback returns the newest header in a
 // database's log.
 func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
