@@ -91,9 +91,9 @@
 // all nodes.
 //
 //	With an archive                     300 tenants  3,000 tenants
-//	CPU time per tenant for a failover  3.9 ms       4.8 ms
-//	… for a switchover                  6.1 ms       7.5 ms
-//	… for two nodes joining             20 ms        23 ms
+//	CPU time per tenant for a failover  3.2 ms       2.5 ms
+//	… for a switchover                  5.8 ms       6.0 ms
+//	… for two nodes joining             21 ms        25 ms
 //
 //	Per request without idle work, with 1 / 3,000 tenants  CPU time        System calls
 //	GET on the primary                                     0.36 / 0.60 ms  41 / 59
