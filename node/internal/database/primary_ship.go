@@ -29,8 +29,8 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// Busy reports whether databases are queuing to be opened, as after a failover with many tenants. Capture then
-// postpones the checkpoints of idle databases, whose fsyncs would delay the others.
+// Busy reports whether databases are queuing to be opened, or the node is still busy with a change of primary. Capture
+// then postpones the checkpoints of idle databases, whose fsyncs would delay the others.
 func (r *Primary) Busy() bool {
 	return r.Session.queued.Load() > dbfile.UnfenceSlots || r.Database.PostponesCheckpoints()
 }

@@ -49,10 +49,11 @@ func (t Limiter) AcquireBriefly(ctx context.Context) (done func()) {
 	return briefly(back)
 }
 
-// AcquireToOpen is like [Limiter.AcquireBriefly], but also calls AwaitCPU. Slots alone do not protect the lease on a host that
-// is short of CPU: every operation there outlasts maxSlotHold, so operations would start faster than they finish.
-func (d *Database) AcquireToOpen(ctx context.Context, t Limiter) (done func()) {
-	back, err := t.Acquire(ctx)
+// AcquireToOpen is like [Limiter.AcquireBriefly] on [Database.PrimaryLimiter], but also calls AwaitCPU. Slots alone do not
+// protect the lease on a host that is short of CPU: every operation there outlasts maxSlotHold, so operations would start
+// faster than they finish.
+func (d *Database) AcquireToOpen(ctx context.Context) (done func()) {
+	back, err := d.PrimaryLimiter().Acquire(ctx)
 	if err != nil {
 		return func() {}
 	}
