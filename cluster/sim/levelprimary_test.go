@@ -172,12 +172,16 @@ func (n *levelNode) archiveTiming() archivevoter.Timing {
 }
 
 // renewArchive simulates the primary of a two-host cluster renewing its lease with a write to the archive. The
-// write has no effect if a candidate has already recorded a higher epoch there.
+// write has no effect if a candidate or a renewal has already recorded a higher epoch there. The real record compares
+// Raft terms instead; see [archivevoter.Record.Lead].
 func (n *levelNode) renewArchive(epoch uint64) {
 	a, t, sent := n.w.archive, n.archiveTiming(), n.clock()
 	n.w.transmit(n.i, archiveVoterIndex, func() {
 		if epoch < a.promised {
 			return
+		}
+		if !n.w.without.renewalUnordered {
+			a.promised = epoch
 		}
 		a.claim = archivevoter.Claim{Node: id(n.i), Epoch: epoch}
 		a.version++

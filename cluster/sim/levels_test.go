@@ -62,6 +62,9 @@ type levelRules struct {
 	// must assume the same duration for that lease. This flag injects a bug: each host uses the duration of its
 	// own current timing level, so the follower may take over too early.
 	archiveFollows bool
+	// renewalUnordered injects a bug: a renewal in the archive does not shut out earlier epochs. If the other host has
+	// elected the primary, a delayed renewal by the former primary can then overwrite the lease.
+	renewalUnordered bool
 	// An older lsnode binary ignores the maximum lease duration saved on disk, so it must refuse to start while
 	// that maximum is raised. oldStarts injects a bug: the binary starts anyway. It can then help elect a new
 	// primary before earlier leases expire.
@@ -277,6 +280,7 @@ func TestEachLevelRuleIsNeeded(t *testing.T) {
 		"the record outlasts the startup wait":            {3, 214, levelRules{lowerStarting: true}},
 		"the guard gets the margin with each deadline":    {3, 0, levelRules{guardMargin: true}},
 		"the archive voter's timing is fixed":             {2, 3, levelRules{archiveFollows: true}},
+		"a renewal in the archive shuts out older epochs": {2, 18071, levelRules{renewalUnordered: true}},
 		"an older binary refuses a raised record":         {3, 91, levelRules{oldStarts: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
