@@ -101,10 +101,8 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 		}
 		return fmt.Errorf("timed out after %s", req.Timeout)
 	}
-	for a.migrations.Load() > 0 { // stopping the application now would interrupt a migration
-		if err := pause(); err != nil {
-			return rollout.Result{Error: fmt.Sprintf("wait for the command that lsnode once is running: %v", err)}
-		}
+	if err := a.awaitMigrations(pause); err != nil {
+		return rollout.Result{Error: err.Error()}
 	}
 	cfg, program, err := a.reread()
 	if err != nil {
@@ -129,6 +127,17 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 	return result
 }
 
+// awaitMigrations waits while "lsnode once" runs a command for the application, because stopping the application would
+// interrupt that command. It calls pause between its checks, and gives up if that fails.
+func (a *Supervisor) awaitMigrations(pause func() error) error {
+	for a.migrations.Load() > 0 {
+		if err := pause(); err != nil {
+			return fmt.Errorf("wait for the command that lsnode once is running: %w", err)
+		}
+	}
+	return nil
+}
+
 // deployEvent returns the event for the end of a restart. It omits the application's output, which may hold secrets.
 func deployEvent(r rollout.Result) events.Event {
 	if r.Error != "" {
@@ -143,6 +152,10 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 	result := rollout.Result{Skipped: "the application is not running there; its next start uses the new settings"}
 	if a.child != nil {
 		a.recordBaseline(ctx, cfg)
+	}
+	// The job worker may have taken long to stop, and the application may have started again meanwhile.
+	if err := a.awaitMigrations(pause); err != nil {
+		return rollout.Result{Error: err.Error()}
 	}
 	a.settings.Store(&cfg)
 	a.noteDeploy()

@@ -122,6 +122,38 @@ func TestRestartKeepsTheApplication(t *testing.T) {
 	check("restart lsnode")
 }
 
+// A supervised application can start again, and with it a migration, while a restart waits for the job worker.
+func TestRestartWaitsForAMigrationThatStartsDuringItsPreparation(t *testing.T) {
+	f := newRestartFixture(t)
+	var endMigration func()
+	f.Config.Reread = func() (config.Config, error) {
+		var migrating func()
+		migrating, endMigration = f.BeginOnce()
+		migrating()
+		return f.next, nil
+	}
+	f.onDrain = func() {
+		if endMigration != nil {
+			t.Error("the application is stopped during a migration")
+		}
+	}
+	pid := f.Status().PID
+	if r := f.restart(50*time.Millisecond, never); !strings.Contains(r.Error, "lsnode once") || f.Status().PID != pid {
+		t.Fatalf("%+v, %+v; want a timeout and the same process", r, f.Status())
+	}
+	endMigration()
+	r := f.restart(time.Minute, func() error {
+		if endMigration != nil {
+			endMigration()
+			endMigration = nil
+		}
+		return nil
+	})
+	if r.Error != "" || f.Status().PID == pid {
+		t.Errorf("%+v, %+v; want a new process after the migration", r, f.Status())
+	}
+}
+
 func TestRestartEmitsEventsAndWarnsOfInconclusiveCheck(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for settleTime")
