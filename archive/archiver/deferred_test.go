@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,6 +108,30 @@ func TestSlowOpeningPostponesTheListingOfTheArchive(t *testing.T) {
 		}
 		if New(cfg).checkMarks(w.t.Context()); listed.Before(opened) {
 			w.t.Errorf("the listing started at %v, want after %v", listed, opened)
+		}
+	})
+}
+
+func TestSlowOpeningPostponesCompactionsButNoUpload(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		merged := func() int {
+			return len(slices.DeleteFunc(w.store.Keys(), func(key string) bool { return !strings.Contains(key, "/0001/") }))
+		}
+		interval := testPolicy().Compaction[0]
+		w.newTerm(testPolicy())
+		w.run(time.Minute, time.Minute)
+		synctest.Wait()
+		before, opened := merged(), time.Now().Add(10*interval)
+		w.archiver.cfg.Opening = func() bool { return time.Now().Before(opened) }
+		w.run(5*interval, interval/4)
+		time.Sleep(interval)
+		w.wantRestored(restore.Target{}, w.pos.TXID)
+		if got := merged() - before; got != 0 {
+			w.t.Errorf("%d merged segments were written during the opening, want none", got)
+		}
+		if time.Sleep(time.Until(opened) + 2*openingRecheck); merged() == before {
+			w.t.Errorf("no segments were merged after the opening:\n%s", w.keys())
 		}
 	})
 }
