@@ -1,0 +1,58 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// The writes that a new primary releases need a follower's confirmation, so they must not wait for its idle tenants.
+func TestStarvedFollowerStartsItsBusyTenantsFirst(t *testing.T) {
+	testenv.Extended(t, "starts a cluster for a less common case")
+	virtualtest.Run(t, testStarvedFollowerStartsItsBusyTenantsFirst)
+}
+
+func testStarvedFollowerStartsItsBusyTenantsFirst(t *testing.T) {
+	// The names put the busy tenant last, and the last idle one outside the first batch of workers.
+	const idleTenants, lastIdle, busy = 9, "idle8", "shop"
+	dir := virtualtest.TempDir(t)
+	starved, successor := newTenantHost(t, dir, "n1"), newTenantHost(t, dir, "n2")
+	starved.start().create(busy, 4096, 1)
+	for i := range idleTenants {
+		starved.create(fmt.Sprint("idle", i), 4096, 1)
+	}
+	successor.cfg.Token, successor.cfg.Peers = starved.token(), []string{starved.peer()}
+	successor.start().awaitReady()
+	time.Sleep(2 * time.Minute) // All tenants become idle.
+	update := func(h *tenantHost, name string, row int) {
+		dbtest.SQLite(t, h.path(name), fmt.Sprintf("PRAGMA busy_timeout=10000; UPDATE t SET a = %d", row))
+	}
+	update(starved, busy, 2)
+	successor.awaitRows(busy, "2")
+
+	spareCPU := make(chan struct{})
+	synctest.Wait()
+	starved.node.Load().shared.AwaitCPU = func(ctx context.Context) {
+		select {
+		case <-spareCPU:
+		case <-ctx.Done():
+		}
+	}
+	testenv.Must(t, starved.node.Load().Switchover(t.Context(), "n2"))
+	successor.awaitReady()
+	update(successor, lastIdle, 3)
+	update(successor, busy, 3)
+	starved.awaitRows(busy, "3")
+	time.Sleep(time.Second)
+	if got := dbtest.TrySQLite(starved.path(lastIdle), "SELECT * FROM t"); got != "1" {
+		t.Errorf("%s has %q, want 1 while the follower has no spare CPU time", lastIdle, got)
+	}
+	close(spareCPU)
+	starved.awaitRows(lastIdle, "3")
+}
