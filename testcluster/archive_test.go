@@ -145,19 +145,21 @@ func TestRetentionWhileRestoring(t *testing.T) {
 			slow := a.startProxy(a.world)
 			slow.Set(s3server.Faults{Delay: tt.delay})
 			from := s3server.URL(slow.Endpoint(), prefix+"/"+testcluster.DatabaseName)
-			right, named := 0, 0
+			right, named, wantRight := 0, 0, pick(2, 50)
 			deleted := func() float64 {
 				n, err := metric(a.ctx, n, `lsnode_archive_deleted_objects_total{database="app"}`)
 				testenv.Must(a.t, err)
 				return n
 			}
 			s.during(a.world, n, 100, func() {
-				for right < pick(2, 50) || named < pick(1, 10) && tt.points || deleted() < 20 {
+				for right < wantRight || named < pick(1, 10) && tt.points || deleted() < 20 {
 					testenv.Must(a.t, a.ctx.Err())
 					var args []string
 					if tt.points {
 						slow.Set(s3server.Faults{Delay: time.Duration(a.rng.Int64N(int64(tt.delay)))})
-						args = []string{"--or-before", "--txid", s.txid(max(0, s.count()-a.rng.IntN(300)))}
+						// Retention falls behind on a busy machine, so each surplus success doubles the range of targets.
+						reach := 300 << min(max(0, right-wantRight), 10)
+						args = []string{"--or-before", "--txid", s.txid(max(0, s.count()-a.rng.IntN(reach)))}
 					}
 					began := time.Now()
 					r, err := a.restore(from, args...)
