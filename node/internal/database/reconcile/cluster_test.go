@@ -67,6 +67,7 @@ func (w *world) promote(n *node, o Observation) {
 	// This failover may discard a commit that survives only in a damaged file. Such a commit cannot be
 	// recovered. That loss is not lsnode's fault, so do not fail the simulation for it.
 	w.checkCommits(true)
+	tainted := o.WALContinues && !w.rules.anyBase && w.builtOnBadPage(n)
 	last := w.entries[n.log.end]
 	// No application can write yet, so this WAL position is a stable starting point for the new epoch.
 	at := w.endOf(n)
@@ -78,7 +79,7 @@ func (w *world) promote(n *node, o Observation) {
 	if Classify(o) == Equal {
 		n.rec.tampered = false
 	}
-	if c, _ := w.viewOf(n.open); c != last.after && Classify(o) == Ahead {
+	if c, _ := w.viewOf(n.open); c != last.after && Classify(o) == Ahead && !tainted {
 		n.unproven = !o.WALContinues
 		w.capture(n, c)
 		n.unproven = false

@@ -119,8 +119,8 @@ func logSchedule(t *testing.T, seed uint64, r *rules) {
 // not see a mixture of states. After the faults stop, every surviving node must recover, unless no node can
 // rebuild the database.
 //
-// One known limitation is tolerated: a new primary cannot always detect that an operator has replaced its file.
-// If it replicates such a file, the simulation ends early without a violation.
+// One known limitation is tolerated: a primary cannot always detect that an operator has replaced or overwritten
+// its file. If it replicates such a file, the simulation ends early without a violation.
 func TestNoViolation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -84,9 +84,7 @@ var events = []event{
 		return n.atPath.wal >= 0 && n.app == nothing && w.setPath(n, pair{n.atPath.file, none})
 	})},
 	{"a file is moved over", byOperator(func(w *world, n *node) bool { return w.setPath(n, pair{w.other(), none}) })},
-	{"a file is moved over, and the WAL left", byOperator(func(w *world, n *node) bool {
-		return n.atPath.wal >= 0 && w.setPath(n, pair{w.other(), n.atPath.wal})
-	})},
+	{"a file is moved over, and the WAL left", byOperator((*world).moveOverKeepingWAL)},
 	{"cp over it, after the application has ended", byOperator(func(w *world, n *node) bool {
 		if n.app != nothing || n.atPath.file < 0 {
 			return false
@@ -108,24 +106,29 @@ var events = []event{
 		return w.copyOver(n, from, pageCount-1)
 	})},
 	{"a backup and its WAL are put back", byOperator((*world).restoreBackup)},
-	{"the second step", func(w *world, n *node) bool {
-		if n.secondStep == nil {
-			return false
-		}
-		n.secondStep()
-		n.secondStep = nil
-		n.acts++
-		return true
-	}},
+	{"the second step", func(w *world, n *node) bool { return n.finishSecondStep() }},
 	{"lsnode release", byOperator((*world).release)},
 	{"a page rots", byOperator(func(w *world, n *node) bool {
 		if n.atPath.file < 0 || n.app != nothing || w.files[n.atPath.file].released || !w.atRest(n) || n.open != nothing && n.open != n.atPath {
 			return false
 		}
 		w.files[n.atPath.file].pages[1+w.pick(2)] = w.newImage()
+		w.files[n.atPath.file].rotten = true
 		n.corrupt = w.primary == n.id
 		return true
 	})},
+}
+
+// finishSecondStep completes an operator's two-step action, and reports whether there was one. The step is a new change,
+// because lsnode may already have dealt with the first step.
+func (n *node) finishSecondStep() bool {
+	if n.secondStep == nil {
+		return false
+	}
+	n.secondStep()
+	n.secondStep, n.unnoticedChange = nil, true
+	n.acts++
+	return true
 }
 
 // atRest reports whether node n is in a steady state. Its database must match its transaction log, and n must
@@ -192,6 +195,25 @@ func (w *world) setPath(n *node, p pair) bool {
 	}
 	n.atPath = p
 	return true
+}
+
+// moveOverKeepingWAL simulates mv replacing the database file, but not its WAL.
+//
+// A node that has not opened the old files must judge that WAL by its version of the header page. If that version is
+// writable or equals the new file's, the WAL could belong to the new file, as a backup's does. The pages that it hides may
+// then be lost.
+func (w *world) moveOverKeepingWAL(n *node) bool {
+	if n.atPath.wal < 0 {
+		return false
+	}
+	moved := pair{w.other(), n.atPath.wal}
+	pages, l := w.files[moved.file].pages, &w.wals[moved.wal]
+	if newest := l.newest(0); newest > 0 && n.open == nothing {
+		if header := l.commits[newest-1]; !header.fenced || header.pages[0] == pages[0] {
+			w.excuseHidden(pages)
+		}
+	}
+	return w.setPath(n, moved)
 }
 
 // copyOver simulates cp writing another file over the node's database file. It copies only the first count

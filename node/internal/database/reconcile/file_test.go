@@ -37,6 +37,8 @@ type databaseFile struct {
 	// mixed is set if the file may combine pages of two databases, for example because another file's WAL was
 	// checkpointed into it. Only the invariant checks use this field.
 	mixed bool
+	// rotten is set from a disk fault until the file's repair. Only the invariant checks use this field.
+	rotten bool
 }
 
 // walFile models a -wal file and its -shm.

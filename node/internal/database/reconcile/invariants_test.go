@@ -9,7 +9,7 @@ import "slices"
 func (w *world) checkCommits(excuse bool) {
 	w.resetFound()
 	for _, n := range w.nodes {
-		if n.atPath.file >= 0 && !n.dead {
+		if n.atPath.file >= 0 && !n.dead && !w.isUnfinishedFetch(n) {
 			w.markRecoverable(n, n.atPath, true)
 			if (n.atPath.wal < 0 || n.up && w.ownOnly(n.atPath.wal)) && !w.files[n.atPath.file].mixed {
 				w.markFound(w.files[n.atPath.file].pages)
@@ -20,6 +20,12 @@ func (w *world) checkCommits(excuse bool) {
 		}
 	}
 	w.checkAllFound(excuse)
+}
+
+// isUnfinishedFetch reports whether n has fetched its replica, but has not started a log for it. Such a file has no
+// position, so it confirms no commit, and a restarted node overwrites it.
+func (w *world) isUnfinishedFetch(n *node) bool {
+	return n.log.end == 0 && n.rec.file == n.atPath.file && !n.rec.maybeDirty && !w.files[n.atPath.file].foreign
 }
 
 // ownOnly reports whether all commits in a WAL were written by lsnode, and none by an application.

@@ -3,6 +3,8 @@ package reconcile
 import (
 	"math/rand/v2"
 	"testing"
+
+	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
 // The adopt method sets up a cluster that has just started to replicate a new database. The first node is
@@ -32,3 +34,11 @@ func randomScheduleForNewDatabase(seed uint64, r *rules, trace func(string)) *wo
 // Before the followers have replicas, the primary may die, or applications may create their own files at the
 // same path on other nodes.
 func TestNewDatabase(t *testing.T) { tryMany(t, randomScheduleForNewDatabase, 5000, 1_000_000) }
+
+// Fencing copies the header page of an overwritten file into the old WAL, where it looks like a commit. If that WAL hides
+// all other pages, only the capture's check keeps the foreign page out of the cluster.
+func TestCheckOfModifiedPagesIsNeeded(t *testing.T) {
+	simtest.Needed(t, 430186, search, func(seed uint64) string {
+		return randomScheduleForNewDatabase(seed, &rules{anyBase: true}, nil).violation
+	})
+}

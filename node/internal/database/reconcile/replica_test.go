@@ -1,5 +1,7 @@
 package reconcile
 
+import "slices"
+
 // The alone method reports whether n is the only possible source of the database. Another node counts as a
 // source if it is running and can bring its own file up to date from its own log. That log must not have
 // diverged from the cluster.
@@ -119,7 +121,8 @@ func (w *world) capture(n *node, c content) {
 	at := w.endOf(n)
 	e := w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: w.entries[n.log.end].txid + 1, mask: differing(end, c), after: c, place: at})
 	if !w.descendsFrom(is, was) {
-		if n.unproven && n.unnoticedChange {
+		swappedWithoutWAL := n.unproven && n.unnoticedChange
+		if swappedWithoutWAL || w.overwriteIsHidden(n) {
 			// An operator has swapped in another database file, and lsnode has mistaken it for the original
 			// plus new commits. That is a documented limitation, not a violation. Count the case in
 			// w.counts.gap and end the simulation.
@@ -132,6 +135,32 @@ func (w *world) capture(n *node, c content) {
 	n.log.end, n.captured = e, at
 	w.files[n.open.file].released = false
 	w.counts.captured++
+}
+
+// builtOnBadPage models the check that package capture makes before it ships commits. It reports whether an uncaptured
+// commit has modified a page that differs from the log in the main file. Fencing is such a commit, for the header page.
+func (w *world) builtOnBadPage(n *node) bool {
+	f, l := &w.files[n.open.file], &w.wals[n.open.wal]
+	captured := walFile{commits: l.commits[:min(w.capturedUpTo(n).count, len(l.commits))]}
+	for page := range pageCount {
+		modified := l.newest(page) > len(captured.commits)
+		readFromWAL := captured.newest(page) > l.copied
+		checkpointed := slices.ContainsFunc(l.commits[len(captured.commits):max(l.copied, len(captured.commits))],
+			func(c commit) bool { return c.mask&(1<<page) != 0 })
+		if modified && !readFromWAL && !checkpointed && f.pages[page] != w.end(n)[page] {
+			return true
+		}
+	}
+	return false
+}
+
+// overwriteIsHidden reports whether an operator has overwritten n's file in a way that the page checksums can miss:
+//   - The copy has restored a rotten page after a commit had used it.
+//   - The copy has reverted pages that a checkpoint had written for uncaptured commits, and their WAL has stayed.
+func (w *world) overwriteIsHidden(n *node) bool {
+	f, l := &w.files[n.open.file], &w.wals[n.open.wal]
+	revertedCheckpoint := l.of == none && l.copied > n.captured.count
+	return f.foreign && (f.rotten || revertedCheckpoint)
 }
 
 // endOf returns the end of the WAL that the node has open.
@@ -196,4 +225,5 @@ func (w *world) pull(n *node, goal int32) bool {
 // checks then forget that the file was ever replaced or paired with the wrong WAL.
 func (w *world) markHealed(n *node) {
 	w.files[n.open.file].foreign, w.files[n.open.file].mixed, w.wals[n.open.wal].of, n.unnoticedChange = false, false, n.open.file, false
+	w.files[n.open.file].rotten = false
 }

@@ -13,7 +13,8 @@ type rules struct {
 	//   - notBelow: do not check the main file's pages for damage.
 	//   - markInWAL: trust a read-only mark that is only in the WAL.
 	//   - keepWAL: keep a WAL that is left over from a replaced file.
-	anySalt, anyFrame, notBelow, markInWAL, keepWAL bool
+	//   - anyBase: let a new primary ship commits that have modified an overwritten page.
+	anySalt, anyFrame, notBelow, markInWAL, keepWAL, anyBase bool
 	// Each of these fields injects one bug into the simulated node:
 	//   - dropNameless: close a deleted or replaced database without quarantining it.
 	//   - bareWAL: start a replica's WAL without the header page that marks it read-only.

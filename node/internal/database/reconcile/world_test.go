@@ -197,6 +197,9 @@ func (w *world) reaches(n *node, goal int32) bool {
 		return false
 	}
 	c, _ := w.viewOf(n.atPath)
+	if n.atPath.wal >= 0 && w.wals[n.atPath.wal].disagrees {
+		c = w.files[n.atPath.file].pages // the node discards such a WAL
+	}
 	if _, suffices := w.compare(n.log, c); !suffices {
 		return false
 	}
@@ -222,11 +225,7 @@ func (w *world) settle() {
 	}
 	newest := int32(0)
 	for _, n := range w.living() {
-		if n.secondStep != nil {
-			n.secondStep()
-			n.secondStep = nil
-			n.acts++
-		}
+		n.finishSecondStep()
 		n.reader = nothing
 		if n.app != nothing {
 			w.disconnect(n)
