@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/app"
 )
 
 func (a *injector) killPrimary() error {
@@ -191,12 +192,17 @@ func (a *injector) stopPrimary() error {
 	return a.resume(old)
 }
 
+// stopApplication suspends the primary's lsnode and writers, but not its guard, until another node has taken over.
+//
+// A writer that is suspended inside a transaction delays the fence until it resumes. Other writers then race the guard for
+// the write lock, and may win. Only that short period is exempt from the check for two writers.
 func (a *injector) stopApplication() error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
 	at := a.recordFault("SIGSTOP of lsnode and application", old, true)
+	before := a.refusals(old)
 	a.pauseWriters(old)
 	defer a.resumeWriters(old)
 	if err := old.Stop(); err != nil {
@@ -205,7 +211,29 @@ func (a *injector) stopApplication() error {
 	if err := a.awaitTakeoverOrResumption(old, at); err != nil {
 		return err
 	}
-	return a.resume(old)
+	late := false
+	for name, count := range a.refusals(old) {
+		late = late || count == before[name]
+	}
+	if err := a.resume(old); err != nil || !late {
+		return err
+	}
+	defer a.recordException(old, app.Clock(), true, false, "a suspended transaction had delayed the fence")
+	a.resumeWriters(old)
+	// The limit ends the exception even without a refusal, so that the checker reports a missing fence.
+	fencing, cancel := context.WithTimeout(a.ctx, time.Second)
+	defer cancel()
+	_, _ = a.awaitFenced(fencing, old)
+	return a.ctx.Err()
+}
+
+// refusals returns how many probes each database of n has rejected as read-only.
+func (a *injector) refusals(n *testcluster.Node) map[string]int64 {
+	counts := map[string]int64{}
+	for name, p := range a.hosts[n].probers {
+		counts[name] = p.Last().Refused
+	}
+	return counts
 }
 
 // awaitTakeoverOrResumption is like awaitTakeover for a suspended node, but also returns if that node responds again.
