@@ -15,8 +15,9 @@ import (
 
 // The constants first and last delimit the ports to choose from. They lie below Linux's ephemeral range, which
 // starts at 32768 by default. The kernel could give an ephemeral port to an outgoing connection while a test
-// server is down, and the server could then not bind it.
-const first, last = 10_000, 32_767
+// server is down, and the server could then not bind it. They also lie above 10080, the highest of the Fetch
+// standard's "bad ports", to which browsers and Node.js's fetch refuse to connect.
+const first, last = 10_081, 32_767
 
 // tries is the maximum number of random ports that Free tests.
 const tries = 1000
