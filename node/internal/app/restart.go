@@ -138,6 +138,28 @@ func (a *Supervisor) awaitMigrations(pause func() error) error {
 	return nil
 }
 
+// drainBetweenMigrations drains the application's requests at a time when no migration runs, and returns when that drain
+// began. The application can start again, and with it a migration, while the job worker stops or the requests drain.
+// Requests are served during such a migration.
+//
+// If the node runs only a job worker, there is nothing to drain, and resume is nil.
+func (a *Supervisor) drainBetweenMigrations(ctx context.Context, pause func() error) (resume func(), began time.Time, err error) {
+	for {
+		if err := a.awaitMigrations(pause); err != nil {
+			return nil, time.Time{}, err
+		}
+		began = time.Now()
+		if a.child == nil {
+			return nil, began, nil
+		}
+		resume = a.pause(ctx, restartDrainTimeout)
+		if a.migrations.Load() == 0 {
+			return resume, began, nil
+		}
+		resume()
+	}
+}
+
 // deployEvent returns the event for the end of a restart. It omits the application's output, which may hold secrets.
 func deployEvent(r rollout.Result) events.Event {
 	if r.Error != "" {
@@ -153,8 +175,8 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 	if a.child != nil {
 		a.recordBaseline(ctx, cfg)
 	}
-	// The job worker may have taken long to stop, and the application may have started again meanwhile.
-	if err := a.awaitMigrations(pause); err != nil {
+	resume, began, err := a.drainBetweenMigrations(ctx, pause)
+	if err != nil {
 		return rollout.Result{Error: err.Error()}
 	}
 	a.settings.Store(&cfg)
@@ -162,9 +184,7 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 	a.onSettings()
 	a.deployEpoch.Store(a.epoch())
 	a.worker.child.Restart(child.Program{Command: cfg.ExecPrimary, Dir: program.Dir, Env: program.Env})
-	began := time.Now()
 	if a.child != nil {
-		resume := a.pause(ctx, restartDrainTimeout)
 		deadline, _ := ctx.Deadline()
 		a.intent.deployUntil.Store(new(deadline.Add(restorePatience)))
 		defer func() { a.intent.deployUntil.Store(new(time.Now().Add(restorePatience))) }()

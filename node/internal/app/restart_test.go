@@ -154,6 +154,38 @@ func TestRestartWaitsForAMigrationThatStartsDuringItsPreparation(t *testing.T) {
 	}
 }
 
+func TestRestartWaitsForAMigrationThatStartsWhileRequestsDrain(t *testing.T) {
+	f := newRestartFixture(t)
+	f.next.Exec = "exec sleep 2000"
+	pid := f.Status().PID
+	var endMigration func()
+	drains := 0
+	f.onDrain = func() {
+		if drains++; drains == 1 {
+			var migrating func()
+			migrating, endMigration = f.BeginOnce()
+			migrating()
+		}
+	}
+	r := f.restart(time.Minute, func() error {
+		if endMigration == nil {
+			return nil
+		}
+		if s, _ := f.child.State(); s.Restarts > 0 {
+			t.Error("the application is restarted during a migration")
+		}
+		if f.drained() || f.settings.Load().Exec == f.next.Exec {
+			t.Error("the previous release does not serve requests with its own settings during the migration")
+		}
+		endMigration()
+		endMigration = nil
+		return nil
+	})
+	if r.Error != "" || f.Status().PID == pid || drains != 2 {
+		t.Errorf("%+v, %+v after %d drains; want a new process after the second drain", r, f.Status(), drains)
+	}
+}
+
 func TestRestartEmitsEventsAndWarnsOfInconclusiveCheck(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for settleTime")
