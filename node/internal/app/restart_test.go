@@ -6,8 +6,11 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -267,6 +270,34 @@ func TestUsualUnavailablePageWithholdsNoRequests(t *testing.T) {
 }
 
 // A read that does not end, such as a long poll, must not delay a promotion as long as it delays a deploy.
+func TestPromotionAwaitsOneStartAfterEarlierFailures(t *testing.T) {
+	f := newRestartFixture(t, func(c *config.Config) { c.ExecSupervise, c.ExecDir = true, t.TempDir() })
+	f.status.Store(http.StatusServiceUnavailable) // the application is loading
+	f.child.Restart(child.Program{Command: "test -e repaired && exec sleep 1000", Dir: f.next.ExecDir})
+	testenv.Eventually(t, "two failures", func() bool { return f.Status().Failures >= 2 })
+	testenv.Must(t, f.child.Halt(t.Context()))
+	testenv.Must(t, os.WriteFile(filepath.Join(f.next.ExecDir, "repaired"), nil, 0o600))
+
+	f.Supervisor.promote(t.Context(), 2)
+	var first child.State
+	testenv.Eventually(t, "the first start", func() bool {
+		first, _ = f.child.State()
+		return first.PID != 0
+	})
+	if phase := f.phase(); phase != lifecycle.Starting {
+		t.Errorf("phase %d during the first start, want Starting", phase)
+	}
+
+	testenv.Must(t, syscall.Kill(first.PID, syscall.SIGKILL))
+	testenv.Eventually(t, "the second start", func() bool {
+		s, _ := f.child.State()
+		return s.Run > first.Run
+	})
+	if phase := f.phase(); phase != lifecycle.Retrying {
+		t.Errorf("phase %d during the second start, want Retrying", phase)
+	}
+}
+
 func TestPromotionDoesNotWaitForLongPolls(t *testing.T) {
 	for restart, limit := range map[string]time.Duration{config.RestartPromote: stopDrainTimeout, config.RestartAuto: maxReadPatience} {
 		f := newRestartFixture(t, func(c *config.Config) { c.ExecOn, c.ExecRestart = config.ExecAlways, restart })

@@ -44,6 +44,9 @@ type Facts struct {
 	BackingOff bool // the process has exited, and its next start is being delayed
 	Trial      bool // the release is new, and has never worked
 	Deploying  bool // a deploy is waiting for the health check, or may still restore the previous release
+	// FirstRun means that a promotion has requested a start, and no later start has followed. Earlier failures say little
+	// about that run: the host may have been repaired, or the application may fail only on a read-only replica.
+	FirstRun bool
 
 	Healthy bool // the process has passed its health check
 	Status  int  // the HTTP status of the process's latest health check, or 0 if there was no response
@@ -64,6 +67,9 @@ func Loading(status int) bool {
 // misconfigured or may concern a single page.
 func (f Facts) Phase() Phase {
 	failed := f.Failures > 1 || f.Failures > 0 && f.Trial // one crash of a working release is an ordinary restart
+	if f.FirstRun && !f.BackingOff {
+		failed = false
+	}
 	switch {
 	case f.Stopping:
 		return Stopping
