@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,4 +56,41 @@ func testStarvedFollowerStartsItsBusyTenantsFirst(t *testing.T) {
 	}
 	close(spareCPU)
 	starved.awaitRows(lastIdle, "3")
+}
+
+func TestRoutineWorkWaitsForAChangeOfEpoch(t *testing.T) {
+	testenv.Extended(t, "opens more than 100 databases")
+	virtualtest.Run(t, testRoutineWorkWaitsForAChangeOfEpoch)
+}
+
+func testRoutineWorkWaitsForAChangeOfEpoch(t *testing.T) {
+	const idleTenants, changed = 100, "shop"
+	h := newTenantHost(t, virtualtest.TempDir(t), "n1")
+	h.cfg.Changes, h.cfg.Archive = nil, ""
+	dbtest.CreateTable(t, h.path(changed))
+	empty, err := os.ReadFile(h.path(changed))
+	testenv.Must(t, err)
+	for i := range idleTenants {
+		testenv.Must(t, os.WriteFile(h.path(fmt.Sprint("idle", i)), empty, 0o644))
+	}
+	h.start().awaitReady()
+	n := h.node.Load()
+	h.waitFor("all tenants", n.shared.ManyDatabases)
+	d := n.databases.Known(changed)
+	flushed := func() bool { return d.Table.Position() == d.Table.Current() }
+	checked := func() bool { return d.Schema.Err() != nil }
+
+	n.shared.NoteNewEpoch()
+	dbtest.SQLite(t, h.path(changed), dbtest.AddUnknownSyntax)
+	for range 2 * flushInterval / time.Second {
+		time.Sleep(time.Second)
+		n.shared.NoteNewEpoch()
+	}
+	if flushed() || checked() {
+		t.Errorf("during the change of epoch: checksums flushed = %t, schema checked = %t; want neither", flushed(), checked())
+	}
+	time.Sleep(2 * flushInterval)
+	if !flushed() || !checked() {
+		t.Errorf("after the change of epoch: checksums flushed = %t, schema checked = %t; want both", flushed(), checked())
+	}
 }
