@@ -112,8 +112,8 @@ var events = []event{
 		if n.atPath.file < 0 || n.app != nothing || w.files[n.atPath.file].released || !w.atRest(n) || n.open != nothing && n.open != n.atPath {
 			return false
 		}
-		w.files[n.atPath.file].pages[1+w.pick(2)] = w.newImage()
-		w.files[n.atPath.file].rotten = true
+		f, page, image := &w.files[n.atPath.file], 1+w.pick(2), w.newImage()
+		f.pages[page], f.rotten[page] = image, image
 		n.corrupt = w.primary == n.id
 		return true
 	})},

@@ -37,8 +37,10 @@ type databaseFile struct {
 	// mixed is set if the file may combine pages of two databases, for example because another file's WAL was
 	// checkpointed into it. Only the invariant checks use this field.
 	mixed bool
-	// rotten is set from a disk fault until the file's repair. Only the invariant checks use this field.
-	rotten bool
+	// rotten holds the images that disk faults have left in the file, until its repair. builtOnRotten is set if a commit
+	// has modified one of them. Only the invariant checks use these fields.
+	rotten        content
+	builtOnRotten bool
 }
 
 // walFile models a -wal file and its -shm.
@@ -198,6 +200,9 @@ type state struct {
 // also writes the header page (index 0). If the keep argument is true, the WAL is not restarted.
 func (w *world) commit(p pair, page int, header, keep bool) {
 	from, _ := w.viewOf(p)
+	if f := &w.files[p.file]; f.rotten[page] != 0 && from[page] == f.rotten[page] {
+		f.builtOnRotten = true
+	}
 	to := from
 	to[page] = w.newImage()
 	if header || page == 0 {

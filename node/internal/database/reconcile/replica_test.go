@@ -160,7 +160,7 @@ func (w *world) builtOnBadPage(n *node) bool {
 func (w *world) overwriteIsHidden(n *node) bool {
 	f, l := &w.files[n.open.file], &w.wals[n.open.wal]
 	revertedCheckpoint := l.of == none && l.copied > n.captured.count
-	return f.foreign && (f.rotten || revertedCheckpoint)
+	return f.foreign && (f.builtOnRotten || revertedCheckpoint)
 }
 
 // endOf returns the end of the WAL that the node has open.
@@ -225,5 +225,5 @@ func (w *world) pull(n *node, goal int32) bool {
 // checks then forget that the file was ever replaced or paired with the wrong WAL.
 func (w *world) markHealed(n *node) {
 	w.files[n.open.file].foreign, w.files[n.open.file].mixed, w.wals[n.open.wal].of, n.unnoticedChange = false, false, n.open.file, false
-	w.files[n.open.file].rotten = false
+	w.files[n.open.file].rotten, w.files[n.open.file].builtOnRotten = content{}, false
 }
