@@ -138,26 +138,18 @@ func (a *Supervisor) awaitMigrations(pause func() error) error {
 	return nil
 }
 
-// drainBetweenMigrations drains the application's requests at a time when no migration runs, and returns when that drain
-// began. The application can start again, and with it a migration, while the job worker stops or the requests drain.
-// Requests are served during such a migration.
-//
-// If the node runs only a job worker, there is nothing to drain, and resume is nil.
-func (a *Supervisor) drainBetweenMigrations(ctx context.Context, pause func() error) (resume func(), began time.Time, err error) {
-	for {
-		if err := a.awaitMigrations(pause); err != nil {
-			return nil, time.Time{}, err
-		}
-		began = time.Now()
-		if a.child == nil {
-			return nil, began, nil
-		}
-		resume = a.pause(ctx, restartDrainTimeout)
-		if a.migrations.Load() == 0 {
-			return resume, began, nil
-		}
-		resume()
+// drainForDeploy drains the application's requests, and then waits for a migration that has started meanwhile, as after a
+// crash. It does not resume and drain again, because a failing application could start a migration during every drain.
+func (a *Supervisor) drainForDeploy(ctx context.Context, pause func() error) (resume func(), err error) {
+	if a.child == nil {
+		return func() {}, nil
 	}
+	resume = a.pause(ctx, restartDrainTimeout)
+	if err := a.awaitMigrations(pause); err != nil {
+		resume()
+		return nil, err
+	}
+	return resume, nil
 }
 
 // deployEvent returns the event for the end of a restart. It omits the application's output, which may hold secrets.
@@ -175,7 +167,12 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 	if a.child != nil {
 		a.recordBaseline(ctx, cfg)
 	}
-	resume, began, err := a.drainBetweenMigrations(ctx, pause)
+	// The job worker may have taken long to stop, and the application may have started again meanwhile.
+	if err := a.awaitMigrations(pause); err != nil {
+		return rollout.Result{Error: err.Error()}
+	}
+	began := time.Now()
+	resume, err := a.drainForDeploy(ctx, pause)
 	if err != nil {
 		return rollout.Result{Error: err.Error()}
 	}

@@ -157,6 +157,7 @@ func TestRestartWaitsForAMigrationThatStartsDuringItsPreparation(t *testing.T) {
 	}
 }
 
+// A failing application can start a migration during every drain, so a deploy must drain only once.
 func TestRestartWaitsForAMigrationThatStartsWhileRequestsDrain(t *testing.T) {
 	f := newRestartFixture(t)
 	f.next.Exec = "exec sleep 2000"
@@ -164,28 +165,31 @@ func TestRestartWaitsForAMigrationThatStartsWhileRequestsDrain(t *testing.T) {
 	var endMigration func()
 	drains := 0
 	f.onDrain = func() {
-		if drains++; drains == 1 {
-			var migrating func()
-			migrating, endMigration = f.BeginOnce()
-			migrating()
-		}
+		drains++
+		var migrating func()
+		migrating, endMigration = f.BeginOnce()
+		migrating()
 	}
-	r := f.restart(time.Minute, func() error {
+	r := f.restart(time.Minute, func() error { return errors.New("canceled") })
+	unchanged := f.Status().PID == pid && f.settings.Load().Exec != f.next.Exec
+	if !strings.Contains(r.Error, "lsnode once") || !unchanged || f.drained() {
+		t.Fatalf("%+v, %+v; want an error, and the previous release serving with its own settings", r, f.Status())
+	}
+	endMigration()
+
+	r = f.restart(time.Minute, func() error {
 		if endMigration == nil {
 			return nil
 		}
 		if s, _ := f.child.State(); s.Restarts > 0 {
 			t.Error("the application is restarted during a migration")
 		}
-		if f.drained() || f.settings.Load().Exec == f.next.Exec {
-			t.Error("the previous release does not serve requests with its own settings during the migration")
-		}
 		endMigration()
 		endMigration = nil
 		return nil
 	})
 	if r.Error != "" || f.Status().PID == pid || drains != 2 {
-		t.Errorf("%+v, %+v after %d drains; want a new process after the second drain", r, f.Status(), drains)
+		t.Errorf("%+v, %+v after %d drains; want a new process, and one drain for each deploy", r, f.Status(), drains)
 	}
 }
 
