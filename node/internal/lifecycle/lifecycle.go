@@ -44,8 +44,9 @@ type Facts struct {
 	BackingOff bool // the process has exited, and its next start is being delayed
 	Trial      bool // the release is new, and has never worked
 	Deploying  bool // a deploy is waiting for the health check, or may still restore the previous release
-	// FirstRun means that a promotion has requested a start, and no later start has followed. Earlier failures say little
-	// about that run: the host may have been repaired, or the application may fail only on a read-only replica.
+	// FirstRun means that a promotion has requested a start, and no later start has followed. That run is awaited despite
+	// earlier failures, because the host may have been repaired, or the application may fail only on a read-only replica.
+	// It still gets no requests on an inconclusive health check.
 	FirstRun bool
 
 	Healthy bool // the process has passed its health check
@@ -67,9 +68,7 @@ func Loading(status int) bool {
 // misconfigured or may concern a single page.
 func (f Facts) Phase() Phase {
 	failed := f.Failures > 1 || f.Failures > 0 && f.Trial // one crash of a working release is an ordinary restart
-	if f.FirstRun && !f.BackingOff {
-		failed = false
-	}
+	retrying := failed && !f.FirstRun
 	switch {
 	case f.Stopping:
 		return Stopping
@@ -79,7 +78,7 @@ func (f Facts) Phase() Phase {
 		return Failing
 	case f.BackingOff && f.Wanted:
 		return Starting
-	case f.Promoted, f.Wanted && !f.Running && !failed:
+	case f.Promoted, f.Wanted && !f.Running && !retrying:
 		return Restarting
 	case !f.Wanted:
 		return Unknown
@@ -93,7 +92,7 @@ func (f Facts) Phase() Phase {
 		return Unknown
 	case !Loading(f.Status), f.Overdue:
 		return Failing
-	case failed:
+	case retrying:
 		return Retrying
 	}
 	return Starting

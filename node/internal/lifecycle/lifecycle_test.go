@@ -24,6 +24,7 @@ func TestPhase(t *testing.T) {
 		"second crash":                {Facts{Wanted: true, Failures: 2, BackingOff: true, Promoted: true}, Failing},
 		"loads after the second":      {running(Facts{Failures: 2, Status: 502}), Retrying},
 		"promoted after failures":     {running(Facts{Failures: 5, FirstRun: true}), Starting},
+		"that first run may hang":     {running(Facts{Failures: 5, FirstRun: true, Inconclusive: true}), Starting},
 		"stops for that first run":    {Facts{Wanted: true, Failures: 5, FirstRun: true}, Restarting},
 		"that first run has failed":   {Facts{Wanted: true, Failures: 6, FirstRun: true, BackingOff: true}, Failing},
 		"broken release in a deploy":  {running(Facts{Trial: true, Deploying: true, Status: 500}), Restarting},
