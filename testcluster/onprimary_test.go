@@ -144,8 +144,11 @@ func TestOnPrimaryRunsCommands(t *testing.T) {
 		_ = syscall.Kill(daemon, syscall.SIGKILL)
 	}
 
-	killed := w.onPrimary(primary, forkingWorker, "--worker")
+	// lsnode can tie the process group to its own exit only after the start. A forwarded signal shows that it has done so.
+	killed := w.onPrimary(primary, `trap '' TERM USR1; sleep 1000 & trap 'echo supervised' USR1; echo "child $!"; wait; wait`, "--worker")
 	child := killed.awaitChild(1)
+	testenv.Must(t, killed.cmd.Process.Signal(syscall.SIGUSR1))
+	killed.await("supervised")
 	testenv.Must(t, killed.cmd.Process.Kill())
 	w.awaitGone(child)
 
