@@ -273,7 +273,6 @@ func TestUsualUnavailablePageWithholdsNoRequests(t *testing.T) {
 	}
 }
 
-// A read that does not end, such as a long poll, must not delay a promotion as long as it delays a deploy.
 func TestPromotionAwaitsOneStartAfterEarlierFailures(t *testing.T) {
 	f := newRestartFixture(t, func(c *config.Config) { c.ExecSupervise, c.ExecDir = true, t.TempDir() })
 	f.status.Store(http.StatusServiceUnavailable) // the application is loading
@@ -302,6 +301,7 @@ func TestPromotionAwaitsOneStartAfterEarlierFailures(t *testing.T) {
 	}
 }
 
+// A read that does not end, such as a long poll, must not delay a promotion as long as it delays a deploy.
 func TestPromotionDoesNotWaitForLongPolls(t *testing.T) {
 	for restart, limit := range map[string]time.Duration{config.RestartPromote: stopDrainTimeout, config.RestartAuto: maxReadPatience} {
 		f := newRestartFixture(t, func(c *config.Config) { c.ExecOn, c.ExecRestart = config.ExecAlways, restart })
