@@ -1,6 +1,7 @@
 package s3_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/s3"
@@ -158,18 +160,41 @@ func TestTemporaryRedirectIsFollowedOnlyWithSignature(t *testing.T) {
 			w.Header().Set("Location", target.URL+"/key"+query)
 			w.WriteHeader(http.StatusTemporaryRedirect)
 		}).open(t, "us-east-1").Stat(t.Context(), "key")
-		if followed.Load() != wantFollowed || strings.Contains(fmt.Sprint(err), "another region") == wantFollowed {
+		if followed.Load() != wantFollowed || strings.Contains(fmt.Sprint(err), "correct the endpoint") == wantFollowed {
 			t.Errorf("with the query %q, followed = %t, and Stat() = %v", query, followed.Load(), err)
 		}
 	}
 }
 
-func TestLoopOfTemporaryRedirectsEnds(t *testing.T) {
-	b := newRegionalBucket(t, func(w http.ResponseWriter) {
-		w.Header().Set("Location", "?X-Amz-Signature=0123")
-		w.WriteHeader(http.StatusTemporaryRedirect)
-	})
-	if _, err := b.open(t, "us-east-1").Stat(t.Context(), "key"); err == nil || b.rejections.Load() != 10 {
-		t.Errorf("Stat() = %v after %d requests, want an error after 10", err, b.rejections.Load())
+func TestLoopOfRedirectsEndsWithAdvice(t *testing.T) {
+	for status, wantRequests := range map[int]int{
+		http.StatusMovedPermanently: 1, http.StatusFound: 1, http.StatusTemporaryRedirect: 10, http.StatusPermanentRedirect: 10,
+	} {
+		b := newRegionalBucket(t, func(w http.ResponseWriter) {
+			w.Header().Set("Location", "?X-Amz-Signature=0123")
+			w.WriteHeader(status)
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		_, err := b.open(t, "us-east-1").Stat(ctx, "key")
+		cancel()
+		if got := int(b.rejections.Load()); !strings.Contains(fmt.Sprint(err), "correct the endpoint") || got != wantRequests {
+			t.Errorf("status %d: Stat() = %v after %d requests, want advice after %d", status, err, got, wantRequests)
+		}
+	}
+}
+
+func TestDenialAfterAPermanentRedirectNamesTheEndpoint(t *testing.T) {
+	deny := func(w http.ResponseWriter) { w.WriteHeader(http.StatusForbidden) }
+	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { deny(w) }))
+	t.Cleanup(target.Close)
+	redirect := func(w http.ResponseWriter) {
+		w.Header().Set("Location", target.URL+"/key")
+		w.WriteHeader(http.StatusPermanentRedirect)
+	}
+	for redirects, respond := range map[bool]func(http.ResponseWriter){false: deny, true: redirect} {
+		_, err := newRegionalBucket(t, respond).open(t, "us-east-1").Stat(t.Context(), "key")
+		if !errors.Is(err, store.ErrDenied) || strings.Contains(err.Error(), "correct the endpoint") != redirects {
+			t.Errorf("redirects = %t: Stat() = %v", redirects, err)
+		}
 	}
 }
