@@ -12,8 +12,9 @@ func TestOnlyARunThatHasFinishedNormallyIsNoFailure(t *testing.T) {
 		"finished":             {"sleep 1.1", true, 0},
 		"too short":            {"true", true, 1},
 		"another status":       {"sleep 1.1; exit 12", true, 1},
-		"a background process": {"sleep 4 >/dev/null 2>&1 & sleep 1.1", true, 1},
-		"a daemon":             {"(setsid sleep 4 >/dev/null 2>&1 &); sleep 1.1", true, 1},
+		"a background process": {"sh -c 'sleep 4 >/dev/null 2>&1 &'; sleep 1.1", true, 1},
+		"a daemon":             {"sh -c 'setsid sleep 4 >/dev/null 2>&1 &'; sleep 1.1", true, 1},
+		"a pipeline":           {"(sleep 1.1; exit 12) | cat", true, 1},
 		"not a job worker":     {"sleep 1.1", false, 1},
 	} {
 		t.Run(name, func(t *testing.T) {

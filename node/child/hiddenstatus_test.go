@@ -1,0 +1,30 @@
+package child
+
+import "testing"
+
+func TestPipesAndBackgroundJobsHideTheStatus(t *testing.T) {
+	for command, want := range map[string]bool{
+		"worker | tee log":                            true,
+		"worker 2>&1|tee -a log":                      true,
+		"cd app && (worker | tee log)":                true,
+		"one & two & wait":                            true,
+		"worker | tee pipefail":                       true,
+		"set +o pipefail; worker | tee log":           true,
+		"worker 'unterminated":                        true,
+		"worker":                                      false,
+		"worker >>log 2>&1 <&-":                       false,
+		"worker >|log":                                false,
+		"cd app && worker || exit 1":                  false,
+		`worker --queues 'a|b' "c&d" e\|f`:            false,
+		"worker # | tee log":                          false,
+		"set -euo pipefail; worker | tee log":         false,
+		"bash -o pipefail -c 'worker | tee log'":      false,
+		"bash -c 'one & two & wait -n'":               false,
+		"export $(cat .env | xargs) && exec worker":   false,
+		"case $ROLE in jobs|all) exec worker ;; esac": false,
+	} {
+		if got := hidesStatus(command); got != want {
+			t.Errorf("hidesStatus(%q) = %t, want %t", command, got, want)
+		}
+	}
+}
