@@ -30,12 +30,18 @@ func withServerContext(ctx context.Context) context.Context {
 }
 
 // tolerateHalfClose returns r with a new context, so that a client that has closed only its sending side
-// still gets a response. The new context is cancelled some time after the original one, or immediately
-// when the server's context ends. The caller must call the returned function to release it.
+// still gets a response. The caller must call the returned function to release the context.
 func (t *delivery) tolerateHalfClose(r *http.Request) (_ *http.Request, end func()) {
+	return delayCancel(r, func(ctx context.Context) { t.awaitGone(ctx, r) })
+}
+
+// delayCancel returns r with a new context. When the original context is cancelled, delayCancel calls wait with the new one,
+// and then cancels it. The end of the server's context cancels it immediately. The caller must call the returned function to
+// release the context.
+func delayCancel(r *http.Request, wait func(context.Context)) (_ *http.Request, end func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
 	stopClient := context.AfterFunc(r.Context(), func() {
-		t.awaitGone(ctx, r)
+		wait(ctx)
 		cancel()
 	})
 	stopServer := func() bool { return false }

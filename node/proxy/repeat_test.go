@@ -54,6 +54,7 @@ func TestOnlyAListedReadWithStatus500IsRepeated(t *testing.T) {
 		{"body too large to resend", listed, "GET", "/", strings.Repeat("x", maxReplay+1), 500, "n2 is read-only"},
 		{"OPTIONS", listed, "OPTIONS", "/", "", 500, "n2 is read-only"},
 		{"status 503", listed, "GET", "/?503", "", 503, "n2 is read-only"},
+		{"status 400 without a cookie", listed, "GET", "/?400", "", 400, "n2 is read-only"},
 		{"status 404", listed, "GET", "/?404", "", 404, "n2 is read-only"},
 		{"passthrough", listed, "GET", "/up", "", 500, "n2 is read-only"},
 		{"no replica paths", Rules{}, "GET", "/", "", 500, "n2 is read-only"},
@@ -189,4 +190,14 @@ func TestDrainDoesNotWaitForThePrimarysResponse(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Error("the follower's drain waits for a download from the primary")
 	}
+}
+
+func TestFailedUpdateOfASessionIsRepeated(t *testing.T) {
+	w := newFakeCluster(t, Rules{ReplicaPaths: []string{"/"}}, coldCache)
+	r, err := http.NewRequest("GET", w.node("n2").front.URL+"/?400", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.AddCookie(&http.Cookie{Name: "sessionid", Value: "1"})
+	w.client().send(r).want(t, http.StatusOK, "n1 cached")
 }

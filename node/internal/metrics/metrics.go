@@ -83,7 +83,7 @@ func New(sources Sources) *Metrics {
 		ArchiveRequests: NewRequests(),
 		ProxyRequests:   counterVec("proxy_requests_total", "Requests to this node's proxies, by outcome.", "result"),
 		ProxyResponses:  newResponses(),
-		ProxyRepeats:    counter("proxy_repeated_reads_total", "Reads that got status 500 on this follower, and were repeated on the primary."),
+		ProxyRepeats:    counter("proxy_repeated_reads_total", "Reads that failed on this follower, and were repeated on the primary."),
 		SQLRequests: counterVec("sql_requests_total", "SQL client requests to this node, by outcome.",
 			"result"),
 		SQLWorkers: counter("sql_workers_started_total", "SQL worker processes started by this node."),

@@ -1,0 +1,108 @@
+package proxy
+
+// A page that times out on the followers usually times out on the primary too. Repeating each such read would move the load of
+// all followers to the one application that can write. So after a slow repetition has failed there, the primary runs those
+// repetitions one at a time. The others wait, and their clients receive the follower's response if no turn comes.
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/walstream/notify"
+)
+
+const (
+	// repeatedSlow is the value of headerRepeated if the follower's attempt took longer than slowAttempt.
+	repeatedSlow = "slow"
+	slowAttempt  = time.Second
+	// slowLimitPeriod is how long slow repetitions take turns after one has failed.
+	slowLimitPeriod = time.Minute
+	// maxSlowWaiters limits the repetitions that wait for a turn, because each counts against Config.MaxConns.
+	maxSlowWaiters = 64
+)
+
+var errNoSlowTurn = errors.New("a slow read has failed on the primary too, so it repeats only one at a time")
+
+// slowRepeats admits the slow repetitions of all followers to the primary's application. It is safe for concurrent use.
+type slowRepeats struct {
+	mu           sync.Mutex
+	running      int // repetitions whose response header has not arrived
+	waiting      int
+	limitedUntil time.Time
+	ended        notify.Notifier // notified when running decreases
+}
+
+// begin blocks until a repetition may run, and reports whether it may. It fails if ctx is done first, or if maxWaiters
+// repetitions already wait. After a success, the caller must call end.
+func (s *slowRepeats) begin(ctx context.Context, maxWaiters int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.running > 0 && time.Now().Before(s.limitedUntil) {
+		if ctx.Err() != nil || s.waiting >= maxWaiters {
+			return false
+		}
+		s.awaitChangeLocked(ctx)
+	}
+	s.running++
+	return true
+}
+
+// awaitChangeLocked releases the lock until a repetition or the limit has ended, or ctx is done.
+func (s *slowRepeats) awaitChangeLocked(ctx context.Context) {
+	ended, lifted := s.ended.Next(), time.After(time.Until(s.limitedUntil))
+	s.waiting++
+	s.mu.Unlock()
+	select {
+	case <-ended:
+	case <-lifted:
+	case <-ctx.Done():
+	}
+	s.mu.Lock()
+	s.waiting--
+}
+
+// end records the outcome of a repetition that begin has admitted.
+func (s *slowRepeats) end(failed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running--
+	if failed {
+		s.limitedUntil = time.Now().Add(slowLimitPeriod)
+	}
+	s.ended.Notify()
+}
+
+// runSlowRepeat is [delivery.run] for a slow repetition on the primary.
+//
+// The repetition continues until the response header arrives, even if the client has left. Most applications keep their worker
+// busy in that case, and the status shows whether the limit is needed.
+func (t *delivery) runSlowRepeat(r *http.Request) (Outcome, error) {
+	wait, cancel := context.WithTimeout(r.Context(), t.p.cfg.Rules.Hold)
+	admitted := t.p.slowRepeats.begin(wait, min(maxSlowWaiters, t.p.cfg.MaxConns/4))
+	if cancel(); !admitted {
+		return Failed, errNoSlowTurn
+	}
+	var once sync.Once
+	ended := make(chan struct{})
+	end := func(failed bool) {
+		once.Do(func() {
+			t.p.slowRepeats.end(failed)
+			close(ended)
+		})
+	}
+	defer func() { end(t.sent) }() // an application that has received the request may have crashed on it
+	t.onStatus = func(status int) { end(status >= http.StatusInternalServerError || mayBeRefusedWrite(r, status)) }
+	r, release := delayCancel(r, func(ctx context.Context) {
+		select {
+		case <-ended:
+		case <-time.After(slowLimitPeriod): // an application that never responds must not keep the turn
+		case <-ctx.Done():
+		}
+	})
+	defer release()
+	t.began = time.Now()
+	return t.run(r)
+}

@@ -1,0 +1,164 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+func TestSlowRepeatsTakeTurnsOnlyForAMinuteAfterAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s slowRepeats
+		begin := func(patience time.Duration) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			return s.begin(ctx, 1)
+		}
+		for range 3 {
+			if !begin(0) {
+				t.Fatal("a repetition waits although none has failed")
+			}
+		}
+		s.end(false)
+		if !begin(0) {
+			t.Fatal("a success has started the limit")
+		}
+		s.end(true)
+		s.end(false)
+		if begin(time.Second) {
+			t.Fatal("a repetition runs beside one from before the failure")
+		}
+		admitted := make(chan bool)
+		go func() { admitted <- begin(time.Second) }()
+		synctest.Wait()
+		if begin(time.Hour) {
+			t.Error("more repetitions wait than allowed")
+		}
+		if s.end(false); !<-admitted {
+			t.Error("the waiting repetition gets no turn")
+		}
+		if !begin(slowLimitPeriod) {
+			t.Error("the limit does not end")
+		}
+	})
+}
+
+// slowSite is a cluster whose primary responds to a GET of /slow only when the test sends it a status.
+type slowSite struct {
+	*fakeCluster
+	statuses chan int
+}
+
+func newSlowSite(t *testing.T, hold time.Duration) slowSite {
+	statuses := make(chan int)
+	w := newFakeCluster(t, Rules{ReplicaPaths: []string{"/*"}, Hold: hold}, func(n *fakeNode) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.URL.Path != "/slow":
+				coldCache(n)(w, r)
+			case n.name != "n1":
+				time.Sleep(slowAttempt)
+				coldCache(n)(w, r)
+			default:
+				select {
+				case status := <-statuses:
+					w.WriteHeader(status)
+					io.WriteString(w, "n1 is slow")
+				case <-t.Context().Done():
+				}
+			}
+		}
+	})
+	return slowSite{w, statuses}
+}
+
+// repeat passes a slow repetition to the primary as a follower does, and returns a channel for the response's status.
+func (s slowSite) repeat(ctx context.Context) <-chan int {
+	r := httptest.NewRequestWithContext(ctx, "GET", "/slow", nil)
+	r.Header.Set(headerNumber, "0")
+	r.Header.Set(headerRepeated, repeatedSlow)
+	status := make(chan int, 1)
+	go func() {
+		response := httptest.NewRecorder()
+		s.node("n1").peers.ServeHTTP(response, r)
+		status <- response.Code
+	}()
+	return status
+}
+
+// await waits until the primary's application has received that many requests, and that many repetitions wait for a turn.
+func (s slowSite) await(received, waiting int) {
+	s.t.Helper()
+	n := s.node("n1")
+	testenv.Eventually(s.t, "the repetitions reach the primary", func() bool {
+		n.proxy.slowRepeats.mu.Lock()
+		defer n.proxy.slowRepeats.mu.Unlock()
+		return n.requests() == received && n.proxy.slowRepeats.waiting == waiting
+	})
+}
+
+func TestSlowPagesOfAColdCacheAreRepeatedConcurrently(t *testing.T) {
+	s := newSlowSite(t, time.Hour)
+	for round := 1; round <= 2; round++ {
+		first, second := s.repeat(t.Context()), s.repeat(t.Context())
+		s.await(2*round, 0)
+		s.statuses <- http.StatusOK
+		s.statuses <- http.StatusOK
+		if a, b := <-first, <-second; a != http.StatusOK || b != http.StatusOK {
+			t.Fatalf("the statuses are %d and %d", a, b)
+		}
+	}
+}
+
+func TestSlowRepeatKeepsItsTurnAfterItsClientHasLeft(t *testing.T) {
+	s := newSlowSite(t, time.Hour)
+	crawler, leave := context.WithCancel(t.Context())
+	abandoned := s.repeat(crawler)
+	s.await(1, 0)
+	leave()
+	s.statuses <- http.StatusInternalServerError
+	<-abandoned
+
+	crawler, leave = context.WithCancel(t.Context())
+	abandoned = s.repeat(crawler)
+	s.await(2, 0)
+	leave()
+	waiting := s.repeat(t.Context())
+	s.await(2, 1)
+	if held := s.node("n1").proxy.held.Load(); held != 0 {
+		t.Errorf("%d waiting reads count as held requests", held)
+	}
+	s.client().do("n2", "POST", "/", "").want(t, http.StatusOK, "n1 cached")
+	s.client().do("n2", "GET", "/quick", "").want(t, http.StatusOK, "n1 cached")
+	s.await(4, 1)
+
+	s.statuses <- http.StatusInternalServerError
+	<-abandoned
+	s.statuses <- http.StatusOK
+	if status := <-waiting; status != http.StatusOK {
+		t.Errorf("the waiting repetition has got status %d", status)
+	}
+}
+
+func TestSlowReadWithoutATurnGetsTheFollowersResponse(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for a slow page")
+	}
+	s := newSlowSite(t, 20*time.Millisecond)
+	failed := s.repeat(t.Context())
+	s.statuses <- http.StatusGatewayTimeout
+	<-failed
+	running := s.repeat(t.Context())
+	s.await(2, 0)
+	s.client().do("n2", "GET", "/slow", "").want(t, http.StatusInternalServerError, "n2 is read-only")
+	s.wantLogged(errNoSlowTurn.Error())
+	s.wantRequests("n1", 2)
+	s.statuses <- http.StatusOK
+	<-running
+}
