@@ -73,6 +73,7 @@ func (n *Node) Status(context.Context) api.Status {
 		SchemaErrors: n.schemaErrors(), Replaced: n.archives().Replacement(), ReadsNeedPrimary: n.proxies.ReadsNeedPrimary(),
 		BadGateways: n.proxies.BadGateways(),
 		Renamed:     n.databases.Renamed(), Skipped: n.databases.SkippedInUse(),
+		RecoveredReplica: n.recoveredReplica,
 	})
 }
 

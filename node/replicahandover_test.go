@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
@@ -48,6 +49,50 @@ func TestSoleVoterWithNonvoterFlagServesUntilItCanHandOver(t *testing.T) {
 		}
 		l.repair()
 		l.audit()
+	})
+}
+
+func TestRecoveredReplicaKeepsItsRoleUntilItHasStartedAsAVoter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
+	virtualtest.Run(t, func(t *testing.T) {
+		l := newLife(t, time.Millisecond)
+		lost, replica := l.addHost(Config{}), l.addHost(Config{Nonvoter: true})
+		l.repair()
+		lost.crash(true)
+		replica.terminate()
+		replica.awaitExit()
+		process := l.net.Start("127.0.0.1") // the command listens on a loopback port
+		defer process.Kill()
+		var err error
+		l.await("the recovery", l.background(func(ctx context.Context) {
+			err = Recover(network.With(ctx, process), replica.cfg.DataDir, l.logger(&l.log), func(Survey) error { return nil })
+		}))
+		testenv.Must(t, err)
+		for _, c := range l.databases[0].commits {
+			c.revoked = true
+		}
+		replica.wasVoter = true
+		replica.start()
+		l.awaitWriteOn(replica)
+		lost.start()
+		epoch := l.epoch
+		l.pass(time.Minute)
+		if l.awaitWriteOn(replica); l.epoch != epoch || !l.reportsReplicaAsPrimary(replica, "lsnode recover gave it") {
+			l.fail("the recovered node has handed over, or its flag is not reported")
+		}
+
+		lost.crash(true)
+		for _, nonvoter := range []bool{false, true} {
+			replica.terminate()
+			replica.awaitExit()
+			replica.cfg.Nonvoter = nonvoter
+			replica.start()
+			l.awaitWriteOn(replica)
+		}
+		lost.start()
+		l.awaitWriteOn(lost)
 	})
 }
 

@@ -45,10 +45,14 @@ func (c *recoverCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
+	formerReplica := ""
+	if !survivor.Voter {
+		formerReplica = "If it was a read replica, first remove --nonvoter from its settings, because it is now the primary.\n"
+	}
 	return c.showMessage(a, all,
-		"%s is now the cluster's only member. Start it as before (lsnode run), then join new nodes.\n"+
+		"%s is now the cluster's only member. Start it as before (lsnode run), then join new nodes.\n%s"+
 			"Former members that return rejoin automatically and quarantine any commits that the cluster lacks.\n",
-		survivor.Name)
+		survivor.Name, formerReplica)
 }
 
 // recoverResult is the output of "recover --json": the surviving node, and each member's positions at the

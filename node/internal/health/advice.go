@@ -31,6 +31,8 @@ type Situation struct {
 	MissedRecovery bool
 	// Replaced is set if this node knows that a disaster recovery has replaced its cluster.
 	Replaced *Replacement
+	// RecoveredReplica means that this node has run with --nonvoter ever since "lsnode recover", and so keeps the primary role.
+	RecoveredReplica bool
 
 	Witness bool // this node has no databases
 	// Informed is a live voter, if this node has no vote. Only voters take part in elections and use the archive's vote.

@@ -14,7 +14,8 @@
 //     over, even while "lsnode once" runs a command.
 //   - If uploads fail with --archive-failover, the only voter hands over to the second of two hosts. Every primary
 //     waits while "lsnode once" runs a command.
-//   - A primary that runs with --nonvoter hands over under the same conditions as for failing uploads.
+//   - A primary that runs with --nonvoter hands over under the same conditions as for failing uploads. After
+//     "lsnode recover", it attempts no such handover until it has once started without that flag.
 package gate
 
 import (
