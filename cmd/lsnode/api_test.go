@@ -16,9 +16,9 @@ var update = flag.Bool("update", false, "add new names to "+apiFile)
 const apiFile = "testdata/api.txt"
 
 // The exported API of the stable packages equals the list in testdata/api.txt, so that every change shows in a
-// diff. With -update, the test records additions. It never records an incompatible change.
+// diff. With -update, the test records additions. It never records an incompatible change, or a name that uses an internal type.
 func TestStableAPI(t *testing.T) {
-	current, err := listAPI(os.DirFS("../.."), stablePackages(t))
+	current, unusable, err := listAPI(os.DirFS("../.."), stablePackages(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,15 @@ func TestStableAPI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	added, broken := compareAPI(strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' }), current)
+	recorded := strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
+	isRecorded := func(name string) bool {
+		return slices.ContainsFunc(recorded, func(line string) bool { return strings.HasPrefix(line, name+" ") })
+	}
+	if unusable = slices.DeleteFunc(unusable, isRecorded); len(unusable) > 0 {
+		t.Fatalf("these new names use internal types, so that no other program can use them:\n%s\nMove them under internal, "+
+			"or give those types a stable name.", strings.Join(unusable, "\n"))
+	}
+	added, broken := compareAPI(recorded, current)
 	if len(broken) > 0 {
 		t.Errorf("INCOMPATIBLE changes to the stable API:\n%s\nRestore the API, with a deprecated wrapper if you renamed "+
 			"something. Edit %s by hand only if no release is affected.", strings.Join(broken, "\n"), apiFile)
@@ -112,7 +120,7 @@ func TestCompareAPI(t *testing.T) {
 // The list ignores parameter names, build tags and tests. It includes the members that an alias or an embedded
 // field exposes from elsewhere.
 func TestListAPI(t *testing.T) {
-	got, err := listAPI(fstest.MapFS{
+	got, _, err := listAPI(fstest.MapFS{
 		"p/p.go": {Data: []byte(`package p
 			import "` + module + `p/internal/q"
 			const C, c = 1, 2

@@ -20,13 +20,19 @@ type apiLister struct {
 	packages map[string]*apiPackage // by directory
 	lines    []string
 	depths   map[string]int // how deeply each listed member is embedded
+	usage    typeUsage
 	err      error
 }
 
 type apiPackage struct {
 	files   []*ast.File
-	types   map[string][]apiType       // by name; build constraints allow several declarations
-	methods map[string][]*ast.FuncDecl // by the receiver's type name
+	types   map[string][]apiType   // by name; build constraints allow several declarations
+	methods map[string][]apiMethod // by the receiver's type name
+}
+
+type apiMethod struct {
+	*ast.FuncDecl
+	file *ast.File
 }
 
 type apiType struct {
@@ -34,25 +40,26 @@ type apiType struct {
 	file *ast.File
 }
 
-// listAPI returns one sorted line for each exported name, field and method of the packages in dirs.
-func listAPI(tree fs.FS, dirs []string) ([]string, error) {
-	l := &apiLister{tree: tree, packages: map[string]*apiPackage{}, depths: map[string]int{}}
+// listAPI returns one sorted line for each exported name, field and method of the packages in dirs. It also returns
+// the names that use a type which no other module can name.
+func listAPI(tree fs.FS, dirs []string) (lines, unusable []string, err error) {
+	l := &apiLister{tree: tree, packages: map[string]*apiPackage{}, depths: map[string]int{}, usage: newTypeUsage()}
 	for _, dir := range dirs {
 		for _, file := range l.load(dir).files {
 			for _, decl := range file.Decls {
-				l.declaration(dir, decl)
+				l.declaration(apiSource{dir, file}, decl)
 			}
 		}
 	}
 	slices.Sort(l.lines)
-	return slices.Compact(l.lines), l.err
+	return slices.Compact(l.lines), l.usage.unusable(), l.err
 }
 
 func (l *apiLister) load(dir string) *apiPackage {
 	if p := l.packages[dir]; p != nil {
 		return p
 	}
-	p := &apiPackage{types: map[string][]apiType{}, methods: map[string][]*ast.FuncDecl{}}
+	p := &apiPackage{types: map[string][]apiType{}, methods: map[string][]apiMethod{}}
 	l.packages[dir] = p
 	names, err := fs.Glob(l.tree, dir+"/*.go")
 	if len(names) == 0 {
@@ -79,7 +86,7 @@ func (l *apiLister) load(dir string) *apiPackage {
 			case *ast.FuncDecl:
 				if n.Recv != nil {
 					_, receiver := typeName(n.Recv.List[0].Type)
-					p.methods[receiver] = append(p.methods[receiver], n)
+					p.methods[receiver] = append(p.methods[receiver], apiMethod{n, file})
 				}
 				return false
 			}
@@ -95,11 +102,13 @@ func (l *apiLister) add(owner, name, description string) {
 	}
 }
 
-func (l *apiLister) declaration(dir string, decl ast.Decl) {
+func (l *apiLister) declaration(src apiSource, decl ast.Decl) {
+	dir := src.dir
 	switch decl := decl.(type) {
 	case *ast.FuncDecl:
 		if decl.Recv == nil {
 			l.add(dir, decl.Name.Name, "func"+typeParameters(decl.Type.TypeParams)+strings.TrimPrefix(typeText(decl.Type), "func"))
+			l.usage.record(dir, decl.Name.Name, src, decl.Type)
 		}
 	case *ast.GenDecl:
 		for _, spec := range decl.Specs {
@@ -107,10 +116,12 @@ func (l *apiLister) declaration(dir string, decl ast.Decl) {
 			case *ast.ValueSpec:
 				for _, name := range spec.Names {
 					l.add(dir, name.Name, decl.Tok.String()+" "+typeText(spec.Type))
+					l.usage.record(dir, name.Name, src, spec.Type)
 				}
 			case *ast.TypeSpec:
 				if spec.Name.IsExported() {
 					l.add(dir, spec.Name.Name, "type"+typeParameters(spec.TypeParams)+" "+typeKind(spec))
+					l.usage.recordType(src, spec)
 					l.members(dir+"."+spec.Name.Name, dir, spec.Name.Name, nil)
 				}
 			}
@@ -138,6 +149,7 @@ func (l *apiLister) members(owner, dir, name string, outer []string) {
 			kind = "pointer method "
 		}
 		add(m.Name.Name, kind+typeText(m.Type))
+		l.usage.record(owner, m.Name.Name, apiSource{dir, m.file}, m.Type)
 	}
 	for _, t := range p.types[name] {
 		var inner []ast.Expr
@@ -155,6 +167,7 @@ func (l *apiLister) members(owner, dir, name string, outer []string) {
 		for _, f := range fields.List {
 			for _, n := range f.Names {
 				add(n.Name, kind+typeText(f.Type))
+				l.usage.record(owner, n.Name, apiSource{dir, t.file}, f.Type)
 			}
 			if len(f.Names) == 0 {
 				_, embedded := typeName(f.Type)
