@@ -63,38 +63,22 @@ func (c *Child) settleDaemons() {
 	c.set(func() { c.daemons = daemonState{} })
 }
 
-// stopDaemons waits for the daemons to exit, and signals them by the rules of [Child.awaitExit].
+// stopDaemons stops the daemons, and waits for them to exit.
 func (c *Child) stopDaemons(state daemonState) {
-	seen, terminated := proctree.Table{}, map[int]bool{}
+	seen := proctree.Table{}
 	defer reap(seen)
-	var refused proctree.Table
-	killed := 0 // the ID of a daemon that was sent SIGKILL
-	for ; ; time.Sleep(exitPollInterval) {
-		daemons := proctree.List().Daemons(state.origins, seen)
+	stopper := c.newStopper(proctree.Command{List: func(known proctree.Table) proctree.Table {
+		daemons := proctree.List().Daemons(state.origins, known)
 		maps.Copy(seen, daemons)
-		late := time.Since(state.deadline)
-		gaveUp := killed != 0 && late > killTimeout
-		if len(daemons) == 0 || gaveUp {
-			break
-		}
-		kill := late >= 0 || c.killed.Load()
-		if kill {
-			refused = daemons.Signal(syscall.SIGKILL)
-		}
-		for pid, d := range daemons {
-			if kill {
-				killed = pid
-			} else if !daemons[d.Parent].Runs() && !terminated[pid] {
-				terminated[pid] = true
-				c.terminateOrphan(pid, d)
-			}
-		}
-	}
-	if len(refused) > 0 {
+		return daemons
+	}})
+	c.awaitStop(stopper, nil, state.deadline)
+	if refused := stopper.Survivors(); len(refused) > 0 {
 		c.noteRefusal(refused, syscall.SIGKILL)
-	} else if killed != 0 {
+	} else if killed := stopper.Killed(); len(killed) > 0 {
+		pid, name := killed.Example()
 		c.config.Logger.Warn("killed a daemon of the "+c.config.Name+", because it did not exit in time; see --exec-stop-timeout",
-			"pid", killed, "name", seen[killed].Name)
+			"pid", pid, "name", name)
 	}
 }
 

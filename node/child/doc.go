@@ -5,11 +5,11 @@
 //	  ▲                   │        SIGTERM, grace period, SIGKILL
 //	  └───────────────────┴──▶ the application exits on its own: Run returns its status
 //
-// The command runs in a shell with its own process group, and signals go to the whole group. When that shell
-// exits, the rest of the group and its descendants are terminated before the application counts as stopped. This
-// keeps two runs of the application from overlapping. Its daemons are stopped only if the shell fails or is killed,
-// or by [Child.StopWithDaemons]. If the node is killed, the kernel kills the shell, and the node's guard process
-// kills the other processes.
+// The command runs in a shell with its own process group, and signals go to the whole group, except with
+// Config.Worker. When that shell exits, the rest of the group and its descendants are terminated before the
+// application counts as stopped. This keeps two runs of the application from overlapping. Its daemons are stopped
+// only if the shell fails or is killed, or by [Child.StopWithDaemons]. If the node is killed, the kernel kills the
+// shell, and the node's guard process kills the other processes.
 //
 // By default, when the application exits on its own, the node shuts down gracefully: a primary hands over, and
 // the application starts on the new primary.

@@ -2,9 +2,14 @@ package child
 
 import (
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/node/internal/host/proctree"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestEachKillIsLoggedOnce(t *testing.T) {
@@ -34,4 +39,19 @@ func TestEachKillIsLoggedOnce(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWorkerGetsNoticeOfAPlannedKill(t *testing.T) {
+	// The launcher is no shell by its name, and waits for its child without forwarding SIGTERM.
+	launcher := filepath.Join(t.TempDir(), "launcher")
+	testenv.Must(t, os.Symlink("/bin/sh", launcher))
+	command := "exec " + launcher + ` -c 'trap "echo signaled" TERM; (trap "echo clean; exit" TERM; echo up; sleep 1000 & wait) &
+		until wait; do :; done'`
+	b := runChild(t, Config{Command: command, Grace: time.Hour, Supervise: true, Worker: true})
+	b.awaitState("the start", func(s State) bool { return s.Output() == "up\n" })
+	b.c.Want(Life{})
+	b.awaitState("the launcher's signal", func(s State) bool { return s.Output() == "up\nsignaled\n" })
+	defer b.c.KillAfter(proctree.Notice + 100*time.Millisecond)()
+	b.awaitState("the cleanup", func(s State) bool { return s.Output() == "up\nsignaled\nclean\n" })
+	b.halt()
 }

@@ -1,0 +1,141 @@
+package proctree
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// The scripts of the tests. "./manager" is a shell under another name, and so stands for a program that is no shell.
+var scripts = map[string]string{
+	// job notes each SIGTERM. It exits soon after one, or finishes when the file "finish" exists.
+	"job": `trap 'echo job-signal >>notes; stop=1' TERM; echo ready >>notes
+		until [ "$stop" ] || [ -e finish ]; do sleep 0.01; done
+		sleep 0.05; [ "$stop" ] || echo job-done >>notes`,
+	// pool lets its job finish after SIGTERM.
+	"pool": `trap 'echo pool-signal >>notes; (sleep 0.1; : >finish) &' TERM; ./manager job &
+		until wait; do :; done`,
+	"script":   "./manager pool; true",
+	"trapping": "trap : TERM; ./script; true",
+}
+
+// tree is a command in its own process group.
+type tree struct {
+	*Stopper
+	t   *testing.T
+	dir string
+}
+
+func startTree(t *testing.T, worker bool, argv ...string) *tree {
+	tr := &tree{t: t, dir: t.TempDir()}
+	testenv.Must(t, os.Symlink("/bin/sh", filepath.Join(tr.dir, "manager")))
+	for name, text := range scripts {
+		testenv.Must(t, os.WriteFile(filepath.Join(tr.dir, name), []byte("#!/bin/sh\n"+text), 0o755))
+	}
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Dir, cmd.SysProcAttr = tr.dir, &syscall.SysProcAttr{Setpgid: true}
+	testenv.Must(t, cmd.Start())
+	exited := make(chan struct{})
+	go func() { defer close(exited); _ = cmd.Wait() }()
+	tr.Stopper = NewStopper(Command{First: cmd.Process.Pid, Exited: exited, Worker: worker,
+		List:      func(known Table) Table { return List().Members(cmd.Process.Pid, known) },
+		OnRefusal: func(refused Table, s syscall.Signal) { t.Errorf("%v was refused for %v", s, refused) }})
+	t.Cleanup(func() { tr.finish(time.Now()) })
+	testenv.Eventually(t, "the job starts", func() bool { return tr.notes() == "ready" })
+	return tr
+}
+
+// notes returns the words that the scripts have noted, sorted.
+func (tr *tree) notes() string {
+	text, _ := os.ReadFile(filepath.Join(tr.dir, "notes"))
+	return strings.Join(slices.Sorted(strings.FieldsSeq(string(text))), " ")
+}
+
+func (tr *tree) finish(killAt time.Time) {
+	tr.t.Helper()
+	testenv.Eventually(tr.t, "the stop ends", func() bool { return tr.Step(killAt) }, func() any { return tr.notes() })
+}
+
+func TestWorkerStopsItsOwnPool(t *testing.T) {
+	for name, argv := range map[string][]string{
+		"direct":                 {"./manager", "pool"},
+		"sh -c":                  {"sh", "-c", "./manager pool; true"},
+		"script":                 {"./script"},
+		"scripts that wait":      {"./trapping"},
+		"launcher that exits":    {"./manager", "script"},
+		"launcher below a shell": {"sh", "-c", "trap : TERM; ./manager script; until [ -e finish ]; do sleep 0.01; done"},
+		"orphan in the group":    {"sh", "-c", "trap : TERM; (./manager pool &); until [ -e finish ]; do sleep 0.01; done"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tr := startTree(t, true, argv...)
+			tr.Terminate()
+			tr.Terminate()
+			tr.finish(time.Now().Add(time.Hour))
+			if got, want := tr.notes(), "job-done pool-signal ready"; got != want {
+				t.Errorf("the processes noted %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+func TestServerGetsSIGTERMAsAGroup(t *testing.T) {
+	tr := startTree(t, false, "./manager", "pool")
+	tr.Terminate()
+	tr.finish(time.Time{})
+	if got, want := tr.notes(), "job-signal pool-signal ready"; got != want {
+		t.Errorf("the processes noted %q, want %q", got, want)
+	}
+}
+
+func TestWorkersChildGetsSIGTERMOnlyShortlyBeforeAKill(t *testing.T) {
+	tr := startTree(t, true, "./manager", "-c", "trap : TERM; ./manager job; true")
+	tr.Terminate()
+	for _, killAt := range []time.Time{{}, time.Now().Add(time.Hour)} {
+		if tr.Step(killAt) || len(tr.terminated) != 1 {
+			t.Fatalf("long before a kill, SIGTERM went to %v", tr.terminated)
+		}
+	}
+	testenv.Eventually(t, "the stop ends", func() bool { return tr.Step(time.Now().Add(Notice)) })
+	if got, want := tr.notes(), "job-signal ready"; got != want || len(tr.Killed()) > 0 {
+		t.Errorf("the processes noted %q, want %q; killed: %v", got, want, tr.Killed())
+	}
+}
+
+func TestWorkersChildThatStartsDuringTheStopGetsSIGTERM(t *testing.T) {
+	tr := startTree(t, true, "sh", "-c",
+		"trap 'trap - TERM; sleep 1000 & exit' TERM; echo ready >>notes; while :; do sleep 0.01; done")
+	tr.Terminate()
+	tr.finish(time.Time{})
+}
+
+func TestWorkersDaemonOutlastsTheFirstProcess(t *testing.T) {
+	tr := startTree(t, true, "./manager", "-c", "trap '' TERM; until [ -e exit ]; do sleep 0.01; done & echo ready >>notes; wait")
+	daemon := exec.Command("sleep", "1000")
+	testenv.Must(t, daemon.Start())
+	defer func() { _ = daemon.Process.Kill(); _ = daemon.Wait() }()
+	tr.Include(Table{daemon.Process.Pid: Get(daemon.Process.Pid)})
+	tr.Terminate()
+	if tr.Step(time.Time{}) || tr.isTerminated(daemon.Process.Pid) {
+		t.Fatal("the daemon got SIGTERM while the worker may need it")
+	}
+	testenv.Must(t, os.WriteFile(filepath.Join(tr.dir, "exit"), nil, 0o644))
+	tr.finish(time.Time{})
+}
+
+func TestKillEndsEveryProcess(t *testing.T) {
+	for _, worker := range []bool{false, true} {
+		tr := startTree(t, worker, "sh", "-c", "trap '' TERM; sleep 1000 & echo ready >>notes; wait")
+		tr.Terminate()
+		tr.finish(time.Now())
+		if killed := tr.Killed(); len(killed) != 2 || len(killed.StillRunning()) > 0 {
+			t.Errorf("killed %v, of which %v still run", killed, killed.StillRunning())
+		}
+	}
+}
