@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/health"
+	"github.com/lsnode/lsnode/node/internal/onprimary"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/apply"
 )
@@ -82,7 +83,13 @@ func TestApplicationAndMigrationsWaitForTenantRestore(t *testing.T) {
 		if !h.node().databases.AwaitsRestore() || migrates() {
 			t.Error("the application or a migration may start during the restore")
 		}
+		if step := h.firstStep(t.Context()); step.Kind != onprimary.Refuse || !step.NoOtherHost {
+			t.Errorf("during the restore, a command gets %+v, want a refusal that also fails --skip", step)
+		}
 		l.await("the restored file", func() bool { return tenant.seen[h] == tenant.last() && migrates() })
+		if step := h.firstStep(t.Context()); step.Kind != onprimary.Run {
+			t.Errorf("after the restore, a command gets %+v", step)
+		}
 		l.archive.Inject()
 	})
 }
@@ -208,4 +215,13 @@ func TestSecondRehearsalInTheSamePlaceIsReported(t *testing.T) {
 			}
 		})
 	}
+}
+
+// firstStep returns the node's response to a command of "lsnode on-primary".
+func (h *lifeHost) firstStep(ctx context.Context) (first onprimary.Step) {
+	_ = h.node().app.Commands.Serve(ctx, onprimary.Request{Program: "task"}, func(step onprimary.Step) error {
+		first = step
+		return io.EOF // ends the request
+	})
+	return first
 }

@@ -227,7 +227,7 @@ func TestOnPrimaryDelaysHandovers(t *testing.T) {
 		go func() { done <- handOver(primary) }()
 		workers[primary].await("requeued")
 		own.await("stopped")
-		w.onPrimary(primary, "exit 7", "--skip").expectExit(0, "")
+		w.onPrimary(primary, "exit 7", "--skip").expectExit(1, "no other host runs commands")
 		response, err := http.Get("http://" + primary.HTTP + "/primary")
 		testenv.Must(t, err)
 		if response.Body.Close(); response.StatusCode != http.StatusOK {

@@ -64,7 +64,8 @@ func (r *onPrimaryRun) connect() (*stepStream, error) {
 	return s, nil
 }
 
-// awaitAdmission sends a request, and returns its first step that is Run or Refuse. The caller must close the stream.
+// awaitAdmission sends a request, and returns its first step that is Run, or Refuse on behalf of another host. The
+// caller must close the stream.
 func (r *onPrimaryRun) awaitAdmission() (_ *stepStream, _ onprimary.Step, err error) {
 	s, err := r.connect()
 	if err != nil {
@@ -78,6 +79,8 @@ func (r *onPrimaryRun) awaitAdmission() (_ *stepStream, _ onprimary.Step, err er
 			switch {
 			case !open:
 				err = s.err
+			case step.Kind == onprimary.Refuse && step.NoOtherHost: // even with --skip
+				err = errors.New(step.Reason + ", and no other host runs commands meanwhile; try again later")
 			case step.Kind == onprimary.Run, step.Kind == onprimary.Refuse:
 				return s, step, nil
 			case step.Kind == onprimary.Stop:

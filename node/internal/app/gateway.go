@@ -67,6 +67,9 @@ func (g *badGateway) failing(epoch uint64, now time.Time) bool {
 // recordWrite counts the response of the given proxy's target to a write request.
 func (p *Proxies) recordWrite(proxy int, epoch uint64, status int) {
 	p.app.recordWrite(epoch, status)
+	if status < http.StatusBadRequest { // a web server can send errors without its application
+		p.app.noteResponse(proxy)
+	}
 	if p.gateways[proxy].record(epoch, status, time.Now()) {
 		p.Shared.Logger.Error("every write request gets status 502 from the proxy's target; "+GatewayRemedy,
 			"target", p.Config.Proxies[proxy].Target)

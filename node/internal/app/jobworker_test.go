@@ -131,7 +131,7 @@ func TestWorkerStopTimeout(t *testing.T) {
 		}
 		f = newRestartFixture(t, withWorker, func(c *config.Config) {
 			c.ExecDir, c.ExecStopTimeout = dir, timeout
-			c.ExecPrimary = "trap 'sleep " + job + "; touch finished; exit' TERM; touch ready; while :; do sleep 0.05; done"
+			c.ExecPrimary = "trap 'sleep " + job + " && touch finished; exit' TERM; touch ready; while :; do sleep 0.05; done"
 		})
 		end = f.promote(t, 5)
 		testenv.Eventually(t, "the job starts", exists("ready"))

@@ -7,7 +7,8 @@
 //	  │          └─────▶ Deposed …
 //	  └──▶ Refuse
 //
-// The node repeats the current step as a heartbeat. A handover waits until the clients that got Run have disconnected.
+// The node repeats the current step as a heartbeat. A handover waits until the clients that got Run have disconnected,
+// within the limits of [Registry.Halt].
 //
 // A worker is a command that is tied to one term as primary. It gets Stop before a handover, and its stream ends with the
 // term. The node cannot kill a worker, and may hang or die, so the client kills it if the stream ends or falls silent.
@@ -40,6 +41,8 @@ const (
 type Step struct {
 	Kind   Kind   `json:"step"`
 	Reason string `json:"reason,omitempty"` // with Wait and Refuse
+	// NoOtherHost is set with Refuse if no other host runs the command either, so that skipping it silently would lose a job.
+	NoOtherHost bool `json:"no_other_host,omitempty"`
 	// Silence is the time after which the client must assume that the node has failed, unless another step arrives.
 	Silence time.Duration `json:"silence_ns"`
 	// Grace is how long a worker's processes may take to exit after SIGTERM. It is set with Run and Stop.

@@ -41,7 +41,10 @@ type Config struct {
 	// at the next heartbeat.
 	Changed func() <-chan struct{}
 	// TermOver returns a channel that is closed once this node's term of the given epoch has ended.
-	TermOver    func(epoch uint64) <-chan struct{}
+	TermOver func(epoch uint64) <-chan struct{}
+	// AwaitOutage returns true once the application on this host is down. It returns false when ctx is done, or if it
+	// cannot observe the application.
+	AwaitOutage func(ctx context.Context) bool
 	StopTimeout time.Duration // --exec-stop-timeout
 	Logger      *slog.Logger
 }
@@ -90,7 +93,7 @@ func (r *Registry) Serve(ctx context.Context, req Request, send func(Step) error
 		}
 		awaitsPromotion := role.Promoting && time.Since(began) < promotionWait
 		if !req.Worker && !awaitsPromotion {
-			return send(Step{Kind: Refuse, Reason: reason})
+			return send(Step{Kind: Refuse, Reason: reason, NoOtherHost: role.excludesOthers()})
 		}
 		if err := send(Step{Kind: Wait, Reason: reason, Silence: idleSilence}); err != nil {
 			return err
@@ -104,6 +107,9 @@ func (r *Registry) Serve(ctx context.Context, req Request, send func(Step) error
 		}
 	}
 }
+
+// excludesOthers reports whether no other host can be running commands now.
+func (r Role) excludesOthers() bool { return r.Epoch != 0 || r.Promoting || r.SoleVoter }
 
 // recheckInterval returns how long a waiting client's request sleeps. The cluster does not signal every step of a promotion.
 func (r Role) recheckInterval() time.Duration {
@@ -125,6 +131,7 @@ func (r *Registry) admit(req Request, role Role) (_ *command, reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
+	case r.staysWritable && role.SoleVoter && !req.Worker: // the stop does not affect the command
 	case r.closed:
 		return nil, "this node is stopping"
 	case r.halted == role.Epoch:
@@ -193,65 +200,3 @@ func (r *Registry) Running() (all []Command) {
 	}
 	return all
 }
-
-// Halt prepares the handover of the given epoch. It admits no more commands, stops the workers, and waits until all commands
-// have exited. After timeout, or when ctx is done, it only warns. If the handover fails, call [Registry.Resume].
-func (r *Registry) Halt(ctx context.Context, epoch uint64, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	deadline, _ := ctx.Deadline()
-	r.update(func() {
-		r.halted = epoch
-		for _, c := range r.running {
-			if c.Worker && c.killAt.IsZero() {
-				c.killAt = deadline
-			}
-		}
-	})
-	if programs := r.awaited(); len(programs) > 0 {
-		r.config.Logger.Info("waiting for the commands of lsnode on-primary", "programs", programs)
-	}
-	for {
-		changed := r.changed.Next()
-		programs := r.awaited()
-		if len(programs) == 0 {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			r.config.Logger.Warn("no longer waiting for the commands of lsnode on-primary; a worker is killed, and another command "+
-				"continues read-only; raise --exec-stop-timeout if they need longer", "programs", programs)
-			return
-		}
-	}
-}
-
-// awaited returns the programs for which Halt waits.
-func (r *Registry) awaited() (programs []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.released {
-		return nil
-	}
-	for _, c := range r.running {
-		if c.Worker || !r.staysWritable {
-			programs = append(programs, c.Program)
-		}
-	}
-	return programs
-}
-
-// Resume admits commands again after a failed handover, unless the node is stopping.
-func (r *Registry) Resume() { r.update(func() { r.halted = 0 }) }
-
-// Close admits no more commands, because the node is stopping. It reports whether [Registry.Halt] would have to wait.
-// If the databases stay writable, as on a sole voter, Halt waits only for the workers, which would otherwise be killed.
-func (r *Registry) Close(staysWritable bool) (busy bool) {
-	r.update(func() { r.closed, r.staysWritable = true, staysWritable })
-	return len(r.awaited()) > 0
-}
-
-// Release makes all current and future calls of [Registry.Halt] return immediately. A shutdown calls it after its own wait,
-// so that neither its attempts to hand over nor a concurrent switchover wait again.
-func (r *Registry) Release() { r.update(func() { r.released = true }) }

@@ -20,6 +20,7 @@ type node struct {
 	t       *testing.T
 	changed notify.Notifier
 	log     strings.Builder
+	outage  chan struct{} // closed when the application is down
 
 	mu        sync.Mutex
 	role      Role
@@ -31,7 +32,16 @@ type node struct {
 func onFollower(t *testing.T, test func(*testing.T, *node)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{t: t, role: Role{Reason: "the primary is n2", Lease: 2 * time.Second, Renewal: 250 * time.Millisecond}}
+		n.outage = make(chan struct{})
 		n.Registry = New(Config{
+			AwaitOutage: func(ctx context.Context) bool {
+				select {
+				case <-n.outage:
+					return true
+				case <-ctx.Done():
+					return false
+				}
+			},
 			Role:      func() Role { n.mu.Lock(); defer n.mu.Unlock(); return n.role },
 			Restoring: func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.restoring },
 			TermOver:  func(uint64) <-chan struct{} { n.mu.Lock(); defer n.mu.Unlock(); return n.over },
@@ -56,9 +66,11 @@ func (n *node) promote(epoch uint64) {
 func (n *node) depose() { n.set(func() { n.role.Epoch = 0; close(n.over) }) }
 
 // halt calls Halt in the background, and returns a function that reports whether it has returned.
-func (n *node) halt(epoch uint64) (returned func() bool) {
+func (n *node) halt(epoch uint64) (returned func() bool) { return n.haltFor(epoch, stopTimeout) }
+
+func (n *node) haltFor(epoch uint64, timeout time.Duration) (returned func() bool) {
 	done := make(chan struct{})
-	go func() { defer close(done); n.Halt(n.t.Context(), epoch, stopTimeout) }()
+	go func() { defer close(done); n.Halt(n.t.Context(), epoch, timeout) }()
 	synctest.Wait()
 	return func() bool { return isClosed(done) }
 }
@@ -245,5 +257,104 @@ func TestSoleVoterStopWaitsOnlyForWorkers(t *testing.T) {
 		if !returned() {
 			t.Error("the stop waits for a command that can continue to write")
 		}
+	})
+}
+
+func TestOnlyWorkersGetALongTimeout(t *testing.T) {
+	for reason, end := range map[error]func(*node){
+		errTooLong:  func(*node) { time.Sleep(time.Second) },
+		errOutage:   func(n *node) { close(n.outage) },
+		errTermOver: (*node).depose,
+	} {
+		for _, withWorker := range []bool{false, true} {
+			onFollower(t, func(t *testing.T, n *node) {
+				n.promote(1)
+				n.connect("console", false)
+				var worker *client
+				if withWorker {
+					worker = n.connect("jobs", true)
+				}
+				returned := n.haltFor(1, time.Hour)
+				if time.Sleep(maxCommandWait - time.Second); returned() {
+					t.Fatal("Halt has not waited for the command")
+				}
+				end(n)
+				if withWorker && reason != errTermOver {
+					time.Sleep(time.Hour - 2*maxCommandWait)
+					if step := worker.expect("during the wait", Stop); returned() || step.Grace < maxCommandWait {
+						t.Fatalf("%v: the worker has lost its timeout: %+v", reason, step)
+					}
+					worker.exit()
+				}
+				if !returned() {
+					t.Fatalf("%v: Halt still waits for the command", reason)
+				}
+				if log := n.log.String(); !strings.Contains(log, reason.Error()) || strings.Contains(log, "killed") {
+					t.Errorf("the log must give only the reason %q:\n%s", reason, log)
+				}
+			})
+		}
+	}
+}
+
+func TestSoleVoterWaitsForCommandsDuringAnOutage(t *testing.T) {
+	onFollower(t, func(t *testing.T, n *node) {
+		n.set(func() { n.role.SoleVoter = true })
+		n.promote(1)
+		n.connect("task", false)
+		close(n.outage)
+		if n.halt(1)() {
+			t.Error("Halt has not waited")
+		}
+	})
+}
+
+func TestSwitchoverDuringAStopShortensTheWorkersGrace(t *testing.T) {
+	onFollower(t, func(t *testing.T, n *node) {
+		n.promote(1)
+		worker := n.connect("jobs", true)
+		for _, timeout := range []time.Duration{time.Hour, stopTimeout, time.Hour} {
+			n.haltFor(1, timeout)
+		}
+		if step := worker.expect("during both", Stop); step.Grace != stopTimeout {
+			t.Errorf("the worker's grace is %v, want %v", step.Grace, stopTimeout)
+		}
+	})
+}
+
+func TestRefusalReportsWhetherAnotherHostRunsTheCommand(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare     func(*node)
+		noOtherHost bool
+	}{
+		"follower":         {func(*node) {}, false},
+		"former primary":   {func(n *node) { n.promote(1); n.Close(false); n.halt(1); n.depose() }, false},
+		"switchover":       {func(n *node) { n.promote(1); n.halt(1) }, true},
+		"stop":             {func(n *node) { n.promote(1); n.Close(false) }, true},
+		"restore":          {func(n *node) { n.promote(1); n.set(func() { n.restoring = true }) }, true},
+		"slow promotion":   {func(n *node) { n.set(func() { n.role.Promoting = true }) }, true},
+		"sole voter's end": {func(n *node) { n.set(func() { n.role.SoleVoter = true }) }, true},
+	} {
+		onFollower(t, func(t *testing.T, n *node) {
+			c.prepare(n)
+			task := n.connect("task", false)
+			time.Sleep(promotionWait + time.Second)
+			if step := task.expect(name, Refuse); step.NoOtherHost != c.noOtherHost {
+				t.Errorf("%s: got %+v", name, step)
+			}
+		})
+	}
+}
+
+func TestStoppingSoleVoterAdmitsCommandsButNoWorkers(t *testing.T) {
+	onFollower(t, func(t *testing.T, n *node) {
+		n.set(func() { n.role.SoleVoter = true })
+		n.promote(1)
+		n.Close(true)
+		n.halt(1)
+		n.connect("task", false).expect("during the stop", Run)
+		n.connect("jobs", true).expect("during the stop", Wait)
+		n.set(func() { n.role.SoleVoter = false })
+		n.connect("task", false).expect("after a second voter has joined", Refuse)
 	})
 }
