@@ -3,8 +3,6 @@ package extension
 import (
 	"context"
 	"errors"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -12,7 +10,6 @@ import (
 
 	"github.com/mattn/go-sqlite3"
 
-	"github.com/lsnode/lsnode/node/extension/native"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -55,28 +52,13 @@ func (*rejectingNode) Confirm(context.Context, string, int64) (string, error) {
 	return "", errNoMajority
 }
 
-// TestResetCommitsAsWithoutTheExtension runs testdata/reset.c under the address and undefined-behavior sanitizers. It uses the
-// system's libsqlite3.so.0. To test another SQLite, set LD_LIBRARY_PATH to its directory.
+// TestResetCommitsAsWithoutTheExtension runs testdata/reset.c under the address and undefined-behavior sanitizers.
 func TestResetCommitsAsWithoutTheExtension(t *testing.T) {
-	testenv.Extended(t, "compiles other programs")
-	testenv.Tool(t, "cc")
 	t.Parallel()
+	program, extension := buildSanitized(t, "reset", memorySanitizers)
 	dir := t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
-	module, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/mattn/go-sqlite3").Output()
-	testenv.Must(t, err)
-	flags := []string{"-O0", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"}
-	compile := append(flags, "-I", strings.TrimSpace(string(module)), "-o", path("reset"), "testdata/reset.c", "-l:libsqlite3.so.0")
-	if output, err := exec.Command("cc", compile...).CombinedOutput(); err != nil {
-		testenv.Missing(t, testenv.Tools, "needs the sanitizers and a shared SQLite library: %v: %s", err, output)
-	}
-	built, err := native.Compile(t.Context(), flags...)
-	testenv.Must(t, err)
-	testenv.Must(t, os.WriteFile(path("lsnode.so"), built, 0o755))
 	startServer(t, &scriptedNode{}, path("confirming"))
 	startServer(t, &rejectingNode{}, path("rejecting"))
-
-	output, err := exec.Command(path("reset"), path("lsnode.so"), path("plain"), path("confirming"), path("rejecting")).CombinedOutput()
-	t.Logf("%s", output)
-	testenv.Must(t, err)
+	t.Log(runProgram(t, program, extension, path("plain"), path("confirming"), path("rejecting")))
 }

@@ -2,7 +2,9 @@
 **
 ** Ends writes with RETURNING before their last row, in three databases. PLAIN runs without the extension, and is the
 ** oracle. The node of CONFIRMING confirms every commit, and the node of REJECTING none. All three must commit the same
-** rows. The program prints SQLite's version, and exits with 1 after a difference. */
+** rows. The program prints SQLite's version, and exits with 1 after a difference.
+**
+** A second pass makes the extension fall back to stepping the write. If that step fails, the write may be rolled back. */
 #include "sqlite3-binding.h"
 #include <stdio.h>
 #include <string.h>
@@ -120,34 +122,56 @@ static int same(const struct outcome *a, const struct outcome *b) {
 	return a->rc == b->rc && a->code == b->code && !strcmp(a->message, b->message) && !strcmp(a->effects, b->effects);
 }
 
-/* unconfirmed reports whether o has the effects of plain SQLite, and reports an unconfirmed commit. */
-static int unconfirmed(const struct scenario *s, const struct outcome *o, const struct outcome *plain) {
+/* unconfirmed reports whether o has the effects of plain SQLite, and reports an unconfirmed commit. In the fallback,
+** the error has SQLite's own message, as for a write without RETURNING. */
+static int unconfirmed(const struct scenario *s, int fallback, const struct outcome *o, const struct outcome *plain) {
 	if (o->rc != SQLITE_WARNING || strcmp(o->effects, plain->effects)) return 0;
 	if (s->helpless) return s->event == CLOSE || o->code != SQLITE_OK;
-	return o->code == SQLITE_WARNING && strstr(o->message, "committed here, but not confirmed");
+	return o->code == SQLITE_WARNING && (fallback || strstr(o->message, "committed here, but not confirmed"));
 }
 
 static void print(const char *name, const struct outcome *o) {
 	printf("  %s: result %d, error %d (%s), %s\n", name, o->rc, o->code, o->message, o->effects);
 }
 
+/* needs_file is an automatic extension that makes the scratch connection of result_locate fail. */
+static int needs_file(sqlite3 *db, char **error, const void *api) {
+	(void)error, (void)api;
+	const char *path = sqlite3_db_filename(db, "main");
+	return path && path[0] ? SQLITE_OK : SQLITE_ERROR;
+}
+
+/* rolled_back reports whether o reports an error, and has only the row that the schema inserts. */
+static int rolled_back(const struct outcome *o) {
+	return o->rc != SQLITE_OK && o->rc != SQLITE_WARNING && !strncmp(o->effects, "rows 1000,", 10);
+}
+
+/* passes runs one scenario in the three databases. The parameter fallback means that the extension must step the write. */
+static int passes(const struct scenario *s, int finalize, int fallback, char **args) {
+	struct outcome plain = run(s, finalize, args[2], NULL);
+	struct outcome confirmed = run(s, finalize, args[3], args[1]);
+	struct outcome rejected = run(s, finalize, args[4], args[1]);
+	int step_fails = s->event == INTERRUPT || s->event == PROGRESS || s->event == SMALL_LIMIT;
+	if (fallback && step_fails && rolled_back(&confirmed) && rolled_back(&rejected)) return 1;
+	if (same(&confirmed, &plain) && (s->commits ? unconfirmed(s, fallback, &rejected, &plain) : same(&rejected, &plain))) return 1;
+	printf("%s, ended by %s%s:\n", s->name, finalize ? "sqlite3_finalize" : "sqlite3_reset", fallback ? ", in the fallback" : "");
+	print("plain", &plain);
+	print("confirmed", &confirmed);
+	print("rejected", &rejected);
+	return 0;
+}
+
 int main(int argc, char **args) {
 	int failed = 0;
 	if (argc != 5) return 2;
 	printf("SQLite %s\n", sqlite3_libversion());
-	for (const struct scenario *s = scenarios; s < scenarios + sizeof scenarios / sizeof *s; s++) {
-		if (s->event == CLOSE && sqlite3_compileoption_used("ENABLE_API_ARMOR")) continue; /* it rejects the extension's calls */
-		for (int finalize = 0; finalize < 2; finalize++) {
-			struct outcome plain = run(s, finalize, args[2], NULL);
-			struct outcome confirmed = run(s, finalize, args[3], args[1]);
-			struct outcome rejected = run(s, finalize, args[4], args[1]);
-			if (same(&confirmed, &plain) && (s->commits ? unconfirmed(s, &rejected, &plain) : same(&rejected, &plain))) continue;
-			printf("%s, ended by %s:\n", s->name, finalize ? "sqlite3_finalize" : "sqlite3_reset");
-			print("plain", &plain);
-			print("confirmed", &confirmed);
-			print("rejected", &rejected);
-			failed = 1;
+	for (int fallback = 0; fallback < 2; fallback++) {
+		if (fallback) sqlite3_auto_extension((void (*)(void))needs_file);
+		for (const struct scenario *s = scenarios; s < scenarios + sizeof scenarios / sizeof *s; s++) {
+			if (s->event == CLOSE && sqlite3_compileoption_used("ENABLE_API_ARMOR")) continue; /* it rejects the extension's calls */
+			for (int finalize = 0; finalize < 2; finalize++) failed |= !passes(s, finalize, fallback, args);
 		}
 	}
+	sqlite3_reset_auto_extension();
 	return failed;
 }
