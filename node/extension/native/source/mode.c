@@ -54,7 +54,8 @@ int mode_is_wal(sqlite3 *db, const char *schema) {
 int mode_is_ordinary(sqlite3 *db, const char *schema) {
 	char *vfs = NULL;
 	sqlite3_file_control(db, schema, SQLITE_FCNTL_VFSNAME, &vfs);
-	int is = vfs && strcmp(vfs, "unix") == 0 && !sqlite3_compileoption_used("HAS_CODEC");
+	int may_encrypt = !SQLITE_HAS(compileoption_used) || sqlite3_compileoption_used("HAS_CODEC");
+	int is = vfs && strcmp(vfs, "unix") == 0 && !may_encrypt;
 	sqlite3_free(vfs);
 	return is;
 }
