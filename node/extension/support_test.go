@@ -73,9 +73,11 @@ func TestThreadsWithSharedCacheConfirmNothingWithoutMajority(t *testing.T) {
 	for _, sanitizers := range []string{memorySanitizers, threadSanitizer} {
 		t.Run(sanitizers, func(t *testing.T) {
 			program, extension := buildSanitized(t, "shared", sanitizers)
+			testenv.Tool(t, "setarch")
 			path := filepath.Join(t.TempDir(), "rejecting")
 			startServer(t, &rejectingNode{}, path)
-			runProgram(t, program, extension, path)
+			// The thread sanitizer cannot start under the address randomization of some kernels.
+			runProgram(t, "setarch", "-R", program, extension, path)
 		})
 	}
 }
