@@ -21,7 +21,7 @@ type badGateway struct {
 	run badResponses // guarded by mu
 }
 
-// badResponses describes consecutive responses with status 502 in one epoch.
+// badResponses describes responses with status 502 in one epoch, with only client errors between them.
 type badResponses struct {
 	epoch       uint64
 	count       int
@@ -44,6 +44,8 @@ func (g *badGateway) record(epoch uint64, status int, now time.Time) (began bool
 	defer g.mu.Unlock()
 	switch {
 	case epoch < g.run.epoch: // a late response from an earlier term
+		return false
+	case status/100 == 4: // the web server may have rejected the request itself, as with a scanner's
 		return false
 	case status != http.StatusBadGateway:
 		g.run = badResponses{epoch: epoch}
