@@ -23,12 +23,13 @@ const (
 )
 
 // files identifies the files of the node's databases.
-func (a *Supervisor) files() connections.Files {
-	var paths []string
+func (a *Supervisor) files() connections.Files { return connections.FilesOf(a.databasePaths()) }
+
+func (a *Supervisor) databasePaths() (paths []string) {
 	for _, d := range a.Databases.All() {
 		paths = append(paths, d.Path)
 	}
-	return connections.FilesOf(paths)
+	return paths
 }
 
 // watchDaemons sets a.daemon while a daemon of an earlier run of the application keeps a connection. Such a daemon runs

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -48,7 +49,7 @@ func holdFiles(t *testing.T, dir string, names ...string) int {
 
 func TestAwaitNamesUnreplicatedFilesOfTheApplication(t *testing.T) {
 	h := newTestHost(t)
-	for _, name := range []string{"/app.db", "/queue.db", "/sessions", "/unrelated.db", "/deleted.db", "/app.db.replaced-1"} {
+	for _, name := range []string{"/app.db", "/queue.db", "/sessions", "/unrelated.db", "/deleted.db", "/app.db.replaced-1", "/written.db"} {
 		h.write(name, "SQLite format 3\x00"+strings.Repeat("\x00", 4080), 0o600)
 	}
 	h.write("/server.log", strings.Repeat("x", 4096), 0o600)
@@ -57,11 +58,14 @@ func TestAwaitNamesUnreplicatedFilesOfTheApplication(t *testing.T) {
 	holdFiles(t, h.root, "/app.db", "/sessions") // an application in its own service
 	holdFiles(t, h.root, "/unrelated.db")
 	testenv.Must(t, os.Remove(h.root+"/deleted.db"))
-	h.write(ConfigFile, "data-dir: "+serveStatuses(t, api.Status{Settings: &api.Settings{}, Application: &api.Application{PID: program},
-		Databases: []api.Database{{Name: "app", Path: h.root + "/app.db"}}}), 0o644)
+	started := time.Now().Add(time.Minute) // after the other files have been written
+	testenv.Must(t, os.Chtimes(h.root+"/written.db", started, started.Add(time.Second)))
+	h.write(ConfigFile, "data-dir: "+serveStatuses(t, api.Status{Settings: &api.Settings{},
+		Application: &api.Application{PID: program, Since: started},
+		Databases:   []api.Database{{Name: "app", Path: h.root + "/app.db"}}}), 0o644)
 	h.cli.Ready = func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }
 	testenv.Must(t, h.open().Await(t.Context(), false))
-	expectText(t, &h.output, "/queue.db open", "/sessions open", "!app.db", "!alias", "!server.log", "!deleted", "!unrelated")
+	expectText(t, &h.output, "/queue.db,", "/sessions,", "/written.db,", "!app.db", "!alias", "!server.log", "!deleted", "!unrelated")
 }
 
 func TestFailedFirstExecPrintsTheWayBack(t *testing.T) {

@@ -1,0 +1,19 @@
+package app
+
+import (
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/host/unreplicated"
+)
+
+// Describe returns what a search for unreplicated files must know about a node's application, given the paths of the
+// replicated databases and the status of its processes, which may be nil.
+func Describe(cfg config.Config, databases []string, processes ...*api.Application) unreplicated.Application {
+	described := unreplicated.Application{Databases: databases, Dir: cfg.ExecDir, DBDir: cfg.DBDir, DataDir: cfg.DataDir}
+	for _, p := range processes {
+		if p != nil && p.PID != 0 {
+			described.Programs = append(described.Programs, unreplicated.Program{PID: p.PID, Started: p.Since})
+		}
+	}
+	return described
+}
