@@ -21,6 +21,9 @@ type Merit struct {
 	// ApplicationFails is true if the node's application is not expected to work. Only Full outweighs it. Elections
 	// do not set it.
 	ApplicationFails bool
+	// OtherRelease is true if the node has another release of the application than the primary. It ranks after
+	// CannotArchive, and before Priority. Elections do not set it.
+	OtherRelease bool
 }
 
 // Compare returns a positive number if m is the better primary, a negative number if it is the worse one,
@@ -37,7 +40,15 @@ func (m Merit) Compare(other Merit) int {
 		return 1
 	}
 	return cmp.Or(cmp.Compare(other.Behind, m.Behind), cmp.Compare(m.archiveRank(), other.archiveRank()),
-		cmp.Compare(m.Priority, other.Priority))
+		cmp.Compare(m.releaseRank(), other.releaseRank()), cmp.Compare(m.Priority, other.Priority))
+}
+
+// releaseRank is higher for a node on which the application's release would stay the same.
+func (m Merit) releaseRank() int {
+	if m.OtherRelease {
+		return 0
+	}
+	return 1
 }
 
 // archiveRank is higher for a node on which backups continue. They do not on a node that keeps resigning, which would

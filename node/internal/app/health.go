@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/network"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/lifecycle"
@@ -133,7 +135,10 @@ func (h healthCheck) request(ctx context.Context, method string) (status int, er
 	}
 	h.origin.apply(req)
 	req.Header.Set("User-Agent", "lsnode-health")
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	dial := func(_ context.Context, _, address string) (net.Conn, error) {
+		return network.From(ctx).Dial(ctx, net.Dialer{}, address)
+	}
+	resp, err := (&http.Transport{DisableKeepAlives: true, DialContext: dial}).RoundTrip(req)
 	if err != nil {
 		return 0, fmt.Errorf("%s %s: %w", method, req.URL.Redacted(), err)
 	}

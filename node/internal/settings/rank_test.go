@@ -1,10 +1,12 @@
 package settings
 
 import (
+	"os"
 	"strings"
 	"testing"
 
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // yieldingNames returns the hosts that yield if all their reports are current.
@@ -93,6 +95,22 @@ func TestOnlyAHostWithAllDestinationsDisprovesAnOutage(t *testing.T) {
 		elections, handovers := AvoidedInElections(members, "a", true), AvoidedInHandovers(members, "a", nil)
 		if strings.Join(elections, "") != c.want || strings.Join(handovers, "") != c.want {
 			t.Errorf("%s: elections avoid %q and handovers %q, want %q", name, elections, handovers, c.want)
+		}
+	}
+}
+
+func TestOnlyAKnownReleaseCountsAsDifferent(t *testing.T) {
+	dir := t.TempDir()
+	testenv.Must(t, os.Mkdir(dir+"/v2", 0o700))
+	testenv.Must(t, os.Symlink("v2", dir+"/current"))
+	host := func(id, dir string, current bool) Member {
+		return Member{ID: id, Promotable: true, Current: current, Report: new(Of(config.Config{Exec: "serve", ExecDir: dir}))}
+	}
+	members := []Member{host("primary", "/opt/v2", true), host("link", dir+"/current", true), host("missed", "/opt/v1", true),
+		host("outdated report", "/opt/v1", false), host("no directory", "", true), {ID: "no report", Promotable: true}}
+	for primary, want := range map[string]string{"primary": "missed", "missed": "primary,link", "no directory": "", "removed": ""} {
+		if got := strings.Join(WithOtherRelease(members, primary), ","); got != want {
+			t.Errorf("on %q, WithOtherRelease() = %q, want %q", primary, got, want)
 		}
 	}
 }

@@ -1,0 +1,62 @@
+package app
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+func TestMissingReleaseIsAFaultButLeavesTheProcessAlone(t *testing.T) {
+	dir := t.TempDir()
+	f := newRestartFixture(t, func(c *config.Config) { c.ExecDir = dir })
+	pid := f.Status().PID
+	awaitFault := func(want error) {
+		t.Helper()
+		testenv.Eventually(t, "the fault and the rank follow the directory", func() bool {
+			return errors.Is(f.Faults().Release, want) && f.candidate().fails() == (want != nil)
+		})
+		if s := f.Status(); s.State != api.ApplicationRunning || s.PID != pid || f.CheckSuccessor(t.Context()) != nil {
+			t.Errorf("status = %+v, want the same running process on an eligible host", s)
+		}
+	}
+	awaitFault(nil)
+	testenv.Must(t, os.Remove(dir))
+	awaitFault(fs.ErrNotExist)
+	testenv.Must(t, os.WriteFile(dir, nil, 0o600))
+	awaitFault(syscall.ENOTDIR)
+	f.next.ExecDir = t.TempDir()
+	testenv.Must(t, f.child.Halt(t.Context()))
+	if r := f.restart(time.Minute, never); r.Error != "" || f.Faults().Release != nil {
+		t.Errorf("after a deploy to another directory: %+v, %v", r, f.Faults().Release)
+	}
+}
+
+func TestHangingMountDelaysOnlyOneCheck(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		var calls atomic.Int32
+		responds := make(chan struct{})
+		r := releaseDir{stat: func(name string) (os.FileInfo, error) { calls.Add(1); <-responds; return os.Stat(name) }}
+		began := time.Now()
+		if err := errors.Join(r.check(dir), r.check(dir)); err != nil || time.Since(began) != dirPatience {
+			t.Errorf("a slow mount: %v after %v", err, time.Since(began))
+		}
+		time.Sleep(dirTimeout)
+		if err := r.check(dir); !errors.Is(err, errDirHangs) || !strings.Contains(err.Error(), dir) || calls.Load() != 1 {
+			t.Errorf("a hanging mount: %v after %d calls", err, calls.Load())
+		}
+		close(responds)
+		synctest.Wait()
+		testenv.Must(t, r.check(dir))
+	})
+}
