@@ -45,14 +45,14 @@ func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 // PrimaryCalls implements [once.Host].
 func (h execOnceHost) PrimaryCalls() []once.Call { return h.app.PrimaryCalls() }
 
+// Deploying implements [once.Host].
+func (h execOnceHost) Deploying() bool { return h.app.Deploying() }
+
 // Reclaimer implements [once.Host].
 func (h execOnceHost) Reclaimer() once.Reclaimer { return h }
 
 // Successor implements [once.Reclaimer].
 func (h execOnceHost) Successor() uint64 {
-	if h.reclaimed.Load() {
-		return 0
-	}
 	return once.ReadHandover(h.cfg.DataDir, h.cluster.ID())
 }
 
@@ -63,7 +63,7 @@ func (h execOnceHost) Eligible() bool {
 
 // Reclaim implements [once.Reclaimer].
 func (h execOnceHost) Reclaim(ctx context.Context) error {
-	if h.reclaimed.Swap(true) {
+	if !h.app.NoteRoleRequest() {
 		return errors.New("this node has already requested a switchover")
 	}
 	if err := once.ForgetHandover(h.cfg.DataDir); err != nil {

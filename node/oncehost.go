@@ -55,7 +55,11 @@ func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep)
 // EndOnce implements [api.OnceRunner].
 func (n *Node) EndOnce(ctx context.Context, e api.OnceEnd) (map[string]string, error) {
 	bookmarks, err := once.End(ctx, onceHost{n}, e)
-	if t, _ := n.cluster.State().Task(e.ID); err == nil && t.SupersededBy != "" && n.cfg.HasApplication() {
+	t, _ := n.cluster.State().Task(e.ID)
+	if t.End == state.TaskFailed {
+		n.app.NoteFailedTask(t)
+	}
+	if err == nil && t.SupersededBy != "" && n.cfg.HasApplication() {
 		n.app.WarnDeploy(once.EarlierFailure(t.Command, e.Status))
 	}
 	return bookmarks, toAPIError(err)
@@ -77,7 +81,7 @@ func (h onceHost) Current() bool {
 // Local returns this node's own record of the tasks.
 func (h onceHost) Local() *once.Local { return h.tasks }
 
-// Deployed returns the cluster's state at the last "lsnode restart-app" on this node as primary, or nil.
+// Deployed implements [once.Host].
 func (h onceHost) Deployed() *state.State { return h.app.Deployed() }
 
 // ModifiedSince reports whether a release directory may have changed after the given time.
@@ -239,3 +243,11 @@ func (onceHost) Reclaimer() once.Reclaimer { return nil }
 
 // PrimaryCalls implements [once.Host]. A deploy restarts only the node's own application.
 func (onceHost) PrimaryCalls() []once.Call { return nil }
+
+// Deploying implements [once.Host]. A deploy restarts only the node's own application.
+func (onceHost) Deploying() bool { return false }
+
+// QueryPrimary implements [once.Host].
+func (h onceHost) QueryPrimary(ctx context.Context) (once.Primary, error) {
+	return h.app.QueryPrimary(ctx)
+}

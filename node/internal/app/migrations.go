@@ -2,20 +2,25 @@ package app
 
 import (
 	"cmp"
+	"context"
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/app/once"
 )
 
 // onceNotes is the information that passes between the application's restarts and its "lsnode once" calls.
 type onceNotes struct {
-	deployed atomic.Pointer[state.State] // see [Supervisor.Deployed]
-	warning  atomic.Pointer[onceNote]
-	failure  atomic.Pointer[string]      // see [Supervisor.WarnDeploy]
-	release  atomic.Pointer[releaseNote] // see [Supervisor.Release]
-	waiting  atomic.Pointer[string]      // see [Supervisor.NoteWaiting]
+	warning atomic.Pointer[onceNote]
+	failure atomic.Pointer[string]      // see [Supervisor.WarnDeploy]
+	release atomic.Pointer[releaseNote] // see [Supervisor.Release]
+	waiting atomic.Pointer[string]      // see [Supervisor.NoteWaiting]
+
+	failedTask    atomic.Pointer[state.Task] // see [Supervisor.NoteFailedTask]
+	requestedRole atomic.Bool                // see [Supervisor.NoteRoleRequest]
 }
 
 // onceNote is a text from an "lsnode once" call of the application process with the start number run.
@@ -30,18 +35,45 @@ type releaseNote struct {
 	id, withoutTool string
 }
 
-// noteDeploy records that "lsnode restart-app" is about to restart the application.
-func (a *Supervisor) noteDeploy() {
+// noteDeploy records that "lsnode restart-app" is about to restart the application. The caller must call end
+// when the restart is over.
+func (a *Supervisor) noteDeploy() (end func()) {
 	a.notes.release.Store(nil)
 	a.notes.failure.Store(nil)
-	if a.epoch() != 0 {
-		a.notes.deployed.Store(a.Cluster.State())
+	a.notes.requestedRole.Store(false)
+	deactivate := a.primaryDeploy.begin()
+	a.observeDeploy()
+	return func() {
+		a.observeDeploy()
+		deactivate()
 	}
 }
 
-// Deployed returns the cluster's state at the last "lsnode restart-app" that found this node primary, or nil. A task
-// with --every-deploy is due if it has not been attempted since.
-func (a *Supervisor) Deployed() *state.State { return a.notes.deployed.Load() }
+// NoteRoleRequest records that "lsnode once" requests the primary role. It returns false if that has already happened since
+// the last deploy or the node's start, so that an application in a crash loop cannot cause repeated switchovers.
+func (a *Supervisor) NoteRoleRequest() (first bool) { return !a.notes.requestedRole.Swap(true) }
+
+// NoteFailedTask records an attempt of "lsnode once" that has failed on this host, for [once.Primary].
+func (a *Supervisor) NoteFailedTask(t state.Task) { a.notes.failedTask.Store(&t) }
+
+// failedTask returns the last argument of [Supervisor.NoteFailedTask], or the zero value.
+func (a *Supervisor) failedTask() state.Task {
+	return *cmp.Or(a.notes.failedTask.Load(), &state.Task{})
+}
+
+// QueryPrimary returns the result for [once.Host.QueryPrimary].
+func (a *Supervisor) QueryPrimary(ctx context.Context) (p once.Primary, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	primary := a.Roles.Primary()
+	c, err := a.queryCandidate(ctx, primary)
+	if err != nil {
+		return p, err
+	}
+	p.Deploying = c.State == api.ApplicationRestarting
+	_ = a.Cluster.Call(ctx, primary, methodFailed, struct{}{}, &p.Failed) // older versions lack the method
+	return p, nil
+}
 
 // Warn adds a warning from "lsnode once" to the application's status, until the application restarts.
 func (a *Supervisor) Warn(text string) {

@@ -64,6 +64,12 @@ func (a *Supervisor) PrimaryCalls() (calls []once.Call) {
 	return calls
 }
 
+// Deploying returns the result for [once.Host.Deploying].
+func (a *Supervisor) Deploying() (deploying bool) {
+	a.withCalls(func(*restartCalls) { deploying = true })
+	return deploying
+}
+
 // NoteWaiting records why an "lsnode once" call of the application waits, or with "", that the wait is over.
 func (a *Supervisor) NoteWaiting(why string) { a.notes.waiting.Store(&why) }
 

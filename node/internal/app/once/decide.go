@@ -27,6 +27,7 @@ type view struct {
 	reused   bool         // see checkReuse
 
 	primaryCalls []Call // see Host.PrimaryCalls
+	deploying    bool   // see Host.Deploying
 }
 
 // action is the next step for a request.
@@ -78,7 +79,8 @@ func decideOnState(v view) (action, string) {
 	case t.InDoubt && !v.req.Retry:
 		return fail, fmt.Sprintf("%q began on %s (%s), but the archive from which the cluster was recovered does not "+
 			"show that it finished", t.Command, t.Name, formatTime(t.Began))
-	case t.End == state.TaskFailed && t.Attempt > v.seen, t.End != "" && !v.writable && !v.req.Retry:
+	// A deploy may be repeating the release on all hosts at once. [retryWatch] ends the wait if it is not.
+	case t.End == state.TaskFailed && t.Attempt > v.seen, t.End != "" && !v.writable && !v.req.Retry && !v.deploying:
 		return fail, describeFailure(t)
 	case !v.req.Retry:
 		do, why = beginIfUnchanged, describeFailure(t)
@@ -97,6 +99,9 @@ func decideOnState(v view) (action, string) {
 	}
 	where := fmt.Sprintf("the command runs on the primary, %s, when lsnode once is called there; "+
 		"to run it here instead, run lsnode switchover --to %s", v.primary, v.self)
+	if tried && t.End != state.TaskDone {
+		where = describeFailure(t) + "; " + where
+	}
 	if t.End == state.TaskDone {
 		where = why + "; " + where
 	}

@@ -35,8 +35,13 @@ type Host interface {
 	// Current reports whether State has caught up with the cluster since this node started.
 	Current() bool
 	Local() *Local
-	// Deployed returns the state at the last "lsnode restart-app" that found this node primary, or nil.
+	// Deployed returns the state at the last "lsnode restart-app" that found this node primary, or at the node's promotion
+	// during one. It returns nil if there was none.
 	Deployed() *state.State
+	// Deploying reports whether an "lsnode restart-app" has started the caller, and is waiting for it.
+	Deploying() bool
+	// QueryPrimary requests the state of the primary's application.
+	QueryPrimary(ctx context.Context) (Primary, error)
 	// PrimaryCalls returns the calls of the primary's application, if an "lsnode restart-app" has restarted it and is now
 	// restarting the caller.
 	PrimaryCalls() []Call
@@ -89,7 +94,10 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	req.Retry = req.Retry || req.EveryDeploy
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	var reclaim reclaimWatch
+	var (
+		reclaim reclaimWatch
+		retry   retryWatch
+	)
 	v, arrived, last := view{req: req, stale: true}, time.Now(), ""
 	for first := true; ; first = false {
 		changed := h.Changed()
@@ -113,6 +121,9 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 			}
 			// The command could not start yet. Keep waiting without sending the client a new progress message.
 			why = last
+		}
+		if failure := retry.step(ctx, h, v); failure != "" {
+			return report(api.OnceStep{Step: api.OnceFailed, Text: failure})
 		}
 		if why != last {
 			if err := report(api.OnceStep{Step: api.OnceWaiting, Text: why}); err != nil {
@@ -138,7 +149,7 @@ func (v *view) observe(h Host, waited time.Duration) (epoch uint64, over <-chan 
 	wasStale := v.stale
 	v.stale = !h.Current()
 	v.state, v.deployed = h.State(), h.Deployed()
-	v.primaryCalls = h.PrimaryCalls()
+	v.primaryCalls, v.deploying = h.PrimaryCalls(), h.Deploying()
 	if v.self, v.primary = h.Names(); v.stale {
 		v.state, v.primary = h.Local().history(v.state), ""
 	}

@@ -37,6 +37,8 @@ type fakeCluster struct {
 	isolated string // the node that has restarted without a quorum, and so has no state
 
 	primaryCalls []Call
+	deploying    bool    // a deploy has started every caller
+	primary      Primary // guarded by mu
 }
 
 // node is one Host of a fakeCluster.

@@ -35,8 +35,8 @@ type Reclaimer interface {
 	Successor() (epoch uint64)
 	// Eligible reports whether this node is a voter that accepts the primary role.
 	Eligible() bool
-	// Reclaim asks the cluster to return the primary role to this node, which gave it up at shutdown. Each
-	// process may ask only once, to avoid repeated switchovers. Later calls fail.
+	// Reclaim asks the cluster to return the primary role to this node, which gave it up at shutdown. A node
+	// may ask only once after its start or a deploy, to avoid repeated switchovers. Later calls fail.
 	Reclaim(ctx context.Context) error
 }
 
@@ -98,6 +98,11 @@ func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report fu
 		w.since, w.epoch = time.Now(), epoch
 	}
 	if time.Since(w.since) < reclaimDelay {
+		return nil
+	}
+	// In a deploy on all hosts at once, the primary may still be stopping its job worker, or loading the release.
+	if primary, _ := h.QueryPrimary(ctx); primary.Deploying { // the switchover reports an unreachable primary
+		w.since = time.Now()
 		return nil
 	}
 	w.asked = true

@@ -70,6 +70,7 @@ func TestReclaim(t *testing.T) {
 		"--promote, switchover fails":  {promoting(func(r *restarted) { r.refusal = errors.New("behind") }), 1, false},
 		"--promote, not under --exec":  {promoting(func(r *restarted) { r.req.UnderExec = false }), 0, false},
 		"--promote, read replica":      {promoting(func(r *restarted) { r.ineligible = true }), 0, false},
+		"--promote, primary deploys":   {promoting(func(r *restarted) { r.setPrimary(Primary{Deploying: true}) }), 0, false},
 		"--promote, paused":            {promoting(func(r *restarted) { r.state.Paused = &state.Pause{} }), 0, false},
 		"--promote, ID has an attempt": {promoting(func(r *restarted) { r.req.ID = "interrupted" }), 0, false},
 		"--promote, a task is running": {promoting(func(r *restarted) { r.begin("other") }), 0, false},

@@ -24,8 +24,10 @@ type fakeCluster struct {
 	during          func(node string) // called during each restart
 
 	mu        sync.Mutex
-	epoch     uint64 // guarded by mu
-	restarted string // guarded by mu
+	epoch     uint64    // guarded by mu
+	restarted string    // guarded by mu
+	oneHost   bool      // of the last request; guarded by mu
+	electedAt time.Time // there is no primary before
 }
 
 func (c *fakeCluster) Hosts() []Host {
@@ -39,6 +41,9 @@ func (c *fakeCluster) Hosts() []Host {
 func (c *fakeCluster) Primary() (string, uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if time.Now().Before(c.electedAt) {
+		return "", c.epoch
+	}
 	return "b", c.epoch + 1
 }
 
@@ -54,13 +59,14 @@ func (c *fakeCluster) Check(_ context.Context, node string) (bool, error) {
 	return !strings.Contains(c.bare, node), nil
 }
 
-func (c *fakeCluster) Restart(ctx context.Context, node string, _ Restart) (Result, error) {
+func (c *fakeCluster) Restart(ctx context.Context, node string, req Restart) (Result, error) {
 	if time.Sleep(time.Minute); c.during != nil {
 		c.during(node)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.restarted += node
+	c.oneHost = req.OneHost
 	return c.results[node], ctx.Err()
 }
 
@@ -110,14 +116,43 @@ func TestConcurrentRolloutIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := new(fakeCluster)
 		c.during = func(string) {
-			if end := c.run(t.Context(), "c"); !strings.Contains(end.Text, "another restart, requested on a") {
+			if end := c.run(t.Context(), ""); !strings.Contains(end.Text, "another restart, requested on a") {
 				t.Errorf("the second rollout ended with %+v", end)
 			}
 		}
 		c.want(t, c.run(t.Context(), ""), "bac", "")
 		c.during = nil
 		// The finished rollout has released its lock, so a new rollout succeeds.
-		c.want(t, c.run(t.Context(), "c"), "bacc", "")
+		c.want(t, c.run(t.Context(), ""), "bacbac", "")
+		if c.oneHost {
+			t.Error("the hosts would ignore a change of primary")
+		}
+	})
+}
+
+func TestNamedHostsRestartConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := new(fakeCluster)
+		var restarts sync.WaitGroup
+		for _, node := range []string{"a", "b", "c"} {
+			restarts.Go(func() {
+				if end := c.run(t.Context(), node); end.Step != api.RestartDone {
+					t.Errorf("%s: %+v", node, end)
+				}
+			})
+		}
+		restarts.Wait()
+		if len(c.restarted) != 3 || !c.oneHost {
+			t.Errorf("restarted %q; the hosts ignore a change of primary: %t", c.restarted, c.oneHost)
+		}
+	})
+}
+
+func TestNamedHostWaitsForAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &fakeCluster{electedAt: time.Now().Add(electionTimeout * 3 / 2)}
+		c.want(t, c.run(t.Context(), "a"), "", "has no primary")
+		c.want(t, c.run(t.Context(), "a"), "a", "")
 	})
 }
 

@@ -1,0 +1,53 @@
+package app
+
+import (
+	"sync"
+
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// primaryDeploy records the last deploy during which this node was primary. A deploy that begins on a follower counts from
+// that node's promotion. It is safe for concurrent use.
+type primaryDeploy struct {
+	mu     sync.Mutex
+	active bool // a deploy is restarting the application; guarded by mu
+	// epoch is the last epoch in which this node was primary during the latest deploy, or 0. It is guarded by mu.
+	epoch uint64
+	state *state.State // see [Supervisor.Deployed]; guarded by mu
+}
+
+// begin records the start of a deploy. The caller must call end when the deploy is over.
+func (d *primaryDeploy) begin() (end func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.active, d.epoch = true, 0
+	return func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.active = false
+	}
+}
+
+// observe updates and returns the record. The arguments are the epoch in which this node is primary, or 0, and a function
+// that returns the cluster's state.
+func (d *primaryDeploy) observe(epoch uint64, current func() *state.State) (deployEpoch uint64, deployed *state.State) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.active && epoch > d.epoch {
+		d.epoch, d.state = epoch, current()
+	}
+	return d.epoch, d.state
+}
+
+// observeDeploy calls [primaryDeploy.observe]. Each reader does so itself, because it may learn of a promotion before the
+// deploy does.
+func (a *Supervisor) observeDeploy() (epoch uint64, deployed *state.State) {
+	return a.primaryDeploy.observe(a.epoch(), func() *state.State { return a.Cluster.State() })
+}
+
+// Deployed returns the cluster's state from when this node was first primary during a deploy, for the last such deploy, or
+// nil. A task with --every-deploy is due if it has not been attempted since.
+func (a *Supervisor) Deployed() *state.State {
+	_, deployed := a.observeDeploy()
+	return deployed
+}

@@ -1,0 +1,28 @@
+package app
+
+import (
+	"cmp"
+	"testing"
+
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+func TestDeployCountsAsThePrimarysFromAPromotionDuringIt(t *testing.T) {
+	var d primaryDeploy
+	expect := func(when string, epoch, wantEpoch, wantState uint64) {
+		t.Helper()
+		gotEpoch, deployed := d.observe(epoch, func() *state.State { return &state.State{Epoch: epoch} })
+		if gotState := cmp.Or(deployed, &state.State{}); gotEpoch != wantEpoch || gotState.Epoch != wantState {
+			t.Errorf("%s: epoch %d and the state of epoch %d, want %d and %d", when, gotEpoch, gotState.Epoch, wantEpoch, wantState)
+		}
+	}
+	expect("without a deploy", 1, 0, 0)
+	end := d.begin()
+	expect("on a follower", 0, 0, 0)
+	expect("after a promotion", 3, 3, 3)
+	expect("after a demotion", 0, 3, 3)
+	end()
+	expect("after a later promotion", 5, 3, 3)
+	d.begin()()
+	expect("after a follower's deploy", 7, 0, 3)
+}
