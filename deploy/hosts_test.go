@@ -130,7 +130,7 @@ func (h *hosts) files(host string) map[string]string {
 
 // stops returns how many times a host's node was stopped.
 func (h *hosts) stops(host string) int {
-	return strings.Count(read(h.t, filepath.Join(h.dir, host, "etc/systemctl.log")), "stop lsnode")
+	return strings.Count(read(h.t, filepath.Join(h.dir, host, "etc/systemctl.log")), "restart lsnode")
 }
 
 // One run of hosts.sh sets up three hosts with a shared token, a valid configuration, and a systemd sandbox

@@ -17,6 +17,7 @@ case $* in
 *ActiveState*) if running || [ -e /run/restarting ]; then echo active; fi ;;
 *NRestarts*) [ ! -e /run/restarting ] || running || { echo >>/run/restarting; wc -l </run/restarting; } ;;
 stop*) ! running || kill ${SIGNAL:-} $(cat /run/node.pid); flock -w 60 /run/node.lock true ;;
+restart*) systemctl stop && systemctl enable ;;
 enable*) running || {
 	exec 9>/run/node.lock; flock 9; . /etc/lsnode/environment
 	{ /mnt/program $COMMAND --config /etc/lsnode/lsnode.yml 9>&- & echo $! >/run/node.pid; wait; } >>/tmp/service.log 2>&1 &

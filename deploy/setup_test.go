@@ -43,7 +43,7 @@ func TestSetupOfAMemberStoresPeersAndRefusesOtherClusters(t *testing.T) {
 		expect 0 'changed peers' setup --peers 10.0.0.4
 		expect 0 unchanged setup --peers 10.0.0.4
 		expect 0 COMMAND=join cat /etc/lsnode/environment
-		! grep stop /etc/systemctl.log || fail 'new peers restart the node'`)
+		! grep -E "stop|restart" /etc/systemctl.log || fail 'new peers restart the node'`)
 }
 
 func TestSetupChecksTheArchiveThatAFollowerReports(t *testing.T) {

@@ -32,7 +32,7 @@ type setupCmd struct {
 	Port     []string `help:"Proxy PORT (default 80) to the application on local port APP. Short for --proxy; repeatable." placeholder:"[PORT=]APP" sep:"none"`
 	Env      string   `help:"Add the variables in this .env file, such as archive credentials, to the service's environment. LSNODE_TOKEN in the file sets the cluster token. Use - for standard input." placeholder:"FILE"`
 	Writable []string `help:"Create this directory for the application, and allow writes to it even under /home, /root, /etc or /usr. Repeatable; replaces the previous list. Database directories are always allowed." placeholder:"DIR" sep:"none"`
-	Check    bool     `help:"Check the settings, the peers and the archive credentials, and change nothing."`
+	Check    bool     `help:"Check the settings, the peers and the archive credentials. Name the settings that would change and what would restart, and change nothing."`
 	Await    bool     `help:"Apply any other flags, and wait until the node, the archive and the application are ready. Then remove the settings replace, adopt-archive and skip-database, which are meant for one start."`
 	Export   bool     `help:"With -o, write the file from which --inherit adds, replaces or recovers a host. It has the settings, the token and the credentials."`
 	Output   string   `short:"o" help:"File for --export, readable only by its owner." placeholder:"FILE"`

@@ -55,7 +55,15 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 			return fmt.Errorf("bootstrap cluster with database %s (%s): %w", name, path, err)
 		}
 	}
-	return b.Cluster.Bootstrap(ctx, origin)
+	if err := b.Cluster.Bootstrap(ctx, origin); err != nil {
+		return err
+	}
+	outcome := firststart.Created
+	if len(origin.Databases)+len(origin.Unregistered)+len(origin.Deleted) > 0 {
+		outcome = firststart.Recovered
+	}
+	firststart.RecordOutcome(b.Config, outcome)
+	return nil
 }
 
 // The Origin method prepares the initial state of a new cluster by restoring its databases from the archive. It

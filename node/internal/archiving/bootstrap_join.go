@@ -208,5 +208,6 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 		b.catalog.RemovePlaceholders()
 		return err
 	}
+	firststart.RecordOutcome(b.Config, firststart.Joined)
 	return nil
 }

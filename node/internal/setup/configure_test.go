@@ -27,7 +27,7 @@ func TestFirstSetupHidesSecretsFromOtherUsers(t *testing.T) {
 }
 
 func TestSetupRestartsTheNodeOnlyForAChange(t *testing.T) {
-	const keeps, restarts = "daemon-reload\nenable\n", "stop\ndaemon-reload\nenable\n"
+	const keeps, restarts = "daemon-reload\nenable\n", "daemon-reload\nrestart\nenable\n"
 	const onlyDatabases = "lsnode copies and backs up only databases, not the application's uploads, keys or configuration"
 	const wait = `to wait until the service is ready, run "lsnode setup --await"`
 	h := newTestHost(t)
@@ -35,9 +35,12 @@ func TestSetupRestartsTheNodeOnlyForAChange(t *testing.T) {
 		request            Request
 		summary, systemctl string
 	}{
-		{Request{User: h.user, Check: true}, "checks passed", ""},
+		{Request{User: h.user, Check: true}, "checks passed\nwould configure this host\nwould restart the node", ""},
 		{Request{User: h.user}, "configured\n" + onlyDatabases + "\n" + wait, restarts},
 		{Request{}, "unchanged", keeps},
+		{Request{Check: true}, "checks passed\nwould change nothing\nwould restart nothing", ""},
+		{Request{Check: true, Settings: set("log-bytes", "256MB"), Environment: []string{"A=secret"}},
+			"checks passed\nwould change log-bytes, environment\nwould restart the node", ""},
 		{Request{Settings: set("log-bytes", "256MB")}, "changed log-bytes", restarts},
 		{Request{Environment: []string{"A=b"}}, "changed environment", restarts},
 		{Request{Settings: set("log-bytes", "256MB"), Environment: []string{"A=b"}}, "unchanged", keeps},

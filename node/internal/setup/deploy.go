@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
@@ -19,6 +20,9 @@ import (
 
 // deployTimeout is how long a restarted application may take to become healthy, including its migrations.
 const deployTimeout = 15 * time.Minute
+
+// electionTimeout is how long a deploy waits for the node to respond and know a primary.
+const electionTimeout = 10 * time.Second
 
 // standbyAdvice ends the summary on a host that has not run the application's command, and so has no evidence that it
 // works. It is empty for a host that never becomes primary.
@@ -29,19 +33,33 @@ func (h host) standbyAdvice(cfg node.Config, name string) string {
 	return fmt.Sprintf(`; to test the application on this standby, run "lsnode drill --switchover%s"`, asFlags("to", h.cli.Printable(name)))
 }
 
-// runningNode returns the name of the local node if that node can restart its application: it responds, knows
-// a primary and runs an application. Otherwise it returns "".
-func (h host) runningNode(ctx context.Context, dataDir string) string {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+// deployTarget is a running node that can restart its application.
+type deployTarget struct {
+	name        string
+	runsProgram bool // false on a standby, which only stores the settings
+}
+
+// runningNode returns the local node if that node can restart its application: it responds, knows a primary and has an
+// application. Otherwise it returns nil. It waits for an election, which the setup of another host may have caused.
+func runningNode(ctx context.Context, dataDir string) *deployTarget {
+	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
 	defer cancel()
 	client, err := api.LocalClient(dataDir)
 	if err != nil {
-		return ""
+		return nil
 	}
-	if st, err := client.Status(ctx); err == nil && st.Primary != "" && (st.Application != nil || st.JobWorker != nil) {
-		return st.Node
+	runs := func(app *api.Application) bool { return app != nil && app.State != api.ApplicationStopped }
+	for {
+		switch st, err := client.Status(ctx); {
+		case err != nil, st.Application == nil && st.JobWorker == nil:
+			return nil
+		case st.Primary != "":
+			return &deployTarget{name: st.Node, runsProgram: runs(st.Application) || runs(st.JobWorker)}
+		}
+		if !backoff.Sleep(ctx, servicePollInterval) {
+			return nil
+		}
 	}
-	return ""
 }
 
 // deploy installs the planned configuration and environment, and restarts the application on the local node. The

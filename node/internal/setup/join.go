@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/internal/firststart"
 	"github.com/lsnode/lsnode/node/internal/replication"
 	declared "github.com/lsnode/lsnode/node/internal/settings"
 )
@@ -60,4 +62,16 @@ func (f *siteFile) checkPeers(peers []string, clusters map[string]string, otherT
 	}
 	return fmt.Errorf("no member responds at %s; check the address, that lsnode runs there, and that the port is open (TCP and UDP) "+
 		"between the hosts; only if all hosts are lost, recover with --archive instead of --peers", strings.Join(peers, ", "))
+}
+
+// reportOutcome prints what a node with --or-join has done at its first start, unless an earlier wait has printed that.
+func (h host) reportOutcome(cfg node.Config) {
+	text, known := map[firststart.Outcome]string{
+		firststart.Joined:    "joined the running cluster",
+		firststart.Recovered: "recovered the cluster from its backups, because no member responded",
+		firststart.Created:   "started a new cluster, because the archive had no backups",
+	}[firststart.TakeOutcome(cfg.DataDir)]
+	if known {
+		_, _ = fmt.Fprintln(h.cli.Out, text) // the node's log has the outcome too
+	}
 }

@@ -54,7 +54,7 @@ func (v view) checkNotReplaced(ctx context.Context, cfg node.Config) (checkLater
 // The node gets its new peers only after the check. A newer cluster among them would tell it that it is no member, and it
 // would exit before it can be checked.
 func (v view) applyAndCheckMember(ctx context.Context, p servicePlan) (summary string, err error) {
-	files := append(slices.Clone(p.otherFiles), p.configFile)
+	files := p.files()
 	for _, path := range []string{serviceBeforeExec, servicePreviousEnv, servicePrevious} {
 		files = append(files, systemd.File{Path: v.path(path), NoRestart: true})
 	}
@@ -80,7 +80,7 @@ func (v view) applyAndCheckMember(ctx context.Context, p servicePlan) (summary s
 	needsPeers := !before.Active && st.Primary == ""
 	config := p.configFile
 	config.NoRestart = !needsPeers
-	_, err = systemd.Apply([]systemd.File{{Path: v.path(EnvironmentFile), Text: p.environment, Mode: 0o600, NoRestart: true}, config})
+	_, err = v.install(ctx, []systemd.File{{Path: v.path(EnvironmentFile), Text: p.environment, Mode: 0o600, NoRestart: true}, config})
 	return summary, err
 }
 
@@ -94,7 +94,7 @@ func (v view) planWithoutNewPeers(ctx context.Context, p servicePlan) servicePla
 	if err != nil {
 		return p
 	}
-	interim.stored = p.stored
+	interim.stored, interim.deployTo = p.stored, p.deployTo
 	return interim
 }
 

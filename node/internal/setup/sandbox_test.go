@@ -25,7 +25,7 @@ func (h *testHost) expectPlain(want bool, pairs ...string) string {
 
 func (h *testHost) expectRestart(want bool) {
 	h.t.Helper()
-	if got := strings.Contains(h.read(systemctlLog), "stop"); got != want {
+	if got := strings.Contains(h.read(systemctlLog), "restart"); got != want {
 		h.t.Errorf("setup restarted the node: %t, want %t", got, want)
 	}
 }

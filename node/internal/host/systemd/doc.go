@@ -12,11 +12,9 @@
 // Invariants:
 //   - The package keeps no state. Each call inspects the host and does what is missing, so an interrupted setup
 //     continues when it is run again.
-//   - [Apply] stops a running node before changing its settings, and starts it afterward. The node therefore
-//     uses the settings that Apply wrote. A caller that writes a [File] without Apply must make the node reread
-//     it.
-//   - Apply restarts the node only if a file changes. Files marked NoRestart do not count, because a running
-//     node does not need them.
+//   - [Install] changes the files under a running node. The caller must then call [Restart], or make the node reread
+//     them. Files marked NoRestart need neither, because a running node does not use them.
+//   - A restart is one request to systemd, so an interrupted caller never leaves the service stopped.
 //   - Files and settings that the caller does not name are left unchanged.
 package systemd
 

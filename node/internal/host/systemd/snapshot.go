@@ -3,6 +3,7 @@
 package systemd
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -30,18 +31,24 @@ func TakeSnapshot(files []File) (Snapshot, error) {
 	return s, nil
 }
 
-// Restore undoes [Apply]. It restores the files, and leaves the service running and enabled only if it was.
+// Restore restores the files, and leaves the service running and enabled only if it was.
 func (s Snapshot) Restore() error {
 	if !s.Active {
 		if err := systemctl("stop", Unit); err != nil {
 			return err
 		}
 	}
-	if _, err := update(s.files); err != nil {
+	restart := NeedsRestart(s.files) && Active()
+	if err := Install(s.files); err != nil {
 		return err
 	}
+	if restart {
+		if err := Restart(context.Background()); err != nil {
+			return err
+		}
+	}
 	if s.Active {
-		if err := systemctl("enable", "--now", Unit); err != nil {
+		if err := Enable(); err != nil {
 			return err
 		}
 	}
