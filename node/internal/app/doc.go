@@ -9,8 +9,11 @@
 // started for the current term, or found to need no restart (package connections). In every start and restart, the
 // application's phase (package lifecycle) tells the proxies whether to deliver, reroute or hold a request.
 //
-// An application can run and yet be unable to write. [Supervisor.Problems] reports the evidence: failed write
+// An application can run and yet be unable to write. [Supervisor.Faults] reports the evidence: failed write
 // requests, a daemon that has outlived a restart, or a failed promote hook.
+//
+// Two further faults concern hosts that may become primary, and lower their rank in a planned handover: a missing
+// working directory, and the failing health page of an application in its own service ([Supervisor.WatchService]).
 //
 // If the application exits on its own, the node normally stops; package child lists the exceptions. With
 // Config.ExecSupervise, the application is instead restarted with back-off, and a primary whose application
