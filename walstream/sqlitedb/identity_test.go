@@ -46,6 +46,21 @@ func TestWALIsStaleOnlyIfItsOwnFileHasLeft(t *testing.T) {
 	}
 }
 
+// An error other than "not found" does not show that the file has left, and its WAL may have the only copy of some commits.
+func TestWALStaysIfThePathCannotBeChecked(t *testing.T) {
+	path := newDatabase(t)
+	db := open(t, path)
+	// Unlike a missing permission, a loop of links also fails for root.
+	testenv.Must(t, os.Rename(path, path+".aside"))
+	testenv.Must(t, os.Symlink(path, path))
+	testenv.Must(t, db.RemoveStaleWAL())
+	for _, suffix := range []string{"-wal", "-shm"} {
+		if _, err := os.Stat(path + suffix); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestReplacedNoticesAChangeAfterAnEarlierCheck(t *testing.T) {
 	replace := func(suffix string) func(*sqlitedb.DB) error {
 		return func(db *sqlitedb.DB) error {

@@ -1,10 +1,14 @@
 package database
 
 import (
+	"context"
+	"errors"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -52,4 +56,30 @@ func TestDeleteRecognizesReplicaOnAnotherDisk(t *testing.T) {
 	if _, statErr := os.Stat(s.path); kept || err != nil || statErr == nil {
 		t.Errorf("kept %t, %v; stat: %v", kept, err, statErr)
 	}
+}
+
+// observedContext calls a function whenever its user checks for cancellation.
+type observedContext struct {
+	context.Context
+	onCheck func()
+}
+
+func (c observedContext) Err() error {
+	c.onCheck()
+	return c.Context.Err()
+}
+
+func TestDeleteLeavesAFileThatArrivesDuringTheExamination(t *testing.T) {
+	t.Parallel()
+	_, s, _, _ := followed(t)
+	s.restart()
+	// The first check for cancellation follows the comparison with the state record.
+	replace := sync.OnceFunc(func() {
+		dbtest.Run(t, "cp", s.path, s.path+".new")
+		testenv.Must(t, os.Rename(s.path+".new", s.path))
+	})
+	if _, err := s.d.Delete(observedContext{t.Context(), replace}); !errors.Is(err, dbfile.ErrNotExamined) {
+		t.Errorf("Delete() = %v, want %v", err, dbfile.ErrNotExamined)
+	}
+	dbtest.WantRows(t, s.path, "1 2 3")
 }
