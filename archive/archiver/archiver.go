@@ -113,6 +113,8 @@ type Database struct {
 	snapshotSize   snapshotSize // of the snapshot that was last compared with the database
 	// The encryption keys have changed, and a snapshot with the new keys has already been requested.
 	rekeyRequested bool
+	// metaRefreshed is set once [Archiver.refreshManifestMeta] needs no further attempt.
+	metaRefreshed bool
 	// renewed is the snapshot of this epoch that was last uploaded again, with the time of its first upload.
 	renewed layout.Listed
 

@@ -47,6 +47,7 @@ type world struct {
 	wrap      func(store.Store) store.Store // if set, wraps the store of the archivers that are started from now on
 	hold      walstream.Epoch               // Config.Hold of those archivers
 	registry  Registry                      // Config.Registry of those archivers
+	meta      store.Meta                    // the result of their Config.Meta
 	tellDelay time.Duration                 // how long a progress report takes; set it before the first term
 	log       *txlog.Log
 	epoch     walstream.Epoch
@@ -233,7 +234,7 @@ func (w *world) newTerm(p Policy) {
 
 // start starts an archiver for the current epoch.
 func (w *world) start(p Policy) {
-	start := w.pos
+	start, meta := w.pos, w.meta
 	if w.termStore = w.open(w.sealKeys); w.skew != 0 {
 		w.termStore = skewedStore{w.termStore, w.skew}
 	}
@@ -244,6 +245,7 @@ func (w *world) start(p Policy) {
 		Hold: w.hold, Registry: w.registry, SchemaRenewal: w.SchemaRenewal, OpenWatched: w.OpenWatched, ReadCurrent: w.ReadCurrent,
 		Log: w.log, Node: w, Cluster: "c", Self: "n1", Epoch: w.epoch, Start: func(string) walstream.Position { return start },
 		Dir: filepath.Join(w.dir, "spool"), Encrypted: w.sealKeys != nil, Policy: p, Logger: slog.New(slog.DiscardHandler),
+		Meta: func(string) store.Meta { return meta },
 		Agree: func(string, time.Time) error {
 			w.mu.Lock()
 			defer w.mu.Unlock()
