@@ -21,6 +21,9 @@ const (
 	// retireTable leaves about 150 unused pages.
 	retireTable = "create table retired as select randomblob(600000); pragma writable_schema=on; " +
 		"delete from sqlite_schema where name = 'retired'"
+	// vectorIndex has the schema and the empty b-tree of a vector index in libSQL.
+	vectorIndex = "create table docs(v); insert into docs values(1); create index i2 on docs(v) where 0; pragma writable_schema=on; " +
+		"update sqlite_schema set sql = 'CREATE INDEX i2 ON docs(LIBSQL_VECTOR_IDX (v, ''metric=l2''))' where name = 'i2'"
 )
 
 // healthySchemas lists what a plain PRAGMA quick_check rejects or cannot check in a database with intact b-trees. Only the
@@ -36,6 +39,7 @@ var healthySchemas = map[string]string{
 	"collated index":              "create table c(k text collate uint unique); insert into c values('x2'), ('x10')",
 	"partial index":               "create table c(v); create index i on c(v) where v > 1; insert into c values(1), (2)",
 	"indexed table without rowid": "create table c(k primary key, v unique) without rowid; insert into c values(1, 2), (3, null)",
+	"libSQL's vector index":       vectorIndex,
 	"CHECK function":              "create table c(v check(length(sha3(v)) > 0)); insert into c values(1)",
 	"index on a function":         "create table c(v); create index i on c(sha3(v)); insert into c values(1)",
 	"violated constraints": "create table c(v check(v > 0), w); pragma ignore_check_constraints=on; insert into c values(0, null); " +
@@ -85,12 +89,12 @@ func TestOnlyDamagedTreesAreMalformed(t *testing.T) {
 	}
 }
 
-// Only CheckStructure reports the size of an index, and a damaged tree takes precedence in both checks.
+// Only CheckStructure reports the size of an index, also beside a vector index. A damaged tree takes precedence in both checks.
 func TestIndexOfWrongSize(t *testing.T) {
 	t.Parallel()
 	const shortIndex = "create table c(v); create index i on c(v) where v > 1; insert into c values(1), (2); " +
 		"pragma writable_schema=on; update sqlite_schema set sql = 'create index i on c(v)' where name = 'i'"
-	path := newDatabase(t, fillTable, retireTable, shortIndex)
+	path := newDatabase(t, fillTable, retireTable, shortIndex, vectorIndex)
 	db := open(t, path)
 	err := db.CheckStructure(t.Context(), nil)
 	if !errors.Is(err, sqlitedb.ErrMalformed) || !strings.HasSuffix(err.Error(), "wrong # of entries in index i") {
