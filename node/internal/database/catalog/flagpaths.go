@@ -10,12 +10,13 @@ import (
 
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/walstream/apply"
 )
 
 // flagPath is the path of a database's last --db flag on this node.
 type flagPath struct {
 	Path string `json:"path"`
+	// File is the database's file, if that was still at Path after the flag had gone. The state record soon describes another.
+	File dbfile.FileID `json:"file,omitzero"`
 	// RenamedTo is the database that has taken over the file, or "". It stays set if that database moves later.
 	RenamedTo string `json:"renamedTo,omitempty"`
 }
@@ -40,9 +41,8 @@ func (s *Set) RememberPaths() {
 
 // hasRecordOf reports whether a database's state describes the file at path.
 func (s *Set) hasRecordOf(name, path string) bool {
-	state := dbfile.Location{Dir: s.Config.StateDir(name)}
-	record, _ := apply.Recorded(state.AppliedPath(), path) // opening the database reports an unreadable record
-	return record.Mine
+	at := dbfile.Location{Path: path, Dir: s.Config.StateDir(name)}
+	return at.HasRecordedFile()
 }
 
 // rememberPaths implements [Set.RememberPaths]. replicated lists the databases of which this node has commits.
@@ -71,16 +71,27 @@ func (r *Registry) rememberPaths(replicated []string, hasRecordOf func(name, pat
 		if !known {
 			continue
 		}
-		if owner, _ := r.ownerLocked(name, last.Path); owner != "" && !r.usesLocked(name, last.Path) {
-			last.RenamedTo = owner
-		}
-		paths[name] = last
+		paths[name] = r.reviewFlagPathLocked(name, last, hasRecordOf(name, last.Path))
 	}
 	if maps.Equal(paths, r.flagPaths) {
 		return nil
 	}
 	r.flagPaths = paths // even if it cannot be stored, so that this run reports the new names
 	return r.storeLocked()
+}
+
+// reviewFlagPathLocked returns the updated entry of a database whose flag is gone. recorded says whether its state describes
+// the file that is now at that flag's path. If the file has moved, another database can take the path without any rename.
+func (r *Registry) reviewFlagPathLocked(name string, last flagPath, recorded bool) flagPath {
+	file := (&dbfile.Location{Path: last.Path}).FileID()
+	if recorded {
+		last.File = file
+	}
+	hasOldFile := file != dbfile.FileID{} && file == last.File
+	if owner, _ := r.ownerLocked(name, last.Path); owner != "" && hasOldFile && !r.usesLocked(name, last.Path) {
+		last.RenamedTo = owner
+	}
+	return last
 }
 
 // usesLocked reports whether a database still has the file at path.

@@ -11,7 +11,8 @@ import (
 )
 
 // Each case starts a node several times, with the given flags. The node has commits of app and queue. The directory has
-// the files main.db and other.db, and link, which leads to main.db.
+// the files main.db and other.db, and link, which leads to main.db. With "move", main.db is renamed before the start, and a
+// new file takes its path. A database's state describes the file of its flag in the previous run.
 func TestRenamedFilesAreRemembered(t *testing.T) {
 	for name, c := range map[string]struct {
 		starts []string
@@ -26,6 +27,8 @@ func TestRenamedFilesAreRemembered(t *testing.T) {
 		"found in --db-dir":     {[]string{"app=main.db", "db-dir"}, "app>main"},
 		"old name has a flag":   {[]string{"app=main.db", "live=main.db", "live=main.db app=other.db"}, ""},
 		"back to the old name":  {[]string{"app=main.db", "live=main.db", "app=main.db"}, ""},
+		"file has moved":        {[]string{"app=main.db", "move live=main.db", "live=main.db"}, ""},
+		"file moves later":      {[]string{"app=main.db", "", "move live=main.db"}, ""},
 		"corrected wrong name":  {[]string{"typo=main.db", "app=main.db"}, ""},
 		"flag removed":          {[]string{"app=main.db queue=other.db", "app=main.db"}, ""},
 		"another file":          {[]string{"app=main.db", "live=other.db"}, ""},
@@ -37,6 +40,11 @@ func TestRenamedFilesAreRemembered(t *testing.T) {
 			touch(t, filepath.Join(dir, "other.db"))
 			testenv.Must(t, os.Symlink("main.db", filepath.Join(dir, "link")))
 			var r *Registry
+			recorded := map[string]os.FileInfo{}
+			hasRecordOf := func(name, path string) bool {
+				file, _ := os.Stat(path)
+				return os.SameFile(file, recorded[name])
+			}
 			for _, flags := range c.starts {
 				cfg := config.Config{DataDir: dataDir}
 				for flag := range strings.FieldsSeq(flags) {
@@ -44,11 +52,18 @@ func TestRenamedFilesAreRemembered(t *testing.T) {
 						cfg.Databases = append(cfg.Databases, config.Database{Name: name, Path: filepath.Join(dir, file)})
 					} else if flag == "db-dir" {
 						cfg.DBDir = dir
+					} else if flag == "move" {
+						testenv.Must(t, os.Rename(filepath.Join(dir, "main.db"), filepath.Join(dir, "app.db")))
+						touch(t, filepath.Join(dir, "main.db"))
 					}
 				}
 				r = registryAt(t, cfg)
 				mustScan(t, r)
-				testenv.Must(t, r.rememberPaths([]string{"app", "queue"}, func(string, string) bool { return false }))
+				testenv.Must(t, r.rememberPaths([]string{"app", "queue"}, hasRecordOf))
+				clear(recorded)
+				for _, db := range cfg.Databases {
+					recorded[db.Name], _ = os.Stat(db.Path)
+				}
 				if strings.Contains(flags, "unregister-and-register") {
 					testenv.Must(t, r.Detach("app"))
 					testenv.Must(t, r.Reattach("app"))

@@ -64,6 +64,32 @@ func (l *Location) createdAfterRecord() bool {
 	return err == nil && born.After(record.ModTime())
 }
 
+// FileID identifies a file across restarts. The zero value means no file.
+type FileID struct {
+	Inode uint64 `json:"inode"`
+	// Born is the creation time in Unix nanoseconds, or 0 if it is unknown. A new file often gets a deleted one's inode.
+	Born int64 `json:"born,omitempty"`
+}
+
+// FileID identifies the file at the path, without opening it.
+func (l *Location) FileID() (id FileID) {
+	var st unix.Stat_t
+	if unix.Stat(l.Path, &st) != nil {
+		return id
+	}
+	if born, _ := birthTime(l.Path); !born.IsZero() {
+		id.Born = born.UnixNano()
+	}
+	id.Inode = st.Ino
+	return id
+}
+
+// HasRecordedFile reports whether the file at the path is the one that the state record describes.
+func (l *Location) HasRecordedFile() bool {
+	record, _ := apply.Recorded(l.AppliedPath(), l.Path) // opening the database reports an unreadable record
+	return record.Mine && !l.createdAfterRecord()
+}
+
 // mountedAlone reports whether the file itself is a mount point, as with "docker run -v
 // app.db:/data/app.db". Applications outside the container then use a different -wal. It returns false on
 // kernels that do not report mount IDs.
