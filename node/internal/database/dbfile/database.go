@@ -214,6 +214,8 @@ type Parts struct {
 	walLink     string // temporary name from [Database.linkWAL], which Close removes
 	walRetained bool   // the WAL has a permanent second name, from [Database.retainWAL]
 	WALDamage   WALDamage
+	// relinked is set by [Database.removeWALAtClose].
+	relinked *relinkedFile
 }
 
 // New returns an unopened database that stores its state in dir. The moved callback runs whenever the position
@@ -422,7 +424,11 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	if d.Disk.closing(d.File) {
 		d.replica.Distrust() // a reboot would change the replica despite its clean shutdown
 	}
-	err = errors.Join(err, d.replica.Close(ctx), d.Table.Close(), d.File.Close())
+	err = errors.Join(err, d.replica.Close(ctx))
+	if d.relinked != nil {
+		d.relinked.close(ctx)
+	}
+	err = errors.Join(err, d.Table.Close(), d.File.Close())
 	d.checkpointer, d.Parts = nil, Parts{}
 	d.state.setHandle(reconcile.Closed)
 	d.openCount.Add(-1)

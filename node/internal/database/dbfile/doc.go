@@ -42,7 +42,8 @@
 // that leaves no room for the log.
 //
 // [Location] handles the files by name, [Pinned] removes only a file that was examined, and [Move] tracks a move to another
-// path. Package longread keeps a snapshot readable during an upload.
+// path. relinkedFile removes the WAL of a file that a changed link has left behind. Package longread keeps a snapshot
+// readable during an upload.
 // The package also provides [Gate], which rejects an old primary's transactions once an election has begun;
 // [Progress], which tracks a database's position, state and lag; and [Report], which lists damaged pages.
 //

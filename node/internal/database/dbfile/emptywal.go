@@ -22,7 +22,11 @@ import (
 // After an error or a crash at any point, either the WAL is complete, or the main file has all commits on disk.
 func (s *SoleWAL) Empty(ctx context.Context) (err error) {
 	d := s.d
-	if files, _ := d.health(); files != reconcile.Usable {
+	files, _ := d.health()
+	if files == reconcile.Replaced && d.relinked == nil { // a deploy may change a link, and restart the node before it notices
+		d.removeWALAtClose(ctx, d.observeRelinked(true))
+	}
+	if files != reconcile.Usable {
 		return nil
 	}
 	defer d.LockContent()()
