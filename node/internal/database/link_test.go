@@ -138,3 +138,47 @@ func TestNothingIsCreatedInPlaceOfAMissingLink(t *testing.T) {
 	testenv.Must(t, os.Remove(l.link))
 	testenv.Must(t, l.d.CreatePlaceholder())
 }
+
+func TestOnlyALinkAtThePathItselfIsRecreated(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		change    func(alternating)
+		recreated bool
+	}{
+		"link is missing":              {func(alternating) {}, true},
+		"file is missing":              {func(a alternating) { testenv.Must(a.t, os.Remove(a.blue)) }, false},
+		"volume of the link is absent": {func(a alternating) { a.unmount() }, false},
+		"volume of the file is absent": {func(a alternating) {
+			(&testNode{t: a.t, d: a.d, dir: filepath.Dir(a.blue)}).unmount()
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newAlternating(t)
+			_, stop := a.leadWithRows()
+			stop()
+			a.restart()
+			testenv.Must(t, os.Remove(a.path))
+			c.change(a)
+			a.d.RecreateLink()
+			if to, _ := os.Readlink(a.path); (to != "") != c.recreated {
+				t.Fatalf("the link leads to %q, want recreated = %t", to, c.recreated)
+			}
+			if c.recreated {
+				dbtest.WantRows(t, a.path, "1 2 3")
+				if a.d.AwaitsRestore() || a.d.MissedVolume() {
+					t.Error("the link still counts as missing")
+				}
+			}
+		})
+	}
+	t.Run("link to the directory", func(t *testing.T) {
+		t.Parallel()
+		l := newLinked(t)
+		l.stop()
+		l.restart()
+		testenv.Must(t, os.Remove(l.link))
+		l.d.RecreateLink()
+		l.renew()
+	})
+}

@@ -2,7 +2,8 @@ package dbfile
 
 // A deploy may remove a symbolic link in a database's path, and create it again later. Meanwhile the database looks lost.
 // A node would create a directory and a second database in the link's place, and the deploy could not renew the link.
-// So the node remembers the links, and treats a missing one like an absent volume.
+// So the node remembers the links, and treats a missing one like an absent volume. The exception is a link that only the
+// node's own application would create; see [Database.RecreateLink].
 
 import (
 	"encoding/json"
@@ -98,6 +99,27 @@ func (p *pathLinks) recheck() error {
 		return nil
 	}
 	return p.check()
+}
+
+// RecreateLink creates the database's path again if that was itself a link, and [Database.CheckVolume] waits only for that
+// link. It creates no directory, because a deploy may be about to put a link or a release there. A failure is only logged,
+// and the node then waits.
+func (d *Database) RecreateLink() {
+	r := d.links.load()
+	if !slices.Contains(r.Links, d.Path) || sqlitedb.Refused(d.CheckVolume()) != AwaitsLink {
+		return
+	}
+	// A file beneath the mount point of an absent volume is not the database.
+	if !leadsToFile(filepath.Dir(d.Path)) || d.Volumes.Check(r.Target) != nil {
+		return
+	}
+	switch err := os.Symlink(r.Target, d.Path); {
+	case err == nil:
+		d.Logger.Info("recreated the missing link to the database's file", "database", d.Name, "path", d.Path, "target", r.Target)
+	case !errors.Is(err, fs.ErrExist):
+		d.Logger.Warn("cannot recreate the missing link to the database's file", "database", d.Name, "error", err)
+	}
+	d.missedVolume.Store(d.CheckVolume() != nil) // the node has not used the database yet, so it has missed nothing
 }
 
 // leadsToFile reports whether a file exists at path, after following links.
