@@ -145,7 +145,12 @@ inspect() {
 		fi
 		! grep -qs "^token-file:" $config || echo configured=yes
 		if grep -qs "\"cluster\"" $data/identity.json; then
-			echo "token=$(cat $data/cluster.token)"
+			# Like lsnode, follow no link to a file that the owner of the directory may be unable to read.
+			token=$(exec <$data/cluster.token
+				[ "$(stat -Lc %u /proc/self/fd/0)" = "$(stat -Lc %u $data)" ] ||
+					[ "$(stat -Lc %h /proc/self/fd/0) $(readlink /proc/self/fd/0)" = "1 $(realpath $data)/cluster.token" ] || exit
+				cat) || [ ! -e $data/cluster.token ] || echo foreign=yes
+			echo "token=$token"
 			address=$(sed -n "s/^advertise: *[\"'\'']*\([][A-Za-z0-9:._%-]*\).*/\1/p" $config 2>/dev/null)
 			echo "address=$address"
 			case ${address%:*} in *[!0-9.]*) ;; *) grep -qswF -- "${address%:*}" /proc/net/fib_trie || echo moved=yes ;; esac
@@ -154,6 +159,8 @@ inspect() {
 		elif lsnode status --data-dir $data --json | grep -m 1 "\"role\":" | grep -q primary; then echo role=primary
 		else echo role=follower; fi' </dev/null) ||
 		fail "cannot run commands as root on $host; check that \"ssh $host\" works, as root or with passwordless sudo"
+	[ -z "$(fact foreign)" ] ||
+		fail "/var/lib/lsnode/cluster.token on $host is a link to another user's file; copy it from another host"
 	role=$(fact role)
 }
 fact() { printf '%s\n' "$facts" | sed -n "s/^$1=//p"; }

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/internal/atomicfile"
+	"github.com/lsnode/lsnode/internal/ownedfile"
 )
 
 // Files in the data directory: addressFile records the running node's HTTP address, and TokenFile holds the
@@ -64,9 +65,9 @@ func ReadAddress(dataDir string) (string, error) {
 }
 
 // ReadEndpoint returns the endpoint recorded in a data directory. The node may have stopped since recording
-// it. If there is no record, the error wraps [ErrNoAddress].
+// it. If there is no record, the error wraps [ErrNoAddress]. Root rejects the same links as in [LocalToken].
 func ReadEndpoint(dataDir string) (Endpoint, error) {
-	body, err := os.ReadFile(filepath.Join(dataDir, addressFile))
+	body, err := ownedfile.Read(dataDir, addressFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Endpoint{}, fmt.Errorf("read http address in %s: %w", dataDir, ErrNoAddress)
 	}
@@ -129,6 +130,20 @@ func ReadToken(path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read token: %w", hideTokenInPath(path, err))
 	}
+	return parseToken(path, body)
+}
+
+// LocalToken is like [ReadToken] for the cluster token in a data directory. Root rejects a link to a file that does not
+// belong to the directory's owner, who could otherwise make it send any file's text to an address of their choice.
+func LocalToken(dataDir string) (string, error) {
+	body, err := ownedfile.Read(dataDir, TokenFile)
+	if err != nil {
+		return "", fmt.Errorf("read token: %w", err)
+	}
+	return parseToken(filepath.Join(dataDir, TokenFile), body)
+}
+
+func parseToken(path string, body []byte) (string, error) {
 	var token string
 	for number, line := range tokenLines(body) {
 		if token != "" {

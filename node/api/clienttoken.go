@@ -15,11 +15,15 @@ func (c *Client) token() string {
 		if token, err := ReadToken(c.TokenFile); err == nil {
 			return token
 		}
+	} else if c.TokenDir != "" {
+		if token, err := LocalToken(c.TokenDir); err == nil {
+			return token
+		}
 	}
 	return c.Token
 }
 
-// newestToken returns the token with which to retry a rejected request. It rereads Client.TokenFile, because
+// newestToken returns the token with which to retry a rejected request. It rereads the token's file, because
 // the token may have been rotated. It falls back to Client.Token, and then to the Client.Reserve callback.
 func (c *Client) newestToken() string {
 	if token := c.token(); token != "" || c.Reserve == nil {

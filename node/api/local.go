@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/atomicfile"
+	"github.com/lsnode/lsnode/internal/ownedfile"
 	"github.com/lsnode/lsnode/node/api/certificate"
 )
 
@@ -52,7 +53,7 @@ func tokenForReads(dataDir string) string {
 	if err != nil || !e.Closed {
 		return ""
 	}
-	token, err := ReadToken(filepath.Join(dataDir, TokenFile))
+	token, err := LocalToken(dataDir)
 	if err != nil {
 		return "" // without a token, the caller gets the node's 401 response, which says what is needed
 	}
@@ -82,10 +83,13 @@ func pinnedTLS(dataDir string) *tls.Config {
 			return nil
 		},
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			path := filepath.Join(dataDir, clientFile)
-			pair, err := tls.LoadX509KeyPair(path, path)
+			body, err := ownedfile.Read(dataDir, clientFile)
 			if errors.Is(err, fs.ErrNotExist) {
 				return &tls.Certificate{}, nil // send no certificate; the node may not require one
+			}
+			var pair tls.Certificate
+			if err == nil {
+				pair, err = tls.X509KeyPair(body, body)
 			}
 			if err != nil {
 				return nil, fmt.Errorf("read this host's client certificate: %w", err)

@@ -11,10 +11,10 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"syscall"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/ownedfile"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -50,7 +50,8 @@ func (f *localFlags) AfterApply(a *app) error {
 	if dir == "" {
 		return nil
 	}
-	if _, err := api.ReadEndpoint(dir); err == nil || nodeRunsIn(dir) {
+	// The command reports a rejected file, instead of trying the default address.
+	if _, err := api.ReadEndpoint(dir); err == nil || errors.Is(err, ownedfile.ErrForeign) || nodeRunsIn(dir) {
 		f.DataDir = dir
 	} else if errors.Is(err, fs.ErrPermission) {
 		f.lockedDir = dir
@@ -110,8 +111,8 @@ func (f *localFlags) adminClient() (*api.Client, error) {
 			usagef("this command needs the cluster token; pass --data-dir of a local node, --token-file, " +
 				"or --http-token-file with an admin token")
 	}
-	c.TokenFile = filepath.Join(f.DataDir, api.TokenFile)
-	c.Token, err = api.ReadToken(c.TokenFile)
+	c.TokenDir = f.DataDir
+	c.Token, err = api.LocalToken(f.DataDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%w; %s is not a node's data directory", err, f.DataDir)
 	}
@@ -237,7 +238,7 @@ func (f *localFlags) unauthorizedHint() string {
 	case f.DataDir == "":
 		return "pass --data-dir of a local node, or --http-token-file with one of the node's tokens"
 	}
-	if _, err := api.ReadToken(filepath.Join(f.DataDir, api.TokenFile)); err != nil {
+	if _, err := api.LocalToken(f.DataDir); err != nil {
 		return fmt.Sprintf("%v; pass --http-token-file with one of the node's tokens", err)
 	}
 	return "the token belongs to another cluster"

@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"os/user"
 	"path/filepath"
 	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -29,8 +27,8 @@ func (a *app) checkNoOtherNode(cfg node.Config) error {
 	}
 	if len(cfg.Databases) == 0 && cfg.DBDir == "" { // the replicas are in the data directory, so only the token is shared
 		for _, dir := range a.defaultDataDirs() {
-			token, err := os.ReadFile(filepath.Join(dir, api.TokenFile))
-			if cluster, _ := node.ClusterOf(dir); err == nil && cluster != "" && strings.TrimSpace(string(token)) == cfg.Token {
+			token, err := api.LocalToken(dir)
+			if cluster, _ := node.ClusterOf(dir); err == nil && cluster != "" && token == cfg.Token {
 				return otherNodeError("this cluster's token", dir, cfg)
 			}
 		}

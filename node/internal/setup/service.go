@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/ownedfile"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
@@ -101,13 +102,13 @@ type Service struct {
 func Open(root string, cli CLI) (*Service, error) {
 	h := host{root: root, cli: cli}
 	var errs []error
-	read := func(path string) string {
-		text, err := os.ReadFile(path)
+	optional := func(text []byte, err error) string {
 		if !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 		return string(text)
 	}
+	read := func(path string) string { return optional(os.ReadFile(path)) }
 	paths := read(h.path(servicePaths))
 	in := installation{
 		environmentFile: read(h.path(EnvironmentFile)),
@@ -126,13 +127,13 @@ func Open(root string, cli CLI) (*Service, error) {
 	dataDir := h.dataDirOf(in.settings)
 	in.cluster, clusterErr = node.ClusterOf(dataDir)
 	in.member = in.cluster != ""
-	from := h.path(serviceToken)
 	if in.member {
 		// Once the host has joined a cluster, use the token in the data directory, which follows token
 		// rotations. The copy in /etc/lsnode may be outdated.
-		from = filepath.Join(dataDir, api.TokenFile)
+		in.token = strings.TrimSpace(optional(ownedfile.Read(dataDir, api.TokenFile)))
+	} else {
+		in.token = strings.TrimSpace(read(h.path(serviceToken)))
 	}
-	in.token = strings.TrimSpace(read(from))
 	return &Service{host: h, installed: in}, errors.Join(append(errs, parseErr, clusterErr)...)
 }
 

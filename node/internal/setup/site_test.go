@@ -4,12 +4,14 @@ package setup
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/ownedfile"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/archiving"
@@ -279,4 +281,16 @@ func TestRedirectedExportStartsNoCluster(t *testing.T) {
 	h := newTestHost(t)
 	h.write("/site.json", `{"config": "exec: app"}`, 0o600)
 	expectText(t, h.open().Configure(t.Context(), Request{User: h.user, Inherit: h.sitePath(), Await: true}), "separate cluster", "-o FILE")
+}
+
+func TestSetupRejectsALinkedToken(t *testing.T) {
+	if os.Geteuid() != 0 {
+		testenv.Missing(t, testenv.Root, "only root is restricted")
+	}
+	h := newMember(t, "")
+	token, private := h.root+DataDir+"/"+api.TokenFile, h.root+"/private"
+	testenv.Must(t, errors.Join(os.Rename(token, private), os.Symlink(private, token), os.Chown(h.root+DataDir, 65534, -1)))
+	if _, err := Open(h.root, h.cli); !errors.Is(err, ownedfile.ErrForeign) {
+		t.Errorf("Open() = %v, want %v", err, ownedfile.ErrForeign)
+	}
 }
