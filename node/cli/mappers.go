@@ -32,3 +32,13 @@ func integerMapper[T ~int64](kind string, parse func(string) (T, error)) kong.Ma
 		return err
 	}
 }
+
+// decodeString stores an argument unchanged. kong's own mapper passes it through JSON, which replaces bytes that are not UTF-8.
+func decodeString(ctx *kong.DecodeContext, target reflect.Value) error {
+	text, ok := ctx.Scan.Peek().Value.(string)
+	err := ctx.Scan.PopValueInto("string", target.Addr().Interface())
+	if ok && err == nil {
+		target.SetString(text)
+	}
+	return err
+}

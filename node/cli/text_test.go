@@ -56,3 +56,19 @@ func TestSettingsAreUTF8(t *testing.T) {
 		t.Errorf("release of a file whose name is not UTF-8: status %d, %q", o.code, o.err)
 	}
 }
+
+func TestArgumentsPassUnchanged(t *testing.T) {
+	t.Parallel()
+	const name = "b\xfccher.db"
+	a := &app{ctx: t.Context(), settings: &settings{}}
+	for command, arguments := range map[string]func(*cli) []string{
+		"once":       func(c *cli) []string { return c.Once.Command },
+		"on-primary": func(c *cli) []string { return c.OnPrimary.Command },
+	} {
+		if _, p, err := a.parse([]string{command, "--", "cat", name}); err != nil {
+			t.Errorf("%s: %v", command, err)
+		} else if got := arguments(p.cli); got[1] != name {
+			t.Errorf("%s runs %q", command, got)
+		}
+	}
+}
