@@ -23,8 +23,20 @@ var (
 
 // ReadEnvironment parses a file by systemd's rules. It also converts "export NAME=VALUE" lines to plain
 // assignments, because systemd ignores such a line and writes it, secret included, to the journal.
-func ReadEnvironment(text string) (env Environment) {
-	var exported []string
+func ReadEnvironment(text string) Environment {
+	env, exported := parseEnvironment(text)
+	for _, variable := range exported {
+		// The environment file may set a variable both with and without "export". Keep the value without
+		// "export". systemd ignores export lines, so the lsnode service already uses the plain value.
+		if name, _, _ := strings.Cut(variable, "="); env.index(name) < 0 {
+			env.Set(variable)
+		}
+	}
+	return env
+}
+
+// parseEnvironment returns the variables of the lines with "export" separately.
+func parseEnvironment(text string) (env Environment, exported []string) {
 	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {
 		if m := assignment.FindStringSubmatch(text); m != nil {
 			value, rest := systemdValue(text[len(m[0]):])
@@ -40,14 +52,7 @@ func ReadEnvironment(text string) (env Environment) {
 			env.entries = append(env.entries, entry{text: strings.TrimSpace(line)})
 		}
 	}
-	for _, variable := range exported {
-		// The environment file may set a variable both with and without "export". Keep the value without
-		// "export". systemd ignores export lines, so the lsnode service already uses the plain value.
-		if name, _, _ := strings.Cut(variable, "="); env.index(name) < 0 {
-			env.Set(variable)
-		}
-	}
-	return env
+	return env, exported
 }
 
 // systemdValue parses the value at the start of text, as described for EnvironmentFile in systemd.exec(5).

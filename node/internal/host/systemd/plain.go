@@ -3,7 +3,9 @@
 package systemd
 
 import (
+	"io/fs"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -93,6 +95,18 @@ func (all DropIns) PlainPrelude() (script string) {
 		script += "trap '' PIPE; "
 	}
 	return script
+}
+
+// Umask returns the umask of the service's programs, with the effect of [DropIns.PlainPrelude].
+func (all DropIns) Umask() fs.FileMode {
+	d, set := all.Custom("UMask")
+	if mask, err := strconv.ParseUint(d.Value, 8, 12); err == nil {
+		return fs.FileMode(mask) & fs.ModePerm
+	}
+	if !set && slices.Contains(all, Directive{File: PlainFile, Key: "Environment", Value: plainVariable}) {
+		return 0o022
+	}
+	return 0o027 // as in deploy/lsnode.service
 }
 
 // allowLists holds the keys whose assignments add up, and which [PlainService] resets.
