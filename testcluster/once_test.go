@@ -130,4 +130,13 @@ func TestOnceFails(t *testing.T) {
 	if got := scriptLog.read(); strings.Count(got, "fails") != 2 {
 		t.Errorf("it ran more or less than twice:\n%s", got)
 	}
+
+	// A shell ends its script after Ctrl-C only if lsnode dies from SIGINT too.
+	_, err := w.Nodes[0].Run(w.ctx, "once", "--", "sh", "-c", `[ "$0" = "$(printf 'b\374')" ] && kill -INT $$`, "b\xfc")
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.String() != "signal: interrupt" {
+		t.Errorf("the command dies from SIGINT, but lsnode ends with %v", err)
+	}
+	if end := w.once(w.ctx, w.Nodes, "exit 130")[w.Nodes[0]]; end.status != 130 {
+		t.Errorf("the command exits with 130, but lsnode with %d: %s", end.status, end.stderr)
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/lsnode/lsnode/node/internal/host/pty"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
@@ -25,23 +27,31 @@ var terminalVariables = []string{"TERM", "COLORTERM", "LANG"}
 
 // application describes how the installed service runs its application.
 type application struct {
-	user systemd.User
-	dir  string
-	env  []string // later entries override earlier ones
+	user  systemd.User
+	dir   string
+	umask fs.FileMode
+	env   []string // later entries override earlier ones
+	// skipped lists the directives whose variables are missing from env.
+	skipped []systemd.Directive
 }
 
-// installedApplication reads the application's user, directory and variables from the installed service's files. It does not
+// installedApplication reads the application's user, directory, umask and variables from the installed service's files. It does not
 // ask the node, which runs as the application's user and so must not choose what root does.
 func (a *app) installedApplication() (application, error) {
 	if os.Geteuid() != 0 {
 		return application{}, usagef("--as-app requires root; run the command with sudo, or as the application's user without --as-app")
 	}
-	setting := func(key string) string { return cmp.Or(a.installedSetting(key)...) }
+	dropIns := systemd.ReadDropIns(a.installed.dropIns)
+	variables, skipped, err := dropIns.Variables(a.installedEnvironment())
+	if err != nil {
+		return application{}, fmt.Errorf("find the application's variables: %w", err)
+	}
+	setting := func(key string) string { return cmp.Or(a.settingWith(variables, key)...) }
 	if setting("exec") == "" && setting("exec-primary") == "" {
 		return application{}, usagef("--as-app: lsnode's systemd service runs no application on this host, because %s has neither "+
 			"exec nor exec-primary; run lsnode setup first, or omit the flag and choose the user with runuser", a.installed.config)
 	}
-	user, err := systemd.ReadDropIns(a.installed.dropIns).Account()
+	user, err := dropIns.Account()
 	if err != nil {
 		return application{}, fmt.Errorf("find the application's user: %w", err)
 	}
@@ -51,7 +61,8 @@ func (a *app) installedApplication() (application, error) {
 			env = append(env, name+"="+value)
 		}
 	}
-	found := application{user: user, dir: cmp.Or(setting("exec-dir"), "/"), env: slices.Concat(env, a.installedEnvironment())}
+	found := application{user: user, dir: cmp.Or(setting("exec-dir"), "/"), umask: dropIns.Umask(),
+		env: slices.Concat(env, variables), skipped: skipped}
 	if path := setting("exec-env-file"); path != "" {
 		own, err := readDotenvAs(a.ctx, user, path)
 		if err != nil {
@@ -76,10 +87,28 @@ func readDotenvAs(ctx context.Context, user systemd.User, path string) ([]string
 
 // command returns a command that runs argv like the application. The shell looks the program up in the application's PATH.
 func (p application) command(argv []string, attributes syscall.SysProcAttr) *exec.Cmd {
-	cmd := p.user.Command(context.Background(), "/bin/sh", slices.Concat([]string{"-c", `cd -- "$1" && shift && exec "$@"`, "lsnode", p.dir}, argv)...)
+	script := fmt.Sprintf(`umask %03o && cd -- "$1" && shift && exec "$@"`, p.umask)
+	cmd := p.user.Command(context.Background(), "/bin/sh", slices.Concat([]string{"-c", script, "lsnode", p.dir}, argv)...)
 	if cmd.SysProcAttr != nil {
 		attributes.Credential = cmd.SysProcAttr.Credential
 	}
 	cmd.Env, cmd.SysProcAttr = p.env, &attributes
 	return cmd
+}
+
+// commandAsApp returns the user's command for --as-app. If lsnode has a terminal, the command gets its own.
+func (r *onPrimaryRun) commandAsApp(attributes syscall.SysProcAttr) (*exec.Cmd, error) {
+	application, err := r.app.installedApplication() // a deploy may have changed it since a worker's last start
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range application.skipped { // the value may be a secret
+		r.app.messagef("lsnode: warning: the command lacks a variable, because %s= in %s has a specifier that lsnode cannot expand; "+
+			"write out its value, or write %%%% for a percent sign\n", d.Key, printable(d.File))
+	}
+	if r.terminal == nil {
+		r.terminal, err = pty.Open(pty.Config{Stdin: r.app.in, Stdout: r.app.out, Stderr: r.stderr, UID: application.user.UID(),
+			Supervised: r.Worker})
+	}
+	return application.command(r.Command, attributes), err
 }

@@ -33,10 +33,11 @@ func TestAsAppUsesTheInstalledApplication(t *testing.T) {
 
 	writeFile(t, path("environment"), "A=service\nB=service\nLSNODE_EXEC=serve\nPATH="+dir+":/usr/bin:/bin\n")
 	writeFile(t, path("user.conf"), "[Service]\nUser=nobody\nGroup=daemon\nSupplementaryGroups=bin\nSupplementaryGroups=\nSupplementaryGroups=root\n")
+	writeFile(t, path("override.conf"), "[Service]\nUMask=007\nEnvironment=A=overruled C=drop-in\n")
 	writeFile(t, path(".env"), "B='own value'\n")
 	expectError("as user nobody") // only root can read the file
 
-	writeFile(t, path("report"), "#!/bin/sh\necho $(id -un) $(id -Gn) $PWD $USER $TERM $A $B \"[$FROM_CALLER]\" \"$1\"\n")
+	writeFile(t, path("report"), "#!/bin/sh\necho $(id -un) $(id -Gn) $PWD $USER $TERM $A $B $C $(umask) \"[$FROM_CALLER]\" \"$1\"\n")
 	testenv.Must(t, os.Chmod(path(".env"), 0o644))
 	testenv.Must(t, os.Chmod(path("report"), 0o755))
 	application, err := a.installedApplication()
@@ -46,7 +47,7 @@ func TestAsAppUsesTheInstalledApplication(t *testing.T) {
 		out, err = application.command([]string{"report", "$A  *"}, syscall.SysProcAttr{}).CombinedOutput()
 		return err
 	})
-	if want := "nobody daemon root " + dir + " nobody vt100 service own value [] $A  *\n"; string(out) != want {
+	if want := "nobody daemon root " + dir + " nobody vt100 service own value drop-in 0007 [] $A  *\n"; string(out) != want {
 		t.Errorf("the command printed %q, want %q", out, want)
 	}
 }

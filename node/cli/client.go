@@ -61,6 +61,8 @@ func runNode(context.Context, nodeConfig) error { return nil }
 
 func childStatus(error) (status int, ended bool) { return 0, false }
 
+func dieFromInterrupt() {}
+
 func misconfigured(error) bool { return false }
 
 func sqliteVersion() string { return "none" }

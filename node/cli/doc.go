@@ -15,8 +15,10 @@
 //
 // Results go to standard output, as text or, with --json, as JSON in a stable format. Messages and the log go
 // to standard error. The exit status is 0 for success, 1 for failure and 2 for wrong usage. If a child command
-// (--exec, "once" or "on-primary") causes the failure, lsnode exits with that command's status. SIGINT and SIGTERM
-// stop a node gracefully, and a second signal stops it immediately. SIGHUP makes a node reload its
+// (--exec, "once" or "on-primary") causes the failure, lsnode exits with that command's status. If the command
+// of "once" or "on-primary" dies from SIGINT, so does lsnode.
+//
+// SIGINT and SIGTERM stop a node gracefully, and a second signal stops it immediately. SIGHUP makes a node reload its
 // configuration, and stops most other commands gracefully.
 //
 // Most commands have a file of their own. The package mainly translates command lines into calls and formats

@@ -28,17 +28,22 @@ var packagePaths = installation{config: setup.ConfigFile, environment: setup.Env
 // installedSetting returns the values of one setting of the node that is installed on this host. As in the service,
 // a variable in its environment file overrides its configuration file.
 func (a *app) installedSetting(key string) []string {
-	if value, _ := lookupEnv(a.installedEnvironment(), envName(key)); value != "" {
+	return a.settingWith(a.installedEnvironment(), key)
+}
+
+// settingWith is like installedSetting for a service with the given variables.
+func (a *app) settingWith(variables []string, key string) []string {
+	if value, _ := lookupEnv(variables, envName(key)); value != "" {
 		return parseVariable(key, value)
 	}
-	return a.installedKey(key)
+	return a.installedKey(variables, key)
 }
 
 // installedKey returns the values of one key in the configuration file of the node that is installed on
 // this host. It returns nil if the file cannot be read or lacks the key, or if the value is invalid or refers to
 // an unset environment variable. It does not evaluate the other keys, because their values may refer to
 // environment variables that only the systemd service has.
-func (a *app) installedKey(key string) []string {
+func (a *app) installedKey(variables []string, key string) []string {
 	if a.installed.config == "" {
 		return nil
 	}
@@ -52,7 +57,7 @@ func (a *app) installedKey(key string) []string {
 	}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		if root.Content[i].Value == key {
-			v, err := parseValue(root.Content[i+1], append(a.installedEnvironment(), a.settings.environ...))
+			v, err := parseValue(root.Content[i+1], slices.Concat(variables, a.settings.environ))
 			if err != nil {
 				return nil
 			}

@@ -35,7 +35,7 @@ func startCommand(argv []string, a *app) (_ *command, err error) {
 	// read from it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !ok || !isTerminal(in)}
 	c := &command{signals: make(chan os.Signal, 16), done: make(chan struct{})}
-	signal.Notify(c.signals, forwardedSignals...)
+	notifyForwarded(c.signals)
 	if c.process, err = startProcess(cmd); err != nil {
 		signal.Stop(c.signals)
 		return nil, err

@@ -18,6 +18,7 @@ import (
 	"syscall"
 
 	"github.com/lsnode/lsnode/node/internal/host/background"
+	"github.com/lsnode/lsnode/node/internal/host/pty"
 	"github.com/lsnode/lsnode/node/internal/host/reaper"
 	"github.com/lsnode/lsnode/node/internal/onprimary"
 )
@@ -39,7 +40,9 @@ type onPrimaryRun struct {
 	signals chan os.Signal
 	// hadTerminal is true if lsnode was started with a controlling terminal.
 	hadTerminal bool
-	waiting     string // the last reported reason for waiting
+	waiting     string        // the last reported reason for waiting
+	terminal    *pty.Terminal // the command's own terminal under --as-app, or nil
+	last        *process      // the command's latest run, or nil
 }
 
 // Run implements "lsnode on-primary".
@@ -51,18 +54,24 @@ func (c *onPrimaryCmd) Run(a *app) error {
 			return err
 		}
 	}
-	for _, s := range forwardedSignals {
-		if !signal.Ignored(s) { // under nohup, the command must ignore SIGHUP too
-			signal.Notify(r.signals, s)
-		}
-	}
+	notifyForwarded(r.signals)
 	defer signal.Stop(r.signals)
 	defer background.Run(reaper.Orphans)()
 	a.unblockStderr() // a blocked log must not delay a signal
+	defer r.finish()
 	if c.Worker {
 		return r.runWorker()
 	}
 	return r.runCommand()
+}
+
+// finish closes the command's own terminal, and passes on an interrupt that has ended the command.
+func (r *onPrimaryRun) finish() {
+	pressedCtrlC := r.terminal.Close()
+	r.app.interrupted = r.last != nil && r.last.interrupted()
+	if r.app.interrupted && pressedCtrlC {
+		_ = syscall.Kill(0, syscall.SIGINT) // a calling script stops only if it receives the signal too
+	}
 }
 
 // runCommand runs a command other than a worker, if the node admits it.
@@ -92,7 +101,11 @@ func (r *onPrimaryRun) runCommand() error {
 func (r *onPrimaryRun) warnOfChange(ctx context.Context, s *stepStream) {
 	defer context.AfterFunc(ctx, s.close)()
 	warning := "lost the connection to the node; %s continues, but may be unable to write"
-	warn := sync.OnceFunc(func() { r.app.messagef("lsnode: warning: "+warning+"\n", printable(r.program)) })
+	newline := "\n"
+	if r.terminal.Raw() {
+		newline = "\r\n"
+	}
+	warn := sync.OnceFunc(func() { r.app.messagef("lsnode: warning: "+warning+newline, printable(r.program)) })
 	for step := range s.steps {
 		if step.Kind == onprimary.Deposed {
 			warning = "this host is no longer the primary; %s continues read-only"
@@ -109,16 +122,18 @@ func (r *onPrimaryRun) start(s *stepStream, attributes syscall.SysProcAttr) (*pr
 	cmd := exec.Command(r.Command[0], r.Command[1:]...)
 	cmd.SysProcAttr = &attributes
 	if r.AsApp {
-		application, err := r.app.installedApplication() // a deploy may have changed it since a worker's last start
-		if err != nil {
+		var err error
+		if cmd, err = r.commandAsApp(attributes); err != nil {
 			return nil, err
 		}
-		cmd = application.command(r.Command, attributes)
 	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = r.app.in, r.app.out, r.stderr
 	cmd.Env = withoutTokens(cmd.Environ(), s.token)
+	r.terminal.Attach(cmd)
 	p, err := startProcess(cmd)
 	if err == nil {
+		r.last = p
+		r.terminal.Start(cmd.Process.Pid)
 		return p, nil
 	}
 	r.app.messagef("lsnode: %s\n", errorText(err))

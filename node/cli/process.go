@@ -6,15 +6,30 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/node/internal/host/raise"
 )
 
 // forwardedSignals are the signals that "lsnode once" and "lsnode on-primary" forward to the user's command.
 var forwardedSignals = []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1,
 	syscall.SIGUSR2}
+
+// notifyForwarded relays the signals to forward. It omits the ignored ones, so that under nohup the command ignores SIGHUP too.
+func notifyForwarded(to chan<- os.Signal) {
+	for _, s := range forwardedSignals {
+		if !signal.Ignored(s) {
+			signal.Notify(to, s)
+		}
+	}
+}
+
+// dieFromInterrupt ends lsnode with SIGINT. In process 1, it has no effect.
+func dieFromInterrupt() { raise.Default(syscall.SIGINT) }
 
 // process is the child process that runs a user's command.
 type process struct {
@@ -50,6 +65,17 @@ func (p *process) status() int {
 		return 128 + int(ws.Signal())
 	}
 	return p.cmd.ProcessState.ExitCode()
+}
+
+// interrupted reports whether the process has died from SIGINT.
+func (p *process) interrupted() bool {
+	select {
+	case <-p.exited:
+		ws, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
+		return ok && ws.Signaled() && ws.Signal() == syscall.SIGINT
+	default:
+		return false
+	}
 }
 
 func (p *process) hasOwnGroup() bool { return p.cmd.SysProcAttr.Setpgid || p.cmd.SysProcAttr.Setsid }

@@ -24,7 +24,13 @@ import (
 // asProgram is the environment variable that makes the test binary run as lsnode.
 const asProgram = "LSNODE_TEST_AS_PROGRAM"
 
+// installedIn is the environment variable that names a directory with all files of the installed service.
+const installedIn = "LSNODE_TEST_INSTALLED_IN"
+
 func TestMain(m *testing.M) {
+	if dir := os.Getenv(installedIn); dir != "" {
+		packagePaths = installation{config: filepath.Join(dir, "lsnode.yml"), dropIns: dir, dataDir: dir}
+	}
 	// Run as lsnode if asProgram is set. A node starts its child processes "guard" and "sql-worker" with an
 	// empty environment, and setup does the same for its probe, so recognize those by their first argument.
 	if os.Getenv(asProgram) == "1" || len(os.Args) > 1 && (os.Args[1] == "guard" || os.Args[1] == "sql-worker" || os.Args[1] == "setup") {
