@@ -1,8 +1,11 @@
 package app
 
 import (
+	"strings"
+
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/app/rollout"
 	"github.com/lsnode/lsnode/node/internal/host/unreplicated"
 )
 
@@ -16,4 +19,18 @@ func Describe(cfg config.Config, databases []string, processes ...*api.Applicati
 		}
 	}
 	return described
+}
+
+// warnOfOtherFiles adds a warning to the result of a successful restart, if the new release uses unreplicated SQLite files. The
+// node searches, because "lsnode restart-app" may run on another host than the application.
+func (a *Supervisor) warnOfOtherFiles(result *rollout.Result) {
+	if result.Error != "" || result.Skipped != "" {
+		return
+	}
+	cfg := *a.Config
+	a.CopySettings(&cfg)
+	paths := Describe(cfg, a.databasePaths(), a.Status(), a.WorkerStatus()).Find(a.running)
+	if len(paths) > 0 {
+		result.Warning = strings.TrimPrefix(result.Warning+"; "+unreplicated.Warning(paths), "; ")
+	}
 }
