@@ -116,9 +116,10 @@ func TestServersJobsThatStartEarly(t *testing.T) {
 
 	for _, job := range []string{"task", "other"} {
 		h.write("/etc/systemd/system/"+job+".timer",
-			"[Timer]\nOnCalendar=yearly\nPersistent=true\nAccuracySec=1ms\n[Install]\nWantedBy=timers.target")
+			"[Timer]\nOnCalendar=yearly\nPersistent=true\nAccuracySec=1ms\n[Install]\nWantedBy=multi-user.target") // the lab masks timers.target
 		h.do("systemctl enable " + job + ".timer; mkdir -p /var/lib/systemd/timers; touch -d '2 years ago' /var/lib/systemd/timers/stamp-" + job + ".timer")
 	}
+	h.write(dropIns+"/slow.conf", "[Service]\nExecStartPre=sleep 3")
 	h.shutDown()
 	h.boot()
 	h.await("grep -x unlocked /srv/app/progress && test -e /tmp/other")
