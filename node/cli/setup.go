@@ -80,7 +80,6 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 	if os.Getuid() != 0 {
 		return errors.New("setup requires root; run it with sudo")
 	}
-	await := func(s *setup.Service) error { return s.Await(a.ctx, c.NodeOnly) }
 	return a.withService(k, func(s *setup.Service) error {
 		switch {
 		case toFile:
@@ -88,16 +87,13 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 		case c.Export:
 			return s.Export()
 		case c.onlyWaits(passed, s.Joined()):
-			err := await(s)
+			err := s.Await(a.ctx, c.NodeOnly)
 			if err != nil && c.Replace && s.Joined() {
 				return fmt.Errorf("%w\nThis host has joined, so --await only waits. To replace a file, first run \"lsnode setup --replace\"", err)
 			}
 			return err
 		}
-		if err := c.configure(a, s, k); err != nil || !c.Await || c.Check {
-			return err
-		}
-		return a.withService(k, await) // s still describes the earlier files
+		return c.configure(a, s, k)
 	})
 }
 
@@ -169,7 +165,7 @@ func (a *app) setupCLI(flags []string) setup.CLI {
 	}
 }
 
-// configure passes the command line to the service as a request.
+// configure passes the command line to the service as a request. With --await, it then waits for the service.
 func (c *setupCmd) configure(a *app, s *setup.Service, k *kong.Context) error {
 	given, err := c.explicitSettings(k)
 	if err != nil {
@@ -186,6 +182,9 @@ func (c *setupCmd) configure(a *app, s *setup.Service, k *kong.Context) error {
 	}
 	if err := c.loadSecrets(a, &r); err != nil {
 		return err
+	}
+	if c.Await && !c.Check {
+		return s.ConfigureAndAwait(a.ctx, r)
 	}
 	return s.Configure(a.ctx, r)
 }

@@ -57,13 +57,19 @@ type healthCheck struct {
 
 func (a *Supervisor) healthCheckOf(cfg config.Config) healthCheck {
 	if cfg.ExecHealth == "" && len(cfg.Proxies) > 0 {
-		return healthCheck{url: "http://" + cfg.Proxies[0].Target + "/", implicit: true,
-			origin: *cmp.Or(a.baseline.Load(), &origin{})}
+		check := defaultCheck(cfg)
+		check.origin = *cmp.Or(a.baseline.Load(), &origin{})
+		return check
 	}
 	if strings.HasPrefix(cfg.ExecHealth, "/") {
 		return healthCheck{url: cfg.HealthURL(), others: &a.origins}
 	}
 	return healthCheck{url: cfg.HealthURL()}
+}
+
+// defaultCheck returns the check of a node that has a proxy, but no --exec-health.
+func defaultCheck(cfg config.Config) healthCheck {
+	return healthCheck{url: "http://" + cfg.Proxies[0].Target + "/", implicit: true}
 }
 
 // accepts reports whether a response with the given status counts as healthy.

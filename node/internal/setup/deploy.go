@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"regexp"
 	"time"
@@ -118,7 +117,7 @@ func writeFiles(files ...systemd.File) error {
 // finishDeploy marks a deploy as complete by removing the backups of the previous files.
 func (h host) finishDeploy() error {
 	for _, path := range []string{servicePrevious, servicePreviousEnv} {
-		if err := os.Remove(h.path(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := h.remove(path); err != nil {
 			return err
 		}
 	}

@@ -40,7 +40,7 @@ func (h host) install(ctx context.Context, files []systemd.File) (restarted bool
 			return false, err
 		}
 	}
-	if err := os.Remove(h.path(restartMarker)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := h.remove(restartMarker); err != nil {
 		return false, err
 	}
 	return restarted, systemd.Enable()
@@ -56,4 +56,12 @@ func (h host) markRestart() error {
 		return err
 	}
 	return marker.Close()
+}
+
+// remove removes one of the service's own files, if it exists.
+func (h host) remove(standard string) error {
+	if err := os.Remove(h.path(standard)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }

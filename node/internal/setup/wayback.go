@@ -4,9 +4,7 @@ package setup
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"slices"
@@ -61,12 +59,7 @@ func outdatesWayBack(change string) bool {
 	return !inOtherFile && !traits.Has(change, traits.Serving)
 }
 
-func (h host) removeWayBack() error {
-	if err := os.Remove(h.path(serviceBeforeExec)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
+func (h host) removeWayBack() error { return h.remove(serviceBeforeExec) }
 
 // withWayBack appends the commands that undo a first --exec to err, if that change has yet to succeed.
 func (h host) withWayBack(err error, current settings) error {

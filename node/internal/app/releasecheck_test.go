@@ -1,0 +1,45 @@
+package app
+
+import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+func TestReleaseCheckCondemnsOnlyANewAndLastingServerError(t *testing.T) {
+	var status atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Host != "site.example" {
+			w.WriteHeader(http.StatusBadRequest)
+			return
+		}
+		w.WriteHeader(int(status.Load()))
+	}))
+	defer server.Close()
+	cfg := config.Config{Exec: "start", DataDir: t.TempDir(), Proxies: []proxy.Route{{Target: strings.TrimPrefix(server.URL, "http://")}}}
+	visitors := origins{recent: []visit{{origin: origin{Host: "site.example"}}}}
+	testenv.Must(t, visitors.store(cfg.DataDir))
+	for _, cfg.ExecHealth = range []string{"", "/up"} {
+		for _, c := range []struct {
+			previous, next int32
+			waits, broken  bool
+		}{{200, 404, false, false}, {200, 500, true, true}, {302, 500, true, true}, {200, 503, true, false}, {500, 500, false, false}} {
+			status.Store(c.previous)
+			check := NewReleaseCheck(t.Context(), cfg)
+			status.Store(c.next)
+			first := check.Poll(t.Context())
+			check.errorsSince = check.errorsSince.Add(-errorPatience)
+			later := check.Poll(t.Context())
+			if (first != nil) != c.waits || errors.Is(first, ErrServerError) || errors.Is(later, ErrServerError) != c.broken {
+				t.Errorf("%q, %+v: first %v, later %v", cfg.ExecHealth, c, first, later)
+			}
+		}
+	}
+}

@@ -1,0 +1,97 @@
+//go:build linux && cgo
+
+package setup
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// failingHost returns a host with the given settings, whose application keeps exiting. It counts the application's restarts.
+func failingHost(t *testing.T, restarts *int, pairs ...string) *testHost {
+	h := newTestHost(t)
+	failing := &api.Application{State: api.ApplicationFailing, Failures: maxRestarts, Error: "status 1"}
+	dataDir := serveStatuses(t, api.Status{Node: "n1", Primary: "n1", Role: api.RolePrimary, Application: failing,
+		Archive: api.Archive{State: api.ArchiveOff}})
+	h.configure(Request{User: h.user, Settings: set(append(pairs, "data-dir", dataDir)...), Environment: []string{"SECRET=earlier-value"}})
+	testenv.Must(t, os.RemoveAll(h.root+serviceBeforeExec)) // the release has worked
+	h.cli.Ready = func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }
+	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { *restarts++; return true, nil }
+	return h
+}
+
+func TestFailedReleaseIsRestoredButTheNodesSettingsStay(t *testing.T) {
+	var restarts int
+	h := failingHost(t, &restarts, "exec", "start ${SECRET}", "log-bytes", "128MB")
+	err := h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v2", "exec-health", "/up", "log-bytes", "256MB")})
+	expectText(t, err, "keeps failing", "Restored the previous exec, exec-health on this host", "have stayed: log-bytes.")
+	expectText(t, h.read(ConfigFile), "exec: start $${SECRET}", "256MB", "!exec-health", "!128MB")
+	if restarts != 1 || pathExists(h.root+servicePrevious) {
+		t.Errorf("%d restarts of the application; unfinished: %t", restarts, pathExists(h.root+servicePrevious))
+	}
+}
+
+func TestInterruptedRestoreIsCompletedByTheNextSetup(t *testing.T) {
+	var restarts int
+	h := failingHost(t, &restarts, "exec", "v1")
+	restart := h.cli.RestartApp
+	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { return false, errors.New("interrupted") }
+	expectText(t, h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v2", "log-bytes", "256MB")}), "failed too")
+	h.cli.RestartApp = restart
+	expectText(t, h.configure(Request{Settings: set("exec", "v1")}), "unchanged; restarted the application")
+}
+
+func TestFailedReleaseStaysIfThePreviousOneMayNotFit(t *testing.T) {
+	dir := t.TempDir()
+	for name, c := range map[string]struct {
+		settings, variables []string
+		want                string
+	}{
+		"proxy":     {settings: []string{"proxy", ":80=:4000"}, want: "lsnode setup --exec v1 --proxy :80=:3000 --await"},
+		"database":  {settings: []string{"db", "app=" + dir + "/new.db"}, want: "where it was: --db app=" + dir + "/old.db"},
+		"variables": {variables: []string{"SECRET=later-value"}, want: "cp " + serviceEnvBeforeRelease + " " + EnvironmentFile + " && systemctl restart"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var restarts int
+			h := failingHost(t, &restarts, "exec", "v1", "proxy", ":80=:3000", "db", "app="+dir+"/old.db")
+			change := Request{Settings: set(slices.Concat(c.settings, []string{"exec", "v2"})...), Environment: c.variables}
+			expectText(t, h.open().ConfigureAndAwait(t.Context(), change), "The new release stays, because", c.want, "!-value")
+			expectText(t, h.read(ConfigFile), "exec: v2")
+			if c.variables != nil {
+				h.expectFile(serviceEnvBeforeRelease, 0o600, "SECRET=earlier-value")
+			}
+			if restarts != 0 {
+				t.Error("setup has restarted the application")
+			}
+		})
+	}
+}
+
+func TestReleaseStaysAfterATimeoutOrAFirstExec(t *testing.T) {
+	var restarts int
+	h := failingHost(t, &restarts, "exec-primary", "worker")
+	err := h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v1")})
+	expectText(t, err, "go back to the settings without --exec", "!Restored")
+	err = h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v2", "proxy-hold", "1m")})
+	expectText(t, err, "go back to the settings without --exec", "!Restored")
+
+	testenv.Must(t, os.Remove(h.root+serviceBeforeExec))
+	ctx, expire := context.WithCancel(t.Context())
+	defer expire()
+	h.cli.Ready = func(context.Context, *api.Client) (string, []string, error) {
+		expire()
+		return "", nil, errors.New("still migrating")
+	}
+	err = h.open().ConfigureAndAwait(ctx, Request{Settings: set("exec", "v3", "proxy-hold", "2m")})
+	expectText(t, err, "not ready after", "lsnode setup --exec v2 --await")
+	expectText(t, h.read(ConfigFile), "exec: v3")
+	if restarts != 0 {
+		t.Error("setup has restarted the application")
+	}
+}
