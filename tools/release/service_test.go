@@ -17,6 +17,7 @@ func TestServersService(t *testing.T) {
 		"reload":               (*reader).reloadWithoutProcps,
 		"node's error":         (*reader).awaitExitingNode,
 		"failing command":      (*reader).awaitFailingCommand,
+		"interrupted setup":    func(r *reader) { r.provision(currentPackage).do("sh /opt/test/interrupt.sh") },
 		"stop the application": func(r *reader) { r.stopOnlyTheApplication("lsnode setup --exec-on always") },
 		"stop in the sandbox":  func(r *reader) { r.stopOnlyTheApplication("rm " + plainDropIn + "; lsnode setup") },
 	} {
