@@ -22,8 +22,8 @@ type outageProbe struct {
 	needsName bool
 }
 
-// awaitOutage implements [onprimary.Config].AwaitOutage. It returns true once the first proxy's target has refused
-// connections, or returned only status 502, for shortStop. A slow response is no evidence, because a job may cause it.
+// awaitOutage returns true once the first proxy's target has refused connections, or returned only status 502, for
+// shortStop. A slow response is no evidence, because a job may cause it. It returns false when ctx is done, or without a proxy.
 func (a *Supervisor) awaitOutage(ctx context.Context) bool {
 	if len(a.Config.Proxies) == 0 {
 		return false

@@ -15,10 +15,9 @@ import (
 func (n *testNode) serveCommands(stopTimeout time.Duration) {
 	n.h.Config.ExecStopTimeout, n.h.ExtendTimeout = stopTimeout, func(time.Duration) bool { return true }
 	n.h.App.Commands = onprimary.New(onprimary.Config{Logger: n.h.Logger, Changed: n.Changed,
-		Role:        func() onprimary.Role { return onprimary.Role{Epoch: 1} },
-		Restoring:   func() bool { return false },
-		TermOver:    func(uint64) <-chan struct{} { return n.term.Ctx.Done() },
-		AwaitOutage: func(context.Context) bool { return false }})
+		Role:      func() onprimary.Role { return onprimary.Role{Epoch: 1} },
+		Restoring: func() bool { return false },
+		TermOver:  func(uint64) <-chan struct{} { return n.term.Ctx.Done() }})
 }
 
 // wantStep checks the response to a new command.

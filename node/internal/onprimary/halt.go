@@ -15,8 +15,9 @@ const maxCommandWait = time.Minute
 // have exited. After timeout, or when ctx is done, it only warns. If the handover fails, call [Registry.Resume].
 //
 // A worker has been told to stop, so it gets the whole timeout. The wait for other commands also ends after maxCommandWait,
-// with the term, and during an outage of the site that a successor could end.
-func (r *Registry) Halt(ctx context.Context, epoch uint64, timeout time.Duration) {
+// with the term, and when awaitOutage reports that the site is down, unless no other voter could serve it. awaitOutage must
+// return when its context is done.
+func (r *Registry) Halt(ctx context.Context, epoch uint64, timeout time.Duration, awaitOutage func(context.Context) bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
@@ -31,7 +32,7 @@ func (r *Registry) Halt(ctx context.Context, epoch uint64, timeout time.Duration
 	if programs := append(r.awaited(workers), r.awaited(others)...); len(programs) > 0 {
 		r.config.Logger.Info("waiting for the commands of lsnode on-primary", "programs", programs)
 	}
-	reason := r.awaitOthers(ctx, epoch)
+	reason := r.awaitOthers(ctx, epoch, awaitOutage)
 	if r.await(ctx, workers) != nil {
 		r.config.Logger.Warn("no longer waiting for the commands of lsnode on-primary --worker, which are killed; "+
 			"raise --exec-stop-timeout if they need longer", "programs", r.awaited(workers))
@@ -58,7 +59,7 @@ var (
 )
 
 // awaitOthers waits for the commands other than workers. It returns nil, or why it has stopped waiting.
-func (r *Registry) awaitOthers(ctx context.Context, epoch uint64) error {
+func (r *Registry) awaitOthers(ctx context.Context, epoch uint64, awaitOutage func(context.Context) bool) error {
 	if len(r.awaited(others)) == 0 {
 		return nil
 	}
@@ -78,7 +79,7 @@ func (r *Registry) awaitOthers(ctx context.Context, epoch uint64) error {
 		}
 	})
 	watchers.Go(func() {
-		if !r.config.Role().SoleVoter && r.config.AwaitOutage(wait) {
+		if !r.config.Role().SoleVoter && awaitOutage(wait) {
 			giveUp(errOutage)
 		}
 	})

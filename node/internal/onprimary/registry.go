@@ -41,10 +41,7 @@ type Config struct {
 	// at the next heartbeat.
 	Changed func() <-chan struct{}
 	// TermOver returns a channel that is closed once this node's term of the given epoch has ended.
-	TermOver func(epoch uint64) <-chan struct{}
-	// AwaitOutage returns true once the application on this host is down. It returns false when ctx is done, or if it
-	// cannot observe the application.
-	AwaitOutage func(ctx context.Context) bool
+	TermOver    func(epoch uint64) <-chan struct{}
 	StopTimeout time.Duration // --exec-stop-timeout
 	Logger      *slog.Logger
 }

@@ -34,14 +34,6 @@ func onFollower(t *testing.T, test func(*testing.T, *node)) {
 		n := &node{t: t, role: Role{Reason: "the primary is n2", Lease: 2 * time.Second, Renewal: 250 * time.Millisecond}}
 		n.outage = make(chan struct{})
 		n.Registry = New(Config{
-			AwaitOutage: func(ctx context.Context) bool {
-				select {
-				case <-n.outage:
-					return true
-				case <-ctx.Done():
-					return false
-				}
-			},
 			Role:      func() Role { n.mu.Lock(); defer n.mu.Unlock(); return n.role },
 			Restoring: func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.restoring },
 			TermOver:  func(uint64) <-chan struct{} { n.mu.Lock(); defer n.mu.Unlock(); return n.over },
@@ -70,9 +62,18 @@ func (n *node) halt(epoch uint64) (returned func() bool) { return n.haltFor(epoc
 
 func (n *node) haltFor(epoch uint64, timeout time.Duration) (returned func() bool) {
 	done := make(chan struct{})
-	go func() { defer close(done); n.Halt(n.t.Context(), epoch, timeout) }()
+	go func() { defer close(done); n.Halt(n.t.Context(), epoch, timeout, n.awaitOutage) }()
 	synctest.Wait()
 	return func() bool { return isClosed(done) }
+}
+
+func (n *node) awaitOutage(ctx context.Context) bool {
+	select {
+	case <-n.outage:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 func isClosed(c chan struct{}) bool {
