@@ -99,7 +99,7 @@ func TestCheckAddressesTheApplicationAsClientsDo(t *testing.T) {
 	}))
 	defer server.Close()
 	a := new(Supervisor)
-	r := &router{Proxies: &Proxies{origins: &a.origins}}
+	r := &router{Proxies: &Proxies{app: a, origins: &a.origins}}
 	visit := httptest.NewRequest("GET", "http://shop.example/", nil)
 	visit.Header = http.Header{"X-Forwarded-Proto": {"https"}, "Cookie": {"session=secret"}}
 	r.Sample(0, visit)
