@@ -147,6 +147,7 @@ func (a *app) setupCLI(flags []string) setup.CLI {
 			return values, err
 		},
 		ParseVariable: parseVariable,
+		Warned:        func(text string) bool { return strings.Contains(a.restartWarnings, text) },
 		Check: func(path string, environ []string) (node.Config, string, error) {
 			checked, err := a.checkFile(path, environ)
 			return checked.config, checked.command, err

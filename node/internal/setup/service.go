@@ -35,6 +35,8 @@ type CLI struct {
 	// Ready is the check of "lsnode health". unmade names the databases that no application has created yet.
 	Ready      func(context.Context, *api.Client) (summary string, unmade []string, err error)
 	RestartApp func(dataDir string, req api.RestartApp) (restarted bool, err error)
+	// Warned, if set, reports whether RestartApp has printed a warning with the given text.
+	Warned func(text string) bool
 
 	Out       io.Writer                          // receives results
 	Messagef  func(format string, values ...any) // prints warnings and progress

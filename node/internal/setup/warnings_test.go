@@ -66,6 +66,12 @@ func TestAwaitNamesUnreplicatedFilesOfTheApplication(t *testing.T) {
 	h.cli.Ready = func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }
 	testenv.Must(t, h.open().Await(t.Context(), false))
 	expectText(t, &h.output, "/queue.db,", "/sessions,", "/written.db,", "!app.db", "!alias", "!server.log", "!deleted", "!unrelated")
+
+	printed := h.output.String()
+	h.cli.Warned = func(text string) bool { return strings.Contains(printed, text) }
+	h.output.Reset()
+	testenv.Must(t, h.open().Await(t.Context(), false))
+	expectText(t, &h.output, "ready", "!queue.db")
 }
 
 func TestFailedFirstExecPrintsTheWayBack(t *testing.T) {
