@@ -199,6 +199,16 @@ func TestCtrlCEndsTheCallingScript(t *testing.T) {
 	s.expect("ready")
 	s.press("\x03")
 	s.expect("status 130")
+	s.expect("prompt> ")
+
+	// The script gets the signal in that case too, on which dash and make stop.
+	s.run("trap 'signal=received' INT; app; echo status $? $signal.", `trap 'exit 1' INT; echo ready; await never`)
+	s.expect("ready")
+	s.press("\x03")
+	s.expect("status ")
+	if got, want := s.expect("."), "1 received"; got != want {
+		t.Errorf("the script reports %q, want %q", got, want)
+	}
 }
 
 func TestAsAppFollowsJobControl(t *testing.T) {

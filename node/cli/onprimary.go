@@ -65,12 +65,13 @@ func (c *onPrimaryCmd) Run(a *app) error {
 	return r.runCommand()
 }
 
-// finish closes the command's own terminal, and passes on an interrupt that has ended the command.
+// finish closes the command's own terminal, and passes an interrupt on to the caller.
 func (r *onPrimaryRun) finish() {
-	pressedCtrlC := r.terminal.Close()
 	r.app.interrupted = r.last != nil && r.last.interrupted()
-	if r.app.interrupted && pressedCtrlC {
-		_ = syscall.Kill(0, syscall.SIGINT) // a calling script stops only if it receives the signal too
+	// A shared terminal would have signaled the calling script too, even if the command handles Ctrl-C.
+	if pressedCtrlC := r.terminal.Close(); pressedCtrlC {
+		signal.Ignore(syscall.SIGINT) // the command's status decides how lsnode exits
+		_ = syscall.Kill(0, syscall.SIGINT)
 	}
 }
 
