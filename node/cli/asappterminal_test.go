@@ -171,6 +171,20 @@ func TestAsAppKeepsPipes(t *testing.T) {
 	s.expect("got line\r\nprompt> ")
 }
 
+func TestAsAppKeepsFurtherDescriptors(t *testing.T) {
+	t.Parallel()
+	s := newRootShell(t)
+	s.write("data", "text\n")
+	for _, call := range redirections {
+		s.run("exec 3<data 4<data; "+call+"; cat report", `[ -t 3 -o -t 4 ] || got=$(cat <&3; cat <&4); echo got $got. >report`)
+		s.expect("got")
+		if got, want := s.expect("."), " text text"; got != want {
+			t.Errorf("%s: the command has read %q, want %q", call, got, want)
+		}
+		s.expect("prompt> ")
+	}
+}
+
 func TestAsAppRelaysAllOutputAndTheSize(t *testing.T) {
 	t.Parallel()
 	s := newRootShell(t)

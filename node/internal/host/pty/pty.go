@@ -145,7 +145,22 @@ func (t *Terminal) Attach(cmd *exec.Cmd) {
 	}
 	attributes.Setctty, attributes.Ctty = true, slices.Index(t.isTerminal[:], true)
 	if attributes.Ctty < 0 { // The command can still prompt for a password on /dev/tty.
-		attributes.Ctty, cmd.ExtraFiles = len(t.isTerminal), []*os.File{t.slave}
+		inherited := inheritedFiles()
+		attributes.Ctty, cmd.ExtraFiles = firstExtraFD+len(inherited), append(inherited, t.slave)
+	}
+}
+
+// firstExtraFD is the command's descriptor for the first entry of [exec.Cmd].ExtraFiles.
+const firstExtraFD = 3
+
+// inheritedFiles returns the consecutive descriptors from firstExtraFD on that the caller has opened for the command, as with
+// "3<file". Any other entries of ExtraFiles would replace them.
+func inheritedFiles() (files []*os.File) {
+	for fd := uintptr(firstExtraFD); ; fd++ {
+		if flags, err := unix.FcntlInt(fd, unix.F_GETFD, 0); err != nil || flags&unix.FD_CLOEXEC != 0 {
+			return files
+		}
+		files = append(files, os.NewFile(fd, "inherited"))
 	}
 }
 
