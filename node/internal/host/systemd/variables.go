@@ -162,5 +162,5 @@ func specifierValue(letter byte) string {
 		return name
 	}
 	return map[byte]string{'%': "%", 'n': Unit, 'N': "lsnode", 'p': "lsnode", 'u': "root", 'h': "/root", 't': "/run", 'E': "/etc",
-		'S': "/var/lib", 'C': "/var/cache", 'L': "/var/log", 'T': "/tmp", 'V': "/var/tmp"}[letter]
+		'S': "/var/lib", 'C': "/var/cache", 'L': "/var/log", 'T': "/tmp", 'V': "/var/tmp", 'd': "/run/credentials/" + Unit}[letter]
 }

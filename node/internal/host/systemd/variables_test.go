@@ -28,7 +28,8 @@ func TestVariablesOfDropIns(t *testing.T) {
 		"# note \\\nEnvironment=A=1 \\":        "A=1|UNIT=unit",
 		"Environment=A=x\\\\\nEnvironment=B=2": `A=x\|B=2|UNIT=unit`,
 		"Environment=A=%S/5%% B=5%":            "A=/var/lib/5%|B=5%|UNIT=unit",
-		"Environment=A=%d/key B=2":             "B=2|UNIT=unit|skipped",
+		"Environment=A=%d/key":                 "A=/run/credentials/lsnode.service/key|UNIT=unit",
+		"Environment=A=%m/key B=2":             "B=2|UNIT=unit|skipped",
 
 		"Environment=A=1\nEnvironment=\nEnvironment=B=2":     "B=2|UNIT=unit",
 		"Environment=A=1 B=2\nUnsetEnvironment=UNIT A=1 B=3": "B=2",
