@@ -5,11 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/mattn/go-sqlite3"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // denyActions installs an authorizer on db that denies the given actions.
@@ -93,5 +95,39 @@ func TestUnconfirmedText(t *testing.T) {
 	denyActions(t, db, sqlite3.SQLITE_FUNCTION)
 	if got := unconfirmed(); strings.Contains(got, "authorized") {
 		t.Errorf("with functions forbidden the commit fails with %q", got)
+	}
+}
+
+// droppingScript is a Python script that drops an unread RETURNING cursor while it raises an exception. The connection has
+// an authorizer and a progress handler. The script prints the exception's name and the number of committed rows.
+const droppingScript = `
+import sqlite3, sys
+db = sqlite3.connect(sys.argv[1], isolation_level=None)
+db.executescript("PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL; CREATE TABLE t(x)")
+db.enable_load_extension(True)
+db.load_extension(sys.argv[2])
+db.set_authorizer(lambda *_: sqlite3.SQLITE_OK)
+db.set_progress_handler(lambda: 0, 1)
+try:
+	[db.execute("INSERT INTO t VALUES(1), (2) RETURNING x"), 1 / 0]
+except Exception as e:
+	print(type(e).__name__, *db.execute("SELECT count(*) FROM t").fetchone())
+`
+
+func TestConfirmedResetKeepsPythonsException(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a process")
+	}
+	node := &scriptedNode{}
+	var waited atomic.Bool
+	node.onNextConfirm(func() error { waited.Store(true); return nil })
+	path := filepath.Join(t.TempDir(), "app")
+	startServer(t, node, path)
+	got := runProgram(t, testenv.Python(t), "-c", droppingScript, path, installLibrary(t))
+	if want := "ZeroDivisionError 2\n"; got != want {
+		t.Errorf("the script printed %q, want %q", got, want)
+	}
+	if !waited.Load() {
+		t.Error("the write did not wait")
 	}
 }
