@@ -9,7 +9,7 @@ import (
 )
 
 // levelScript is a Python script that runs steps on a connection with lsnode.so. The step TRACE sets a trace callback.
-// The script prints the outcome of each step that starts with a question mark.
+// The script prints the outcome of each step that starts with a question mark: its first value, if it returns one.
 const levelScript = `
 import sqlite3, sys
 db = sqlite3.connect(sys.argv[1], isolation_level=None)
@@ -25,10 +25,10 @@ for step in sys.argv[4].split("; "):
 		db.execute(step).fetchall()
 	else:
 		try:
-			db.execute(step[1:]).fetchall()
-			print("ok")
+			rows = db.execute(step[1:]).fetchall()
+			print(rows[0][0] if rows else "ok")
 		except sqlite3.DatabaseError as e:
-			print("rejected" if "trace callback" in str(e) else "waited" if str(e) == "warning message" else e)
+			print("waited" if str(e) == "warning message" else e)
 `
 
 // The node confirms no commit, so a commit fails exactly if it waits.
@@ -48,11 +48,14 @@ func TestTransactionLevelAppliesToItsTransactionOnly(t *testing.T) {
 		{"weaker", unimportant + write + writeSecond + "?COMMIT; " + check, "ok waited"},
 		{"weaker twice", unimportant + write + "?COMMIT; " + unimportant + write + "?COMMIT", "ok ok"},
 		{"stronger", important + write + "?COMMIT; " + check, "waited ok"},
-		{"trace before the level", "TRACE; BEGIN; ?SELECT lsnode_transaction_waits('no'); " + write + "?COMMIT; " + check, "rejected waited waited"},
+		{"trace before the level", "TRACE; BEGIN; ?SELECT lsnode_transaction_waits('no'); " + write + "?COMMIT; " + check, "majority waited waited"},
+		{"result without a trace", "BEGIN; ?SELECT lsnode_transaction_waits('no')", "no"},
 		{"trace in the transaction", unimportant + "TRACE; " + write + "?COMMIT; " + check, "waited waited"},
 		{"trace before a rollback", unimportant + "TRACE; ROLLBACK; " + check, "waited"},
 		{"trace after a rollback", unimportant + "ROLLBACK; TRACE; " + check, "waited"},
 		{"trace after the commit", unimportant + write + "?COMMIT; TRACE; ?" + writeSecond + check, "ok waited waited"},
+		{"stronger, trace before the level", "TRACE; " + important + write + "?COMMIT; " + check, "waited ok"},
+		{"stronger twice, with a trace", "TRACE; " + important + writeSecond + "?COMMIT; " + important + write + "?COMMIT", "waited waited"},
 		{"stronger, trace in the transaction", important + "TRACE; " + write + "?COMMIT; " + check, "waited ok"},
 		{"stronger, trace after the commit", important + write + "?COMMIT; TRACE; " + check, "waited ok"},
 		// A full-text index runs statements of its own during COMMIT.
