@@ -68,6 +68,21 @@ func TestSecondConnectionIsRefusedOnlyIfItSharesAWritableFile(t *testing.T) {
 	}
 }
 
+// Unlike the SQLite that this test links, the system's may return a path for such a database.
+func TestSharedDatabaseOfMemoryVFSIsAccepted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a process")
+	}
+	const script = `
+import sqlite3, sys
+connections = [sqlite3.connect("file:/app?vfs=memdb&cache=shared", uri=True) for _ in range(2)]
+for db in connections:
+	db.enable_load_extension(True)
+	db.load_extension(sys.argv[1])
+`
+	runProgram(t, testenv.Python(t), "-c", script, installLibrary(t))
+}
+
 func TestThreadsWithSharedCacheConfirmNothingWithoutMajority(t *testing.T) {
 	t.Parallel()
 	for _, sanitizers := range []string{memorySanitizers, threadSanitizer} {

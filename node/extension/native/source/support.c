@@ -29,7 +29,7 @@ static int shares_writable_file(sqlite3 *db) {
 	if (!shares_any_cache(db)) return 0;
 	for (int i = 0; (schema = schema_name(db, i)) != NULL; i++) {
 		const char *path = sqlite3_db_filename(db, schema);
-		if (!path || !path[0]) {
+		if (!path || !path[0] || has_option(path, "vfs", "memdb")) { /* older versions return a path for memdb */
 			in_memory |= i != TEMP;
 		} else if (!has_option(path, "mode", "ro")) {
 			writable = 1;
